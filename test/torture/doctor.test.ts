@@ -14,7 +14,7 @@ const ordinaryUser: Findings = {
 test('faults that cannot be made are named with the reason, and the others are made', () => {
   expect(possibleOf('disk', ordinaryUser)).toEqual(['rot', 'rot-running', 'old-file', 'wipe']);
   expect(missingFrom('disk', ordinaryUser)).toEqual([
-    'disk without slow: there is no strace',
+    'disk without slow-disk: there is no strace',
     'disk without full, dies, failed-syncs: only root can mount',
   ]);
   expect(missingFrom('net', ordinaryUser)).toEqual([]);
@@ -24,7 +24,7 @@ test('the summary of all levels says what was left out of those that ran', () =>
   const level = { level: 'disk', did: 'lost disks 1', acknowledged: 1, tookMs: 1000 } as const;
   const missing = missingFrom('disk', ordinaryUser);
   const text = allLevelsText({ seed: 1, tookMs: 1000, levels: [{ ...level, missing }] });
-  expect(text).toContain('\ndisk without slow: there is no strace\n');
+  expect(text).toContain('\ndisk without slow-disk: there is no strace\n');
 });
 
 test('a disk is not filled where allocated space is only a hint', () => {

@@ -1,4 +1,5 @@
 /** What nemeses say that they did: the checker relies on it, and whoever reads the summary. */
+import { readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import type { Fault } from '../../src/checker/operation.js';
 import type { Arena } from '../../torture/processes/arena.js';
@@ -56,4 +57,14 @@ test('a clean restart is in the history: the leader is replaced', async () => {
   const { faults, happened } = await strike('rolling-restart', [3, 1], []);
   expect(faults.map(({ nodes }) => nodes)).toEqual([[3], [1]]);
   expect(happened).toEqual({ 'clean restarts': 2 });
+});
+
+test('no nemesis hides another one by having its name', async () => {
+  const folder = new URL('../../torture/processes/', import.meta.url);
+  const files = readdirSync(folder).filter((file) => file.endsWith('-nemeses.ts'));
+  const modules: Record<string, object>[] = await Promise.all(files.map((file) => import(new URL(file, folder).href)));
+  const names = modules
+    .flatMap(Object.entries)
+    .flatMap(([name, table]) => (name.endsWith('_NEMESES') ? Object.keys(table) : []));
+  expect(names.sort()).toEqual(Object.keys(NEMESES).sort());
 });

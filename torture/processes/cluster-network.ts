@@ -9,6 +9,8 @@ export interface Conditions {
   readonly delayMs?: number;
   /** … and up to so much longer; order is kept. */
   readonly jitterMs?: number;
+  /** Each connection takes up to so much longer, by a share of its own: TCP keeps the order within one, and none between two. */
+  readonly lagMs?: number;
   readonly bytesPerSecond?: number;
 }
 

@@ -18,7 +18,7 @@ const RECORDS_BETWEEN = 100;
 const FREE_BYTES_MAX = 1024 * 1024;
 
 export const DISK_NEMESES = {
-  slow: {
+  'slow-disk': {
     level: 'disk',
     about: 'every sync of a minority takes 20 to 300 ms more',
     count: 'minority',

@@ -172,6 +172,8 @@ class Lane {
   readonly #conditions: () => Conditions;
   readonly #random: Prng;
   readonly #waiting: { readonly cargo: Cargo; readonly dueMs: number }[] = [];
+  /** Its share of `lagMs`. */
+  readonly #lag: number;
   #waitingBytes = 0;
   #lastDueMs = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -182,6 +184,7 @@ class Lane {
     this.#sink = sink;
     this.#conditions = conditions;
     this.#random = random;
+    this.#lag = random.next();
     source.on('data', (chunk: Buffer) => this.push(chunk));
     source.on('end', () => this.push('end'));
     // Also what ended a connection that never was: nobody listens there.
@@ -196,11 +199,11 @@ class Lane {
 
   push(cargo: Cargo): void {
     if (this.#sink.destroyed) return;
-    const { delayMs = 0, jitterMs = 0, bytesPerSecond } = this.#conditions();
+    const { delayMs = 0, jitterMs = 0, lagMs = 0, bytesPerSecond } = this.#conditions();
     const bytes = typeof cargo === 'string' ? 0 : cargo.length;
     const nowMs = performance.now();
     const transferMs = bytesPerSecond === undefined ? 0 : (bytes * 1000) / bytesPerSecond;
-    const arrivesMs = nowMs + delayMs + (jitterMs > 0 ? this.#random.next() * jitterMs : 0);
+    const arrivesMs = nowMs + delayMs + this.#lag * lagMs + (jitterMs > 0 ? this.#random.next() * jitterMs : 0);
     this.#lastDueMs = Math.max(this.#lastDueMs, arrivesMs) + transferMs;
     this.#waiting.push({ cargo, dueMs: this.#lastDueMs });
     this.#waitingBytes += bytes;

@@ -40,11 +40,18 @@ export const NETWORK_NEMESES = {
     ),
     cutsLinks: false,
   },
-  delay: conditions('everything takes up to 200 ms more', (random) => ({
+  delay: conditions('delays', 'everything takes up to 200 ms more', (random) => ({
     delayMs: random.below(100),
     jitterMs: random.below(100),
   })),
-  slow: conditions('the links of a node carry 20 to 500 KB/s', (random) => ({
+  reorder: conditions(
+    'reorderings',
+    'each connection of a minority lags by up to 500 ms of its own: they overtake each other',
+    (random) => ({
+      lagMs: 100 + random.below(401),
+    }),
+  ),
+  'slow-link': conditions('slow links', 'the links of a node carry 20 to 500 KB/s', (random) => ({
     bytesPerSecond: 20_000 + random.below(480_000),
   })),
   reset: {
@@ -89,7 +96,7 @@ function partition(
   };
 }
 
-function conditions(about: string, of: (random: Prng) => Conditions): Nemesis {
+function conditions(counted: string, about: string, of: (random: Prng) => Conditions): Nemesis {
   return {
     level: 'net',
     about,
@@ -101,7 +108,7 @@ function conditions(about: string, of: (random: Prng) => Conditions): Nemesis {
     strike: async (arena, strike) => {
       const everybody = [CLIENTS, ...arena.cluster.nodeIds];
       await during(arena, strike, bothWays(strike.nodes, others(everybody, strike.nodes)), of(new Prng(strike.seed)));
-      arena.count('slow networks');
+      arena.count(counted);
     },
   };
 }
