@@ -10,6 +10,8 @@ export interface NodeProcessOptions {
   /** The program: a compiled `src/cli/main.js`. */
   readonly program: string;
   readonly args: readonly string[];
+  /** Flags of Node.js itself. */
+  readonly execArgv?: readonly string[];
   /** What starts it, such as the command of a machine that can lose power. Default: the program itself. */
   readonly command?: (program: string, args: readonly string[]) => [program: string, args: string[]];
   /** Where its output goes. */
@@ -51,8 +53,8 @@ export class NodeProcess {
   start(): void {
     const log = openSync(this.logFile, 'a');
     this.#ending = undefined;
-    const { program, args, command = (name, rest) => [name, [...rest]] } = this.#options;
-    const child = this.#cleanup.spawn(...command(process.execPath, [program, ...args]), {
+    const { program, args, execArgv = [], command = (name, rest) => [name, [...rest]] } = this.#options;
+    const child = this.#cleanup.spawn(...command(process.execPath, [...execArgv, program, ...args]), {
       stdio: ['ignore', log, log],
     });
     closeSync(log);

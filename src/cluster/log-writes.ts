@@ -1,4 +1,5 @@
 /** Stores what the Raft core wants written: what a leader sent, and what a leader appends of its own. */
+import { crashPoint } from '../crash-points.js';
 import { invariant, VarveError } from '../errors.js';
 import { ControlKind, type Log } from '../log/log.js';
 import type { LogWrite } from '../raft/types.js';
@@ -25,6 +26,7 @@ export function storeWrite(write: LogWrite, parts: LogWritesParts): void {
     case 'truncate':
       deletion.truncate(write.to);
       log.truncate(write.to);
+      crashPoint('truncate');
       break;
     case 'reset':
       deletion.truncate(0);
@@ -54,6 +56,7 @@ export function storeWrite(write: LogWrite, parts: LogWritesParts): void {
     }
     case 'configuration':
       log.appendControl(ControlKind.Configuration, encodeConfiguration(write.configuration), write.epoch);
+      crashPoint('membership');
       break;
   }
 }

@@ -15,6 +15,7 @@
  * What can go wrong: a full disk is tried again at the next turn, and the old checkpoint stays in force until then; any
  * other failure fails the store.
  */
+import { crashPoint } from '../crash-points.js';
 import type { Disk, Journal } from '../disk/disk.js';
 import { type Environment, turn } from '../environment.js';
 import { assembleCheckpoint, CHECKPOINT_FILE, encodeLogState } from '../journal/checkpoint.js';
@@ -209,6 +210,7 @@ export class Checkpointer {
       let assembled = assembly.next();
       for (; !assembled.done; assembled = assembly.next()) if (slice.isOver) await slice.next();
       const checkpoint = assembled.value;
+      crashPoint('checkpoint');
       await disk.replaceFile(CHECKPOINT_FILE, checkpoint, { keepPrevious: true });
     } catch (error) {
       for (const each of work) each.log.segments.writeback.giveBack(each.work);

@@ -8,6 +8,7 @@
  *
  * What can go wrong: no space for a new segment is DISK_FULL, and nothing changed.
  */
+import { crashPoint } from '../crash-points.js';
 import type { Environment } from '../environment.js';
 import type { Disk, SegmentFile } from '../disk/disk.js';
 import { invariant, VarveError } from '../errors.js';
@@ -175,7 +176,9 @@ export class LogSegments {
 
   #roll(generation: number): Segment {
     const { end, place, length } = this.list.active;
-    return this.#create(end, generation, place + length);
+    const next = this.#create(end, generation, place + length);
+    crashPoint('roll');
+    return next;
   }
 
   /** Where the log ends when it is cut at `offset`: a batch goes as a whole. */
@@ -264,6 +267,7 @@ export class LogSegments {
     const removed = this.list.removeBelow(offset);
     if (removed.length === 0) return;
     for (const segment of removed) segment.close();
+    crashPoint('retention');
     await this.#disk.removeFiles(removed.flatMap((segment) => segmentPaths(segment.path)));
     for (const segment of removed) {
       this.#mapped.forget(segment.path);

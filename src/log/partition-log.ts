@@ -17,6 +17,7 @@
  * What can go wrong: DISK_FULL refuses one append and changes nothing; anything else below fails the whole store
  * (DISK_FAILED): appends are refused from then on, reads go on.
  */
+import { crashPoint } from '../crash-points.js';
 import { isDiskFull } from '../disk/disk-errors.js';
 import { invariant, VarveError } from '../errors.js';
 import type { Configuration } from '../journal/configuration-history.js';
@@ -291,6 +292,7 @@ export class PartitionLog implements Log, CommitTarget {
     this.#journal.submit(RecordType.HardState, encodeHardState(state), (error) => {
       if (error === undefined) done();
     });
+    if (state.vote !== 0) crashPoint('vote');
   }
 
   appendProduced(bytes: Uint8Array, start: number, end: number, epoch?: number): AppendedRange {

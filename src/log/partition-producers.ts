@@ -15,6 +15,7 @@
  * A replica that could not read all of it, because batches are damaged, has *gaps*: it writes no snapshot, and once the
  * batches are back it derives the state anew (`fillGaps`). A log that nobody else holds goes on with what it has.
  */
+import { crashPoint } from '../crash-points.js';
 import type { Disk, Journal } from '../disk/disk.js';
 import { VarveError } from '../errors.js';
 import type { AbortedTransaction } from '../index/txn-index.js';
@@ -294,6 +295,7 @@ export class PartitionProducers {
   /** Writes it, durably. The batches below it must be durable, and the journal up to the moment of the capture. */
   async write({ offset, bytes, txnFiles }: SnapshotWork): Promise<void> {
     await this.#aborted.write(txnFiles);
+    crashPoint('snapshot');
     await this.#disk.replaceFile(`${this.#directory}/${snapshotFileName(offset)}`, bytes);
     this.#aborted.written(txnFiles);
     const snapshots = [...this.#snapshots.filter((each) => each !== offset), offset];

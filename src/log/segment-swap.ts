@@ -4,6 +4,7 @@
  * speaks of the new one: a truncation that follows names it, also above the high watermark. A crash before the record is
  * durable leaves the old segments, whose files stay until a checkpoint covers the record.
  */
+import { crashPoint } from '../crash-points.js';
 import { encodeSwap, RecordType, type Swap } from '../journal/journal-records.js';
 import type { Segment } from '../segment/segment.js';
 import type { BatchTail } from './batch-tail.js';
@@ -29,6 +30,7 @@ export async function swapSegments(
   const durable = journal.record(RecordType.Swap, encodeSwap(swap));
   const shift = segments.swap(replaced, by, cursors.generation);
   tail.moved(end, shift);
+  crashPoint('compaction');
   await durable;
   return true;
 }

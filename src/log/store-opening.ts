@@ -8,6 +8,7 @@
  * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL, CORRUPT_LOG (files gone),
  * DISK_FULL, DISK_FAILED; INVALID_ARGUMENT for settings that do not fit the disk.
  */
+import { crashPoint } from '../crash-points.js';
 import type { Disk } from '../disk/disk.js';
 import type { Environment } from '../environment.js';
 import { CHECKPOINT_FILE, type Checkpoint, encodeCheckpoint } from '../journal/checkpoint.js';
@@ -54,6 +55,7 @@ export async function openDirectory(ground: ResolvedGround, options: StoreOption
   await makeRoomForOpening(disk, options);
   const cleanMark = await readCleanMark(disk);
   const found = await recoverStore(disk, path, meta, cleanMark, bootId);
+  crashPoint('recovery');
   const sequence = found.sequence + 1;
   const checkpoint: Checkpoint = {
     sequence,
@@ -69,11 +71,13 @@ export async function openDirectory(ground: ResolvedGround, options: StoreOption
   // says that the journal has begun, before anything is acknowledged: a journal that is not there then was lost.
   const replace = (bytes: Buffer): Promise<void> => disk.replaceFile(CHECKPOINT_FILE, bytes, { keepPrevious: true });
   await replace(encodeCheckpoint(checkpoint));
+  crashPoint('recovery');
   await disk.removeFiles(found.leftOver);
   return {
     meta,
     found: { ...found, sequence },
     markStarted: async () => {
+      crashPoint('recovery');
       await replace(encodeCheckpoint({ ...checkpoint, journalStarted: true }));
       if (cleanMark !== undefined) await disk.removeFiles([CLEAN_FILE]);
       for (const directory of found.deleted) await removeDeleted(disk, directory);

@@ -10,6 +10,7 @@
  *
  * The caller then writes a checkpoint of the result, starts a new journal file, and only then lets anybody use the logs.
  */
+import { crashPoint } from '../crash-points.js';
 import type { Disk } from '../disk/disk.js';
 import { journalFileName, parseJournalFileName } from '../disk/journal-format.js';
 import { type JournalEnd, JournalReader } from '../disk/journal-reader.js';
@@ -210,6 +211,7 @@ async function recoverLogs(
   checkStarted(next.value, checkpoint, path);
   const end = checkBeginning(next.value, checkpoint, path);
   await syncLast(disk, end);
+  crashPoint('recovery');
   const resolved = new Map<string, ResolvedFiles>();
   const plans = new Map<string, RewritePlan>();
   await inParallel(folds, PARALLEL_FILES, async ([key, fold]) => {
@@ -222,6 +224,7 @@ async function recoverLogs(
     plans.set(key, { pieces: fold.pieces, paths });
   });
   await rewriteJournalled(disk, reader.records(firstFile), plans, pageCacheSurvived);
+  crashPoint('recovery');
   const ground = { pageCacheSurvived, checkpoint: checkpoint?.sequence ?? 0, journalGroups };
   await inParallel(folds, PARALLEL_FILES, async ([key, fold]) => {
     const { state, report } = await recoverLog(disk, directoryOf(fold.state), fold, resolved.get(key)!, ground);

@@ -1,12 +1,18 @@
 /** What a nemesis is, and what it has to do with. */
 import type { FaultName } from '../../src/checker/operation.js';
+import type { CrashPoint } from '../../src/crash-points.js';
+import type { Prng } from '../prng.js';
 import type { HistoryRecorder } from './history-recorder.js';
 import type { Strike } from './plan.js';
 import type { ProcessCluster } from './process-cluster.js';
+import { momentAt } from './trap.js';
 import type { Workload } from './workload.js';
 
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
 export type Level = (typeof LEVELS)[number];
+
+/** For a node to come to a point: under the usual load a segment is full within this time. */
+const POINT_MS = 20_000;
 
 export interface Arena {
   readonly cluster: ProcessCluster;
@@ -53,4 +59,43 @@ export async function faulted(
   const begin = history.now;
   await action();
   history.add({ op: 'fault', fault, nodes, begin });
+}
+
+/** An end of processes, by `action`: the next ones begin without what was meant for these. */
+export async function crashed(
+  { cluster, history }: Arena,
+  fault: 'kill' | 'power-cut',
+  nodes: readonly number[],
+  action: () => Promise<unknown>,
+): Promise<void> {
+  await faulted(history, fault, nodes, async () => {
+    await action();
+    for (const id of nodes) cluster.trap(id).clear();
+  });
+}
+
+/**
+ * Sets their traps at once, and resolves when each stands still at the point, or has had enough time to get there. All of them must be
+ * `crashed` then. @returns how many were caught
+ */
+export async function caughtAt(
+  { cluster, count }: Arena,
+  point: CrashPoint,
+  nodes: readonly number[],
+  random: Prng,
+): Promise<number> {
+  const traps = nodes.map((id) => cluster.trap(id));
+  for (const trap of traps) trap.set(momentAt(point, random));
+  const endMs = performance.now() + Math.min(POINT_MS, cluster.patienceMs / 2);
+  const free = (): number => traps.filter(({ isSprung }) => !isSprung).length;
+  await cluster.until(`the point "${point}"`, async () => free() === 0 || performance.now() >= endMs);
+  const missed = free();
+  count('points not reached', missed);
+  return nodes.length - missed;
+}
+
+/** Comes to its end when all of them have, also when one has failed. */
+export async function allOf(work: readonly (Promise<void> | undefined)[]): Promise<void> {
+  await Promise.allSettled(work);
+  await Promise.all(work);
 }

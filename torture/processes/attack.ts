@@ -14,6 +14,7 @@ import { VarveError } from '../../src/errors.js';
 import { Prng } from '../prng.js';
 import { about, versionLine } from '../exit.js';
 import { type FailureKind, RunError } from '../sim/outcome.js';
+import { allOf } from './arena.js';
 import { HistoryRecorder } from './history-recorder.js';
 import { NEMESES } from './nemeses.js';
 import { beginningOf, describeStrike, needsOf, type Plan, type Step } from './plan.js';
@@ -229,12 +230,6 @@ class Attack {
 
 function textOf({ strikes }: Step): string {
   return strikes.map(describeStrike).join(' + ');
-}
-
-/** Comes to its end when all of them have, also when one has failed. */
-async function allOf(strikes: readonly Promise<void>[]): Promise<void> {
-  await Promise.allSettled(strikes);
-  await Promise.all(strikes);
 }
 
 async function inTime<T>({ patienceMs }: ProcessCluster, promise: Promise<T>, what: string): Promise<T> {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Prng } from '../prng.js';
-import { faulted, type Nemesis } from './arena.js';
+import { crashed, faulted, type Nemesis } from './arena.js';
 import { replaceDisk } from './operator.js';
 import { restart } from './power-nemeses.js';
 import { kill, start } from './process-nemeses.js';
@@ -87,8 +87,8 @@ export const DISK_NEMESES = {
     pairs: false,
     needsDisks: true,
     strike: async (arena, { nodes, forMs }) => {
-      const { cluster, history, count } = arena;
-      await faulted(history, 'power-cut', nodes, async () => {
+      const { cluster, count } = arena;
+      await crashed(arena, 'power-cut', nodes, async () => {
         await cluster.failDisk(nodes[0]!);
         await delay(forMs);
         await cluster.cutPower(nodes);

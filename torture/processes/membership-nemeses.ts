@@ -24,8 +24,15 @@ export const MEMBERSHIP_NEMESES = {
 } satisfies Record<string, Nemesis>;
 
 /** The same command again until it has worked, as its help says. */
-async function giveReplicasTo({ cluster, count }: Arena, nodes: readonly number[]): Promise<void> {
-  const left = new Set([...cluster.partitions, { topic: CONTROLLER_TOPIC, partition: 0 }]);
+export async function giveReplicasTo(
+  { cluster, count }: Arena,
+  nodes: readonly number[],
+  places: readonly { readonly topic: string; readonly partition: number }[] = [
+    ...cluster.partitions,
+    { topic: CONTROLLER_TOPIC, partition: 0 },
+  ],
+): Promise<void> {
+  const left = new Set(places);
   await cluster.until(
     () =>
       `nodes ${nodes.join(' ')} to have the replicas of ${[...left].map((one) => `${one.topic}-${one.partition}`).join(', ')}`,
@@ -42,5 +49,5 @@ async function giveReplicasTo({ cluster, count }: Arena, nodes: readonly number[
       return left.size === 0;
     },
   );
-  count('changes of replicas', cluster.partitions.length + 1);
+  count('changes of replicas', places.length);
 }

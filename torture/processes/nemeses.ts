@@ -4,12 +4,14 @@ import { CLOCK_NEMESES } from './clock-nemeses.js';
 import { MEMBERSHIP_NEMESES } from './membership-nemeses.js';
 import { NETWORK_NEMESES } from './network-nemeses.js';
 import { DISK_NEMESES } from './disk-nemeses.js';
+import { POINT_NEMESES } from './point-nemeses.js';
 import { POWER_NEMESES } from './power-nemeses.js';
 import { PROCESS_NEMESES } from './process-nemeses.js';
 import { ROT_NEMESES } from './rot-nemeses.js';
 
 const ALL = {
   ...PROCESS_NEMESES,
+  ...POINT_NEMESES,
   ...MEMBERSHIP_NEMESES,
   ...CLOCK_NEMESES,
   ...NETWORK_NEMESES,

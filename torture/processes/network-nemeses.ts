@@ -126,7 +126,7 @@ async function during(
   });
 }
 
-function others(all: readonly number[], nodes: readonly number[]): number[] {
+export function others(all: readonly number[], nodes: readonly number[]): number[] {
   return all.filter((id) => !nodes.includes(id));
 }
 
@@ -134,6 +134,6 @@ function cross(from: readonly number[], to: readonly number[]): Direction[] {
   return from.flatMap((a) => to.filter((b) => a !== b).map((b): Direction => [a, b]));
 }
 
-function bothWays(some: readonly number[], rest: readonly number[]): Direction[] {
+export function bothWays(some: readonly number[], rest: readonly number[]): Direction[] {
   return [...cross(some, rest), ...cross(rest, some)];
 }

@@ -119,5 +119,5 @@ function between(random: Prng, min: number, max: number): number {
 }
 
 export function describeStrike({ nemesis, nodes, forMs }: Strike): string {
-  return `${nemesis} ${nodes.join(' ')} (${forMs} ms)`;
+  return `${nemesis} ${nodes.join(' ')}${forMs > 0 ? ` (${forMs} ms)` : ''}`;
 }

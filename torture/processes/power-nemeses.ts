@@ -3,8 +3,8 @@
  * acknowledged may be lost, whoever is struck; the relaxed modes may lose what docs/DURABILITY.md says when it strikes a majority.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Arena, Nemesis } from './arena.js';
-import { faulted } from './arena.js';
+import { Prng } from '../prng.js';
+import { type Arena, caughtAt, crashed, type Nemesis } from './arena.js';
 import { letLongestLogsLead } from './operator.js';
 import { kill, start } from './process-nemeses.js';
 
@@ -55,21 +55,23 @@ export const POWER_NEMESES = {
     level: 'power',
     about: 'the power of all nodes is cut, and again while they recover from it',
     count: 'all',
-    forMs: [200, 1500],
+    forMs: [0, 0],
     pairs: false,
     needsDisks: true,
-    strike: async (arena, { nodes, forMs }) => {
+    strike: async (arena, { nodes, seed }) => {
       await cutPower(arena, nodes);
+      const caught = caughtAt(arena, 'recovery', nodes, new Prng(seed));
       start(arena, nodes);
-      await delay(forMs);
+      arena.count('recoveries that lost power', await caught);
       await cutPower(arena, nodes);
       await restart(arena, nodes);
     },
   },
 } satisfies Record<string, Nemesis>;
 
-async function cutPower({ cluster, history, count }: Arena, nodes: readonly number[]): Promise<void> {
-  await faulted(history, 'power-cut', nodes, () => cluster.cutPower(nodes));
+async function cutPower(arena: Arena, nodes: readonly number[]): Promise<void> {
+  const { cluster, count } = arena;
+  await crashed(arena, 'power-cut', nodes, () => cluster.cutPower(nodes));
   const { length } = cluster.nodeIds;
   if (length === 1) count('power cuts of a single store');
   else count(nodes.length === length ? 'power cuts of all nodes' : 'power cuts of some nodes');

@@ -22,6 +22,7 @@ import { NodeConnection } from './node-connection.js';
 import { PacketNetwork } from './packet-network.js';
 import { RunError } from '../sim/outcome.js';
 import { TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
+import { Trap } from './trap.js';
 
 const CLUSTER_ID = 'varve-torture';
 const POLL_MS = 50;
@@ -74,6 +75,7 @@ export class ProcessCluster {
   readonly #connections: readonly NodeConnection[];
   readonly #disks: readonly PoweredDisk[];
   readonly #clocks: readonly FakedClock[];
+  readonly #traps: readonly Trap[];
   readonly #folder: string;
   /** Told when a node ends by itself. */
   onBroken: (error: Error) => void = () => {};
@@ -100,6 +102,7 @@ export class ProcessCluster {
     this.#folder = folder;
     this.nodeIds = network.places.map((_, i) => i + 1);
     this.#clocks = hasClocks ? this.nodeIds.map((id) => new FakedClock(folder, `node-${id}`)) : [];
+    this.#traps = this.nodeIds.map((id) => new Trap(join(folder, `node-${id}.trap`)));
     this.brokers = network.places.map(({ broker }) => broker);
     this.#connections = network.places.map((place) => new NodeConnection(place));
     this.admin = new Admin({ brokers: this.brokers, clusterId: CLUSTER_ID });
@@ -121,7 +124,10 @@ export class ProcessCluster {
       const disk = disks[i];
       const machine =
         disk !== undefined ? { command: disk.command.bind(disk) } : (this.#clocks[i] ?? (command && { command }));
-      const node = new NodeProcess({ id, program, args, folder, ...machine }, cleanup);
+      const node = new NodeProcess(
+        { id, program, args, execArgv: this.trap(id).execArgv, folder, ...machine },
+        cleanup,
+      );
       node.onUnexpectedEnd = (error) => this.onBroken(error);
       return node;
     });
@@ -159,6 +165,10 @@ export class ProcessCluster {
 
   clock(id: number): FakedClock {
     return this.#clocks[id - 1]!;
+  }
+
+  trap(id: number): Trap {
+    return this.#traps[id - 1]!;
   }
 
   disk(id: number): PoweredDisk {
@@ -211,6 +221,14 @@ export class ProcessCluster {
       if (role === 'leader' && highWatermark > 0 && lastEpoch === term) led.add(`${topic}-${partition}`);
     }
     return this.partitions.filter(({ topic, partition }) => !led.has(`${topic}-${partition}`));
+  }
+
+  /** Of those that say so, the one of the highest term. */
+  async leaderOf(topic: string, partition: number): Promise<number | undefined> {
+    const leaders = (await this.replicas()).filter(
+      (one) => one.topic === topic && one.partition === partition && one.role === 'leader',
+    );
+    return leaders.sort((a, b) => b.term - a.term)[0]?.node;
   }
 
   /** All that nodes say about their partitions that answer. */

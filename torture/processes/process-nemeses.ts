@@ -1,7 +1,7 @@
 /** What befalls processes: kill -9, SIGSTOP, restarts. The page cache survives all of it, so nothing acknowledged may be lost. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../prng.js';
-import { type Arena, faulted, type Nemesis } from './arena.js';
+import { type Arena, caughtAt, crashed, faulted, type Nemesis } from './arena.js';
 import { killAtCall, MOMENTS } from './kill-at-call.js';
 
 /** Shorter than an election timeout: those who are paused notice nothing of what happens meanwhile. */
@@ -45,13 +45,8 @@ export const PROCESS_NEMESES = {
     strike: async (arena, { nodes, forMs, seed }) => {
       const { cluster } = arena;
       const { topic, partition } = new Prng(seed).pick(cluster.partitions);
-      const replicas = await cluster.replicas();
-      const isLeader = (id: number): boolean =>
-        replicas.some(
-          (one) => one.node === id && one.topic === topic && one.partition === partition && one.role === 'leader',
-        );
       // While there is none, the first one that was chosen.
-      const leader = nodes.find(isLeader) ?? nodes[0]!;
+      const leader = (await cluster.leaderOf(topic, partition)) ?? nodes[0]!;
       const followers = nodes.filter((id) => id !== leader);
       for (const id of followers) cluster.node(id).pause();
       await delay(BLINK_MS);
@@ -65,13 +60,14 @@ export const PROCESS_NEMESES = {
     level: 'kill',
     about: 'kill -9, and again while the node recovers from it',
     count: 'minority',
-    forMs: [100, 900],
+    forMs: [0, 0],
     pairs: false,
     needsDisks: false,
-    strike: async (arena, { nodes, forMs }) => {
+    strike: async (arena, { nodes, seed }) => {
       await kill(arena, nodes);
+      const caught = caughtAt(arena, 'recovery', nodes, new Prng(seed));
       start(arena, nodes);
-      await delay(forMs);
+      arena.count('kills at recovery', await caught);
       await kill(arena, nodes);
       start(arena, nodes);
     },
@@ -85,12 +81,12 @@ export const PROCESS_NEMESES = {
     needsDisks: false,
     needsTracer: true,
     strike: async (arena, { nodes, forMs, seed }) => {
-      const { cluster, history, count } = arena;
+      const { cluster, count } = arena;
       const [id] = nodes as [number];
       const random = new Prng(seed);
       const { what, calls, most } = random.pick(MOMENTS);
       const nth = 1 + random.below(most);
-      await faulted(history, 'kill', [id], async () => {
+      await crashed(arena, 'kill', [id], async () => {
         if (await killAtCall(cluster.node(id), calls, nth, forMs)) count(`kills at ${what}`);
       });
       count('kills');
@@ -134,11 +130,9 @@ export const PROCESS_NEMESES = {
   },
 } satisfies Record<string, Nemesis>;
 
-export async function kill({ cluster, history, count }: Arena, nodes: readonly number[]): Promise<void> {
-  await faulted(history, 'kill', nodes, async () => {
-    await Promise.all(nodes.map((id) => cluster.node(id).kill()));
-  });
-  count('kills', nodes.length);
+export async function kill(arena: Arena, nodes: readonly number[]): Promise<void> {
+  await crashed(arena, 'kill', nodes, () => Promise.all(nodes.map((id) => arena.cluster.node(id).kill())));
+  arena.count('kills', nodes.length);
 }
 
 export function start({ cluster }: Arena, nodes: readonly number[]): void {

@@ -1,0 +1,25 @@
+/**
+ * Named places in the middle of steps that a crash must not harm. Each is published on the diagnostics channel `varve:crash-point`, in the
+ * turn in which it is passed; `varve torture` listens there, and stops the process. None lies on the path of an ordinary append or read.
+ */
+import { channel } from 'node:diagnostics_channel';
+
+export type CrashPoint =
+  | 'recovery'
+  | 'roll'
+  | 'checkpoint'
+  | 'snapshot'
+  | 'compaction'
+  | 'retention'
+  | 'truncate'
+  | 'vote'
+  | 'membership';
+
+/** An opening after an unclean stop passes `recovery` so often: between any two of its steps that write. */
+export const RECOVERY_POINTS = 5;
+
+export const crashPoints = channel('varve:crash-point');
+
+export function crashPoint(name: CrashPoint): void {
+  crashPoints.publish(name);
+}

@@ -1,0 +1,86 @@
+/**
+ * kill -9 in the middle of a named step (trap.ts). The load brings some of these steps about; for the others the nemesis does. A node that
+ * does not come to its point is killed all the same, and the report counts that apart.
+ */
+import type { CrashPoint } from '../../src/crash-points.js';
+import { Prng } from '../prng.js';
+import { type Arena, allOf, caughtAt, faulted, type Nemesis } from './arena.js';
+import { giveReplicasTo } from './membership-nemeses.js';
+import { bothWays, others } from './network-nemeses.js';
+import { tried } from './operator.js';
+import { kill, start } from './process-nemeses.js';
+
+/** Makes a node take a step. It goes on while that node is killed and started again, and leaves the cluster as it was. */
+type Cause = (arena: Arena, node: number) => Promise<void>;
+
+/** Every cluster has it. */
+const [TOPIC, PARTITION] = ['sync', 0];
+
+export const POINT_NEMESES = {
+  'kill-at-roll': killAt('roll', 'a segment is full, and the next one is begun'),
+  'kill-at-checkpoint': killAt('checkpoint', 'a checkpoint takes the place of the last one'),
+  'kill-at-snapshot': killAt('snapshot', 'a snapshot of the producers of a log is written'),
+  'kill-at-compaction': killAt('compaction', 'a compacted segment takes the place of its originals'),
+  'kill-at-retention': killAt('retention', 'old segments are deleted'),
+  'kill-at-truncate': killAt('truncate', 'a former leader cuts off what nobody else has', leadAlone),
+  'kill-at-vote': killAt('vote', 'a vote is on its way to the disk', handOver),
+  'kill-at-membership': killAt('membership', 'a leader appends a change of replicas', dropFollower),
+} satisfies Record<string, Nemesis>;
+
+function killAt(point: CrashPoint, when: string, cause?: Cause): Nemesis {
+  return {
+    level: 'kill',
+    about: `kill -9 as ${when}`,
+    count: 'one',
+    forMs: [0, 0],
+    pairs: false,
+    needsDisks: false,
+    needsOthers: cause !== undefined,
+    strike: async (arena, { nodes, seed }) => {
+      const [node] = nodes as [number];
+      // Not in the recovery from the strike before.
+      await arena.cluster.answers(node);
+      if (cause !== undefined) await letLead(arena, node);
+      const caught = caughtAt(arena, point, nodes, new Prng(seed));
+      const killed = async (): Promise<void> => {
+        arena.count(`kills at ${point}`, await caught);
+        await kill(arena, nodes);
+        start(arena, nodes);
+      };
+      await allOf([killed(), cause?.(arena, node)]);
+    },
+  };
+}
+
+async function letLead({ cluster, history }: Arena, node: number): Promise<void> {
+  await faulted(history, 'other', [node], () =>
+    cluster.until(`node ${node} to lead ${TOPIC}-${PARTITION}`, async () => {
+      await tried(() => cluster.admin.transferLeadership(TOPIC, PARTITION, node));
+      return (await cluster.leaderOf(TOPIC, PARTITION)) === node;
+    }),
+  );
+}
+
+/** Clients still reach it, until the others have gone on without what they sent. */
+async function leadAlone({ cluster, history }: Arena, node: number): Promise<void> {
+  await faulted(history, 'network', [node], async () => {
+    const rest = others(cluster.nodeIds, [node]);
+    const heal = cluster.network.impose(bothWays([node], rest), { isCut: true });
+    const isReplaced = async (): Promise<boolean> => ((await cluster.leaderOf(TOPIC, PARTITION)) ?? node) !== node;
+    await cluster.until(`another leader of ${TOPIC}-${PARTITION} than node ${node}`, isReplaced).finally(heal);
+  });
+}
+
+function handOver(arena: Arena, node: number): Promise<void> {
+  return letLead(arena, others(arena.cluster.nodeIds, [node])[0]!);
+}
+
+async function dropFollower(arena: Arena, node: number): Promise<void> {
+  const { nodeIds } = arena.cluster;
+  const dropped = others(nodeIds, [node]).slice(0, 1);
+  const places = [{ topic: TOPIC, partition: PARTITION }];
+  await faulted(arena.history, 'membership', dropped, async () => {
+    await giveReplicasTo(arena, others(nodeIds, dropped), places);
+    await giveReplicasTo(arena, nodeIds, places);
+  });
+}
