@@ -105,7 +105,7 @@ export class Partitions {
   #tellRecovery({ name, log }: Replica): void {
     const { clean, mayHaveForgotten, truncatedBytes, damaged } = log.recovery;
     if (clean) return;
-    const details = { partition: name, truncatedBytes, mayHaveForgotten, damaged: damaged.length };
+    const details = { partition: name, logEnd: log.end, truncatedBytes, mayHaveForgotten, damaged: damaged.length };
     this.#parts.event(mayHaveForgotten || damaged.length > 0 ? 'warn' : 'info', 'recovered', details);
   }
 }

@@ -71,7 +71,14 @@ export async function crashed(
   await faulted(history, fault, nodes, async () => {
     await action();
     for (const id of nodes) cluster.trap(id).clear();
+    // Before this crash is in the history: they say what the last one left.
+    recordOpenings(cluster, history, nodes);
   });
+}
+
+export function recordOpenings(cluster: ProcessCluster, history: HistoryRecorder, nodes: readonly number[]): void {
+  for (const node of nodes)
+    for (const opening of cluster.takeOpenings(node)) history.add({ op: 'open', node, ...opening });
 }
 
 /**

@@ -14,7 +14,7 @@ import { VarveError } from '../../src/errors.js';
 import { Prng } from '../prng.js';
 import { about, versionLine } from '../exit.js';
 import { type FailureKind, RunError } from '../sim/outcome.js';
-import { allOf } from './arena.js';
+import { allOf, recordOpenings } from './arena.js';
 import { HistoryRecorder } from './history-recorder.js';
 import { NEMESES } from './nemeses.js';
 import { beginningOf, describeStrike, needsOf, type Plan, type Step } from './plan.js';
@@ -202,6 +202,7 @@ class Attack {
       onProgress('everything is mended: waiting until all is answered and all replicas are equal');
       await Promise.all(cluster.nodeIds.map((id) => cluster.answers(id)));
       await cluster.serves();
+      recordOpenings(cluster, history, cluster.nodeIds);
       history.add({ op: 'heal' });
       await workload.reachesAll();
       await inTime(cluster, workload.stop(), 'the last answers');

@@ -19,6 +19,7 @@ import { FakedClock } from './faked-clock.js';
 import type { ClusterNetwork } from './cluster-network.js';
 import { FaultyNetwork } from './faulty-network.js';
 import { NodeConnection } from './node-connection.js';
+import { type Opening, Openings } from './openings.js';
 import { PacketNetwork } from './packet-network.js';
 import { RunError } from '../sim/outcome.js';
 import { TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
@@ -76,6 +77,7 @@ export class ProcessCluster {
   readonly #disks: readonly PoweredDisk[];
   readonly #clocks: readonly FakedClock[];
   readonly #traps: readonly Trap[];
+  readonly #openings: readonly Openings[];
   readonly #folder: string;
   /** Told when a node ends by itself. */
   onBroken: (error: Error) => void = () => {};
@@ -131,6 +133,7 @@ export class ProcessCluster {
       node.onUnexpectedEnd = (error) => this.onBroken(error);
       return node;
     });
+    this.#openings = this.#nodes.map(({ logFile }) => new Openings(logFile));
   }
 
   /** Starts the nodes; `ready` says when they serve. */
@@ -173,6 +176,12 @@ export class ProcessCluster {
 
   disk(id: number): PoweredDisk {
     return this.#disks[id - 1]!;
+  }
+
+  /** Of the partitions that clients write to, since the last call. */
+  takeOpenings(id: number): Opening[] {
+    const names = new Set(this.partitions.map(({ topic, partition }) => `${topic}-${partition}`));
+    return this.#openings[id - 1]!.take().filter(({ partition }) => names.has(partition));
   }
 
   get hasDisks(): boolean {

@@ -1,0 +1,34 @@
+/**
+ * Where each log of a node ended when it was opened after a crash, before any peer gave it more: read from the `recovered` lines that the
+ * node logs. With these the checker finds an acknowledgement that was not durable even where one lucky replica has saved the record.
+ */
+import { readFileSync } from 'node:fs';
+
+export interface Opening {
+  readonly partition: string;
+  readonly logEnd: number;
+}
+
+/** As the logger writes one; beside these the file has whatever else the process said, and lines that a kill cut short. */
+const RECOVERED = /\{"level":[^{}\n]*"msg":"recovered"\}/g;
+
+export class Openings {
+  readonly #logFile: string;
+  #takenBytes = 0;
+
+  constructor(logFile: string) {
+    this.#logFile = logFile;
+  }
+
+  /** Those since the last call, in their order. */
+  take(): Opening[] {
+    const bytes = readFileSync(this.#logFile);
+    const end = bytes.lastIndexOf('\n') + 1;
+    const text = bytes.toString('utf8', this.#takenBytes, end);
+    this.#takenBytes = end;
+    return Array.from(text.matchAll(RECOVERED), ([line]) => {
+      const { partition, logEnd } = JSON.parse(line) as Opening;
+      return { partition, logEnd };
+    });
+  }
+}
