@@ -103,25 +103,25 @@ function levelsOf(text: string): SoakLevel[] {
 
 async function main(flags: Flags): Promise<void> {
   mkdirSync(folder, { recursive: true });
-  const soak = new Soak(flags.resume ? laterOf(recordIn(committed), recordIn(file)) : NOTHING, flags);
+  save(file, flags.resume ? laterOf(recordIn(committed), recordIn(file)) : NOTHING);
+  const soak = new Soak(flags);
   const levels = await levelsHere(flags.levels);
   const lanes = LANES.map((lane) => lane.filter((level) => levels.includes(level))).filter(({ length }) => length > 0);
   await Promise.all(lanes.map((lane) => soak.play(lane)));
-  const summary = soakSummary(soak.record);
+  const record = recordIn(file);
+  const summary = soakSummary(record);
   console.log(summary);
   if (!flags.docs) return;
-  save(committed, soak.record);
+  save(committed, record);
   writeFileSync(page, withSummary(readFileSync(page, 'utf8'), summary));
 }
 
 class Soak {
-  record: SoakRecord;
   readonly #first: number;
   readonly #endMs: number;
   #isFailed = false;
 
-  constructor(record: SoakRecord, { first, budget }: Flags) {
-    this.record = record;
+  constructor({ first, budget }: Flags) {
     this.#first = first;
     this.#endMs = performance.now() + budget;
   }
@@ -129,12 +129,12 @@ class Soak {
   /** Piece after piece, until the time is up or anything has failed. */
   async play(levels: readonly SoakLevel[]): Promise<void> {
     while (performance.now() < this.#endMs && !this.#isFailed) {
-      const level = nextLevel(this.record, levels);
-      const { failure, ...entry } = await play(level, Math.max(this.#first, nextSeed(this.record, level)));
+      const record = recordIn(file);
+      const level = nextLevel(record, levels);
+      const { failure, ...entry } = await play(level, Math.max(this.#first, nextSeed(record, level)));
       const failed = failure && { failure: shortened(failure.message), failedSeed: failure.seed };
-      this.record = withEntry(this.record, { ...entry, ...failed });
-      // A piece may be stopped at any moment: what is there is whole.
-      save(file, this.record);
+      // Read anew: a soak of other levels may run beside this one. Should two save at one moment, a piece is played again.
+      save(file, withEntry(recordIn(file), { ...entry, ...failed }));
       console.log(
         `${entry.ended}  ${level} ${entry.first}..${entry.last}: ${failure === undefined ? 'every promise was kept' : 'FAILED'}`,
       );
@@ -150,9 +150,11 @@ function recordIn(path: string): SoakRecord {
   return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : NOTHING;
 }
 
+/** It may be stopped at any moment: what is there is whole. */
 function save(path: string, record: SoakRecord): void {
-  writeFileSync(`${path}.new`, `${JSON.stringify(record, undefined, 2)}\n`);
-  renameSync(`${path}.new`, path);
+  const written = `${path}.${process.pid}`;
+  writeFileSync(written, `${JSON.stringify(record, undefined, 2)}\n`);
+  renameSync(written, path);
 }
 
 interface Failure {
@@ -220,7 +222,7 @@ const HARDEST: Readonly<Record<'kill' | 'power' | 'store', Partial<PlanOptions>>
   power: { nodes: 3, nemeses: ['power-all', 'power-after-kill', 'power-opening'] },
   store: { nemeses: ['power-all', 'power-opening'] },
 };
-/** One of so many seeds brings every kind of fault; the others, the hardest. */
+/** One of so many seeds brings every kind of fault; the others the hardest, to few logs, which are soon open again. */
 const ALL_KINDS_EVERY = 4;
 
 /** Seeds take turns: each file system, each way to cut a link, all kinds of faults or the hardest. */
@@ -230,7 +232,7 @@ function shapeOf(level: AttackedLevel, seed: number): Partial<PlanOptions> & { r
     const byPackets = here.packetFaults.length > 0 && seed % 2 === 0;
     return { level, ...(byPackets && { dropsPackets: true, nemeses: here.packetFaults }) };
   }
-  const faults = seed % ALL_KINDS_EVERY === 0 ? {} : HARDEST[level];
+  const faults = seed % ALL_KINDS_EVERY === 0 ? {} : { ...HARDEST[level], partitions: 1 };
   if (level === 'kill') return { level, ...faults };
   const alone = level === 'store' && { nodes: 1, strikes: STORE_STRIKES };
   return { level: 'power', fileSystem: here.fileSystems[seed % here.fileSystems.length]!, ...alone, ...faults };
