@@ -5,6 +5,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { setPriority } from 'node:os';
 import { compiled } from '../bench/package-root.js';
+import { memoryFlags } from './memory-flags.js';
 import type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
 import type { FailureKind } from './sim/outcome.js';
 import type { FailedRun } from './simulate.js';
@@ -24,11 +25,6 @@ export type Outcome =
 /** No event of the simulation may take this long; a whole run takes seconds. */
 const RUN_MAX_MS = 10 * 60_000;
 const ERROR_TEXT_MAX = 8000;
-/**
- * Most of what a simulation makes is gone an event later: with room for it, little is ever copied. The rest goes with its
- * seed: with room for several of them, the heap is seldom marked. Other threads would only take time from other seeds.
- */
-const MEMORY_FLAGS = ['--max-semi-space-size=32', '--initial-old-space-size=256', '--single-threaded-gc'];
 
 export class Players {
   readonly #idle: Player[];
@@ -101,7 +97,7 @@ class Player {
   #start(): ChildProcess {
     const child = fork(compiled('torture/player.js'), [], {
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
-      execArgv: [...process.execArgv, ...MEMORY_FLAGS],
+      execArgv: [...process.execArgv, ...memoryFlags()],
     });
     // Without a number it did not start, which its end tells.
     if (child.pid !== undefined && this.#priority !== 0) setPriority(child.pid, this.#priority);

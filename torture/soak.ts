@@ -18,6 +18,7 @@ import { cutsByPackets, examine, possibleOf, whyNoDisks } from './doctor.js';
 import { about, EXIT_CODES, versionLine } from './exit.js';
 import { seedOf, timeOf } from './flags.js';
 import type { ImagesResult } from './images-command.js';
+import { memoryFlags } from './memory-flags.js';
 import { Players } from './players.js';
 import { FILE_SYSTEMS, type FileSystem } from './power/powered-disk.js';
 import type { Level } from './processes/arena.js';
@@ -194,8 +195,9 @@ async function simulate(first: number): Promise<Played> {
 
 /** In a process of its own: here are the clients of the real clusters. */
 async function cutStore(seed: number): Promise<Played> {
-  const program = [process.execPath, compiled('src/cli/main.js'), 'torture', 'images', '--seed', `${seed}`, '--json'];
-  const child = spawn('nice', ['-n', `${BEHIND}`, ...program], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const program = [process.execPath, ...memoryFlags(), compiled('src/cli/main.js')];
+  const args = ['torture', 'images', '--seed', `${seed}`, '--json'];
+  const child = spawn('nice', ['-n', `${BEHIND}`, ...program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(child, 'close') as Promise<[code: number | null, signal: string | null]>;
   const said = await text(child.stdout);
   const [code, signal] = await ended;

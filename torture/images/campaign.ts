@@ -224,7 +224,7 @@ class Run {
 
   /** The same bytes with the same promises are checked once. */
   #isNew(image: Image, history: History): boolean {
-    const hash = createHash('md5').update(String(history.version));
+    const hash = createHash('sha1').update(String(history.version));
     for (const [path, bytes] of image) hash.update(path).update(String(bytes.length)).update(bytes);
     const key = hash.digest('base64');
     if (this.#seen.has(key)) return false;
