@@ -63,7 +63,7 @@ export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promis
   const onProgress = (text: string): void => status.show(`${duration((performance.now() - beganMs) / 1000)}  ${text}`);
   const findings = await examine();
   const levels: LevelOutcome[] = [
-    await simulated(seed, budgetMs * SIM_SHARE, onProgress),
+    await simulated(seed, budgetMs * SIM_SHARE, out, onProgress),
     await imagined(seed, budgetMs * IMAGES_SHARE, onProgress),
   ];
   for (const [i, level] of LEVELS.entries()) {
@@ -75,7 +75,12 @@ export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promis
   return { seed, tookMs: performance.now() - beganMs, levels };
 }
 
-async function simulated(seed: number, budgetMs: number, onProgress: (text: string) => void): Promise<LevelOutcome> {
+async function simulated(
+  seed: number,
+  budgetMs: number,
+  out: string,
+  onProgress: (text: string) => void,
+): Promise<LevelOutcome> {
   const jobs = availableParallelism();
   const players = new Players(jobs);
   try {
@@ -87,7 +92,10 @@ async function simulated(seed: number, budgetMs: number, onProgress: (text: stri
     const { seeds, faults, acknowledged, tookMs, failures } = played;
     const did = `${whole(seeds)} simulated clusters, a minute each; faults ${whole(faults)}`;
     const [failed] = failures;
-    const failure = failed && { kind: failed.kind, text: failureText(failed, versionLine()) };
+    const failure = failed && {
+      kind: failed.kind,
+      text: failureText(await players.recorded(failed, out), versionLine()),
+    };
     return { level: 'sim', did, acknowledged, tookMs, ...(failure !== undefined && { failure }) };
   } finally {
     players.close();

@@ -27,6 +27,7 @@ export type { MachineTrial, SeededRandom, TrialClient } from './sim/machine-tria
 export {
   type FailedRun,
   type MachineReport,
+  type RunOptions,
   SIMULATION_DEFAULTS,
   SimulationError,
   simulate,

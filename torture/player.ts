@@ -7,14 +7,14 @@ import type { Outcome, Run } from './players.js';
 import type { SimulationReport } from './sim/cluster-simulation.js';
 import { SimulationError, simulate } from './simulate.js';
 
-async function play({ seed, options, twice }: Run): Promise<Outcome> {
+async function play({ seed, options, twice, keepIn }: Run): Promise<Outcome> {
   const before = process.cpuUsage();
   const ended = (report: SimulationReport): Outcome => {
     const { user, system } = process.cpuUsage(before);
     return { report, cpuMs: (user + system) / 1000 };
   };
   try {
-    const report = await simulate(seed, options);
+    const report = await simulate(seed, { ...options, ...(keepIn && { keepIn }) });
     if (!twice) return ended(report);
     const again = await simulate(seed, options);
     if (again.trace === report.trace) return ended(report);

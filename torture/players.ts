@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { setPriority } from 'node:os';
+import { join } from 'node:path';
 import { compiled } from '../bench/package-root.js';
 import { memoryFlags } from './memory-flags.js';
 import type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
@@ -15,6 +16,8 @@ export interface Run {
   readonly options: SimulationOptions;
   /** Both runs must have the same trace. */
   readonly twice: boolean;
+  /** As of `simulate`. */
+  readonly keepIn?: string;
 }
 
 export type Outcome =
@@ -25,6 +28,10 @@ export type Outcome =
 /** No event of the simulation may take this long; a whole run takes seconds. */
 const RUN_MAX_MS = 10 * 60_000;
 const ERROR_TEXT_MAX = 8000;
+
+export function folderOf(seed: number): string {
+  return `sim-${seed}`;
+}
 
 export class Players {
   readonly #idle: Player[];
@@ -46,6 +53,15 @@ export class Players {
       if (next === undefined) this.#idle.push(player);
       else next(player);
     }
+  }
+
+  /** Plays it once more for its timeline, which is left in a folder of `out`. What failed stays what it was, whatever comes of that. */
+  async recorded(failed: FailedRun, out: string, name = folderOf(failed.seed)): Promise<FailedRun> {
+    const { seed, options, step } = failed;
+    // Its process died or hung, and would again.
+    if (step === 0) return failed;
+    const { failure } = await this.play({ seed, options, twice: false, keepIn: join(out, name) });
+    return failure?.folder === undefined ? failed : { ...failed, folder: failure.folder };
   }
 
   close(): void {

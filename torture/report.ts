@@ -2,6 +2,7 @@
 import Table from 'cli-table3';
 import { count, duration, whole } from '../bench/report/format.js';
 import { PLAIN } from '../bench/report/table.js';
+import { replayLine } from './replay-line.js';
 import type { Played } from './seeds.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';
 import { type FailedRun, SIMULATION_DEFAULTS } from './simulate.js';
@@ -57,7 +58,7 @@ export function missing({ seeds, failures, happened }: Played, options: Simulati
 }
 
 export function failureText(run: FailedRun, version: string): string {
-  const { seed, kind, message, options, step, simulatedMs, struck, log } = run;
+  const { seed, kind, message, options, step, simulatedMs, struck, log, folder } = run;
   const faults = struck.map(([number, fault]) => `${number} ${fault}`).join(', ');
   return [
     `FAILED (${kind}): seed ${seed}: ${message}`,
@@ -69,22 +70,11 @@ export function failureText(run: FailedRun, version: string): string {
     `options  ${JSON.stringify(options)}`,
     `step     ${step}, ${(simulatedMs / 1000).toFixed(3)} simulated seconds after the start`,
     `faults   ${faults === '' ? 'none' : faults}`,
+    ...(folder === undefined ? [] : [leftLine(folder)]),
     `replay   ${replayLine(run)}`,
   ].join('\n');
 }
 
-const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) => string | number | undefined])[] = [
-  ['--seconds', ({ simulatedMs }) => simulatedMs / 1000],
-  ['--fault-every', ({ faultEveryMs }) => faultEveryMs / 1000],
-  ['--appends', ({ appendsPerSecond }) => appendsPerSecond],
-  ['--nodes', ({ nodes }) => nodes],
-  ['--partitions', ({ partitions }) => partitions],
-  ['--clients', ({ clients }) => clients],
-  ['--only-faults', ({ onlyFaults }) => (onlyFaults === undefined ? undefined : onlyFaults.join(',') || 'none')],
-];
-
-/** Names every option: the same run, whatever the defaults are by then. */
-export function replayLine({ seed, options }: Pick<FailedRun, 'seed' | 'options'>): string {
-  const flags = FLAGS.map(([flag, of]) => [flag, of(options)]).filter(([, value]) => value !== undefined);
-  return `npx varve torture sim --seed ${seed} ${flags.flat().join(' ')}`;
+export function leftLine(folder: string): string {
+  return `left in  ${folder}: timeline.html, timeline.json, history.jsonl`;
 }

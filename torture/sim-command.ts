@@ -1,17 +1,20 @@
 /** `varve torture sim`: what its flags mean, what is shown meanwhile, how it ends. */
+import { mkdirSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
+import { join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { VarveError } from '../src/errors.js';
 import { about, EXIT_CODES, EXIT_HELP, INTERRUPTED, NOT_COVERED, versionLine } from './exit.js';
 import { decimal, MAX_SEED, newSeed, number, numbersOf, rangeOf, positiveTimeOf, seedOf } from './flags.js';
-import { Players } from './players.js';
+import { folderOf, Players, type Run } from './players.js';
+import { replayLine } from './replay-line.js';
 import {
   coverageTable,
   densityLine,
   failureText,
+  leftLine,
   missing,
   progressLine,
-  replayLine,
   SEEDS_FOR_COVERAGE,
 } from './report.js';
 import { type Played, playSeeds, type SeedsPlan } from './seeds.js';
@@ -29,6 +32,8 @@ interface SimFlags {
   readonly budget?: number;
   readonly failures: number;
   readonly shrink?: boolean;
+  readonly out: string;
+  readonly keep?: boolean;
   readonly json?: boolean;
   readonly seconds?: number;
   readonly faultEvery?: number;
@@ -55,6 +60,8 @@ export function simCommand(): Command {
     )
     .option('--failures <n>', 'go on until so many seeds have failed', number(1, 1_000_000), 1)
     .option('--shrink', 'look for the smallest run that fails like the first one that did; at most two minutes')
+    .option('--out <folder>', 'where the first run that failed leaves its timeline and history', 'varve-torture')
+    .option('--keep', 'the same of the run of --seed, also if it kept every promise')
     .option('--json', 'the result as one JSON object')
     .option('--seconds <s>', `simulated seconds of faults per seed (default: ${simulatedMs / 1000})`, decimal)
     .option(
@@ -88,6 +95,8 @@ async function sim(flags: SimFlags): Promise<void> {
   if (flags.seed !== undefined && flags.seeds !== undefined) {
     throw new VarveError('INVALID_CONFIG', '--seed and --seeds exclude each other: give one of them');
   }
+  const out = resolve(flags.out);
+  const keepIn = flags.keep ? keptFolder(out, flags.seed) : undefined;
   const isNew = flags.seed === undefined && flags.seeds === undefined;
   const [first, last] = flags.seeds ?? (isNew ? [newSeed(), MAX_SEED] : [flags.seed!, flags.seed!]);
   const options = resolveSimulation(first, optionsFrom(flags));
@@ -106,14 +115,18 @@ async function sim(flags: SimFlags): Promise<void> {
   const players = new Players(jobs);
   try {
     const onPlayed = (played: Played): void => status.show(progressLine(played));
-    const played = await playSeeds(players, { first, last, options, budgetMs, jobs, failures, signal, onPlayed });
+    const play = (run: Run) => players.play({ ...run, ...(keepIn && { keepIn }) });
+    const found = await playSeeds({ play }, { first, last, options, budgetMs, jobs, failures, signal, onPlayed });
     process.off('SIGINT', onInterrupt);
     status.close();
+    const [failure, ...others] = found.failures;
+    const played =
+      failure === undefined ? found : { ...found, failures: [await players.recorded(failure, out), ...others] };
     const smallest =
-      flags.shrink && !signal.aborted ? await smallestOf(players, played.failures[0], jobs, status) : undefined;
+      failure && flags.shrink && !signal.aborted ? await smallestOf(players, failure, jobs, status, out) : undefined;
+    if (keepIn !== undefined && failure === undefined && !json) process.stdout.write(`${leftLine(keepIn)}\n`);
     if (json) process.stdout.write(`${JSON.stringify({ ...about(), first, last, options, ...played, smallest })}\n`);
     else process.stdout.write(`${summaryOf(played, { first, last, options }, smallest)}\n`);
-    const [failure] = played.failures;
     if (failure !== undefined) process.exitCode = EXIT_CODES[failure.kind];
     else if (signal.aborted) process.exitCode = INTERRUPTED;
     else if (missing(played, options).length > 0) process.exitCode = NOT_COVERED;
@@ -123,12 +136,25 @@ async function sim(flags: SimFlags): Promise<void> {
   }
 }
 
-async function smallestOf(players: Players, failed: FailedRun | undefined, jobs: number, status: StatusLine) {
-  if (failed === undefined) return undefined;
+/** Made here: a player that cannot make it would look like a crash of the engine. */
+function keptFolder(out: string, seed: number | undefined): string {
+  if (seed === undefined) throw new VarveError('INVALID_CONFIG', '--keep is for one run: give its --seed');
+  const folder = join(out, folderOf(seed));
+  try {
+    mkdirSync(folder, { recursive: true });
+  } catch (cause) {
+    throw new VarveError('INVALID_CONFIG', `--out: ${(cause as Error).message}; name a folder that can be written`, {
+      cause,
+    });
+  }
+  return folder;
+}
+
+async function smallestOf(players: Players, failed: FailedRun, jobs: number, status: StatusLine, out: string) {
   const onSmaller = (run: FailedRun): void => status.show(`smaller: ${replayLine(run)}`);
   const smallest = await shrink(players, failed, { jobs, budgetMs: SHRINK_MS, onSmaller });
   status.close();
-  return smallest;
+  return players.recorded(smallest, out, `${folderOf(failed.seed)}-smallest`);
 }
 
 function summaryOf(

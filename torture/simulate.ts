@@ -4,6 +4,8 @@ import { checkOptionNames } from '../src/option-names.js';
 import { shown } from '../src/shown.js';
 import { decideFailpoints } from '../src/buggify.js';
 import type { StateMachine } from '../src/machine/state-machine.js';
+import { replayLine } from './replay-line.js';
+import { SimRecording } from './sim-recording.js';
 import { ClusterSimulation, type SimulationOptions, type SimulationReport } from './sim/cluster-simulation.js';
 import { SeededFailpoints } from './sim/failpoints.js';
 import type { MachineTrial } from './sim/machine-trial.js';
@@ -42,8 +44,20 @@ export interface FailedRun {
   readonly struck: SimulationReport['struck'];
   /** What happened last in the cluster, a line each. */
   readonly log: readonly string[];
+  /** Where its timeline and its history are, if they were kept. */
+  readonly folder?: string;
 }
 
+/** What is played, and whether it is recorded. */
+export interface RunOptions extends Partial<SimulationOptions> {
+  /**
+   * A folder, made if need be, in which the run leaves `timeline.html`, `timeline.json` and `history.jsonl`, however it ends. The run is the
+   * same with it and without. Default: nothing is written.
+   */
+  readonly keepIn?: string;
+}
+
+/** A simulated run has failed; `run` has what is needed to play it again. */
 export class SimulationError extends Error {
   readonly run: FailedRun;
 
@@ -55,9 +69,12 @@ export class SimulationError extends Error {
 }
 
 /** @throws VarveError INVALID_ARGUMENT for options that cannot be */
-export function resolveSimulation(seed: number, options: Partial<SimulationOptions>): SimulationOptions {
-  const names = [...Object.keys(SIMULATION_LIMITS), 'onlyFaults'];
-  checkOptionNames(options, names);
+export function resolveSimulation(seed: number, given: RunOptions): SimulationOptions {
+  const names = [...Object.keys(SIMULATION_LIMITS), 'onlyFaults', 'keepIn'];
+  checkOptionNames(given, names);
+  const { keepIn, ...options } = given;
+  if (keepIn !== undefined && (typeof keepIn !== 'string' || keepIn === ''))
+    throw new VarveError('INVALID_ARGUMENT', `keepIn: ${shown(keepIn)} is no path of a folder`);
   checkWhole('seed', seed, 0, MAX_SEED);
   for (const [name, [min, max]] of Object.entries(SIMULATION_LIMITS)) {
     const value = options[name as keyof typeof SIMULATION_LIMITS];
@@ -81,9 +98,8 @@ function checkWhole(name: string, value: unknown, min: number, max: number): voi
  *   and how to replay it
  * @throws VarveError INVALID_ARGUMENT
  */
-export async function simulate(seed: number, options: Partial<SimulationOptions> = {}): Promise<SimulationReport> {
-  const resolved = resolveSimulation(seed, options);
-  return run(seed, resolved, new ClusterSimulation(seed, resolved));
+export async function simulate(seed: number, options: RunOptions = {}): Promise<SimulationReport> {
+  return run(seed, options);
 }
 
 /** A report of `simulateMachine`. */
@@ -112,7 +128,7 @@ const MACHINE_DEFAULTS = {
 export async function simulateMachine<Machine extends StateMachine>(
   seed: number,
   trial: MachineTrial<Machine>,
-  options: Partial<SimulationOptions> = {},
+  options: RunOptions = {},
 ): Promise<MachineReport> {
   if (typeof trial?.create !== 'function' || typeof trial.client !== 'function') {
     throw new VarveError(
@@ -120,30 +136,39 @@ export async function simulateMachine<Machine extends StateMachine>(
       'the trial needs two functions: create() makes a machine, client() is what a client does',
     );
   }
-  const resolved = resolveSimulation(seed, { ...MACHINE_DEFAULTS, ...options });
   const failpoints = new SeededFailpoints(seed);
   decideFailpoints(failpoints.decide);
   try {
-    const simulation = new ClusterSimulation(seed, resolved, trial as unknown as MachineTrial<StateMachine>);
-    return { ...(await run(seed, resolved, simulation)), failpoints: failpoints.counts };
+    const report = await run(seed, { ...MACHINE_DEFAULTS, ...options }, trial as unknown as MachineTrial<StateMachine>);
+    return { ...report, failpoints: failpoints.counts };
   } finally {
     decideFailpoints(undefined);
   }
 }
 
-async function run(
-  seed: number,
-  resolved: SimulationOptions,
-  simulation: ClusterSimulation,
-): Promise<SimulationReport> {
-  try {
-    return await simulation.run();
-  } catch (error) {
-    const { message } = error as Error;
-    const kind = error instanceof RunError ? error.kind : 'correctness';
-    throw new SimulationError(
-      { seed, options: resolved, kind, message, ...simulation.position, log: simulation.log },
-      error,
+async function run(seed: number, given: RunOptions, trial?: MachineTrial<StateMachine>): Promise<SimulationReport> {
+  const options = resolveSimulation(seed, given);
+  const { keepIn: folder } = given;
+  const recording = folder === undefined ? undefined : new SimRecording(folder);
+  const keep = (outcome: FailedRun | SimulationReport, verdict: string): void => {
+    // No command knows somebody else's machine.
+    const replay =
+      trial === undefined
+        ? replayLine({ seed, options })
+        : `simulateMachine(${seed}, trial, ${JSON.stringify(options)})`;
+    recording?.write(
+      { title: `simulated cluster, seed ${seed}`, isFailed: 'kind' in outcome, text: `${replay}\n${verdict}` },
+      outcome,
     );
-  }
+  };
+  const simulation = new ClusterSimulation(seed, options, trial, recording);
+  const report = await simulation.run().catch((error: Error) => {
+    const kind = error instanceof RunError ? error.kind : 'correctness';
+    const { position, log } = simulation;
+    const failed = { seed, options, kind, message: error.message, ...position, log, ...(folder && { folder }) };
+    keep(failed, `FAILED (${kind}): ${error.message}`);
+    throw new SimulationError(failed, error);
+  });
+  keep(report, 'every promise was kept');
+  return report;
 }

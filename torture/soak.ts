@@ -189,7 +189,7 @@ async function simulate(first: number): Promise<Played> {
     onPlayed: () => {},
   });
   const [failed] = failures;
-  const failure = failed && { ...failed, text: failureText(failed, versionLine()) };
+  const failure = failed && { ...failed, text: failureText(await players.recorded(failed, folder), versionLine()) };
   return { last: first + seeds - 1, acknowledged, happened: { faults }, ...(failure && { failure }) };
 }
 

@@ -2,9 +2,12 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
+import { plantMutant } from '../../bench/kill/mutant.js';
 import { whyNoPowerCut } from '../../torture/power/powered-disk.js';
+import type { TimelineData } from '../../torture/timeline.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
@@ -26,6 +29,34 @@ test('a seed is played again with the same trace, and the result can be had as J
   expect(first.stdout).toMatch(/^every promise was kept$/m);
 });
 
+test('a run that is kept is the same run, and its timeline has leaders, logs, faults and acknowledgements', () => {
+  const out = temporaryDirectory();
+  const run = ['sim', '--seed', '3', '--seconds', '12', '--nodes', '3', '--partitions', '1', '--out', out, '--json'];
+  const plain = JSON.parse(torture(...run).stdout);
+  expect(readdirSync(out)).toEqual([]);
+  expect(JSON.parse(torture(...run, '--keep').stdout).trace).toBe(plain.trace);
+  const timeline: TimelineData = JSON.parse(readFileSync(join(out, 'sim-3', 'timeline.json'), 'utf8')).timeline;
+  expect(timeline.endMs).toBe(Math.round(plain.simulatedMs));
+  expect(timeline.leaders['t-0']).not.toEqual([]);
+  expect(Object.keys(timeline.logs['t-0']!)).toEqual(['1', '2', '3']);
+  expect(timeline.faults.filter(({ fault }) => fault.startsWith('fault '))).toHaveLength(plain.faults);
+  expect(Math.max(...timeline.acknowledged)).toBeGreaterThan(0);
+  expect(spawnSync(process.execPath, [PROGRAM, 'check', join(out, 'sim-3', 'history.jsonl')]).status).toBe(0);
+});
+
+test('a run that must fail does: with a planted bug the exit code is 10, a timeline is left, and its line replays it', () => {
+  const folder = temporaryDirectory();
+  const program = plantMutant('leader-alone', join(folder, 'mutant'));
+  const varve = (args: string) =>
+    spawnSync(process.execPath, [program, ...args.split(' ')], { cwd: folder, encoding: 'utf8' });
+  const { status, stdout } = varve('torture sim --seed 1');
+  expect(status, stdout).toBe(10);
+  const line = /^replay +npx varve (.*)$/m.exec(stdout)![1]!;
+  const left = /^left in +(.*): timeline/m.exec(stdout)![1]!;
+  expect(readFileSync(join(left, 'timeline.html'), 'utf8')).toContain(`${line}\nFAILED (correctness)`);
+  expect(varve(line).stdout).toContain(stdout.slice(0, stdout.indexOf('\nreplay ')));
+});
+
 test.each(['1-5', '9..1'])('--seeds %s is answered with the form of a range', (seeds) => {
   expect(torture('sim', '--seeds', seeds).stderr).toContain('1..10000');
 });
@@ -36,6 +67,8 @@ test.each([
   ['--budget', 'soon'],
   ['--nodes', '0'],
   ['--sed', '1'],
+  ['--keep', '--seeds', '1..2'],
+  ['--out', '/dev/null/x', '--keep', '--seed', '1'],
 ])('%s %s is refused with exit code 2 and one line', (...args) => {
   const { status, stdout, stderr } = torture('sim', ...args);
   expect(status, stderr).toBe(2);

@@ -1,7 +1,7 @@
 // `simulate` of varve/torture: what it returns, what it throws, what it refuses.
 import { afterEach, expect, test, vi } from 'vitest';
 import { SimulationError, simulate } from '../../torture/main.js';
-import { replayLine } from '../../torture/report.js';
+import { replayLine } from '../../torture/replay-line.js';
 import { PartitionReferee } from '../../torture/sim/cluster-referee.js';
 import { EventLoop } from '../../torture/sim/event-loop.js';
 

@@ -4,7 +4,7 @@
  *   start ── load ── strike, strike … ── everything mended ── all partitions written to ── all answered ── all replicas equal
  *     ── all consumers at the end ── read once more ── stopped ── the files of every node compared ── the checker's verdict on the history
  */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cleanup } from '../../bench/cleanup.js';
@@ -12,8 +12,10 @@ import { checkHistoryFile } from '../../src/checker/history-file.js';
 import type { Permitted } from '../../src/checker/anomaly.js';
 import { VarveError } from '../../src/errors.js';
 import { Prng } from '../prng.js';
-import { about, versionLine } from '../exit.js';
+import { versionLine } from '../exit.js';
 import { type FailureKind, RunError } from '../sim/outcome.js';
+import { writeTimeline } from '../timeline-page.js';
+import { Timeline } from '../timeline.js';
 import { allOf, recordOpenings } from './arena.js';
 import { HistoryRecorder } from './history-recorder.js';
 import { NEMESES } from './nemeses.js';
@@ -22,8 +24,6 @@ import { PATIENCE_MS, ProcessCluster } from './process-cluster.js';
 import { recordReplicas } from './replica-files.js';
 import { Observer } from './observer.js';
 import { attackFailureText, attackReplayLine } from './report.js';
-import { Timeline } from './timeline.js';
-import { timelinePage } from './timeline-page.js';
 import { partitionOf } from './topics.js';
 import { type Tally, Workload } from './workload.js';
 
@@ -79,7 +79,7 @@ export async function attack(plan: Plan, ground: AttackGround): Promise<AttackRe
 class Attack {
   readonly #plan: Plan;
   readonly #ground: AttackGround;
-  readonly #timeline = new Timeline();
+  readonly #timeline = new Timeline(() => performance.now());
   readonly #history: HistoryRecorder;
   readonly #happened: Record<string, number> = {};
   readonly #beganMs = performance.now();
@@ -121,7 +121,6 @@ class Attack {
 
   #draw(report: AttackReport): void {
     const { plan } = report;
-    const timeline = this.#timeline.data;
     const story = {
       title: `varve torture ${plan.options.level}, seed ${plan.seed}`,
       isFailed: isFailed(report),
@@ -129,8 +128,7 @@ class Attack {
         ? attackFailureText(report, versionLine())
         : `${attackReplayLine(plan)}\nevery promise was kept`,
     };
-    writeFileSync(join(this.#ground.folder, 'timeline.html'), timelinePage(story, timeline));
-    writeFileSync(join(this.#ground.folder, 'timeline.json'), JSON.stringify({ ...about(), ...report, timeline }));
+    writeTimeline(this.#ground.folder, story, report, this.#timeline.data);
   }
 
   async #play(): Promise<void> {

@@ -217,7 +217,12 @@ export class ClusterFaults {
     this.struck.push([number, fault]);
     const others = nodes.filter((each) => each !== node);
     const struck = fault === 'power-cut-of-all' ? nodes : fault === 'left-behind' ? others : [node];
-    history.add({ op: 'fault', fault: NAMES[fault], nodes: struck.map(({ id }) => id) });
+    history.add({
+      op: 'fault',
+      fault: NAMES[fault],
+      nodes: struck.map(({ id }) => id),
+      note: `fault ${number}: ${fault}`,
+    });
     note(`fault ${number}: ${fault} (node ${node.id})`);
     switch (fault) {
       case 'kill':

@@ -36,6 +36,7 @@ import { SimNode } from './sim-node.js';
 import { SimOperator } from './sim-operator.js';
 import { SimTopics } from './sim-topics.js';
 import { ModelledPartition, ReplicaWatch } from './watched-core.js';
+import { sampleOf, type Witness } from './witness.js';
 
 const CLUSTER_ID = 'sim';
 const PORT = 1000;
@@ -124,11 +125,13 @@ export class ClusterSimulation {
   readonly #keyed: KeyedTopic | undefined;
   readonly #trial: MachineUnderTrial | undefined;
   readonly #options: SimulationOptions;
+  readonly #witness: Witness | undefined;
   #failure: { readonly error: unknown } | undefined;
   #phase: 'safety' | 'liveness' | 'over' = 'safety';
 
-  constructor(seed: number, options: SimulationOptions, trial?: MachineTrial<StateMachine>) {
+  constructor(seed: number, options: SimulationOptions, trial?: MachineTrial<StateMachine>, witness?: Witness) {
     this.seed = seed;
+    this.#witness = witness;
     this.#options = options;
     this.#random = new Prng(seed);
     const random = this.#random;
@@ -145,7 +148,7 @@ export class ClusterSimulation {
     const retentionBytes = random.pick([-1, 1024 * KIB]);
     const hasRetention = retentionBytes > 0;
     const topic = { flush: this.#flush, replicas: ids, ...(hasRetention && { retentionBytes }) };
-    this.#history = new SimHistory(() => this.#loop.now, names, topic);
+    this.#history = new SimHistory(() => this.#loop.now, names, topic, witness);
     this.#referees = names.map((name) => new PartitionReferee(name, count, this.#history, hasRetention));
     const countBy = this.#flush === 'sync' ? 'durable' : 'written';
     this.#modelled = this.#referees.map((referee) => new ModelledPartition(countBy, referee));
@@ -273,6 +276,11 @@ export class ClusterSimulation {
   #observe(node: SimNode): void {
     const running = node.node;
     if (running === undefined) return;
+    this.#witness?.replicas(
+      this.#loop.now,
+      node.id,
+      this.#referees.map((_, partition) => sampleOf(running.replica(TOPIC, partition))),
+    );
     for (const [partition, referee] of this.#referees.entries()) {
       const isRotten = this.#rot.isExpected(node, partition);
       referee.observe(node.id, running.replica(TOPIC, partition), node.wasKilled, isRotten);

@@ -9,6 +9,7 @@ import { HistoryChecker } from '../../src/checker/history-checker.js';
 import type { Operation, PartitionSettings, TimedOperation } from '../../src/checker/operation.js';
 import { forEachRecord } from '../../src/record/decode.js';
 import { batchSizeAt, epochAt, isControlAt } from '../../src/record/record-batch.js';
+import type { Witness } from './witness.js';
 
 const ABOUT_ORDER: ReadonlySet<string> = new Set(['nonmonotonic-send', 'epoch-regression']);
 /** Where an operator let another history lead, what was there before contradicts what came after. */
@@ -30,9 +31,16 @@ export class SimHistory {
   /** Where a leader may not know what a producer wrote, by partition: below this offset. */
   readonly #forgottenBelow = new Map<string | number, number>();
   readonly #now: () => number;
+  readonly #witness: Witness | undefined;
 
   /** @param now simulated time */
-  constructor(now: () => number, partitions: readonly string[], topic: Omit<PartitionSettings, 'op' | 'partition'>) {
+  constructor(
+    now: () => number,
+    partitions: readonly string[],
+    topic: Omit<PartitionSettings, 'op' | 'partition'>,
+    witness?: Witness,
+  ) {
+    this.#witness = witness;
     this.#now = now;
     this.#add({ op: 'history', version: 1 });
     for (const partition of partitions) this.#add({ op: 'partition', partition, ...topic });
@@ -56,6 +64,7 @@ export class SimHistory {
 
   #add(operation: Operation): void {
     this.#lines++;
+    this.#witness?.operation(operation);
     this.#checker.add(operation);
   }
 

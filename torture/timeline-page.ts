@@ -1,6 +1,9 @@
 /** The timeline of one run as a page that needs nothing else: opens from disk, in the dark and without a script. */
-import { escapeHtml } from '../../bench/report/elements.js';
-import { STYLE } from '../../bench/report/style.js';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { escapeHtml } from '../bench/report/elements.js';
+import { STYLE } from '../bench/report/style.js';
+import { about } from './exit.js';
 import { BUCKET_MS, type Reach, type TimelineData } from './timeline.js';
 
 const WIDTH = 1000;
@@ -25,7 +28,13 @@ export interface TimelineStory {
   readonly text: string;
 }
 
-export function timelinePage({ title, isFailed, text }: TimelineStory, data: TimelineData): string {
+/** timeline.html, and timeline.json with the same and all of `outcome`. */
+export function writeTimeline(folder: string, story: TimelineStory, outcome: object, timeline: TimelineData): void {
+  writeFileSync(join(folder, 'timeline.html'), timelinePage(story, timeline));
+  writeFileSync(join(folder, 'timeline.json'), JSON.stringify({ ...about(), ...outcome, timeline }));
+}
+
+function timelinePage({ title, isFailed, text }: TimelineStory, data: TimelineData): string {
   const nodes = Object.keys(data.answered).map(Number);
   const legend = nodes.map((node) => `<span><i style="background:${colourOf(node)}"></i>node ${node}</span>`).join('');
   return `<!doctype html>
@@ -66,7 +75,7 @@ function drawing(data: TimelineData, nodes: readonly number[]): string {
       );
     for (const { fault, nodes: struck, fromMs, toMs } of data.faults) {
       if (!struck.includes(node)) continue;
-      const title = `${fault} at ${seconds(fromMs)}, for ${seconds(toMs - fromMs)}`;
+      const title = `${escapeHtml(fault)} at ${seconds(fromMs)}, for ${seconds(toMs - fromMs)}`;
       parts.push(
         `<rect class="fault" ${span(fromMs, toMs)} y="${y}" height="${LANE - 4}"><title>${title}</title></rect>`,
       );
@@ -102,7 +111,7 @@ function* grid(endMs: number, x: (ms: number) => number, height: number): Genera
 }
 
 function bars(counts: readonly number[], y: number, x: (ms: number) => number): string[] {
-  const most = Math.max(1, ...counts);
+  const most = counts.reduce((a, b) => Math.max(a, b), 1);
   return counts.flatMap((count, i) => {
     if (count === 0) return [];
     const height = round((CHART * count) / most);
@@ -114,7 +123,9 @@ function bars(counts: readonly number[], y: number, x: (ms: number) => number): 
 
 /** Steps: a log is as long as it was until it is told to be longer. */
 function curves(logs: TimelineData['logs'][string], y: number, x: (ms: number) => number, endMs: number): string[] {
-  const highest = Math.max(1, ...Object.values(logs).flatMap((reaches) => reaches.map(({ logEnd }) => logEnd)));
+  const highest = Object.values(logs)
+    .flat()
+    .reduce((most, { logEnd }) => Math.max(most, logEnd), 1);
   const at = (offset: number): number => round(y + CHART - (CHART * offset) / highest);
   const line = (reaches: readonly Reach[], of: (reach: Reach) => number): string =>
     `${reaches.map((reach, i) => `${i === 0 ? 'M' : 'H'}${x(reach.ms)}${i === 0 ? ',' : 'V'}${at(of(reach))}`).join('')}H${x(endMs)}`;

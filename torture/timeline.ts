@@ -1,15 +1,17 @@
 /**
  * What happened in a run, for people who look for the reason of a failure: who led when, what was done to whom, how long each log was
  * and how much of it committed, how much was acknowledged. It takes what the history is told, and what nodes say of themselves when they
- * are asked a few times a second. Times are milliseconds since the run began.
+ * are asked: real ones a few times a second, simulated ones after each event. Times are milliseconds since the run began.
  */
-import type { NodeStatus } from '../../src/cluster/status.js';
-import type { Operation } from '../../src/checker/operation.js';
+import type { PartitionStatus } from '../src/cluster/status.js';
+import type { Operation } from '../src/checker/operation.js';
 
 /** Of one entry of `acknowledged`. */
 export const BUCKET_MS = 250;
 /** Longer than the time between two questions to a node that is well. */
 const ANSWER_GAP_MS = 1000;
+
+export type ReplicaSample = Pick<PartitionStatus, 'topic' | 'partition' | 'role' | 'term' | 'logEnd' | 'highWatermark'>;
 
 export interface Leadership {
   readonly node: number;
@@ -50,28 +52,44 @@ export interface TimelineData {
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 export class Timeline {
-  readonly #beganMs = performance.now();
+  readonly #now: () => number;
+  readonly #beganMs: number;
   readonly #faults: TimelineFault[] = [];
   readonly #answered: Record<string, [number, number][]> = {};
   readonly #leaders: Record<string, Mutable<Leadership>[]> = {};
   readonly #logs: Record<string, Record<string, Reach[]>> = {};
   readonly #acknowledged: number[] = [];
 
+  /** @param now the clock of the history */
+  constructor(now: () => number) {
+    this.#now = now;
+    this.#beganMs = now();
+  }
+
   /** An operation as the history has it. */
   take(operation: Operation): void {
     if (operation.op === 'fault') {
       const { fault, nodes = [], begin = operation.time, time } = operation;
-      this.#faults.push({ fault, nodes: nodes.map(Number), fromMs: this.#at(begin), toMs: this.#at(time) });
+      // What the checker has no word for may have a note that says it.
+      this.#faults.push({
+        fault: typeof operation.note === 'string' ? operation.note : fault,
+        nodes: nodes.map(Number),
+        fromMs: this.#at(begin),
+        toMs: this.#at(time),
+      });
     } else if (operation.op === 'send' && operation.outcome === 'ok' && operation.acks !== 0) {
       const bucket = Math.floor(this.#at(operation.time) / BUCKET_MS);
       while (this.#acknowledged.length <= bucket) this.#acknowledged.push(0);
-      this.#acknowledged[bucket]!++;
+      this.#acknowledged[bucket]! += operation.values?.length ?? 1;
     }
   }
 
   /** @returns leaderships that nobody had told of before */
-  sample(node: number, status: NodeStatus): { readonly partition: string; readonly epoch: number }[] {
-    const ms = this.#at(performance.now());
+  sample(
+    node: number,
+    status: { readonly partitions: readonly ReplicaSample[] },
+  ): { readonly partition: string; readonly epoch: number }[] {
+    const ms = this.#at(this.#now());
     this.#answers(node, ms);
     const news: { partition: string; epoch: number }[] = [];
     for (const { topic, partition, role, term: epoch, logEnd, highWatermark } of status.partitions) {
@@ -95,7 +113,7 @@ export class Timeline {
   get data(): TimelineData {
     return {
       beganMs: this.#beganMs,
-      endMs: this.#at(performance.now()),
+      endMs: this.#at(this.#now()),
       faults: this.#faults,
       answered: this.#answered,
       leaders: this.#leaders,

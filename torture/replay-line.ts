@@ -1,0 +1,18 @@
+/** The command that plays a simulated run again. */
+import type { SimulationOptions } from './sim/cluster-simulation.js';
+
+const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) => string | number | undefined])[] = [
+  ['--seconds', ({ simulatedMs }) => simulatedMs / 1000],
+  ['--fault-every', ({ faultEveryMs }) => faultEveryMs / 1000],
+  ['--appends', ({ appendsPerSecond }) => appendsPerSecond],
+  ['--nodes', ({ nodes }) => nodes],
+  ['--partitions', ({ partitions }) => partitions],
+  ['--clients', ({ clients }) => clients],
+  ['--only-faults', ({ onlyFaults }) => (onlyFaults === undefined ? undefined : onlyFaults.join(',') || 'none')],
+];
+
+/** Names every option: the same run, whatever the defaults are by then. */
+export function replayLine({ seed, options }: { readonly seed: number; readonly options: SimulationOptions }): string {
+  const flags = FLAGS.map(([flag, of]) => [flag, of(options)]).filter(([, value]) => value !== undefined);
+  return `npx varve torture sim --seed ${seed} ${flags.flat().join(' ')}`;
+}
