@@ -37,6 +37,16 @@ export function numbersOf(text: string): number[] {
   return text === 'none' ? [] : text.split(',').map(number(1, Number.MAX_SAFE_INTEGER));
 }
 
+/** Some of these names, separated by commas. */
+export function someOf<Name extends string>(names: readonly Name[]): (text: string) => Name[] {
+  return (text) =>
+    text.split(',').map((word) => {
+      const name = names.find((each) => each === word);
+      if (name === undefined) throw new InvalidArgumentError(`"${word}" is none of ${names.join(', ')}.`);
+      return name;
+    });
+}
+
 export function decimal(text: string): number {
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
   throw new InvalidArgumentError('give a number of seconds.');

@@ -21,6 +21,7 @@ export {
 } from './power/powered-disk.js';
 export type { Conditions, Direction, NodePlace } from './processes/cluster-network.js';
 export { PacketNetwork, whyNoPackets } from './processes/packet-network.js';
+export { FAULTS as faults, type Fault as SimulatedFault, type FaultCounts } from './sim/cluster-faults.js';
 export type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
 export type { FailureKind } from './sim/outcome.js';
 export type { MachineTrial, SeededRandom, TrialClient } from './sim/machine-trial.js';

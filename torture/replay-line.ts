@@ -8,6 +8,7 @@ const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) 
   ['--nodes', ({ nodes }) => nodes],
   ['--partitions', ({ partitions }) => partitions],
   ['--clients', ({ clients }) => clients],
+  ['--only', ({ faults }) => faults?.join()],
   ['--only-faults', ({ onlyFaults }) => (onlyFaults === undefined ? undefined : onlyFaults.join(',') || 'none')],
 ];
 

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { VarveError } from '../src/errors.js';
 import { about, EXIT_CODES, EXIT_HELP, INTERRUPTED, NOT_COVERED, versionLine } from './exit.js';
-import { decimal, MAX_SEED, newSeed, number, numbersOf, rangeOf, positiveTimeOf, seedOf } from './flags.js';
+import { decimal, MAX_SEED, newSeed, number, numbersOf, rangeOf, positiveTimeOf, seedOf, someOf } from './flags.js';
 import { folderOf, Players, type Run } from './players.js';
 import { replayLine } from './replay-line.js';
 import {
@@ -19,6 +19,7 @@ import {
 } from './report.js';
 import { type Played, playSeeds, type SeedsPlan } from './seeds.js';
 import { shrink } from './shrink.js';
+import { FAULTS, type Fault } from './sim/cluster-faults.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';
 import { type FailedRun, resolveSimulation, SIMULATION_DEFAULTS } from './simulate.js';
 import { StatusLine } from './status-line.js';
@@ -41,6 +42,7 @@ interface SimFlags {
   readonly nodes?: number;
   readonly partitions?: number;
   readonly clients?: number;
+  readonly only?: readonly Fault[];
   readonly onlyFaults?: readonly number[];
 }
 
@@ -77,6 +79,7 @@ export function simCommand(): Command {
     .option('--nodes <n>', 'else the seed decides', number(1, 9))
     .option('--partitions <n>', 'else the seed decides', number(1, 100))
     .option('--clients <n>', 'client processes (default: 2)', number(1, 100))
+    .option('--only <list>', `only these kinds of faults, separated by commas: ${FAULTS.join(', ')}`, someOf(FAULTS))
     .option('--only-faults <list>', 'only these of the faults that the seed has in store: 3,7,12, or none', numbersOf)
     .addHelpText(
       'after',
@@ -185,7 +188,7 @@ function firstLine(text: string): string {
 }
 
 function optionsFrom(flags: SimFlags): Partial<SimulationOptions> {
-  const { seconds, faultEvery, appends, nodes, partitions, clients, onlyFaults } = flags;
+  const { seconds, faultEvery, appends, nodes, partitions, clients, only, onlyFaults } = flags;
   return {
     ...(seconds !== undefined && { simulatedMs: Math.round(1000 * seconds) }),
     ...(faultEvery !== undefined && { faultEveryMs: Math.round(1000 * faultEvery) }),
@@ -193,6 +196,7 @@ function optionsFrom(flags: SimFlags): Partial<SimulationOptions> {
     ...(nodes !== undefined && { nodes }),
     ...(partitions !== undefined && { partitions }),
     ...(clients !== undefined && { clients }),
+    ...(only !== undefined && { faults: only }),
     ...(onlyFaults !== undefined && { onlyFaults }),
   };
 }

@@ -6,6 +6,7 @@ import { decideFailpoints } from '../src/buggify.js';
 import type { StateMachine } from '../src/machine/state-machine.js';
 import { replayLine } from './replay-line.js';
 import { SimRecording } from './sim-recording.js';
+import { FAULTS } from './sim/cluster-faults.js';
 import { ClusterSimulation, type SimulationOptions, type SimulationReport } from './sim/cluster-simulation.js';
 import { SeededFailpoints } from './sim/failpoints.js';
 import type { MachineTrial } from './sim/machine-trial.js';
@@ -70,7 +71,7 @@ export class SimulationError extends Error {
 
 /** @throws VarveError INVALID_ARGUMENT for options that cannot be */
 export function resolveSimulation(seed: number, given: RunOptions): SimulationOptions {
-  const names = [...Object.keys(SIMULATION_LIMITS), 'onlyFaults', 'keepIn'];
+  const names = [...Object.keys(SIMULATION_LIMITS), 'faults', 'onlyFaults', 'keepIn'];
   checkOptionNames(given, names);
   const { keepIn, ...options } = given;
   if (keepIn !== undefined && (typeof keepIn !== 'string' || keepIn === ''))
@@ -81,7 +82,17 @@ export function resolveSimulation(seed: number, given: RunOptions): SimulationOp
     if (value !== undefined) checkWhole(name, value, min, max);
   }
   for (const number of options.onlyFaults ?? []) checkWhole('onlyFaults', number, 1, Number.MAX_SAFE_INTEGER);
+  if (options.faults !== undefined) checkFaults(options.faults);
   return { ...SIMULATION_DEFAULTS, ...options };
+}
+
+function checkFaults(faults: unknown): void {
+  const advice = `give a list of one or more of ${FAULTS.join(', ')}`;
+  if (!Array.isArray(faults) || faults.length === 0) throw new VarveError('INVALID_ARGUMENT', `faults: ${advice}`);
+  for (const name of faults) {
+    if (!FAULTS.includes(name))
+      throw new VarveError('INVALID_ARGUMENT', `faults: there is no ${shown(name)}; ${advice}`);
+  }
 }
 
 function checkWhole(name: string, value: unknown, min: number, max: number): void {

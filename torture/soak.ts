@@ -10,13 +10,13 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { availableParallelism, constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { InvalidArgumentError, Option } from 'commander';
+import { Option } from 'commander';
 import { compiled, packageRoot } from '../bench/package-root.js';
 import { script } from '../bench/script.js';
 import type { VarveError } from '../src/errors.js';
 import { cutsByPackets, examine, possibleOf, whyNoDisks } from './doctor.js';
 import { about, EXIT_CODES, versionLine } from './exit.js';
-import { seedOf, timeOf } from './flags.js';
+import { seedOf, someOf, timeOf } from './flags.js';
 import type { ImagesResult } from './images-command.js';
 import { memoryFlags } from './memory-flags.js';
 import { Players } from './players.js';
@@ -81,7 +81,7 @@ const command = script('soak', 'attack real and simulated clusters for a long ti
   )
   .option('--resume', 'go on where the last piece stopped, here or in docs/soak.json', false)
   .option('--docs', 'write what was done into docs/soak.json and docs/TESTING.md', false)
-  .option('--levels <list>', `some of ${SOAK_LEVELS.join()}`, levelsOf, [...SOAK_LEVELS])
+  .option('--levels <list>', `some of ${SOAK_LEVELS.join()}`, someOf(SOAK_LEVELS), [...SOAK_LEVELS])
   .option('--first <seed>', 'none before this one', seedOf, 1)
   .addHelpText(
     'after',
@@ -93,14 +93,6 @@ const command = script('soak', 'attack real and simulated clusters for a long ti
 Exit code: 0 every promise was kept; 2 a flag is wrong; 10, 11, 12 as of varve torture.`,
   )
   .action(main);
-
-function levelsOf(text: string): SoakLevel[] {
-  return text.split(',').map((name) => {
-    const level = SOAK_LEVELS.find((each) => each === name);
-    if (level === undefined) throw new InvalidArgumentError(`${name} is none of ${SOAK_LEVELS.join()}.`);
-    return level;
-  });
-}
 
 async function main(flags: Flags): Promise<void> {
   mkdirSync(folder, { recursive: true });

@@ -1,6 +1,6 @@
 // `simulate` of varve/torture: what it returns, what it throws, what it refuses.
 import { afterEach, expect, test, vi } from 'vitest';
-import { SimulationError, simulate } from '../../torture/main.js';
+import { faults, SimulationError, simulate } from '../../torture/main.js';
 import { replayLine } from '../../torture/replay-line.js';
 import { PartitionReferee } from '../../torture/sim/cluster-referee.js';
 import { EventLoop } from '../../torture/sim/event-loop.js';
@@ -46,4 +46,20 @@ test.each([
     code: 'INVALID_ARGUMENT',
     message: expect.stringContaining(message),
   });
+});
+
+test('only the kinds of faults strike that were asked for, and the line that replays it names them', async () => {
+  const options = {
+    ...SHORT,
+    faultEveryMs: 300,
+    appendsPerSecond: 4,
+    faults: faults.filter((name) => name.startsWith('power')),
+  };
+  const { struck } = await simulate(3, options);
+  expect(new Set(struck.map(([, fault]) => fault))).toEqual(new Set(['power-cut', 'power-cut-of-all']));
+  expect(replayLine({ seed: 3, options })).toContain(' --only power-cut,power-cut-of-all');
+});
+
+test.each([[[]], [['kil']], ['kill']])('faults: %j is answered with those that there are', async (given) => {
+  await expect(simulate(1, { faults: given as never })).rejects.toThrow(/^faults: .*one or more of kill, power-cut/);
 });

@@ -12,7 +12,11 @@ import { type SimNetwork, SLOW_LINK } from './sim-network.js';
 import type { SimNode } from './sim-node.js';
 import type { Choose } from './twin-file.js';
 
-export const FAULTS = [
+/**
+ * The kinds of faults that the simulator makes (docs/TESTING.md says what each does); the option `faults` takes some of them:
+ * `simulate(1, { faults: faults.filter((name) => name.startsWith('power')) })`.
+ */
+export const FAULTS = Object.freeze([
   'kill',
   'power-cut',
   'power-cut-of-all',
@@ -32,10 +36,10 @@ export const FAULTS = [
   'bit-rot',
   'file-lost',
   'left-behind',
-] as const;
+] as const);
+/** A kind of fault of the simulator. */
 export type Fault = (typeof FAULTS)[number];
-/** It takes most of a run, and has dice of its own. */
-const DRAWN = FAULTS.filter((fault) => fault !== 'left-behind');
+/** How often each kind struck. */
 export type FaultCounts = Record<Fault, number>;
 
 /** Two faults strike in the same moment this often. */
@@ -86,6 +90,8 @@ export interface ClusterFaultsParts {
   readonly onDiskLost: (node: SimNode) => void;
   /** Mean time between two faults; 0: none. */
   readonly everyMs: number;
+  /** What may strike. */
+  readonly kinds: readonly Fault[];
   /** Numbers of those that strike, counted from 1; undefined: all. */
   readonly only: readonly number[] | undefined;
   /** Length of the safety phase. */
@@ -119,8 +125,11 @@ export class ClusterFaults {
 
   begin(): void {
     if (this.#parts.everyMs === 0) return;
-    this.#leaveBehind();
-    this.#next();
+    const { kinds } = this.#parts;
+    // It takes most of a run, and has dice of its own.
+    if (kinds.includes('left-behind')) this.#leaveBehind();
+    const drawn = kinds.filter((fault) => fault !== 'left-behind');
+    if (drawn.length > 0) this.#next(drawn);
   }
 
   /**
@@ -141,7 +150,7 @@ export class ClusterFaults {
     this.#after(dice.next() * lastMs, () => this.#aimed.push(strike));
   }
 
-  #next(): void {
+  #next(drawn: readonly Fault[]): void {
     const { everyMs, nodes, only } = this.#parts;
     const schedule = this.#schedule;
     this.#after(-Math.log(1 - schedule.next()) * everyMs, () => {
@@ -149,13 +158,13 @@ export class ClusterFaults {
       const isAimed = schedule.chance(AIMED);
       const count = schedule.chance(TOGETHER) ? 2 : 1;
       for (let i = 0; i < count; i++) {
-        const [fault, node] = [schedule.pick(DRAWN), schedule.pick(nodes)];
+        const [fault, node] = [schedule.pick(drawn), schedule.pick(nodes)];
         const number = ++this.#number;
         if (only?.includes(number) === false) continue;
         if (isAimed) this.#aimed.push(() => this.#strike(number, fault, node));
         else this.#strike(number, fault, node);
       }
-      this.#next();
+      this.#next(drawn);
     });
   }
 

@@ -12,7 +12,7 @@ import type { FlushMode } from '../../src/disk/disk.js';
 import { VarveError } from '../../src/errors.js';
 import type { StateMachine } from '../../src/machine/state-machine.js';
 import { Prng } from '../prng.js';
-import { ClusterFaults, type Fault, type FaultCounts } from './cluster-faults.js';
+import { ClusterFaults, FAULTS, type Fault, type FaultCounts } from './cluster-faults.js';
 import { PartitionReferee } from './cluster-referee.js';
 import { DiskRot } from './disk-rot.js';
 import { EventLoop } from './event-loop.js';
@@ -66,22 +66,27 @@ const HEARTBEATS_MS = [200, 300, 400, 500] as const;
 /** The least that a node accepts. */
 const HEARTBEATS_PER_ELECTION = 5;
 
+/** What a simulated run is made of, beside its seed. */
 export interface SimulationOptions {
-  /** Length of the safety phase. */
+  /** For so long faults come and go; then everything is healed. Default 60,000. */
   readonly simulatedMs: number;
-  /** Mean time between two faults; 0: none. */
+  /** Mean time between two faults; 0: none. Default 4,000. */
   readonly faultEveryMs: number;
-  /** Batches that producers append together while nothing is wrong; half and twice of it, too. */
+  /** Batches that producers append together while nothing is wrong; the seed may halve or double it. Default 16. */
   readonly appendsPerSecond: number;
-  /** Where these are given, the seed does not choose them. */
+  /** 1 to 9. Default: the seed says 3 or 5. */
   readonly nodes?: number;
+  /** 1 to 100. Default: the seed says 1 to 3. */
   readonly partitions?: number;
-  /** Processes of clients; each has one producer per partition. */
+  /** Processes of clients; each has one producer per partition. Default 2. */
   readonly clients?: number;
+  /** The kinds that faults are drawn from; one that is named twice comes twice as often. Default: all of `faults`. */
+  readonly faults?: readonly Fault[];
   /** Of the faults that the seed has in store only those with these numbers strike, counted from 1. */
   readonly onlyFaults?: readonly number[];
 }
 
+/** Of a run that kept every promise. */
 export interface SimulationReport {
   readonly seed: number;
   readonly trace: string;
@@ -218,6 +223,7 @@ export class ClusterSimulation {
         this.#rot.replaced(node);
       },
       everyMs: options.faultEveryMs,
+      kinds: options.faults ?? FAULTS,
       only: options.onlyFaults,
       simulatedMs: options.simulatedMs,
       leftBehind: this.#flush === 'sync' ? undefined : new Prng(seed ^ LEFT_BEHIND_DICE),
