@@ -1,4 +1,7 @@
-/** The public API of Varve. Everything a broker's author imports is named here, and nothing else is public. */
+/**
+ * The public API of Varve. Everything a broker's author imports is named here, and nothing else is public.
+ * @module varve
+ */
 
 export { Admin, type RecoverOptions, type ReplaceOptions } from './client/admin.js';
 export { Consumer } from './client/consumer.js';

@@ -1,4 +1,7 @@
-/** What a broker's author needs to torture a log of their own: everything exported here, as `varve/torture`, is public. */
+/**
+ * What a broker's author needs to torture a log of their own: everything exported here, as `varve/torture`, is public.
+ * @module varve/torture
+ */
 
 export {
   ANOMALIES,

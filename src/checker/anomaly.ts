@@ -37,11 +37,13 @@ export const ANOMALIES = {
   'unbounded-retry': 'a client tried without end',
 } as const;
 
+/** docs/HISTORY.md says when each is found. */
 export type AnomalyName = keyof typeof ANOMALIES;
 
 /** Why a loss or a duplicate is permitted. docs/HISTORY.md, "What a setting permits". */
 export type PermitReason = 'acks-0' | 'leader-replaced' | 'power-cut' | 'disks-lost' | 'unclean-recovery' | 'retried';
 
+/** A broken promise, with the lines of the history that show it. */
 export interface Anomaly {
   readonly anomaly: AnomalyName;
   /** The partition, where there is one. */
@@ -53,6 +55,7 @@ export interface Anomaly {
   readonly message: string;
 }
 
+/** What would be anomalies, and is permitted by the settings and faults of the history: counted by kind and reason. */
 export interface Permitted {
   readonly anomaly: AnomalyName;
   readonly reason: PermitReason;

@@ -24,6 +24,7 @@ import { SameValueError, takeSend } from './send-intake.js';
 import { resolveSettings } from './settings.js';
 import { Transactions } from './transactions.js';
 
+/** How findings are told; none of these changes what is found. */
 export interface CheckOptions {
   /** What messages call the history. Default: `history`. */
   readonly name?: string;
@@ -31,6 +32,7 @@ export interface CheckOptions {
   readonly keep?: number;
 }
 
+/** What was found in a history: anomalies, and apart from them the losses that its settings and faults permit. */
 export interface Verdict {
   /** Lines that say what happened: without header and settings. */
   readonly operations: number;
@@ -49,6 +51,7 @@ export interface Verdict {
 const ATTEMPTS_MAX = 1000;
 const STUCK_MS = 30_000;
 
+/** Judges a history while it is made: `add` each operation when it is over, then `finish`. Memory grows with the records, not with their reads. */
 export class HistoryChecker {
   readonly #name: string;
   readonly #state: HistoryState;

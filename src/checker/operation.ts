@@ -22,6 +22,7 @@ interface OfPartition extends Timed {
   readonly partition: Name;
 }
 
+/** The first line of a history. docs/HISTORY.md has every field of every line, with its default. */
 export interface HistoryHeader {
   readonly op: 'history';
   readonly version: 1;
@@ -30,6 +31,7 @@ export interface HistoryHeader {
   readonly note?: unknown;
 }
 
+/** What a partition promises, and so what it may lose; before any other line of it. */
 export interface PartitionSettings {
   readonly op: 'partition';
   readonly partition: Name;
@@ -44,6 +46,7 @@ export interface PartitionSettings {
   readonly note?: unknown;
 }
 
+/** A producer sent one record (`value`) or one batch (`values`). A value is the identity of its record. */
 export interface Send extends OfPartition {
   readonly op: 'send';
   readonly producer: Name;
@@ -68,8 +71,10 @@ export interface Send extends OfPartition {
   readonly transaction?: Name;
 }
 
+/** A record as a consumer was given it; the timestamp in milliseconds. */
 export type ReadRecord = readonly [offset: number, value: Name, epoch?: number | null, timestamp?: number];
 
+/** A consumer read from `from` up to `next`: what lies between them and is not in `records`, it went past. */
 export interface Poll extends OfPartition {
   readonly op: 'poll';
   readonly consumer: Name;
@@ -84,12 +89,14 @@ export interface Poll extends OfPartition {
   readonly outcome?: Outcome;
 }
 
+/** A consumer went to an offset on purpose: its next poll is neither a skip nor a step back. */
 export interface Seek extends OfPartition {
   readonly op: 'seek';
   readonly consumer: Name;
   readonly offset: number;
 }
 
+/** A client asked for the high watermark; under `read_committed`, for the last stable offset. */
 export interface EndOffset extends OfPartition {
   readonly op: 'end-offset';
   readonly client: Name;
@@ -99,24 +106,28 @@ export interface EndOffset extends OfPartition {
   readonly outcome?: Outcome;
 }
 
+/** A lookup of the first offset whose record is not older than `timestamp`; null: there is none. */
 export interface OffsetForTime extends OfPartition {
   readonly op: 'offset-for-time';
   readonly timestamp: number;
   readonly offset: number | null;
 }
 
+/** A lookup of where a leader epoch ends (KIP-320). */
 export interface EpochEnd extends OfPartition {
   readonly op: 'epoch-end';
   readonly epoch: number;
   readonly offset: number;
 }
 
+/** Somebody allowed the records below `offset` to go. */
 export interface DeleteRecords extends OfPartition {
   readonly op: 'delete-records';
   readonly offset: number;
   readonly outcome?: Outcome;
 }
 
+/** A transaction was committed or aborted, in all of its partitions. */
 export interface EndTransaction extends Timed {
   readonly op: 'end-transaction';
   readonly transaction: Name;
@@ -124,12 +135,14 @@ export interface EndTransaction extends Timed {
   readonly outcome?: Outcome;
 }
 
+/** A producer id got a new epoch: older ones may not write from now on (KIP-98). */
 export interface Fence extends Timed {
   readonly op: 'fence';
   readonly producerId: Name;
   readonly producerEpoch: number;
 }
 
+/** A consumer group stored its position. */
 export interface CommitOffset extends OfPartition {
   readonly op: 'commit-offset';
   readonly group: Name;
@@ -137,18 +150,21 @@ export interface CommitOffset extends OfPartition {
   readonly outcome?: Outcome;
 }
 
+/** A consumer group asked for its stored position; null: there is none. */
 export interface FetchOffset extends OfPartition {
   readonly op: 'fetch-offset';
   readonly group: Name;
   readonly offset: number | null;
 }
 
+/** A node took the lead of a partition in a leader epoch. */
 export interface Leader extends OfPartition {
   readonly op: 'leader';
   readonly node: Name;
   readonly epoch: number;
 }
 
+/** What a node found of a log after its start, before any peer gave it more. `epoch` is the term on its disk. */
 export interface Open extends OfPartition {
   readonly op: 'open';
   readonly node: Name;
@@ -160,6 +176,7 @@ export interface Open extends OfPartition {
   readonly damaged?: readonly (readonly [number, number])[];
 }
 
+/** A node cut its log at `offset`. */
 export interface Truncate extends OfPartition {
   readonly op: 'truncate';
   readonly node: Name;
@@ -167,8 +184,10 @@ export interface Truncate extends OfPartition {
   readonly highWatermark?: number;
 }
 
+/** A batch in a replica: its first and its last offset, its leader epoch, and any hash of its bytes. */
 export type ReplicaBatch = readonly [base: number, last: number, epoch: number, hash?: Name];
 
+/** All that one node holds of a partition, control batches included. */
 export interface Replica extends OfPartition {
   readonly op: 'replica';
   readonly node: Name;
@@ -178,6 +197,7 @@ export interface Replica extends OfPartition {
   readonly epochs?: readonly (readonly [epoch: number, start: number])[];
 }
 
+/** A membership that was committed at `offset`; `outgoing` are the old voters while it is joint (Raft dissertation §4.3). */
 export interface Config extends OfPartition {
   readonly op: 'config';
   readonly offset: number;
@@ -186,6 +206,7 @@ export interface Config extends OfPartition {
   readonly node?: Name;
 }
 
+/** The list behind `FaultName`. */
 export const FAULTS = [
   'kill',
   'power-cut',
@@ -201,8 +222,10 @@ export const FAULTS = [
   'other',
 ] as const;
 
+/** What the checker is told of a fault: some of these permit a loss, others only excuse a standstill. */
 export type FaultName = (typeof FAULTS)[number];
 
+/** Something was done to `nodes`, at some moment between `begin` and `time`. */
 export interface Fault extends Timed {
   readonly op: 'fault';
   readonly fault: FaultName;
@@ -211,10 +234,12 @@ export interface Fault extends Timed {
   readonly offset?: number;
 }
 
+/** No fault is at work from here on: whatever keeps failing is `stuck`. */
 export interface Heal extends Timed {
   readonly op: 'heal';
 }
 
+/** Something that happened between `begin` and `time`, in milliseconds of a clock that all recorders share. */
 export type TimedOperation =
   | Send
   | Poll
@@ -235,4 +260,5 @@ export type TimedOperation =
   | Fault
   | Heal;
 
+/** One line of a history. */
 export type Operation = HistoryHeader | PartitionSettings | TimedOperation;

@@ -50,6 +50,7 @@ export interface ReplaceOptions extends ManyMovesOptions {
   readonly by?: number;
 }
 
+/** Of `Admin.recoverUnclean`. */
 export interface RecoverOptions {
   /** What may lead: has to be said. */
   readonly allow: 'longest-log';

@@ -1,4 +1,4 @@
-// npm run docs:api: writes the API reference to out/api, from the docstrings of what src/main.ts exports. With --check it writes
+// npm run docs:api: writes the API reference to out/api, from the docstrings of what `varve` and `varve/torture` export. With --check it writes
 // nothing. Either way it fails when a docstring is missing: each exported declaration, each method and each option needs one.
 // The first run installs TypeDoc into this folder.
 import { spawnSync } from 'node:child_process';
@@ -14,14 +14,26 @@ if (!existsSync(path('node_modules'))) {
 const { Application, ReflectionKind } = await import('typedoc');
 const app = await Application.bootstrap({
   name: 'Varve',
-  entryPoints: [path('../../src/main.ts')],
+  entryPoints: [path('../../src/main.ts'), path('../../torture/main.ts')],
   tsconfig: path('../../tsconfig.json'),
   readme: 'none',
   excludeExternals: true,
   excludeInternal: true,
   disableSources: true,
   // Parts of types that are not for users, and the lists behind closed sets of words.
-  intentionallyNotExported: ['NodeGround', 'BatchBuffers', 'Bytes', 'FAILING_KINDS', 'OPERATIONS', 'TRACE_KINDS'],
+  intentionallyNotExported: [
+    'NodeGround',
+    'BatchBuffers',
+    'Bytes',
+    'FAILING_KINDS',
+    'OPERATIONS',
+    'TRACE_KINDS',
+    'ClusterNetwork',
+    'FAILURE_KINDS',
+    'Prng',
+    'src/checker/settings.ts:FlushMode',
+    'ThinDevice',
+  ],
   validation: { notExported: true, invalidLink: true, notDocumented: false },
   treatValidationWarningsAsErrors: true,
 });
@@ -36,7 +48,7 @@ const hasComment = ({ comment, signatures, getSignature }) =>
   );
 const undocumented = Object.values(project.reflections).filter((reflection) => {
   const { kind, parent } = reflection;
-  const isExported = parent === project && kind !== ReflectionKind.Reference;
+  const isExported = parent?.kind === ReflectionKind.Module && kind !== ReflectionKind.Reference;
   // `Resolved…Options` are the same ones, with the defaults filled in.
   const isOption = kind === ReflectionKind.Property && /^(?!Resolved).*Options$/.test(parent.name);
   return (isExported || isOption || (kind & CALLABLE) !== 0) && !reflection.inheritedFrom && !hasComment(reflection);

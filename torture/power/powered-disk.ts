@@ -26,7 +26,9 @@ import { THIN_MKFS, ThinDevice } from './thin-device.js';
 
 const run = promisify(execFile);
 
+/** What a `PoweredDisk` can be formatted with; each needs its mkfs. */
 export const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'] as const;
+/** One of `FILE_SYSTEMS`. */
 export type FileSystem = (typeof FILE_SYSTEMS)[number];
 
 interface Traits {
@@ -88,6 +90,10 @@ export interface PoweredMachine {
   kill(): Promise<void>;
 }
 
+/**
+ * A real file system on a loop device, which loses what was not synced when `cutPower` strikes it. Start programs on it by `command`,
+ * and `remove` it in the end. Needs root on Linux: `whyNoPowerCut` says what is missing.
+ */
 export class PoweredDisk {
   /** Where it is mounted. */
   readonly path: string;
@@ -104,7 +110,9 @@ export class PoweredDisk {
   }
 
   /**
-   * @param folder is made, and holds the image; @param bytes of the file system at least, taken as they are used
+   * Formats and mounts one.
+   * @param folder is made, and holds the image
+   * @param bytes of the file system at least, taken as they are used. Default 512 MiB
    * @param hasCache what was written past the page cache, and not flushed, is gone with the power, too: as a journal is written
    */
   static async create(
@@ -143,7 +151,7 @@ export class PoweredDisk {
     });
   }
 
-  /** @throws Error where the disk was not made by createThin */
+  /** What it lies on, to make syncs fail. @throws Error where the disk was not made by createThin */
   get device(): ThinDevice {
     if (this.#device instanceof ThinDevice) return this.#device;
     throw new Error(`${this.path} has all the room that it was promised`);
@@ -172,6 +180,7 @@ export class PoweredDisk {
     return this.#device instanceof PoweredDisk ? this.#device.path : this.path;
   }
 
+  /** Everything that was written so far survives a power cut. */
   async sync(): Promise<void> {
     await run('sync', ['--file-system', this.path]);
   }

@@ -3,6 +3,7 @@
 /** Stands for all clients, as in handshakes. */
 export const CLIENTS = 0;
 
+/** What befalls bytes on their way. A `PacketNetwork` can only cut. */
 export interface Conditions {
   readonly isCut?: boolean;
   /** Each chunk takes so long … */
@@ -14,8 +15,10 @@ export interface Conditions {
   readonly bytesPerSecond?: number;
 }
 
+/** One way of a link, by node ids. */
 export type Direction = readonly [from: number, to: number];
 
+/** Where one node lives in a network. */
 export interface NodePlace {
   /** Where the node listens, and is reached past all faults. */
   readonly host: string;

@@ -30,6 +30,10 @@ table ip faults {
 `;
 let runs = 0;
 
+/**
+ * A network namespace for each node, and a packet filter between them that drops what is cut. Start programs by the `command` of their
+ * place, and `close` it in the end. Needs root on Linux, iproute2 and nftables: `whyNoPackets` says what is missing.
+ */
 export class PacketNetwork implements ClusterNetwork {
   readonly places: readonly NodePlace[];
   readonly #name: string;
@@ -73,6 +77,7 @@ export class PacketNetwork implements ClusterNetwork {
     throw new VarveError('INVALID_ARGUMENT', 'connections cannot be reset by a filter of packets');
   }
 
+  /** Removes the namespaces and their links. */
   close(): void {
     // With a namespace its end of each link goes, and with that the other one.
     for (let id = CLIENTS; id <= this.#nodes; id++) spawnSync('ip', ['netns', 'delete', this.#space(id)]);

@@ -38,6 +38,7 @@ export interface TrialClient<Machine extends StateMachine> {
   isStopped(): boolean;
   /** Simulated milliseconds since 1970, by this client's clock. */
   now(): number;
+  /** In simulated milliseconds: a real timer would make the run depend on the machine. */
   sleep(ms: number): Promise<void>;
   /**
    * Takes a command to the node that leads.
