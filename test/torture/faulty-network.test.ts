@@ -1,5 +1,5 @@
 /** The network between attacked processes: it carries everything, or lets it wait, as it is told for each direction. */
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Connection } from '../../src/rpc/connection.js';
 import { dial } from '../../src/rpc/dial.js';
 import { Listener } from '../../src/rpc/listener.js';
@@ -88,4 +88,20 @@ test('a reset ends the connections of the two, and nobody else’s', async () =>
   network.reset(1, 2);
   await ended;
   expect(await ask(three, 'a')).toBe('a');
+});
+
+test('of two connections of one link the one that lags less overtakes the other', async () => {
+  const { network, heard, connect } = await start();
+  const share = vi.spyOn(network.random, 'next').mockReturnValue(0.5);
+  const late = await connect(2);
+  share.mockReturnValue(0);
+  const prompt = await connect(2);
+  network.impose([[2, 1]], { lagMs: 3_600_000 });
+  ask(late, 'a').catch(() => {});
+  await ask(prompt, 'b');
+  await ask(prompt, 'c');
+  expect(heard).toEqual([
+    [2, 'b'],
+    [2, 'c'],
+  ]);
 });
