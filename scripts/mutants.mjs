@@ -5,11 +5,12 @@
  *   npm run mutants                          every mutant, killed by its named test
  *   npm run mutants -- --only NAME,NAME
  *   npm run mutants -- --unit                also: does it pass the ordinary tests? (some minutes each)
+ *   npm run mutants -- --only NAME --into D  tests nothing: leaves a copy with that bug in D, built, to see a failure for oneself
  *
  * Exit code 0: every mutant was killed; 1: one survived, or a test fails without any; 2: a flag or the table is wrong.
  */
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -64,18 +65,21 @@ process.on('exit', () => {
   for (const folder of copies) rmSync(folder, { recursive: true, force: true });
 });
 
-/** A copy of the tracked files, which shares the dependencies, and the addon unless native sources are to change. */
-async function copyOfSources(native) {
-  const folder = mkdtempSync(join(tmpdir(), 'varve-mutant-'));
-  copies.add(folder);
+/**
+ * A copy of the tracked files with the bug in it. It shares the dependencies, and the addon unless the bug is there.
+ * @returns how the build of the addon ended, if it failed
+ */
+async function plant(mutant, folder) {
   const { output } = await run(root, 'git', ['ls-files', '-z']);
   for (const file of output.split('\0').filter(Boolean)) {
     mkdirSync(join(folder, dirname(file)), { recursive: true });
     cpSync(join(root, file), join(folder, file));
   }
   symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
-  if (!native) symlinkSync(join(root, 'build'), join(folder, 'build'));
-  return folder;
+  writeFileSync(join(folder, mutant.file), texts.get(mutant));
+  if (!mutant.file.startsWith('native/')) return void symlinkSync(join(root, 'build'), join(folder, 'build'));
+  const built = await run(folder, 'node', ['scripts/install.mjs', '--force']);
+  return built.status === 0 ? undefined : built;
 }
 
 /** @returns the file with the bug in it */
@@ -122,15 +126,32 @@ function verdictOf({ status, output }) {
   return /\bTests\s+.*\d+ failed/.test(output) ? 'killed' : 'BROKEN';
 }
 
-/** The test that failed; of a simulation what stopped it, and the line that plants the bug again and replays the seed. */
-function firstFailure({ status, output }, name) {
+/** By the beginning of a test's path. */
+const LEVELS = [
+  ['test/images/images', 'crash images'],
+  ['test/images/calls', 'failed calls'],
+  ['test/raft/simulation', 'Raft simulation'],
+  ['test/raft/scenarios', 'Raft scenarios'],
+  ['test/sim/', 'disk twin'],
+  ['test/', 'tests'],
+];
+
+/** The level, the seed if it has any, and what failed; of a simulation also the line that plants the bug again and replays the seed. */
+function killedBy({ status, output }, { name, killer }) {
+  const replayed = (why, variable, seed) =>
+    `seed ${seed}: ${why.split('\n', 1)[0].slice(0, 200)}\n          ${variable}=${seed} npm run mutants -- --only ${name}`;
   if (FAILED_CLUSTER.includes(status)) {
     const { seed, message } = JSON.parse(output.split('\n').find((line) => line.startsWith('{'))).failures[0];
-    return `${message.split('\n', 1)[0].slice(0, 200)}\n          SIM_SEED=${seed} npm run mutants -- --only ${name}`;
+    return `cluster simulation, ${replayed(message, 'SIM_SEED', seed)}`;
   }
-  const test = /(?:FAIL|×)\s+(.*)/.exec(output)?.[1]?.trim() ?? '';
-  const [, seed, why] = /seed \d+ failed; replay: (\w+_SEED=\d+).*\n(.*)/.exec(output) ?? [];
-  return seed === undefined ? test : `${why.slice(0, 200)}\n          ${seed} npm run mutants -- --only ${name}`;
+  const test = /FAIL\s+(?:\|\w+\|\s+)?(.*)/.exec(output);
+  if (test === null || killer.files === undefined) return nameOf(killer);
+  const [, level] = LEVELS.find(([path]) => killer.files[0].startsWith(path));
+  const [, variable, simulated, why] = /seed \d+ failed; replay: (\w+_SEED)=(\d+).*\n(.*)/.exec(output) ?? [];
+  if (simulated !== undefined) return `${level}, ${replayed(why, variable, simulated)}`;
+  // Not in the lines of source that are shown with a failure.
+  const seed = /^[^|\n]*?(?:\bseed:? |_SEED=)(-?\d+)/m.exec(output.slice(test.index))?.[1];
+  return `${level}${seed === undefined ? '' : `, seed ${seed}`}: ${test[1].trim()}`;
 }
 
 function unitTestsOf({ file }) {
@@ -142,6 +163,7 @@ const command = new Command('npm run mutants --')
   .description('plant one bug after the other in a copy of the sources; the test that is named with it must find it')
   .option('--only <names>', 'some of them, comma separated')
   .option('--unit', 'also: does it pass the ordinary tests? Some minutes each', false)
+  .option('--into <folder>', 'test nothing: leave a built copy with the one bug of --only in this new folder')
   .addHelpText(
     'after',
     '\nExit code: 0 every bug was found; 1 one was not, or a test fails without any; 2 a flag is wrong',
@@ -156,6 +178,16 @@ if (unknown !== undefined)
 const chosen = allMutants.filter(({ name }) => names?.includes(name) ?? true);
 
 const texts = new Map(chosen.map((mutant) => [mutant, planted(mutant)]));
+
+if (values.into !== undefined) {
+  if (chosen.length !== 1) fail('--into takes one bug: name it with --only', 2);
+  if (existsSync(values.into)) fail(`--into: ${values.into} is there already; remove it, or name another folder`, 2);
+  const unbuilt = await plant(chosen[0], values.into);
+  if (unbuilt !== undefined) fail(`the addon was not built:\n${unbuilt.output.slice(-4000)}`, 1);
+  await compile(values.into);
+  console.log(`${values.into} has this bug: ${chosen[0].says}`);
+  process.exit(0);
+}
 
 console.log('without a mutant:');
 let failed;
@@ -172,12 +204,11 @@ if (failed !== undefined) fail(`it must pass before it can prove anything:\n${fa
 let survivors = 0;
 let passUnit = 0;
 await each(chosen, async (mutant) => {
-  const native = mutant.file.startsWith('native/');
-  const folder = await copyOfSources(native);
-  writeFileSync(join(folder, mutant.file), texts.get(mutant));
-  const built = native ? await run(folder, 'node', ['scripts/install.mjs', '--force']) : undefined;
+  const folder = mkdtempSync(join(tmpdir(), 'varve-mutant-'));
+  copies.add(folder);
+  const unbuilt = await plant(mutant, folder);
   if (mutant.killer.seeds !== undefined) await compile(folder);
-  const result = built === undefined || built.status === 0 ? await runKiller(folder, mutant.killer) : built;
+  const result = unbuilt ?? (await runKiller(folder, mutant.killer));
   const verdict = verdictOf(result);
   let unit = '';
   if (values.unit) {
@@ -187,7 +218,7 @@ await each(chosen, async (mutant) => {
   }
   if (!verdict.startsWith('killed')) survivors++;
   console.log(`${verdict.padEnd(9)} ${mutant.name}: ${mutant.says}${unit}`);
-  console.log(`          by ${firstFailure(result, mutant.name) || nameOf(mutant.killer)}`);
+  console.log(`          by ${killedBy(result, mutant)}`);
   if (verdict === 'BROKEN') console.log(result.output.slice(-2000));
   rmSync(folder, { recursive: true, force: true });
   copies.delete(folder);
