@@ -65,7 +65,30 @@ export function nextLevel({ entries }: SoakRecord, levels: readonly SoakLevel[])
   return [...levels].sort((a, b) => spentMs(a) - spentMs(b))[0]!;
 }
 
-/** A table by level and commit, and what came of it, in Markdown. */
+/** What a soak is to come to at least: what it is called, and how much of it a piece has done. */
+const GOALS: readonly (readonly [what: string, least: number, of?: (entry: SoakEntry) => number])[] = [
+  ['kills', 2000],
+  ['partitions', 200],
+  ['power cuts of all nodes', 300],
+  ['power cuts of a single store', 1000],
+  [
+    'records acknowledged by real processes',
+    1_000_000,
+    ({ level, acknowledged }) => (level === 'sim' ? 0 : acknowledged),
+  ],
+  ['crash images', 100_000],
+  ['simulated clusters', 30_000, ({ level, first, last }) => (level === 'sim' ? last - first + 1 : 0)],
+];
+
+function goalsTable(entries: readonly SoakEntry[]): string[] {
+  const rows = GOALS.map(([what, least, of = ({ happened }: SoakEntry) => happened[what] ?? 0]) => {
+    const done = entries.reduce((sum, entry) => sum + of(entry), 0);
+    return `| ${what} | ${plain(done)} | ${plain(least)} | ${done >= least ? 'reached' : `**${plain(least - done)} to go**`} |`;
+  });
+  return ['| of all commits | done | goal | |', '| --- | ---: | ---: | --- |', ...rows];
+}
+
+/** How far it has come, a table by level and commit, and what failed, in Markdown. */
 export function soakSummary({ entries }: SoakRecord): string {
   const groups = new Map<string, SoakEntry[]>();
   for (const entry of entries) {
@@ -92,6 +115,8 @@ export function soakSummary({ entries }: SoakRecord): string {
   );
   const acknowledged = entries.reduce((sum, entry) => sum + entry.acknowledged, 0);
   return [
+    ...goalsTable(entries),
+    '',
     '| level | commit | seeds | from – to (UTC) | acknowledged | what was done | failures |',
     '| --- | --- | --- | --- | ---: | --- | --- |',
     ...rows,

@@ -63,6 +63,12 @@ test('the summary counts what was done, and names what failed', () => {
   expect(summary).toContain('- kill, seed 3: lost-write: sync-0: …');
 });
 
+test('the summary says how far each goal is, and simulated records do not count as real ones', () => {
+  const summary = soakSummary({ version: 1, entries: [entry('kill', 1, 1, 1), entry('sim', 101, 30_100, 2)] });
+  expect(summary).toContain('| simulated clusters | 30,000 | 30,000 | reached |');
+  expect(summary).toContain('| records acknowledged by real processes | 1,500 | 1,000,000 | **998,500 to go** |');
+});
+
 test('of seeds that are played at the same time the one that failed is named, and not the last one', () => {
   const failed = { ...entry('sim', 1, 20, 4), failure: 'two leaders', failedSeed: 19 };
   expect(soakSummary({ version: 1, entries: [failed] })).toContain('- sim, seed 19: two leaders');
