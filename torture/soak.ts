@@ -212,7 +212,8 @@ const here: { fileSystems: readonly FileSystem[]; packetFaults: readonly Nemesis
 
 /** What a level is named for, and nothing else. */
 const HARDEST: Readonly<Record<'kill' | 'power' | 'store', Partial<PlanOptions>>> = {
-  kill: { nemeses: ['kill', 'kill-all', 'kill-leader', 'kill-opening'] },
+  // Half of them meet all nodes: only then is nobody left to give back what an acknowledgement came too early for.
+  kill: { nemeses: ['kill', 'kill-all', 'kill-all', 'kill-all', 'kill-leader', 'kill-opening'] },
   power: { nodes: 3, nemeses: ['power-all', 'power-after-kill', 'power-opening'] },
   store: { nemeses: ['power-all', 'power-opening'] },
 };
