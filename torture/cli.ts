@@ -42,7 +42,7 @@ export function tortureCommand(): Command {
       .addCommand(simCommand())
       .addCommand(imagesCommand())
       .addCommand(attackCommand('kill', 'real processes under load: kill -9, SIGSTOP, restarts'))
-      .addCommand(attackCommand('net', 'real processes under load: partitions, delay, slow links, resets'))
+      .addCommand(attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets'))
       .addCommand(attackCommand('power', 'real processes on disks that lose power (as root on Linux)'))
       .addCommand(attackCommand('disk', 'real processes whose disks rot, are lost, fill up and fail'))
       .addCommand(doctorCommand())
