@@ -231,6 +231,8 @@ export class ReplicaWatch {
       throw new Error(`node ${this.#node} leads without committed records, and does not say so`);
     }
     if (leadership !== undefined) this.#leads = leadership.role === 'leader';
+    // What it said holds for one election.
+    if (this.#leads) this.#hasSaidWhatIsLost = false;
     for (const write of writes) {
       if (write.type === 'truncate') {
         this.#partition.happened.truncations++;
