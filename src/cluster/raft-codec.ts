@@ -5,7 +5,7 @@
  * connected to. So neither is packed and neither can be forged.
  *
  *   1 pre-vote, 2 vote               [type, term, last epoch, end, transfer 0 | 1, led]
- *   3 pre-vote-reply, 4 vote-reply   [type, term, granted 0 | 1]
+ *   3 pre-vote-reply, 4 vote-reply   [type, term, 0 refused | 1 granted | 2 a vote granted by `longest-log`]
  *   5 append                         [type, term, start, prev epoch, end, high watermark, counted, recovery end or −1]
  *                                    + batches in the body
  *   6 append-reply                   [type, term, rejected start, hint epoch, hint end, written, durable, generation,
@@ -66,7 +66,7 @@ export function packMessage(message: Message): number[] {
     case 'pre-vote-reply':
       return [3, term, message.granted ? 1 : 0];
     case 'vote-reply':
-      return [4, term, message.granted ? 1 : 0];
+      return [4, term, message.unclean ? UNCLEAN_VOTE : Number(message.granted)];
     case 'append':
       return [
         5,
@@ -95,6 +95,7 @@ export function packMessage(message: Message): number[] {
 
 const FIELDS = [0, 6, 6, 3, 3, 8, 9, 6, 5, 2, 5];
 const NO_RECOVERY = -1;
+const UNCLEAN_VOTE = 2;
 
 /**
  * @param body the batches of an append: the message keeps them
@@ -144,6 +145,7 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
       return { type: name, lastEpoch: f[2]!, end: f[3]!, transfer: f[4] === 1, led: f[5]!, ...base };
     case 'pre-vote-reply':
     case 'vote-reply':
+      if (name === 'vote-reply' && f[2] === UNCLEAN_VOTE) return { type: name, granted: true, unclean: true, ...base };
       return { type: name, granted: f[2] === 1, ...base };
     case 'append':
       return { counted: f[6]!, ...receivedAppend(base, f[2]!, f[3]!, f[4]!, f[5]!, body), ...recoveryOf(to, f[7]!) };

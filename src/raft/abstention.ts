@@ -142,11 +142,19 @@ export class Abstention {
 
   /** Whether the candidate is fit to lead, as far as this voter can judge. */
   approves(request: VoteRequest): boolean {
-    const { outbox, log } = this.#parts;
-    const { forgot } = outbox.state;
-    if (forgot !== undefined && request.led > 0 && request.led >= forgot) return true;
+    if (this.#ledWhatWasForgotten(request)) return true;
     if (this.#longest !== undefined && !upToDate(request, this.#longest)) return false;
-    return (forgot === undefined || this.#allowsUnclean) && upToDate(request, log);
+    return (!this.isForgetful || this.#allowsUnclean) && upToDate(request, this.#parts.log);
+  }
+
+  /** A vote for this candidate does not say that it holds what this voter has acknowledged. */
+  isUnclean(request: VoteRequest): boolean {
+    return this.isForgetful && !this.#ledWhatWasForgotten(request);
+  }
+
+  #ledWhatWasForgotten(request: VoteRequest): boolean {
+    const { forgot } = this.#parts.outbox.state;
+    return forgot !== undefined && request.led > 0 && request.led >= forgot;
   }
 
   get #allowsUnclean(): boolean {

@@ -24,6 +24,8 @@ export class Candidacy {
   readonly role: 'pre-candidate' | 'candidate';
   readonly #term: number;
   readonly #ballot: Ballot;
+  /** Somebody who forgot has voted by its log: whoever wins with that may lack what was committed. */
+  hasUncleanVote = false;
 
   /** Asks every other voter. */
   constructor(type: VoteRequest['type'], parts: CandidacyParts) {
@@ -44,9 +46,10 @@ export class Candidacy {
   }
 
   /** An answer to an earlier question says nothing about this one. */
-  onReply({ type, term, from, granted }: VoteReply): BallotResult {
+  onReply({ type, term, from, granted, unclean }: VoteReply): BallotResult {
     const isAnswer = (type === 'pre-vote-reply') === (this.role === 'pre-candidate');
     if (!isAnswer || (granted && term !== this.#term)) return 'pending';
+    if (unclean) this.hasUncleanVote = true;
     return this.count(from, granted);
   }
 }

@@ -139,9 +139,12 @@ export class Roles {
   }
 
   /** A granted pre-vote answers for the term that was asked for, which we have not entered. */
-  answer({ type, from: to, term: asked }: VoteRequest, granted: boolean): void {
-    const { self, outbox } = this.#host;
-    outbox.send({ type: `${type}-reply`, from: self, to, term: granted ? asked : outbox.term, granted });
+  answer(request: VoteRequest, granted: boolean): void {
+    const { self, outbox, abstention } = this.#host;
+    const { type, from: to } = request;
+    const term = granted ? request.term : outbox.term;
+    const unclean = granted && type === 'vote' && abstention.isUnclean(request);
+    outbox.send({ type: `${type}-reply`, from: self, to, term, granted, ...(unclean && { unclean }) });
   }
 
   #wouldVote(request: VoteRequest): boolean {
@@ -220,10 +223,11 @@ export class Roles {
     const { term } = outbox;
     invariant(outbox.settled, () => `elected in term ${term} before the vote for itself was durable`);
     invariant(log.lastEpoch < term, () => `the log already has epoch ${log.lastEpoch} ≥ ${term}`);
+    // Elected by logs, on an operator's word: also one that forgot nothing may lack what the others did.
+    const isUnclean = abstention.isForgetful || abstention.isUncleanAllowed || this.#candidacy?.hasUncleanVote;
     this.#leader = self;
     this.#candidacy = undefined;
-    // Elected by logs, on an operator's word: also one that forgot nothing may lack what the others did.
-    if (abstention.isForgetful || abstention.isUncleanAllowed) this.#host.goOn(false);
+    if (isUnclean) this.#host.goOn(false);
     abstention.noteLed(term);
     this.#leadership = this.#host.lead();
     // Tells everybody who leads, and starts the conflict search beside the write of the leader-change batch.

@@ -137,6 +137,8 @@ export interface VoteRequest extends MessageBase {
 export interface VoteReply extends MessageBase {
   readonly type: 'pre-vote-reply' | 'vote-reply';
   readonly granted: boolean;
+  /** Granted by `longest-log`: the voter forgot, so the candidate may lack what that voter had acknowledged. Votes only. */
+  readonly unclean?: true;
 }
 
 /**

@@ -38,6 +38,7 @@ const message: fc.Arbitrary<Message> = fc.oneof(
     term,
     granted: fc.boolean(),
   }),
+  term.map((term) => ({ type: 'vote-reply', from: FROM, to: TO, term, granted: true, unclean: true }) as const),
   fc.record({
     type: fc.constant('append-reply' as const),
     from: fc.constant(FROM),

@@ -485,7 +485,7 @@ function describe(message: Message): string {
       return `${head} epoch ${message.lastEpoch} end ${message.end}${message.transfer ? ' transfer' : ''}${message.led > 0 ? ` led ${message.led}` : ''}`;
     case 'pre-vote-reply':
     case 'vote-reply':
-      return `${head} ${message.granted ? 'granted' : 'refused'}`;
+      return `${head} ${message.granted ? 'granted' : 'refused'}${message.unclean ? ' unclean' : ''}`;
     case 'append':
       return `${head} [${message.start}, ${message.end}) prev ${message.prevEpoch} hw ${message.highWatermark}${told(message)}`;
     case 'append-reply': {

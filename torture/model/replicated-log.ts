@@ -209,7 +209,7 @@ export class ReplicatedLogModel {
       case 'go-on': {
         const { voters, outgoing } = replica.configuration(this.#founders);
         const isAlone = voters.length === 1 && voters[0] === node && outgoing.length === 0;
-        permit(isAlone || replica.byLogs, 'others may know more');
+        permit(isAlone || replica.byLogs || this.#byLogs.has(replica.term), 'others may know more');
         replica.forgot = undefined;
         replica.goesOn = true;
         break;
