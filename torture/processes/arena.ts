@@ -45,6 +45,8 @@ export interface Nemesis {
   readonly needsTracer?: boolean;
   /** Each node needs a clock of its own: libfaketime. */
   readonly needsClocks?: boolean;
+  /** Those whom it meets lose records that they had. */
+  readonly takesRecords?: boolean;
   /** Leaves everything running and connected. */
   readonly strike: (arena: Arena, strike: Strike) => Promise<void>;
 }
@@ -73,12 +75,30 @@ export async function crashed(
     for (const id of nodes) cluster.trap(id).clear();
     // Before this crash is in the history: they say what the last one left.
     recordOpenings(cluster, history, nodes);
+    for (const id of nodes) cluster.keptEnds(id).crashed(fault === 'kill');
   });
 }
 
+/** @throws RunError correctness: a log was shorter than its node had said */
 export function recordOpenings(cluster: ProcessCluster, history: HistoryRecorder, nodes: readonly number[]): void {
-  for (const node of nodes)
-    for (const opening of cluster.takeOpenings(node)) history.add({ op: 'open', node, ...opening });
+  for (const node of nodes) {
+    for (const opening of cluster.takeOpenings(node)) {
+      history.add({ op: 'open', node, ...opening });
+      cluster.keptEnds(node).judge(opening);
+    }
+  }
+}
+
+/** `action` takes records from these nodes, and ends when they have them back. */
+export async function excused(
+  { cluster, history }: Arena,
+  nodes: readonly number[],
+  action: () => Promise<void>,
+): Promise<void> {
+  recordOpenings(cluster, history, nodes);
+  const ends = nodes.map((id) => cluster.keptEnds(id).excuse());
+  await action();
+  for (const end of ends) end();
 }
 
 /**

@@ -16,10 +16,10 @@ import { versionLine } from '../exit.js';
 import { type FailureKind, RunError } from '../sim/outcome.js';
 import { writeTimeline } from '../timeline-page.js';
 import { Timeline } from '../timeline.js';
-import { allOf, recordOpenings } from './arena.js';
+import { type Arena, allOf, excused, recordOpenings } from './arena.js';
 import { HistoryRecorder } from './history-recorder.js';
 import { NEMESES } from './nemeses.js';
-import { beginningOf, describeStrike, needsOf, type Plan, type Step } from './plan.js';
+import { beginningOf, describeStrike, needsOf, type Plan, type Step, type Strike } from './plan.js';
 import { PATIENCE_MS, ProcessCluster } from './process-cluster.js';
 import { recordReplicas } from './replica-files.js';
 import { Observer } from './observer.js';
@@ -193,9 +193,7 @@ class Attack {
         await workload.more(RECORDS_BETWEEN);
         await delay(step.restMs);
         this.#steps++;
-        await allOf(
-          step.strikes.map((strike) => NEMESES[strike.nemesis].strike({ cluster, history, workload, count }, strike)),
-        );
+        await allOf(step.strikes.map((strike) => carryOut({ cluster, history, workload, count }, strike)));
       }
       onProgress('everything is mended: waiting until all is answered and all replicas are equal');
       await Promise.all(cluster.nodeIds.map((id) => cluster.answers(id)));
@@ -225,6 +223,11 @@ class Attack {
     );
     throw new RunError('correctness', lines.join('\n'));
   }
+}
+
+function carryOut(arena: Arena, strike: Strike): Promise<void> {
+  const nemesis = NEMESES[strike.nemesis];
+  return excused(arena, nemesis.takesRecords ? strike.nodes : [], () => nemesis.strike(arena, strike));
 }
 
 function textOf({ strikes }: Step): string {

@@ -42,6 +42,7 @@ export const DISK_NEMESES = {
     pairs: false,
     needsDisks: false,
     needsOthers: true,
+    takesRecords: true,
     strike: async (arena, { nodes, forMs }) => {
       const { cluster, history, count } = arena;
       const [id] = nodes as [number];
@@ -116,6 +117,7 @@ export const DISK_NEMESES = {
         await device.grow();
         // What was lost is still in the page cache: the node finds it there, and may rely on it.
         await kill(arena, nodes);
+        cluster.keptEnds(id).crashed(false);
         start(arena, nodes);
         await cluster.answers(id);
         await workload.more(RECORDS_BETWEEN);

@@ -13,6 +13,7 @@ export const MEMBERSHIP_NEMESES = {
     pairs: true,
     needsDisks: false,
     needsOthers: true,
+    takesRecords: true,
     strike: async (arena, { nodes, forMs }) => {
       const { cluster, history } = arena;
       const others = cluster.nodeIds.filter((id) => !nodes.includes(id));

@@ -4,7 +4,7 @@
  */
 import type { CrashPoint } from '../../src/crash-points.js';
 import { Prng } from '../prng.js';
-import { type Arena, allOf, caughtAt, faulted, type Nemesis } from './arena.js';
+import { type Arena, allOf, caughtAt, excused, faulted, type Nemesis } from './arena.js';
 import { giveReplicasTo } from './membership-nemeses.js';
 import { bothWays, others } from './network-nemeses.js';
 import { tried } from './operator.js';
@@ -79,8 +79,9 @@ async function dropFollower(arena: Arena, node: number): Promise<void> {
   const { nodeIds } = arena.cluster;
   const dropped = others(nodeIds, [node]).slice(0, 1);
   const places = [{ topic: TOPIC, partition: PARTITION }];
-  await faulted(arena.history, 'membership', dropped, async () => {
+  const outAndIn = async (): Promise<void> => {
     await giveReplicasTo(arena, others(nodeIds, dropped), places);
     await giveReplicasTo(arena, nodeIds, places);
-  });
+  };
+  await faulted(arena.history, 'membership', dropped, () => excused(arena, dropped, outAndIn));
 }

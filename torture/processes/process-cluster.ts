@@ -18,6 +18,7 @@ import type { Prng } from '../prng.js';
 import { FakedClock } from './faked-clock.js';
 import type { ClusterNetwork } from './cluster-network.js';
 import { FaultyNetwork } from './faulty-network.js';
+import { KeptEnds } from './kept-ends.js';
 import { NodeConnection } from './node-connection.js';
 import { type Opening, Openings } from './openings.js';
 import { PacketNetwork } from './packet-network.js';
@@ -78,6 +79,7 @@ export class ProcessCluster {
   readonly #clocks: readonly FakedClock[];
   readonly #traps: readonly Trap[];
   readonly #openings: readonly Openings[];
+  readonly #keptEnds: readonly KeptEnds[];
   readonly #folder: string;
   /** Told when a node ends by itself. */
   onBroken: (error: Error) => void = () => {};
@@ -105,6 +107,7 @@ export class ProcessCluster {
     this.nodeIds = network.places.map((_, i) => i + 1);
     this.#clocks = hasClocks ? this.nodeIds.map((id) => new FakedClock(folder, `node-${id}`)) : [];
     this.#traps = this.nodeIds.map((id) => new Trap(join(folder, `node-${id}.trap`)));
+    this.#keptEnds = this.nodeIds.map((id) => new KeptEnds(id));
     this.brokers = network.places.map(({ broker }) => broker);
     this.#connections = network.places.map((place) => new NodeConnection(place));
     this.admin = new Admin({ brokers: this.brokers, clusterId: CLUSTER_ID });
@@ -174,6 +177,10 @@ export class ProcessCluster {
     return this.#traps[id - 1]!;
   }
 
+  keptEnds(id: number): KeptEnds {
+    return this.#keptEnds[id - 1]!;
+  }
+
   disk(id: number): PoweredDisk {
     return this.#disks[id - 1]!;
   }
@@ -209,8 +216,10 @@ export class ProcessCluster {
   }
 
   /** Undefined: it does not answer. */
-  status(id: number, timeoutMs?: number): Promise<NodeStatus | undefined> {
-    return this.#connections[id - 1]!.status(timeoutMs);
+  async status(id: number, timeoutMs?: number): Promise<NodeStatus | undefined> {
+    const status = await this.#connections[id - 1]!.status(timeoutMs);
+    if (status !== undefined) this.keptEnds(id).said(status.partitions);
+    return status;
   }
 
   /** @throws RunError liveness */

@@ -14,6 +14,7 @@ const OF_ONE_NODE = {
   pairs: false,
   needsDisks: false,
   needsOthers: true,
+  takesRecords: true,
 } as const;
 
 export const ROT_NEMESES = {
