@@ -105,3 +105,14 @@ test('of two connections of one link the one that lags less overtakes the other'
     [2, 'c'],
   ]);
 });
+
+test('what waits before a slow link is through when that is healed', async () => {
+  const { network, heard, connect } = await start();
+  const [two, three] = [await connect(2), await connect(3)];
+  const heal = network.impose([[2, 1]], { bytesPerSecond: 0.01 });
+  const answer = ask(two, 'a');
+  await ask(three, 'b');
+  expect(heard).toEqual([[3, 'b']]);
+  heal();
+  expect(await answer).toBe('a');
+});

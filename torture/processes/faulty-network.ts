@@ -175,7 +175,8 @@ class Lane {
   /** Its share of `lagMs`. */
   readonly #lag: number;
   #waitingBytes = 0;
-  #lastDueMs = 0;
+  /** When the last cargo was through. */
+  #freeMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #isFull = false;
 
@@ -199,13 +200,11 @@ class Lane {
 
   push(cargo: Cargo): void {
     if (this.#sink.destroyed) return;
-    const { delayMs = 0, jitterMs = 0, lagMs = 0, bytesPerSecond } = this.#conditions();
+    const { delayMs = 0, jitterMs = 0, lagMs = 0 } = this.#conditions();
     const bytes = typeof cargo === 'string' ? 0 : cargo.length;
     const nowMs = performance.now();
-    const transferMs = bytesPerSecond === undefined ? 0 : (bytes * 1000) / bytesPerSecond;
     const arrivesMs = nowMs + delayMs + this.#lag * lagMs + (jitterMs > 0 ? this.#random.next() * jitterMs : 0);
-    this.#lastDueMs = Math.max(this.#lastDueMs, arrivesMs) + transferMs;
-    this.#waiting.push({ cargo, dueMs: this.#lastDueMs });
+    this.#waiting.push({ cargo, dueMs: arrivesMs });
     this.#waitingBytes += bytes;
     if (this.#waitingBytes > WAITING_BYTES_MAX) this.#source.pause();
     this.pump();
@@ -215,14 +214,18 @@ class Lane {
   pump(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    const { isCut = false } = this.#conditions();
+    const { isCut = false, bytesPerSecond = Number.POSITIVE_INFINITY } = this.#conditions();
     while (this.#waiting.length > 0 && !isCut && !this.#isFull) {
       const { cargo, dueMs } = this.#waiting[0]!;
-      const restMs = dueMs - performance.now();
+      // At the present rate: what has piled up before a slow link is through as soon as that is healed.
+      const transferMs = typeof cargo === 'string' ? 0 : (cargo.length * 1000) / bytesPerSecond;
+      const throughMs = Math.max(dueMs, this.#freeMs) + transferMs;
+      const restMs = throughMs - performance.now();
       if (restMs > 0) {
         this.#timer = setTimeout(() => this.pump(), restMs);
         return;
       }
+      this.#freeMs = throughMs;
       this.#waiting.shift();
       this.#deliver(cargo);
     }

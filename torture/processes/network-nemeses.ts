@@ -51,7 +51,7 @@ export const NETWORK_NEMESES = {
       lagMs: 100 + random.below(401),
     }),
   ),
-  'slow-link': conditions('slow links', 'the links of a node carry 20 to 500 KB/s', (random) => ({
+  'slow-link': conditions('slow links', 'each connection of a minority carries 20 to 500 KB/s', (random) => ({
     bytesPerSecond: 20_000 + random.below(480_000),
   })),
   reset: {
