@@ -65,7 +65,7 @@ test.skipIf(notAsked)(
     const folder = temporaryDirectory();
     // Twice each: a node may miss its point once.
     const names = [...Object.keys(POINT_NEMESES), 'kill-opening'].flatMap((name) => [name, name]) as NemesisName[];
-    const options = { level: 'kill', strikes: 1, records: 1000, nodes: 3, partitions: 1 } as const;
+    const options = { level: 'kill', strikes: 1, records: 500, nodes: 3, partitions: 2 } as const;
     const steps = names.flatMap((name, seed) => planOf(seed, { ...options, nemeses: [name] }).steps);
     const { failure, happened } = await attack(
       { ...planOf(1, options), steps },

@@ -11,7 +11,7 @@ import type { Workload } from './workload.js';
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
 export type Level = (typeof LEVELS)[number];
 
-/** For a node to come to a point: under the usual load a segment is full within this time. */
+/** For a node to come to a point: retention is looked after every 10 s. */
 const POINT_MS = 20_000;
 
 export interface Arena {

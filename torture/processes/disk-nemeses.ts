@@ -115,6 +115,8 @@ export const DISK_NEMESES = {
         await device.shrink();
         await delay(forMs);
         await device.grow();
+        const hasFailed = Boolean((await cluster.status(id))?.diskFailure);
+        count(hasFailed ? 'disks whose syncs failed' : 'devices that were full unnoticed');
         // What was lost is still in the page cache: the node finds it there, and may rely on it.
         await kill(arena, nodes);
         cluster.keptEnds(id).crashed(false);
@@ -124,7 +126,6 @@ export const DISK_NEMESES = {
         await kill(arena, nodes);
         writeFileSync('/proc/sys/vm/drop_caches', '3');
       });
-      count('disks whose syncs failed');
       await restart(arena, nodes);
     },
   },

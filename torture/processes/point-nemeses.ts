@@ -9,25 +9,34 @@ import { giveReplicasTo } from './membership-nemeses.js';
 import { bothWays, others } from './network-nemeses.js';
 import { tried } from './operator.js';
 import { kill, start } from './process-nemeses.js';
+import type { TopicName } from './topics.js';
 
 /** Makes a node take a step. It goes on while that node is killed and started again, and leaves the cluster as it was. */
 type Cause = (arena: Arena, node: number) => Promise<void>;
 
+interface Occasion {
+  /** One partition of it gets the whole load. */
+  readonly fills?: TopicName;
+  readonly cause?: Cause;
+}
+
 /** Every cluster has it. */
-const [TOPIC, PARTITION] = ['sync', 0];
+const [TOPIC, PARTITION] = ['sync', 0] as const;
 
 export const POINT_NEMESES = {
-  'kill-at-roll': killAt('roll', 'a segment is full, and the next one is begun'),
+  'kill-at-roll': killAt('roll', 'a segment is full, and the next one is begun', { fills: TOPIC }),
   'kill-at-checkpoint': killAt('checkpoint', 'a checkpoint takes the place of the last one'),
-  'kill-at-snapshot': killAt('snapshot', 'a snapshot of the producers of a log is written'),
-  'kill-at-compaction': killAt('compaction', 'a compacted segment takes the place of its originals'),
-  'kill-at-retention': killAt('retention', 'old segments are deleted'),
-  'kill-at-truncate': killAt('truncate', 'a former leader cuts off what nobody else has', leadAlone),
-  'kill-at-vote': killAt('vote', 'a vote is on its way to the disk', handOver),
-  'kill-at-membership': killAt('membership', 'a leader appends a change of replicas', dropFollower),
+  'kill-at-snapshot': killAt('snapshot', 'a snapshot of the producers of a log is written', { fills: TOPIC }),
+  'kill-at-compaction': killAt('compaction', 'a compacted segment takes the place of its originals', {
+    fills: 'compacted',
+  }),
+  'kill-at-retention': killAt('retention', 'old segments are deleted', { fills: 'shortened' }),
+  'kill-at-truncate': killAt('truncate', 'a former leader cuts off what nobody else has', { cause: leadAlone }),
+  'kill-at-vote': killAt('vote', 'a vote is on its way to the disk', { cause: handOver }),
+  'kill-at-membership': killAt('membership', 'a leader appends a change of replicas', { cause: dropFollower }),
 } satisfies Record<string, Nemesis>;
 
-function killAt(point: CrashPoint, when: string, cause?: Cause): Nemesis {
+function killAt(point: CrashPoint, when: string, { fills, cause }: Occasion = {}): Nemesis {
   return {
     level: 'kill',
     about: `kill -9 as ${when}`,
@@ -41,9 +50,11 @@ function killAt(point: CrashPoint, when: string, cause?: Cause): Nemesis {
       // Not in the recovery from the strike before.
       await arena.cluster.answers(node);
       if (cause !== undefined) await letLead(arena, node);
+      arena.workload.focus = fills && { topic: fills, partition: PARTITION };
       const caught = caughtAt(arena, point, nodes, new Prng(seed));
       const killed = async (): Promise<void> => {
         arena.count(`kills at ${point}`, await caught);
+        arena.workload.focus = undefined;
         await kill(arena, nodes);
         start(arena, nodes);
       };

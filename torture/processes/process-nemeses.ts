@@ -74,9 +74,9 @@ export const PROCESS_NEMESES = {
   },
   'kill-at-call': {
     level: 'kill',
-    about: 'kill -9 as a node enters a sync, a write, a rename, a deletion: the nth one from now on',
+    about: 'kill -9 as a node enters a sync, a write, a rename, a deletion: the nth of one of its threads',
     count: 'one',
-    forMs: [1000, 4000],
+    forMs: [4000, 8000],
     pairs: false,
     needsDisks: false,
     needsTracer: true,
@@ -86,8 +86,10 @@ export const PROCESS_NEMESES = {
       const random = new Prng(seed);
       const { what, calls, most } = random.pick(MOMENTS);
       const nth = 1 + random.below(most);
+      await cluster.answers(id);
       await crashed(arena, 'kill', [id], async () => {
-        if (await killAtCall(cluster.node(id), calls, nth, forMs)) count(`kills at ${what}`);
+        const isMet = await killAtCall(cluster.node(id), calls, nth, forMs);
+        count(isMet ? `kills at ${what}` : 'points not reached');
       });
       count('kills');
       start(arena, [id]);
@@ -118,6 +120,8 @@ export const PROCESS_NEMESES = {
     needsDisks: false,
     strike: async ({ cluster, history, count }, { nodes, forMs }) => {
       for (const id of nodes) {
+        // To one that is still loading its modules SIGTERM is a kill.
+        await cluster.answers(id);
         await faulted(history, 'other', [id], async () => {
           await cluster.stop(id);
           cluster.node(id).start();

@@ -22,9 +22,11 @@ export interface Moment {
 }
 
 const AFTER_MS = [0, 0, 1, 2, 5, 10] as const;
+/** Of points that one occasion passes several times. A voter leaves by two configurations, and comes back by three. */
+const PASSINGS: Partial<Record<CrashPoint, number>> = { recovery: RECOVERY_POINTS, membership: 5 };
 
 export function momentAt(point: CrashPoint, random: Prng): Moment {
-  return { point, nth: point === 'recovery' ? 1 + random.below(RECOVERY_POINTS) : 1, afterMs: random.pick(AFTER_MS) };
+  return { point, nth: 1 + random.below(PASSINGS[point] ?? 1), afterMs: random.pick(AFTER_MS) };
 }
 
 export class Trap {

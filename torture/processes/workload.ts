@@ -49,6 +49,8 @@ export class Workload {
   readonly #readers: readonly Reader[];
   readonly #timer: NodeJS.Timeout;
   readonly #tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
+  /** While it is set, all records go there: its segments are soon full, however many partitions there are. */
+  focus: Place | undefined;
   /** Told when a client meets an error that no fault explains. */
   onBroken: (error: Error) => void = () => {};
 
@@ -163,7 +165,8 @@ export class Workload {
   }
 
   #turn(): void {
-    for (const producer of this.#producers) producer.turn(this.#random, this.#cluster.partitions);
+    const places = this.focus === undefined ? this.#cluster.partitions : [this.focus];
+    for (const producer of this.#producers) producer.turn(this.#random, places);
   }
 }
 
