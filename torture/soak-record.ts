@@ -30,6 +30,9 @@ export interface SoakRecord {
 
 /** What goes on where another entry ended becomes a part of it, so that years of soaking fit on a page. */
 export function withEntry({ version, entries }: SoakRecord, next: SoakEntry): SoakRecord {
+  // Two soaks of one level have played the same.
+  if (next.failure === undefined && next.first < nextSeed({ version, entries }, next.level))
+    return { version, entries };
   const before = entries.findLast(({ level }) => level === next.level);
   const failed = before?.failure ?? next.failure;
   if (before?.commit !== next.commit || before.last + 1 !== next.first || failed !== undefined) {

@@ -95,6 +95,8 @@ Exit code: 0 every promise was kept; 2 a flag is wrong; 10, 11, 12 as of varve t
   .action(main);
 
 async function main(flags: Flags): Promise<void> {
+  if (!flags.resume && recordIn(file).entries.length > 0)
+    command.error(`a soak was begun here: go on with --resume, or remove ${file} to begin anew`);
   mkdirSync(folder, { recursive: true });
   save(file, flags.resume ? laterOf(recordIn(committed), recordIn(file)) : NOTHING);
   const soak = new Soak(flags);

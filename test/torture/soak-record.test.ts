@@ -46,6 +46,12 @@ test('seeds that follow each other become one entry, but not across commits, gap
   expect(record.entries[0]!.ended).toBe(entries[2]!.ended);
 });
 
+test('a seed that two soaks have played counts once, and a failure of it is never dropped', () => {
+  const record: SoakRecord = { version: 1, entries: [entry('kill', 1, 2, 1)] };
+  expect(withEntry(record, entry('kill', 2, 2, 2))).toEqual(record);
+  expect(withEntry(record, { ...entry('kill', 2, 2, 2), failure: 'lost-write' }).entries).toHaveLength(2);
+});
+
 test('of two records the one that came further counts', () => {
   const record = (minutes: number): SoakRecord => ({ version: 1, entries: [entry('kill', 1, 1, minutes)] });
   const none: SoakRecord = { version: 1, entries: [] };
