@@ -184,7 +184,8 @@ if (values.into !== undefined) {
   if (existsSync(values.into)) fail(`--into: ${values.into} is there already; remove it, or name another folder`, 2);
   const unbuilt = await plant(chosen[0], values.into);
   if (unbuilt !== undefined) fail(`the addon was not built:\n${unbuilt.output.slice(-4000)}`, 1);
-  await compile(values.into);
+  const { output } = await compile(values.into);
+  if (!existsSync(join(values.into, 'dist'))) fail(`it was not compiled:\n${output.slice(-4000)}`, 1);
   console.log(`${values.into} has this bug: ${chosen[0].says}`);
   process.exit(0);
 }
@@ -218,7 +219,7 @@ await each(chosen, async (mutant) => {
   }
   if (!verdict.startsWith('killed')) survivors++;
   console.log(`${verdict.padEnd(9)} ${mutant.name}: ${mutant.says}${unit}`);
-  console.log(`          by ${killedBy(result, mutant)}`);
+  console.log(`          ${verdict.startsWith('killed') ? 'by' : 'not by'} ${killedBy(result, mutant)}`);
   if (verdict === 'BROKEN') console.log(result.output.slice(-2000));
   rmSync(folder, { recursive: true, force: true });
   copies.delete(folder);
