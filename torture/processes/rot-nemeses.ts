@@ -41,7 +41,7 @@ export const ROT_NEMESES = {
       await damaged(
         arena,
         id,
-        times(new Prng(seed), (random) => damageSealedFile(folder, random)),
+        times(new Prng(seed), (random) => ofRunning(() => damageSealedFile(folder, random))),
       );
       // The one under way may have been past it.
       await cluster.scrubbed(id, 2);
@@ -52,7 +52,7 @@ export const ROT_NEMESES = {
     about: 'a file of a node is an older version of itself after a restart',
     strike: async (arena, { nodes, seed }) => {
       const [id] = nodes as [number];
-      const putBack = keepOldFile(arena.cluster.dataFolder(id), new Prng(seed));
+      const putBack = ofRunning(() => keepOldFile(arena.cluster.dataFolder(id), new Prng(seed)));
       await arena.workload.more(RECORDS_BETWEEN);
       await whileDown(arena, id, () => [putBack()]);
     },
@@ -64,6 +64,16 @@ type Damaging = () => (Damage | undefined)[];
 function times(random: Prng, act: (random: Prng) => Damage | undefined): Damaging {
   const count = 1 + random.below(DAMAGE_MAX);
   return () => Array.from({ length: count }, () => act(random));
+}
+
+/** Retention or compaction may remove a file between its being chosen and opened: then another one is. */
+function ofRunning<T>(act: () => T, tries = 5): T {
+  try {
+    return act();
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT' || tries === 1) throw error;
+    return ofRunning(act, tries - 1);
+  }
 }
 
 /** After a clean stop: after a kill a bad tail is a torn write, which is cut off. */
