@@ -164,13 +164,20 @@ async function play(
   first: number,
 ): Promise<Omit<SoakEntry, 'failure'> & { readonly failure?: Failure }> {
   const began = new Date();
-  const played = await PLAYS[level](first);
+  const played = await PLAYS[level](first).catch((error: Error) =>
+    brokenOff(first, `${level}, seed ${first}: ${error.stack}`),
+  );
   const ended = new Date();
   const times = { began: began.toISOString(), ended: ended.toISOString(), spentMs: ended.getTime() - began.getTime() };
   return { level, first, commit: shortCommit(), ...times, ...played };
 }
 
 type Played = Pick<SoakEntry, 'last' | 'acknowledged' | 'happened'> & { readonly failure?: Failure };
+
+/** By an error of the tool itself, perhaps: that is written down, too, and the other levels come to the end of their seeds. */
+function brokenOff(seed: number, message: string): Played {
+  return { last: seed, acknowledged: 0, happened: {}, failure: { seed, kind: 'crash', message, text: message } };
+}
 
 /** Kept from piece to piece: one that has played for a while needs half the time for a seed. */
 const players = new Players(availableParallelism(), BEHIND);
@@ -197,7 +204,7 @@ async function cutStore(seed: number): Promise<Played> {
   const [code, signal] = await ended;
   if (code !== 0 && code !== EXIT_CODES.correctness) {
     const message = `varve torture images --seed ${seed} has ended (${signal ?? `exit code ${code}`})`;
-    return { last: seed, acknowledged: 0, happened: {}, failure: { seed, kind: 'crash', message, text: message } };
+    return brokenOff(seed, message);
   }
   const result = JSON.parse(said) as ImagesResult;
   const [failed] = result.failures;
