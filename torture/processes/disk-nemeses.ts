@@ -74,8 +74,8 @@ export const DISK_NEMESES = {
         await fill(disk.path, filler);
         await delay(forMs);
         rmSync(filler);
-        // btrfs gives nothing back before that.
-        await disk.sync();
+        // btrfs gives nothing back before that. The first one may report, once, what `failed-syncs` did to this disk.
+        await disk.sync().catch(() => disk.sync());
       });
       count('full disks');
     },
