@@ -1,5 +1,5 @@
 /** A soak is played in pieces: where the next one begins, and what it says of all of them. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import {
   laterOf,
@@ -84,4 +84,15 @@ test('docs/TESTING.md has a place for it, and what stood there is replaced', () 
   const page = readFileSync(new URL('../../docs/TESTING.md', import.meta.url), 'utf8');
   const once = withSummary(page, 'one');
   expect(withSummary(once, 'two')).toBe(once.replace('\none\n', '\ntwo\n'));
+});
+
+test('each failure of the soak that is committed is listed with its fix, and with a test that exists', () => {
+  const path = (name: string): URL => new URL(`../../${name}`, import.meta.url);
+  const rows = readFileSync(path('docs/TESTING.md'), 'utf8').matchAll(
+    /^\| ([^|]+) \|.*\| [\da-f]{7} \| `(test\/issues\/.+)` \|$/gm,
+  );
+  const listed = [...rows].flatMap(([, seeds, file]) => (existsSync(path(file!)) ? seeds!.split(', ') : []));
+  const { entries }: SoakRecord = JSON.parse(readFileSync(path('docs/soak.json'), 'utf8'));
+  for (const { level, last, failure, failedSeed = last } of entries)
+    if (failure !== undefined) expect(listed).toContain(`${level} ${failedSeed}`);
 });
