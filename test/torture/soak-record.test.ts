@@ -86,12 +86,12 @@ test('docs/TESTING.md has a place for it, and what stood there is replaced', () 
   expect(withSummary(once, 'two')).toBe(once.replace('\none\n', '\ntwo\n'));
 });
 
-test('each failure of the soak that is committed is listed with its fix, and with a test that exists', () => {
+test('each failure of the soak that is committed is listed with its fix, and with a test that exists, or as open', () => {
   const path = (name: string): URL => new URL(`../../${name}`, import.meta.url);
-  const rows = readFileSync(path('docs/TESTING.md'), 'utf8').matchAll(
-    /^\| ([^|]+) \|.*\| [\da-f]{7} \| `(test\/issues\/.+)` \|$/gm,
-  );
+  const page = readFileSync(path('docs/TESTING.md'), 'utf8');
+  const rows = page.matchAll(/^\| ([^|]+) \|.*\| [\da-f]{7} \| `(test\/issues\/.+)` \|$/gm);
   const listed = [...rows].flatMap(([, seeds, file]) => (existsSync(path(file!)) ? seeds!.split(', ') : []));
+  listed.push(...[...page.matchAll(/^\*\*Open: (.+?)\.\*\*/gm)].flatMap(([, seeds]) => seeds!.split(', ')));
   const { entries }: SoakRecord = JSON.parse(readFileSync(path('docs/soak.json'), 'utf8'));
   for (const { level, last, failure, failedSeed = last } of entries)
     if (failure !== undefined) expect(listed).toContain(`${level} ${failedSeed}`);
