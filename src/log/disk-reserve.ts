@@ -81,7 +81,11 @@ export class DiskReserve {
   whenSpace(): Promise<void> {
     if (!this.isFull) return Promise.resolve();
     this.#timer?.ref();
-    return new Promise((resolve, reject) => this.#waiters.push({ resolve, reject }));
+    return new Promise((resolve, reject) => {
+      this.#waiters.push({ resolve, reject });
+      // The journal tries again for its next file by itself, but on a thread that keeps no process alive.
+      this.#askAgain();
+    });
   }
 
   /** A segment could not grow. */
