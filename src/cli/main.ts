@@ -71,6 +71,12 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 });
 process.stderr.on('error', () => {});
 
+// A command that is done ends the process itself, below. Exit code 0 must not be what one that never got there says.
+process.once('beforeExit', () => {
+  process.stderr.write('varve: INVARIANT_BROKEN: the command is not done, and waits for something that cannot come\n');
+  process.exitCode = 1;
+});
+
 main(process.argv.slice(2))
   .catch((error: unknown) => {
     // Commander has already said what is wrong.
