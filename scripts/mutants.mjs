@@ -150,7 +150,7 @@ function killedBy({ status, output }, { name, killer }) {
   const [, variable, simulated, why] = /seed \d+ failed; replay: (\w+_SEED)=(\d+).*\n(.*)/.exec(output) ?? [];
   if (simulated !== undefined) return `${level}, ${replayed(why, variable, simulated)}`;
   // Not in the lines of source that are shown with a failure.
-  const seed = /^[^|\n]*?(?:\bseed:? |_SEED=)(-?\d+)/m.exec(output.slice(test.index))?.[1];
+  const seed = /^[^|\n]*?(?:\bseed:? |_SEED=)(-?\d+)/m.exec(output)?.[1];
   return `${level}${seed === undefined ? '' : `, seed ${seed}`}: ${test[1].trim()}`;
 }
 
