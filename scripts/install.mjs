@@ -66,6 +66,12 @@ function buildWithNodeGyp() {
   return run(process.execPath, [script, 'rebuild', `--nodedir=${headers}`]);
 }
 
+/** `npx varve` in a clone runs this script, unseen, before anything is installed there. varve.mjs sees to both next. */
+function isBareCloneUnderNpx() {
+  const isClone = existsSync(join(root, 'scripts', 'prestart.mjs'));
+  return process.env['npm_command'] === 'exec' && isClone && !existsSync(join(root, 'node_modules'));
+}
+
 function main() {
   if (!supported.includes(platform)) {
     console.log(
@@ -74,6 +80,7 @@ function main() {
     return 0;
   }
   if (!force) {
+    if (isBareCloneUnderNpx()) return 0;
     if (existsSync(built) && loads(built)) return 0;
     const folder = join(root, 'prebuilds', platform);
     const prebuilds = existsSync(folder) ? readdirSync(folder).filter((name) => name.endsWith('.node')) : [];

@@ -1,4 +1,5 @@
-// Runs before `npm start`; needs only Node and npm. Installs (which builds the addon) when that has not been done, then compiles.
+// Runs before `npm start`, and before the first `npx varve` in a clone; needs only Node and npm. Installs (which builds the addon)
+// when that has not been done, then compiles.
 import { spawnSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +14,7 @@ function npm(...args) {
   if (error) throw error;
   if (status !== 0) {
     console.error(
-      `varve: "npm ${args.join(' ')}" failed. The lines above say why; after mending it, run "npm start" again.`,
+      `varve: "npm ${args.join(' ')}" failed. The lines above say why; after mending it, run your command again.`,
     );
     process.exit(status ?? 1);
   }

@@ -1,9 +1,10 @@
 /**
  * The package as its users get it: packed, installed into an empty project where there is neither cmake nor a compiler, and the
- * README's first example run there. Installs from npm, so it runs only when asked for: `npm run test:package`.
+ * README's first example run there; and a clone as its users get it. Installs from npm, so it runs only when asked for:
+ * `npm run test:package`.
  */
 import { execFile } from 'node:child_process';
-import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -42,3 +43,19 @@ test.runIf(IS_WANTED)('installs without cmake or a compiler, and the first examp
   const { stdout: help } = await run(join(project, 'node_modules/.bin/varve'), ['--help'], { cwd: project, env });
   expect(help).toContain('varve');
 });
+
+test.runIf(IS_WANTED)(
+  'npx varve sets a fresh clone up, once, and leaves standard output to the command',
+  async () => {
+    const clone = temporaryDirectory();
+    const { stdout: files } = await run('git', ['ls-files', '-z'], { cwd: root });
+    for (const file of files.split('\0').filter(Boolean)) await cp(join(root, file), join(clone, file));
+    const simulate = () => run('npx', ['varve', 'torture', 'sim', '--seed', '1', '--json'], { cwd: clone });
+
+    const first = await simulate();
+    expect(first.stderr).toContain('not built yet');
+    expect(JSON.parse(first.stdout)).toMatchObject({ failures: [] });
+    expect((await simulate()).stderr).not.toContain('not built yet');
+  },
+  10 * 60_000,
+);

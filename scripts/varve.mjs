@@ -1,0 +1,17 @@
+#!/usr/bin/env node
+// The `varve` command. It is not compiled, so that it is there in a fresh clone, which it sets up as `npm start` does: npx links a
+// command only once, and if its file is missing then, says "not found" ever after.
+import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+
+const program = new URL('../dist/src/cli/main.js', import.meta.url);
+
+if (!existsSync(program)) {
+  console.error('varve: this clone is not built yet; doing that first');
+  const setUp = fileURLToPath(new URL('prestart.mjs', import.meta.url));
+  // Standard input and output belong to the command.
+  const { status } = spawnSync(process.execPath, [setUp], { stdio: ['ignore', process.stderr, process.stderr] });
+  if (status !== 0) process.exit(1);
+}
+await import(program.href);
