@@ -18,7 +18,13 @@ interface Stop {
   /** Those whose last sync had failed: under a relaxed flush mode it took what they had acknowledged shortly before. */
   readonly failed: ReadonlySet<string>;
   /** By partition number and node. */
-  readonly ends: Map<number, Map<string, { readonly end: number; readonly line: number }>>;
+  readonly ends: Map<number, Map<string, OpenedEnd>>;
+}
+
+interface OpenedEnd {
+  readonly end: number;
+  readonly time: number;
+  readonly line: number;
 }
 
 interface Rot {
@@ -194,20 +200,20 @@ export class Nodes {
     if (logStart !== undefined) this.#observers.logStart(observer, logStart, partition, begin, time, line);
     if (epoch !== undefined) this.#reachEpoch(partition, node, epoch, line);
     this.#judgeRot(open, partition, line);
-    this.#endStops(partition, node, logEnd, line);
+    this.#endStops(partition, node, { end: logEnd, time, line });
   }
 
   /** Only the first opening of a log says what a stop left of it: this one, of all stops since the opening before. */
-  #endStops(partition: Partition, node: string, end: number, line: number): void {
+  #endStops(partition: Partition, node: string, found: OpenedEnd): void {
     const key = `${partition.number} ${node}`;
     const opened = this.#opened.get(key) ?? 0;
-    this.#opened.set(key, line);
+    this.#opened.set(key, found.line);
     const stops = this.#stopsOf.get(node) ?? [];
     for (let i = stops.length - 1; i >= 0 && stops[i]!.line > opened; i -= 1) {
       const { ends } = stops[i]!;
       const known = ends.get(partition.number);
-      if (known === undefined) ends.set(partition.number, new Map([[node, { end, line }]]));
-      else known.set(node, { end, line });
+      if (known === undefined) ends.set(partition.number, new Map([[node, found]]));
+      else known.set(node, found);
     }
   }
 
@@ -362,11 +368,7 @@ export class Nodes {
     }
   }
 
-  #judgeStop(
-    { fault, line, nodes, failed }: Stop,
-    partition: Partition,
-    ends: ReadonlyMap<string, { readonly end: number; readonly line: number }>,
-  ): void {
+  #judgeStop({ fault, line, nodes, failed }: Stop, partition: Partition, ends: ReadonlyMap<string, OpenedEnd>): void {
     const { replicas, flush } = partition.settings;
     // With other voters another majority may have had it.
     if (replicas === undefined || this.#configurations.haveOthers(partition, replicas)) return;
@@ -395,7 +397,8 @@ export class Nodes {
         node: undefined,
         offset: sends.offset.at(send),
       };
-      const reason = permittedLoss.reason(partition.name, partition.settings, promised);
+      const goneBy = Math.max(...replicas.filter((node) => endOf(node) < end).map((node) => ends.get(node)!.time));
+      const reason = permittedLoss.reason(partition.name, partition.settings, promised, goneBy);
       if (reason !== undefined) {
         findings.permit('ack-not-durable', reason, sends.line.at(send));
         continue;

@@ -47,7 +47,13 @@ export class PermittedLoss {
     return this.#faults;
   }
 
-  reason(partition: string, settings: ResolvedSettings, promised: Promised): PermitReason | undefined {
+  /** @param goneBy when it was seen to be gone, if that is known */
+  reason(
+    partition: string,
+    settings: ResolvedSettings,
+    promised: Promised,
+    goneBy = Number.POSITIVE_INFINITY,
+  ): PermitReason | undefined {
     const { acks } = promised;
     if (acks === 0) return 'acks-0';
     const leaderOnly = acks === 1 && settings.replicas?.length !== 1;
@@ -55,6 +61,8 @@ export class PermittedLoss {
     for (const fault of this.#faults) {
       // What was begun when the fault was over is not its victim.
       if (promised.begin > fault.time) continue;
+      // Nor is what was gone before it began. An unclean recovery, though, is told after the loss that it accepts.
+      if (beginOf(fault) > goneBy && fault.fault !== 'unclean-recovery') continue;
       const reason = permits(fault, this.#syncedUntil(fault), partition, settings, promised, leaderOnly);
       if (reason !== undefined) return reason;
     }

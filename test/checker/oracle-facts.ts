@@ -376,9 +376,10 @@ export class HistoryFacts {
     offset: number | undefined,
     isLeaderOnly: boolean,
     node: unknown,
+    faults = this.faults(),
   ): boolean {
     const { flush = 'sync', flushMs = 50, replicas } = this.settings.get(p) ?? {};
-    return this.faults().some((fault) => {
+    return faults.some((fault) => {
       if (begin > fault.time) return false;
       const struck = (fault.nodes ?? []).map(String);
       const isStruck = isLeaderOnly

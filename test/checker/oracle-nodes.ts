@@ -51,10 +51,12 @@ export class NodeVerdicts extends LogVerdicts {
     const stops = this.faults().filter((fault) => fault.fault === 'kill' || fault.fault === 'power-cut');
     const isRelaxed = (this.settings.get(p)?.flush ?? 'sync') !== 'sync';
     for (const stop of stops) {
+      const openingOf = (node: string) =>
+        this.of('open', p).find((open) => open.line > stop.line && String(open.node) === node);
       const ends = replicas.map((node) => {
         if (!stop.nodes!.map(String).includes(node)) return Number.POSITIVE_INFINITY;
         if (isRelaxed && this.hadFailed(node, stop.line)) return Number.POSITIVE_INFINITY;
-        const opened = this.of('open', p).find((open) => open.line > stop.line && String(open.node) === node);
+        const opened = openingOf(node);
         const hasNewDisk = this.faults().some(
           (fault) =>
             fault.fault === 'disk-lost' &&
@@ -82,7 +84,12 @@ export class NodeVerdicts extends LogVerdicts {
         const sendEnd = send.offset! + valuesOf(send).length;
         const holders = ends.filter((end, i) => end >= sendEnd || hadLost(replicas[i]!)).length;
         if (holders * 2 > replicas.length) continue;
-        if (!this.isTakenByFault(p, beginOf(send), send.time, send.offset, false, undefined))
+        const short = replicas.filter((_, i) => ends[i]! < sendEnd);
+        const suspects = this.faults().filter(
+          (fault) =>
+            fault.fault === 'unclean-recovery' || short.some((node) => beginOf(fault) <= openingOf(node)!.time),
+        );
+        if (!this.isTakenByFault(p, beginOf(send), send.time, send.offset, false, undefined, suspects))
           this.add('ack-not-durable', p);
       }
     }
