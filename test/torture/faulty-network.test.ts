@@ -82,11 +82,11 @@ test('a direction is cut by itself: the question arrives, the answer waits', asy
 test('a reset ends the connections of the two, and nobody else’s', async () => {
   const { network, connect } = await start();
   const [two, three] = [await connect(2), await connect(3)];
-  const ended = new Promise<void>((resolve) => {
-    two.onClose = () => resolve();
+  const ended = new Promise<Error>((resolve) => {
+    two.onClose = resolve;
   });
   network.reset(1, 2);
-  await ended;
+  expect((await ended).cause).toMatchObject({ code: 'ECONNRESET' });
   expect(await ask(three, 'a')).toBe('a');
 });
 

@@ -155,7 +155,11 @@ class Pair {
   }
 
   reset(): void {
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets) {
+      // An RST, where a FIN would be an orderly end. Node cannot send one while a socket connects or shuts down.
+      if (socket.readyState === 'open') socket.resetAndDestroy();
+      else socket.destroy();
+    }
   }
 
   conditionsChanged(): void {
