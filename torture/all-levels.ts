@@ -56,6 +56,8 @@ const IMAGES = 10;
 /** What a run on real processes takes besides its faults: the start, and the questions at the end. */
 const AROUND_MS = 20_000;
 const STRIKES_MAX = 1000;
+/** What the other columns leave of a terminal of 120 characters. */
+const DID_WIDTH = 76;
 
 export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promise<AllOutcome> {
   const beganMs = performance.now();
@@ -163,11 +165,20 @@ export function allLevelsText({ seed, tookMs, levels }: AllOutcome): string {
   const table = new Table({
     head: ['level', 'outcome', 'time', 'acknowledged', 'what was done'],
     colAligns: ['left', 'left', 'right', 'right', 'left'],
+    colWidths: [null, null, null, null, DID_WIDTH],
+    wordWrap: true,
     ...PLAIN,
   });
   for (const { level, did, acknowledged, tookMs: levelMs, leftOut, failure } of levels) {
     if (leftOut !== undefined) table.push([level, 'left out', '', '', leftOut]);
-    else table.push([level, failure ? 'FAILED' : 'ok', duration(levelMs / 1000), whole(acknowledged), did]);
+    else
+      table.push([
+        level,
+        failure ? 'FAILED' : 'ok',
+        duration(levelMs / 1000),
+        level === 'images' ? '' : whole(acknowledged),
+        did,
+      ]);
   }
   const records = levels.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
   const verdict =
@@ -175,9 +186,13 @@ export function allLevelsText({ seed, tookMs, levels }: AllOutcome): string {
       ? `${failures.length} of ${levels.length} levels FAILED: the lines that replay them are above`
       : `every promise was kept: ${whole(records)} records acknowledged, none lost that had to be kept`;
   const missing = levels.flatMap((level) => level.missing ?? []);
-  return [...failures, table.toString(), '', ...missing, `${verdict} (seed ${seed}, ${duration(tookMs / 1000)})`].join(
-    '\n',
-  );
+  return [
+    ...failures,
+    table.toString().replaceAll(/ +$/gm, ''),
+    '',
+    ...missing,
+    `${verdict} (seed ${seed}, ${duration(tookMs / 1000)})`,
+  ].join('\n');
 }
 
 export function allLevelsJson(outcome: AllOutcome): object {
