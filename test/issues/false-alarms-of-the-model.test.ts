@@ -37,6 +37,11 @@ describe('a log that was given up just before a power cut (sim 7617)', () => {
     givenUp().did(powerCut, backAsBefore);
   });
 
+  test('may not be gone, on a node that says it has forgotten nothing', () => {
+    const history = givenUp().did(powerCut);
+    history.refuses({ node: 3, did: 'start', ...EMPTY, term: 1 }, /it was forgetful, and that is durable/);
+  });
+
   test('leaves its node forgetful once the disk has that', () => {
     const history = givenUp().did({ node: 3, did: 'decided', term: 1, vote: 0 }, powerCut);
     history.refuses(backAsBefore, /it was forgetful, and that is durable/);

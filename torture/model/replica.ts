@@ -96,8 +96,11 @@ export class Replica {
   readonly metEnd = new Map<NodeId, number>();
   /** Forgetful since this durable term. */
   forgot: number | undefined;
-  /** That it forgot, because it gave its log up, may not be on its disk yet: then it comes back with the log that it had. */
-  isGivingUp = false;
+  /**
+   * That it forgot, because it gave its log up, may not be on its disk yet: then it comes back with the log that it had, which ends
+   * here or later.
+   */
+  givenUpEnd: number | undefined;
   isLost = false;
   byLogs = false;
   /** It forgot, and leads with what it has: nobody else was asked, or an operator said so. */
@@ -128,6 +131,11 @@ export class Replica {
       if (there >= here) disk = disk?.previous;
     }
     return Math.max(this.start, ours?.end ?? 0);
+  }
+
+  /** The least that a power cut could leave now. */
+  get lowestEnd(): number {
+    return this.#issued.reduce((lowest, image) => Math.min(lowest, endOf(image)), endOf(this.#disk));
   }
 
   /** In its log, or so old that nobody asks. */

@@ -150,7 +150,7 @@ export class ReplicatedLogModel {
         this.#decide(node, replica, step.term, step.vote, permit);
         break;
       case 'decided':
-        replica.isGivingUp = false;
+        replica.givenUpEnd = undefined;
         replica.stateDurable(step);
         break;
       case 'append':
@@ -219,9 +219,9 @@ export class ReplicatedLogModel {
           (replica.byLogs && this.losses.length > 0) || this.#wasLeftOut(step.node),
           'nothing that was committed is lost, and the partition was never moved away from it',
         );
+        replica.givenUpEnd = replica.forgot === undefined ? replica.lowestEnd : undefined;
         replica.reset({ to: 0, lastEpoch: -1 }, undefined);
         replica.highWatermark = 0;
-        replica.isGivingUp = replica.forgot === undefined;
         replica.forgot ??= replica.term;
         break;
       case 'lose':
@@ -239,8 +239,9 @@ export class ReplicatedLogModel {
 
   #start(replica: Replica, found: Found, permit: Permit): void {
     const forgetful = found.forgetful ?? false;
-    if (replica.isGivingUp && !forgetful) replica.forgot = undefined;
-    replica.isGivingUp = false;
+    const hasItsLog = replica.givenUpEnd !== undefined && found.end >= replica.givenUpEnd;
+    if (hasItsLog && !forgetful) replica.forgot = undefined;
+    replica.givenUpEnd = undefined;
     permit(forgetful || replica.forgot === undefined, 'it was forgetful, and that is durable');
     // Whoever was in no term has acknowledged nothing.
     const hasForgotten = replica.mustForget && found.term > 0;
