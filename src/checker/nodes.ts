@@ -305,7 +305,8 @@ export class Nodes {
       while (entry + 1 < epochs.length && epochs[entry + 1]![1] <= base) entry += 1;
       const next = epochs[entry + 1];
       // An epoch that begins inside the batch is as wrong as another one at its base.
-      const indexed = next !== undefined && next[1] <= last ? next[0] : epochs[entry]?.[0];
+      const atBase = epochs[entry]?.[0];
+      const indexed = atBase === epoch && next !== undefined && next[1] <= last ? next[0] : atBase;
       if (indexed === epoch) continue;
       this.#state.findings.report('epoch-index-mismatch', { partition: partition.name, offset: base }, [line], () => {
         const says = indexed === undefined ? 'no epoch' : `epoch ${indexed}`;

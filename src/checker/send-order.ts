@@ -46,17 +46,29 @@ export class SendOrder {
     const { sends, partitions } = this.#state;
     const highest = partitions.map(() => new RunningMaximum());
     for (let send = 0; send < sends.length; send += 1) {
-      if (sends.offset.at(send) < 0 || sends.acks.at(send) === 0 || sends.duplicate.at(send) === 1) continue;
-      const record = sends.record(send);
-      if (this.#state.records.send.at(record) !== send || !verdict.isCertain(record, send)) continue;
+      const offset = this.#toldOrRead(send, verdict);
+      if (offset < 0) continue;
       const maximum = highest[sends.partition.at(send)]!;
       const before = maximum.before(sends.begin.at(send));
-      if (before !== undefined && before.value > sends.offset.at(send)) {
+      if (before !== undefined && before.value > offset) {
         reported.add(send);
-        this.#report(send, before.line, sends.offset.at(send), before.value);
+        this.#report(send, before.line, offset, before.value);
       }
-      maximum.add(sends.time.at(send), sends.offset.at(send) + sends.count.at(send) - 1, sends.line.at(send));
+      const isAcknowledged = sends.outcome.at(send) === OK && sends.acks.at(send) !== 0;
+      // What was read of a retried send may be a copy that came after the answer.
+      const wasThere = isAcknowledged && (sends.offset.at(send) >= 0 || this.#offsetOf(send, verdict) >= 0);
+      if (wasThere) maximum.add(sends.time.at(send), offset + sends.count.at(send) - 1, sends.line.at(send));
     }
+  }
+
+  /** Where a send came to lie after it was called, by its answer or else by its readers; −1 if that is not known. */
+  #toldOrRead(send: number, verdict: RecordVerdict): number {
+    const { sends, records } = this.#state;
+    const record = sends.record(send);
+    if (records.send.at(record) !== send || sends.duplicate.at(send) === 1) return -1;
+    if (sends.outcome.at(send) === FAILED || !verdict.isCertain(record, send)) return -1;
+    if (sends.offset.at(send) >= 0 && sends.acks.at(send) !== 0) return sends.offset.at(send);
+    return records.moreSends.has(record) || records.moreSightings.has(record) ? -1 : records.offset.at(record);
   }
 
   /** The sends of one producer lie in the order in which they were called, also if several are under way. */

@@ -304,21 +304,28 @@ export class RecordVerdicts extends HistoryFacts {
   }
 
   judgeOrder(p: string): void {
-    const told = this.sends(p).filter((send) => {
+    const placed = new Map<Line<Send>, number>();
+    for (const send of this.sends(p)) {
       const value = valuesOf(send)[0]!;
-      const isCounted = send.offset !== undefined && send.acks !== 0 && send.duplicate !== true;
-      return isCounted && this.sendsOf(p, value)[0] === send && !this.isDoubtful(p, value, send);
-    });
+      const [first, ...again] = this.sendsOf(p, value);
+      if (first !== send || send.duplicate || send.outcome === 'failed' || this.isDoubtful(p, value, send)) continue;
+      const read = distinct(this.sightings(p, value).map((at) => at.offset));
+      if (send.offset !== undefined && send.acks !== 0) placed.set(send, send.offset);
+      else if (again.length === 0 && read.length === 1) placed.set(send, read[0]!);
+    }
+    const told = [...placed.keys()].filter(
+      (one) => isOk(one) && one.acks !== 0 && (one.offset ?? this.locationOf(p, one)) !== undefined,
+    );
     for (const send of this.sends(p)) {
       const isBehind = (one: Line<Send>) =>
-        one.time < beginOf(send) && one.offset! + valuesOf(one).length - 1 > send.offset!;
+        one.time < beginOf(send) && placed.get(one)! + valuesOf(one).length - 1 > placed.get(send)!;
       const mine = this.locationOf(p, send);
       const isCalledBefore = (one: Line<Send>) =>
         String(one.producer) === String(send.producer) &&
         beginOf(one) < beginOf(send) &&
         (this.locationOf(p, one) ?? -1) > mine!;
       const isWrong =
-        (told.includes(send) && told.some(isBehind)) || (mine !== undefined && this.sends(p).some(isCalledBefore));
+        (placed.has(send) && told.some(isBehind)) || (mine !== undefined && this.sends(p).some(isCalledBefore));
       if (isWrong) this.add('nonmonotonic-send', p);
     }
     this.judgeFences(p);
