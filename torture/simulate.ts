@@ -47,6 +47,8 @@ export interface FailedRun {
   readonly log: readonly string[];
   /** Where its timeline and its history are, if they were kept. */
   readonly folder?: string;
+  /** Of `simulateMachine`: how often each failpoint had happened (`buggify`), by its name. */
+  readonly failpoints?: Readonly<Record<string, number>>;
 }
 
 /** What is played, and whether it is recorded. */
@@ -152,6 +154,9 @@ export async function simulateMachine<Machine extends StateMachine>(
   try {
     const report = await run(seed, { ...MACHINE_DEFAULTS, ...options }, trial as unknown as MachineTrial<StateMachine>);
     return { ...report, failpoints: failpoints.counts };
+  } catch (error) {
+    if (!(error instanceof SimulationError)) throw error;
+    throw new SimulationError({ ...error.run, failpoints: failpoints.counts }, error.cause);
   } finally {
     decideFailpoints(undefined);
   }

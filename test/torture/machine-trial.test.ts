@@ -86,6 +86,32 @@ test('a machine whose state depends on more than its log is found out', async ()
   });
 });
 
+class RestoresNothing extends Sum {
+  override restore(): void {}
+}
+
+class SavesTooLittle extends Sum {
+  #last = 0;
+
+  override apply(add: number): number {
+    const before = this.#last;
+    this.#last = add;
+    return super.apply(before);
+  }
+}
+
+test.each([RestoresNothing, SavesTooLittle])('so is %o, also where no node is ever restarted', async (Machine) => {
+  const run = simulateMachine(
+    1,
+    trialOf(() => new Machine()),
+    { simulatedMs: 3000, faultEveryMs: 0, nodes: 3 },
+  );
+  await expect(run).rejects.toMatchObject({
+    message: expect.stringContaining('snapshot() or restore() leaves something out'),
+    run: { kind: 'correctness', failpoints: expect.any(Object) },
+  });
+});
+
 test('so is one that throws, and a check that fails says what it said', async () => {
   class Fragile extends Sum {
     override apply(add: number): number {

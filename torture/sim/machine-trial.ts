@@ -12,6 +12,7 @@ import type { RunningMachine } from '../../src/machine/running-machine.js';
 import type { AnswerOf, CommandOf, StateMachine } from '../../src/machine/state-machine.js';
 import type { Prng } from '../prng.js';
 import { RunError } from './outcome.js';
+import { ShadowedMachine } from './shadowed-machine.js';
 import type { SimNode } from './sim-node.js';
 
 const shortly = (data: unknown): string => inspect(data, { breakLength: Number.POSITIVE_INFINITY }).slice(0, 100);
@@ -52,7 +53,7 @@ export interface TrialClient<Machine extends StateMachine> {
 
 /** A state machine that is to be tried, what clients do with it, and what must hold. Whatever its functions throw fails the run. */
 export interface MachineTrial<Machine extends StateMachine> {
-  /** A new machine, for each process of a node. */
+  /** A new machine, for each process of a node, and for each snapshot that is tried. */
   create(): Machine;
   /** All that one client does; it ends soon after `isStopped`. */
   client(client: TrialClient<Machine>): Promise<void>;
@@ -67,7 +68,7 @@ export interface MachineTrial<Machine extends StateMachine> {
 interface Running {
   readonly node: Node;
   readonly environment: Environment;
-  readonly machine: RunningMachine<StateMachine>;
+  readonly machine: RunningMachine<ShadowedMachine>;
   /** The first offset that it had not applied when it was looked at last. */
   seen: number;
 }
@@ -113,16 +114,7 @@ export class MachineUnderTrial {
 
   /** Its process serves from now on. */
   started({ id, machine: { process } }: SimNode, node: Node): void {
-    const created = this.#trial.create();
-    if (this.#machines.has(created)) {
-      this.#ground.fail(
-        new VarveError(
-          'INVALID_ARGUMENT',
-          'create() has given the same machine twice: each process needs one of its own',
-        ),
-      );
-    }
-    this.#machines.add(created);
+    const created = new ShadowedMachine(() => this.#create(), this.#ground.fail);
     const machine = node.runMachine(TRIAL_TOPIC, 0, created, { snapshotBytes: SNAPSHOT_BYTES });
     this.#running.set(id, { node, environment: process!.environment, machine, seen: 0 });
     void machine.stopped.then((reason) => {
@@ -133,13 +125,27 @@ export class MachineUnderTrial {
     });
   }
 
+  #create(): StateMachine {
+    const created = this.#trial.create();
+    if (this.#machines.has(created)) {
+      this.#ground.fail(
+        new VarveError(
+          'INVALID_ARGUMENT',
+          'create() has given the same machine twice: each process needs one of its own',
+        ),
+      );
+    }
+    this.#machines.add(created);
+    return created;
+  }
+
   /** After each event of a node. */
   observe(id: number): void {
     const running = this.#running.get(id);
     if (running === undefined || running.seen === running.machine.next) return;
     running.seen = running.machine.next;
     try {
-      this.#trial.check?.(running.machine.machine);
+      this.#trial.check?.(running.machine.machine.original);
     } catch (cause) {
       const where = `the machine of node ${id}, which has applied everything below offset ${running.seen}`;
       throw new Error(`${where}: ${(cause as Error).message}`, { cause });
@@ -185,14 +191,16 @@ export class MachineUnderTrial {
   /** @throws when nothing was tried, replicas differ, or the author's check fails */
   checkEnd(): void {
     if (this.happened['commands answered'] === 0)
-      throw new Error('no command was answered: the clients have tried nothing');
+      throw new Error('no command was answered: the clients have sent none, or catch an error that every one gets');
     const machines = this.#ground.nodes.map((node) => this.#runningOn(node)!.machine.machine);
     const [first, ...others] = machines.map((machine) => machine.snapshot());
     checkPlain('the snapshot', first);
     for (const [i, other] of others.entries()) {
       assert.deepEqual(other, first, `the machines of nodes 1 and ${i + 2} have applied the same log, and differ`);
     }
-    this.#trial.checkEnd?.(machines[0]!);
+    const [difference] = machines.flatMap((machine) => machine.difference() ?? []);
+    if (difference !== undefined) throw difference;
+    this.#trial.checkEnd?.(machines[0]!.original);
   }
 
   #runningOn({ id, node }: SimNode): Running | undefined {
@@ -216,7 +224,7 @@ export class MachineUnderTrial {
         this.#ground.note(`machine client ${number}: ${shortly(command)} was answered ${shortly(answer)}`);
         return answer;
       },
-      query: (read) => this.#ask(environment, random, (machine) => machine.query(read)),
+      query: (read) => this.#ask(environment, random, (machine) => machine.query(({ original }) => read(original))),
     };
   }
 
@@ -224,7 +232,7 @@ export class MachineUnderTrial {
   async #ask<T>(
     environment: Environment,
     random: Prng,
-    call: (machine: RunningMachine<StateMachine>) => Promise<T>,
+    call: (machine: RunningMachine<ShadowedMachine>) => Promise<T>,
   ): Promise<T> {
     const leaders = this.#ground.nodes
       .flatMap((node) => this.#runningOn(node) ?? [])
