@@ -3,6 +3,7 @@
 import { Command, CommanderError } from 'commander';
 import { VERSION } from '../cluster/version.js';
 import { exitCodeOf, lineOf, oneLine } from './exit.js';
+import { guardSubcommands } from './subcommands.js';
 
 async function main(args: readonly string[]): Promise<void> {
   const program = new Command('varve')
@@ -27,7 +28,10 @@ Examples:
   const [name = ''] = args;
   const wanted = COMMANDS.has(name) ? [COMMANDS.get(name)!] : [...COMMANDS.values()];
   const commands = await Promise.all(wanted.map((load) => load()));
-  for (const command of commands) program.addCommand(command);
+  for (const command of commands) {
+    program.addCommand(command);
+    guardSubcommands(command);
+  }
   for (const command of [program, ...commands, ...commands.flatMap((each) => each.commands)]) {
     command.exitOverride();
     command.configureOutput({

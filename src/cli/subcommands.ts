@@ -1,0 +1,18 @@
+/** Commands that do something themselves and have subcommands, too, like `varve torture`: what Commander lets pass there, or words badly. */
+import type { Command } from 'commander';
+
+export function guardSubcommands(command: Command): void {
+  if (command.commands.length === 0) return;
+  // Else it is ignored: `torture --seed 3 sim` would play other seeds, and pass.
+  command.hook('preSubcommand', (_, subcommand) => {
+    const early = command.options.find((option) => command.getOptionValueSource(option.attributeName()) === 'cli');
+    if (early === undefined) return;
+    command.error(`${early.long} has no effect before "${subcommand.name()}": put flags behind that word`);
+  });
+  command.allowExcessArguments().hook('preAction', (_, acting) => {
+    const [word] = command.args;
+    if (acting !== command || word === undefined) return;
+    const names = command.commands.map((each) => each.name()).join(', ');
+    command.error(`there is no "varve ${command.name()} ${word}"; there are ${names}`);
+  });
+}
