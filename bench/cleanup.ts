@@ -21,6 +21,7 @@ export class Cleanup {
   readonly #onExit = () => this.now();
   readonly #onSignal = (signal: (typeof SIGNALS)[number]) => {
     this.now();
+    process.stderr.write(`\nvarve: ended by ${signal}: the run under way was broken off, and has no result\n`);
     process.exit(EXIT_CODES[signal]);
   };
   /** Leaves folders where they are. */

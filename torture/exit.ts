@@ -18,7 +18,7 @@ Exit code:
   12  crash: the engine threw, or stopped itself
   13  coverage: something that "sim" lists never happened in 500 seeds or more
    1  it could not be run
- 130  ended by Ctrl-C; what was played until then kept every promise`;
+ 130  ended by Ctrl-C: "sim" judges the seeds under way first; any other run under way is not judged`;
 
 export function about(): { version: string; gitCommit?: string } {
   const gitCommit = gitCommitOf(packageRoot());

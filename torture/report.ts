@@ -35,6 +35,17 @@ export function densityLine({ acknowledged, faults, simulatedMs, cpuMs }: Played
   );
 }
 
+/** The same of a single seed, which may have been played twice. */
+export function countsLine({ faults, acknowledged, twice }: Played): string {
+  return `faults ${whole(faults / (1 + twice))}, acknowledged appends ${whole(acknowledged / (1 + twice))}`;
+}
+
+/** A run that passes says nothing about these. */
+export function unstruckLines({ happened }: Played, { faults = [] }: SimulationOptions): string[] {
+  const unstruck = faults.filter((fault) => !happened[`fault: ${fault}`]);
+  return unstruck.length === 0 ? [] : [`WARNING: asked for, and never struck: ${unstruck.join(', ')}`];
+}
+
 /** What happened per thousand seeds, and what never did. */
 export function coverageTable(played: Played, options: SimulationOptions): string {
   const { seeds, failures, happened } = played;

@@ -9,6 +9,7 @@ import { decimal, MAX_SEED, newSeed, number, numbersOf, rangeOf, positiveTimeOf,
 import { folderOf, Players, type Run } from './players.js';
 import { replayLine } from './replay-line.js';
 import {
+  countsLine,
   coverageTable,
   densityLine,
   failureText,
@@ -16,6 +17,7 @@ import {
   missing,
   progressLine,
   SEEDS_FOR_COVERAGE,
+  unstruckLines,
 } from './report.js';
 import { type Played, playSeeds, type SeedsPlan } from './seeds.js';
 import { shrink } from './shrink.js';
@@ -175,7 +177,8 @@ function summaryOf(
   if (seeds - failures.length >= SEEDS_FOR_COVERAGE) lines.push(`${coverageTable(played, options)}\n`);
   lines.push(progressLine(played));
   if (seeds - failures.length > 1) lines.push(densityLine(played));
-  if (first === last && failures.length === 0) lines.push(`trace ${trace}`);
+  if (first === last && failures.length === 0) lines.push(countsLine(played), `trace ${trace}`);
+  if (failures.length === 0) lines.push(...unstruckLines(played, options));
   if (twice > 0) lines.push(`${twice} of them played twice, with equal traces`);
   if (failures.length === 0 && first + seeds <= last)
     lines.push(`ended before the last seed: ${first}..${first + seeds - 1} were played`);

@@ -57,6 +57,19 @@ test('a run that must fail does: with a planted bug the exit code is 10, a timel
   expect(varve(line).stdout).toContain(stdout.slice(0, stdout.indexOf('\nreplay ')));
 });
 
+test.each([
+  ['--seed 3 sim --budget 1s', '--seed has no effect before "sim"'],
+  ['simm', 'there is no "varve torture simm"; there are sim, images, kill'],
+])('torture %s is refused: %s', (args, why) => {
+  expect(torture(...args.split(' '))).toMatchObject({ status: 2, stderr: expect.stringContaining(why) });
+});
+
+test('a run says what it has done, and which of the faults that were asked for never struck', () => {
+  const { stdout } = torture('sim', '--seed', '1', '--seconds', '1', '--only', 'kill', '--only-faults', '999');
+  expect(stdout).toMatch(/^faults 0, acknowledged appends \d+$/m);
+  expect(stdout).toContain('WARNING: asked for, and never struck: kill');
+});
+
 test.each(['1-5', '9..1'])('--seeds %s is answered with the form of a range', (seeds) => {
   expect(torture('sim', '--seeds', seeds).stderr).toContain('1..10000');
 });

@@ -134,7 +134,8 @@ export class ReplicatedLogModel {
     const { node } = step;
     const replica = this.#replica(node);
     const permit: Permit = (permitted, why) => {
-      if (!permitted) throw new ModelError(`step ${this.#steps}, ${JSON.stringify(step)}, is not permitted: ${why}`);
+      if (!permitted)
+        throw new ModelError(`the model's step ${this.#steps}, ${JSON.stringify(step)}, is not permitted: ${why}`);
     };
     const isDown = ['start', 'lose'].includes(step.did) || (step.did === 'crash' && step.power && !replica.up);
     permit(replica.up !== isDown, replica.up ? 'it runs already' : 'it is down');
