@@ -29,11 +29,21 @@ export class RecordVerdict {
 
   /**
    * Does an acknowledgement say for sure where a record is? Not if nobody has read it and its setting permits its loss: a
-   * leader's word may be lost with the leader, and its offset be given to another.
+   * leader's word may be lost with the leader, and its offset be given to another. Nor if a fault may have taken it since it was read,
+   * and no final read tells.
    */
   isCertain(record: number, send: number): boolean {
     if (this.#isSettled[record] === 1) return false;
-    return this.#state.records.offset.at(record) >= 0 || this.#permits(record, send) === undefined;
+    const { records } = this.#state;
+    const offset = records.offset.at(record);
+    if (offset < 0) return this.#permits(record, send) === undefined;
+    const hasFinalRead = this.#claimsOf(record).partition.finalNext >= 0;
+    return hasFinalRead || this.#permitsVisible(record, offset, records.seenTime.at(record)) === undefined;
+  }
+
+  /** What was acknowledged may be lost, and what readers have be another try, which came later. */
+  mayBeAnotherTry(record: number, send: number): boolean {
+    return this.#attempts(record) > 1 && this.#permits(record, send) !== undefined;
   }
 
   judge(): void {

@@ -57,7 +57,8 @@ export class SendOrder {
       const isAcknowledged = sends.outcome.at(send) === OK && sends.acks.at(send) !== 0;
       // What was read of a retried send may be a copy that came after the answer.
       const wasThere = isAcknowledged && (sends.offset.at(send) >= 0 || this.#offsetOf(send, verdict) >= 0);
-      if (wasThere) maximum.add(sends.time.at(send), offset + sends.count.at(send) - 1, sends.line.at(send));
+      if (!wasThere || verdict.mayBeAnotherTry(sends.record(send), send)) continue;
+      maximum.add(sends.time.at(send), offset + sends.count.at(send) - 1, sends.line.at(send));
     }
   }
 

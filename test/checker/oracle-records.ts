@@ -285,9 +285,12 @@ export class RecordVerdicts extends HistoryFacts {
     }
   }
 
-  /** Nobody has read it, and its loss is permitted: what was answered says nothing. */
+  /** Its loss is permitted, and no reader shows that it is still there: what was answered says nothing. */
   isDoubtful(p: string, value: string, send: Line<Send>): boolean {
-    return this.gone.has(`${p} ${value}`) || (this.sightings(p, value).length === 0 && this.isPermitted(p, send));
+    if (this.gone.has(`${p} ${value}`)) return true;
+    const [read] = this.sightings(p, value);
+    if (read === undefined) return this.isPermitted(p, send);
+    return !this.of('poll', p).some((poll) => isOk(poll) && poll.final) && this.isVisiblePermitted(p, value, read);
   }
 
   /** Where a send certainly lies, for the order; undefined if it is not known, or could be moved by a retry or a delay. */
@@ -313,9 +316,10 @@ export class RecordVerdicts extends HistoryFacts {
       if (send.offset !== undefined && send.acks !== 0) placed.set(send, send.offset);
       else if (again.length === 0 && read.length === 1) placed.set(send, read[0]!);
     }
-    const told = [...placed.keys()].filter(
-      (one) => isOk(one) && one.acks !== 0 && (one.offset ?? this.locationOf(p, one)) !== undefined,
-    );
+    const isOnlyTry = (one: Line<Send>) => this.attempts(p, valuesOf(one)[0]!) <= 1 || !this.isPermitted(p, one);
+    const told = [...placed.keys()]
+      .filter(isOnlyTry)
+      .filter((one) => isOk(one) && one.acks !== 0 && (one.offset ?? this.locationOf(p, one)) !== undefined);
     for (const send of this.sends(p)) {
       const isBehind = (one: Line<Send>) =>
         one.time < beginOf(send) && placed.get(one)! + valuesOf(one).length - 1 > placed.get(send)!;
