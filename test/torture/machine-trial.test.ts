@@ -100,17 +100,41 @@ class SavesTooLittle extends Sum {
   }
 }
 
-test.each([RestoresNothing, SavesTooLittle])('so is %o, also where no node is ever restarted', async (Machine) => {
-  const run = simulateMachine(
-    1,
-    trialOf(() => new Machine()),
-    { simulatedMs: 3000, faultEveryMs: 0, nodes: 3 },
-  );
-  await expect(run).rejects.toMatchObject({
-    message: expect.stringContaining('snapshot() or restore() leaves something out'),
-    run: { kind: 'correctness', failpoints: expect.any(Object) },
-  });
-});
+class ForgetsItsIds extends Sum {
+  #id = 0;
+
+  override apply(): number {
+    return ++this.#id;
+  }
+}
+
+class ForgetsItsTimer extends Sum {
+  #deadline: number | undefined;
+
+  override apply(add: number): number {
+    this.#deadline = Date.UTC(3000);
+    return super.apply(add);
+  }
+
+  wakeAt(): number | undefined {
+    return this.#deadline;
+  }
+}
+
+test.each([RestoresNothing, SavesTooLittle, ForgetsItsIds, ForgetsItsTimer])(
+  'so is %o, also where no node is ever restarted',
+  async (Machine) => {
+    const run = simulateMachine(
+      1,
+      trialOf(() => new Machine()),
+      { simulatedMs: 3000, faultEveryMs: 0, nodes: 3 },
+    );
+    await expect(run).rejects.toMatchObject({
+      message: expect.stringContaining('snapshot() or restore() leaves something out'),
+      run: { kind: 'correctness', failpoints: expect.any(Object) },
+    });
+  },
+);
 
 test('so is one that throws, and a check that fails says what it said', async () => {
   class Fragile extends Sum {
@@ -136,6 +160,30 @@ test('so is one that throws, and a check that fails says what it said', async ()
     trialOf(() => new Sum(), { check }),
   );
   expect(found).toMatchObject({ kind: 'correctness', message: expect.stringContaining('is above 50') });
+});
+
+test('bytes are plain data, and an answer may be anything', async () => {
+  class Bytes implements StateMachine<Uint8Array, () => void, Uint8Array> {
+    #last: Uint8Array = new Uint8Array();
+    apply(bytes: Uint8Array): () => void {
+      this.#last = Uint8Array.from(bytes);
+      return () => {};
+    }
+    snapshot(): Uint8Array {
+      return this.#last;
+    }
+    restore(bytes: Uint8Array): void {
+      this.#last = bytes;
+    }
+  }
+  const trial: MachineTrial<Bytes> = {
+    create: () => new Bytes(),
+    async client({ isStopped, random, sleep, submit }) {
+      while (!isStopped()) await Promise.allSettled([submit(Uint8Array.of(random.below(256))), sleep(100)]);
+    },
+  };
+  const { happened } = await simulateMachine(1, trial, { simulatedMs: 3000, faultEveryMs: 0, nodes: 3 });
+  expect(happened['commands answered']).toBeGreaterThan(10);
 });
 
 test('the example tries its machine, and says what came of it', async () => {

@@ -7,11 +7,11 @@ import { inspect } from 'node:util';
 import type { Node } from '../../src/cluster/node.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
-import { pack, unpack } from '../../src/machine/machine-record.js';
 import type { RunningMachine } from '../../src/machine/running-machine.js';
 import type { AnswerOf, CommandOf, StateMachine } from '../../src/machine/state-machine.js';
 import type { Prng } from '../prng.js';
 import { RunError } from './outcome.js';
+import { isPlain, throughLog } from './plain-data.js';
 import { ShadowedMachine } from './shadowed-machine.js';
 import type { SimNode } from './sim-node.js';
 
@@ -73,17 +73,11 @@ interface Running {
   seen: number;
 }
 
-/** Commands and snapshots must come out of the log as they went in. */
 function checkPlain(what: string, data: unknown): void {
-  const came = unpack(pack(data));
-  try {
-    // Not by their classes: a Buffer comes back as another array of bytes.
-    assert.deepEqual(came, data);
-    return;
-  } catch {}
+  if (isPlain(data)) return;
   throw new VarveError(
     'INVALID_ARGUMENT',
-    `${what} is no plain data: ${inspect(data)} comes out of the log as ${inspect(came)}`,
+    `${what} is no plain data: ${inspect(data)} comes out of the log as ${inspect(throughLog(data))}`,
   );
 }
 
@@ -196,7 +190,11 @@ export class MachineUnderTrial {
     const [first, ...others] = machines.map((machine) => machine.snapshot());
     checkPlain('the snapshot', first);
     for (const [i, other] of others.entries()) {
-      assert.deepEqual(other, first, `the machines of nodes 1 and ${i + 2} have applied the same log, and differ`);
+      assert.deepEqual(
+        throughLog(other),
+        throughLog(first),
+        `the machines of nodes 1 and ${i + 2} have applied the same log, and differ`,
+      );
     }
     const [difference] = machines.flatMap((machine) => machine.difference() ?? []);
     if (difference !== undefined) throw difference;

@@ -3,14 +3,12 @@
  * runs seldom see. Beside the machine runs a shadow, made from its snapshot and given the same entries. If the two come to differ, the
  * snapshot lacks some of the state, or `restore` does not bring all of it back.
  */
-import assert from 'node:assert/strict';
-import { pack, unpack } from '../../src/machine/machine-record.js';
 import type { Entry, StateMachine } from '../../src/machine/state-machine.js';
+import { differenceOf, isPlain, throughLog } from './plain-data.js';
 
 /** Entries until the first shadow is made. Each lasts twice as long as the one before, so that a large state is seldom copied. */
 const FIRST_SPAN = 4;
 
-const throughLog = (data: unknown): unknown => unpack(pack(data));
 const withoutEffects = ({ offset, time, version }: Entry): Entry => ({ offset, time, version, effect: () => {} });
 
 export class ShadowedMachine implements StateMachine {
@@ -32,13 +30,11 @@ export class ShadowedMachine implements StateMachine {
   }
 
   apply(command: unknown, entry: Entry): unknown {
-    this.#shadowFor(entry)?.apply(throughLog(command), withoutEffects(entry));
-    return this.original.apply(command, entry);
+    return this.#give(entry, (machine, given) => machine.apply(throughLog(command), given));
   }
 
   wake(entry: Entry): void {
-    this.#shadowFor(entry)?.wake?.(withoutEffects(entry));
-    this.original.wake?.(entry);
+    this.#give(entry, (machine, given) => machine.wake?.(given));
   }
 
   snapshot(): unknown {
@@ -64,27 +60,42 @@ export class ShadowedMachine implements StateMachine {
 
   /** What is wrong, if the shadow has come to another state. */
   difference(): Error | undefined {
-    if (this.#shadow === undefined) return undefined;
-    const { machine, since } = this.#shadow;
-    const [restored, original] = [machine, this.original].map((each) => throughLog(each.snapshot()));
-    try {
-      assert.deepEqual(restored, original);
-      return undefined;
-    } catch (cause) {
-      const what = `a machine that was restored from a snapshot at offset ${since} (+) differs from one that was not (-)`;
-      return new Error(`${what}: snapshot() or restore() leaves something out\n${(cause as Error).message}`, { cause });
-    }
+    return this.#differenceIn('snapshot (in which order counts)', (machine) => throughLog(machine.snapshot()));
   }
 
-  #shadowFor({ offset }: Entry): StateMachine | undefined {
-    if (this.#entries++ === this.#span) {
-      this.#span *= 2;
-      const difference = this.difference();
-      if (difference !== undefined) this.#fail(difference);
-      const machine = this.#create();
-      machine.restore(throughLog(this.original.snapshot()));
-      this.#shadow = { machine, since: offset };
-    }
-    return this.#shadow?.machine;
+  /** Gives an entry to both. What a snapshot lacks may never show in another one, but in answers and timers. */
+  #give(entry: Entry, take: (machine: StateMachine, entry: Entry) => unknown): unknown {
+    if (this.#entries++ === this.#span) this.#renewShadow(entry.offset);
+    this.#report(this.#differenceIn('wakeAt()', (machine) => machine.wakeAt?.()));
+    this.#report(this.#differenceIn('releaseTo()', (machine) => machine.releaseTo?.()));
+    const echo = this.#shadow && take(this.#shadow.machine, withoutEffects(entry));
+    const answer = take(this.original, entry);
+    // An answer may be anything, a function too.
+    if (isPlain(answer))
+      this.#report(this.#differenceIn('answer', (machine) => (machine === this.original ? answer : echo)));
+    return answer;
+  }
+
+  #renewShadow(since: number): void {
+    this.#span *= 2;
+    this.#report(this.difference());
+    const machine = this.#create();
+    machine.restore(throughLog(this.original.snapshot()));
+    this.#shadow = { machine, since };
+  }
+
+  #differenceIn(what: string, read: (machine: StateMachine) => unknown): Error | undefined {
+    if (this.#shadow === undefined) return undefined;
+    const { machine, since } = this.#shadow;
+    const difference = differenceOf(read(machine), read(this.original));
+    if (difference === undefined) return undefined;
+    return new Error(
+      `a machine that was restored from a snapshot at offset ${since} (+) has another ${what} than one that was not (-): ` +
+        `snapshot() or restore() leaves something out\n${difference}`,
+    );
+  }
+
+  #report(difference: Error | undefined): void {
+    if (difference !== undefined) this.#fail(difference);
   }
 }
