@@ -9,7 +9,8 @@ import { newSeed, seedOf, timeOf } from './flags.js';
 import { imagesCommand } from './images-command.js';
 import { simCommand } from './sim-command.js';
 
-const BUDGET_MS = 5 * 60_000;
+/** It is done within five minutes, with the build of a fresh clone before it and a last fault that takes long. */
+const BUDGET_MS = 4 * 60_000;
 
 /** Each level has to start a cluster and to look at everything in the end. */
 const LEAST_MS = 2 * 60_000;
@@ -36,7 +37,7 @@ export function tortureCommand(): Command {
       // What follows the name of a level is that level's.
       .enablePositionalOptions()
       .option('--seed <n>', 'decimal or 0x…: the same faults (default: a new one)', seedOf)
-      .option('--budget <time>', 'about as long as it takes: 3m, 10m (default: 5m)', budgetOf)
+      .option('--budget <time>', 'about as long as it takes: 3m, 10m (default: 4m)', budgetOf)
       .option('--out <folder>', 'where a run that failed leaves what it left behind', 'varve-torture')
       .option('--json', 'the result as one JSON object')
       .addCommand(simCommand())

@@ -23,7 +23,7 @@ Examples:
   $ varve partition list --broker 127.0.0.1:9101  who leads what, and what is wrong
   $ varve inspect ./d1                          what a data directory holds, and whether it is sound
   $ varve check history.jsonl                   whether a run kept its promises
-  $ varve torture                               crashes, power cuts, partitions, for five minutes`,
+  $ varve torture                               crashes, power cuts, partitions, in under five minutes`,
     );
   const [name = ''] = args;
   const wanted = COMMANDS.has(name) ? [COMMANDS.get(name)!] : [...COMMANDS.values()];
