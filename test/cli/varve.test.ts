@@ -215,7 +215,7 @@ describe('varve node', () => {
     ['an unknown setting of a topic', single('d', '--topic', 'a:flsh=sync'), /did you mean "flush"/],
     ['plain text beyond loopback', single('d', '--listen', '0.0.0.0:0'), /INVALID_CONFIG: .*--allow-plaintext/],
     ['a file that is not there', ['--config', 'none.yaml'], /INVALID_CONFIG: cannot read none.yaml/],
-    ['a stray word', [...single('d'), 'extra'], /INVALID_CONFIG: too many arguments/],
+    ['a stray word', [...single('d'), 'extra'], /INVALID_CONFIG: there is no "varve node extra"/],
   ])('%s ends with 2 and one line', async (_, args, line) => {
     const { code, stdout, stderr } = await varve('node', ...args);
     expect(code).toBe(2);
