@@ -21,9 +21,16 @@ function openJournal(store, root, progress) {
 }
 
 const report = (value) => process.stdout.write(`${JSON.stringify(value)}\n`);
-const nativeThreads = () =>
-  readdirSync('/proc/self/task').filter((id) => readFileSync(`/proc/self/task/${id}/comm`, 'utf8').startsWith('varve-'))
-    .length;
+const isNativeThread = (id) => {
+  try {
+    return readFileSync(`/proc/self/task/${id}/comm`, 'utf8').startsWith('varve-');
+  } catch (error) {
+    // It has ended since it was listed.
+    if (error.code === 'ENOENT' || error.code === 'ESRCH') return false;
+    throw error;
+  }
+};
+const nativeThreads = () => readdirSync('/proc/self/task').filter(isNativeThread).length;
 const isMapped = (name) => readFileSync('/proc/self/maps', 'utf8').includes(name);
 
 async function collectUntil(condition) {
