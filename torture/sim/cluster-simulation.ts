@@ -373,6 +373,7 @@ export class ClusterSimulation {
     this.#clients.push(machine);
     const process = machine.startProcess();
     return new SimClient({
+      isRotten: (id, partition) => this.#nodes.some((node) => node.id === id && this.#rot.isExpected(node, partition)),
       environment: process.environment,
       transport: this.#network.transportOf(process),
       random: this.#fork(),

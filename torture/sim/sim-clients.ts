@@ -3,6 +3,7 @@
  * they are told goes to the referee, and into the history.
  */
 import assert from 'node:assert/strict';
+import { checkFetched } from '../../src/client/fetched-batches.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
@@ -10,7 +11,6 @@ import { crcAt } from '../../src/record/record-batch.js';
 import type { Connection } from '../../src/rpc/connection.js';
 import { dial } from '../../src/rpc/dial.js';
 import {
-  type FetchReplyHeader,
   FrameType,
   type ListOffsetsReplyHeader,
   type MetadataReplyHeader,
@@ -31,6 +31,8 @@ export interface ClientGround {
   readonly history: SimHistory;
   /** Its producers send now. */
   readonly onSending: () => void;
+  /** Its copy of that partition has rotted, and is not mended yet. */
+  readonly isRotten: (node: number, partition: number) => boolean;
 }
 
 const REQUEST_TIMEOUT_MS = 3000;
@@ -45,6 +47,8 @@ const REFUSED: ReadonlySet<string> = new Set([
   'DISK_FAILED',
 ]);
 const PASSING: ReadonlySet<string> = new Set([...REFUSED, 'OUTCOME_UNKNOWN', 'TIMEOUT']);
+/** How rot comes to a consumer: a node sends batches as they lie, and it or the client notices. */
+const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT_LOG', 'CORRUPT_BATCH', 'PROTOCOL_ERROR']);
 
 /** The connections of one client process. */
 export class SimClient {
@@ -338,7 +342,7 @@ export class SimConsumer {
   }
 
   async run(): Promise<never> {
-    const { environment, random } = this.#client.ground;
+    const { environment, random, isRotten } = this.#client.ground;
     const { topic, partition, referee } = this.#place;
     let leader = 0;
     let losses = 0;
@@ -354,8 +358,9 @@ export class SimConsumer {
           continue;
         }
       } catch (error) {
-        if ((error as VarveError).code === 'OFFSET_OUT_OF_RANGE') await this.#toStart(leader);
-        else checkPassing(error);
+        const { code } = error as VarveError;
+        if (code === 'OFFSET_OUT_OF_RANGE') await this.#toStart(leader);
+        else if (!(DAMAGED.has(code) && isRotten(leader, partition))) checkPassing(error);
         leader = 0;
       }
       await sleep(environment, 20 + random.next() * 200);
@@ -379,7 +384,7 @@ export class SimConsumer {
     ]);
     // Of a log that is no more: it was lost meanwhile, or by an operator's word of which a leader left behind has yet to hear.
     if (losses !== referee.losses || (losses > 0 && !referee.leads(leader))) return;
-    const [highWatermark, , nextOffset] = reply.header as FetchReplyHeader;
+    const { highWatermark, nextOffset } = checkFetched(referee.name, offset, reply.header, reply.body);
     const views = reply.body.length === 0 ? [] : [reply.body];
     const end = referee.read(views, offset);
     assert(nextOffset === end, `${referee.name}: next offset ${nextOffset} after batches to ${end}`);
