@@ -355,7 +355,10 @@ export class ClusterFaults {
     all.add(tell);
     this.#after(ms, () => {
       end();
-      tell();
+      // A sync that was begun on a slow disk takes its time, also when the next one would not.
+      const restMs = (node.machine.process?.syncsUntil ?? 0) - this.#parts.loop.now;
+      if (restMs > 0) this.#after(restMs, tell);
+      else tell();
     });
   }
 

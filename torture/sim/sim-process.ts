@@ -20,6 +20,8 @@ export class SimProcess implements EventOwner {
   readonly scheduler: TwinScheduler;
   readonly #loop: EventLoop;
   readonly #random: Prng;
+  /** True time at which the last of the syncs that it has begun is done. */
+  syncsUntil = 0;
   #isDead = false;
   #isPaused = false;
   #deferred: SimEvent[] = [];
@@ -114,12 +116,14 @@ export class SimProcess implements EventOwner {
     const { disk } = this.machine;
     switch (operation) {
       case 'sync':
-      case 'sync-directory':
-        return (
+      case 'sync-directory': {
+        const ms =
           disk.syncMinMs +
           this.#random.next() * disk.syncSpreadMs +
-          (this.#random.chance(disk.stall) ? disk.stallMs : 0)
-        );
+          (this.#random.chance(disk.stall) ? disk.stallMs : 0);
+        this.syncsUntil = Math.max(this.syncsUntil, this.#loop.now + ms);
+        return ms;
+      }
       case 'write':
         return FAST_CALL_MS * (0.5 + this.#random.next()) + bytes / disk.bytesPerMs;
       default:
