@@ -21,6 +21,8 @@ export class LogCursors {
   readonly configurations: ConfigurationHistory;
   /** The start that the journal was told of: what is below it is being deleted. */
   startSubmitted: number;
+  /** How often the log was emptied since it was opened. */
+  resets = 0;
   readonly #name: string;
   #start: number;
   #end: number;
@@ -110,6 +112,7 @@ export class LogCursors {
   /** The log was emptied, and starts and ends at `logStart`; all below counts as committed. */
   reset(logStart: number, epochs: readonly EpochStart[], configurations: readonly ConfigurationRow[]): void {
     this.#generation++;
+    this.resets++;
     this.epochs.reset(epochs);
     this.configurations.reset(configurations);
     this.#lastEpoch = this.epochs.lastEpoch;
@@ -147,6 +150,10 @@ export class LogCursors {
 
   /** @param physicalStart what is kept begins there: the epoch before it stays known */
   moveStart(to: number, physicalStart: number): void {
+    invariant(
+      this.#start <= to && to <= this.#highWatermark,
+      `${this.#name}: log start ${to} outside ${this.#start} to ${this.#highWatermark}`,
+    );
     this.#start = to;
     this.epochs.trimStart(physicalStart);
     this.configurations.trimStart(to);

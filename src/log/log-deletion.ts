@@ -54,13 +54,15 @@ export class LogDeletion {
       gate.checkOpen();
     }
     cursors.startSubmitted = Math.max(cursors.startSubmitted, offset);
+    const { resets } = cursors;
+    // In a log that was emptied meanwhile, what lies below that offset are other records.
+    const isObsolete = (): boolean => offset <= cursors.start || resets !== cursors.resets;
     await journal.record(RecordType.LogStart, encodeLogStart(offset));
     await host.exclusive(async () => {
       // What was closed meanwhile is left as its checkpoint row says it is; the next opening deletes.
       gate.checkOpen();
-      // Of a log that was given up meanwhile: what is below that now are other records.
-      if (offset <= cursors.start || offset > cursors.startSubmitted) return;
-      if (replicated) await this.#saveProducersBefore(offset);
+      if (replicated && !isObsolete()) await this.#saveProducersBefore(offset);
+      if (isObsolete()) return;
       const { list } = segments;
       cursors.moveStart(offset, list.all[list.indexOf(offset)]!.base);
       this.#onMoved();
