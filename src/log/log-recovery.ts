@@ -38,6 +38,8 @@ export interface ResolvedFiles {
   readonly tail: readonly SegmentName[];
   /** Names of the files that were set aside. */
   readonly setAside: readonly string[];
+  /** The last segment's file is gone, and may have held acknowledged batches of which the journal knows nothing. */
+  readonly mayHaveLostTail: boolean;
   /** Paths of those that were written since, and not synced yet. */
   readonly written?: readonly string[];
 }
@@ -82,7 +84,19 @@ export async function resolveFiles(disk: Disk, directory: string, fold: LogFold)
     if (segments.some((segment) => sameSegment(segment, file)) || tail.includes(file)) continue;
     aside.push(await setAside(disk, directory, file, fold.generation));
   }
-  return { segments, tail, setAside: aside };
+  // One that lies wholly below the log start was deleted on purpose.
+  const last = durableEnd > fold.logStart ? segments.at(-1) : undefined;
+  const isGone = last !== undefined && !files.some((file) => sameSegment(file, last));
+  return { segments, tail, setAside: aside, mayHaveLostTail: isGone && wasAheadOfJournal(fold, last) };
+}
+
+/**
+ * Acknowledgements may have rested on its file alone: relaxed ones, or those of a direct flush whose mark was still to come. Not if
+ * nothing was ever synced in it: then it may never have had a name.
+ */
+function wasAheadOfJournal({ relaxed, mark, directEnds }: LogFold, { base }: SegmentName): boolean {
+  const wasSynced = [mark, ...directEnds].some((point) => point?.segmentBase === base && point.position > 0);
+  return wasSynced && (relaxed || directEnds.length > 0);
 }
 
 function freeTag(files: readonly SegmentName[], base: number, generation: number): number {
@@ -175,7 +189,8 @@ class LogRecovery {
     const hardState = lastEpoch > fold.term ? { term: lastEpoch, vote: 0 } : { term: fold.term, vote: fold.vote };
     // What it said is forgotten, and that is not: it stands in the row until a leader's log has been taken over. Whoever
     // was in no term has acknowledged nothing to a leader.
-    const lost = (fold.relaxed && (!ground.pageCacheSurvived || this.#hasCutWrong)) || fold.hwFloor > end;
+    const lostMemory = fold.relaxed && (!ground.pageCacheSurvived || this.#hasCutWrong);
+    const lost = lostMemory || this.#files.mayHaveLostTail || fold.hwFloor > end;
     const forgot = fold.forgot ?? (lost && hardState.term > 0 ? hardState.term : undefined);
     const state: LogState = {
       ...withoutForgot(fold.state),

@@ -103,12 +103,7 @@ export const clusterMutants = [
     name: 'power-cut-not-noticed',
     says: 'after a power cut under a relaxed flush mode recovery takes the log for whole',
     file: 'src/log/log-recovery.ts',
-    changes: [
-      [
-        'const lost = (fold.relaxed && (!ground.pageCacheSurvived || this.#hasCutWrong)) || fold.hwFloor > end;',
-        'const lost = fold.hwFloor > end;',
-      ],
-    ],
+    changes: [['const lost = lostMemory || ', 'const lost = ']],
     killer: simulation,
   },
   {

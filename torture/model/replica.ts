@@ -61,6 +61,8 @@ export interface Found {
   readonly lastEpoch: number;
   readonly highWatermark: number;
   readonly forgetful?: boolean;
+  /** Some of its files are not as they were written. */
+  readonly damaged?: boolean;
   /** An operator's word: if it forgot, it goes by logs like all others. */
   readonly byLogs?: boolean;
 }
@@ -246,6 +248,11 @@ export class Replica {
     this.#kept = this.#issued.findLastIndex((image) => this.#isReached(image, kept)) + 1;
   }
 
+  #imageUpTo(end: number, lastEpoch: number): Image | undefined {
+    const last = this.slice(end - 1, end)[0];
+    return last?.end === end && last.epoch === lastEpoch ? { ...this.#image, last, isCut: false } : undefined;
+  }
+
   /**
    * Begins a new incarnation with what was found.
    * @param before the last batch that ends by the log start, which is committed
@@ -259,6 +266,8 @@ export class Replica {
     if (start === end && start <= this.start && images.some((each) => endOf(each) <= start)) {
       image ??= { last: before, reset: { to: start, lastEpoch }, isCut: false };
     }
+    // The end went with its file, and it knows that it may have.
+    if (found.damaged && found.forgetful) image ??= this.#imageUpTo(end, lastEpoch);
     const state = [this.diskState, ...this.#states].find((each) => each.term === term && each.vote === vote);
     if (image === undefined || state === undefined) return false;
     this.up = true;

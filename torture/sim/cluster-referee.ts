@@ -232,7 +232,9 @@ export class PartitionReferee {
     const wasHidden = seen.isHidden;
     seen.isHidden = isNew && !this.#canRead(who, seen, log, isRotten);
     if (seen.isHidden) return;
-    const survived = wasKilled ? seen.written : seen.durable;
+    // Who has lost its last file, and abstains for that, may have less.
+    const hasLostTail = isRotten && replica.isForgetful && log.recovery.damaged.length > 0;
+    const survived = Math.min(wasKilled ? seen.written : seen.durable, hasLostTail ? end : Number.POSITIVE_INFINITY);
     // Meanwhile another leader may have replaced whatever was not committed.
     const kept = wasHidden ? Math.min(survived, seen.highWatermark) : survived;
     if (isNew) this.#recovered(node, seen, replica, kept);

@@ -147,7 +147,8 @@ export class ReplicaWatch {
       this.#isForgetful = forgetful;
       if (forgetful) this.#partition.happened.abstentions++;
       const byLogs = options.uncleanRecovery === 'longest-log';
-      this.#observe({ did: 'start', term, vote, start, end, lastEpoch, highWatermark, forgetful, byLogs });
+      const damaged = log.recovery.damaged.length > 0;
+      this.#observe({ did: 'start', term, vote, start, end, lastEpoch, highWatermark, forgetful, damaged, byLogs });
       this.#isUp = true;
       this.#start = start;
       this.#end = end;
