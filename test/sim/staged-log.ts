@@ -21,6 +21,7 @@ export function stagedLog(batches: readonly Buffer[]): Log {
     highWatermark: 0,
     generation: 0,
     health: 'sound',
+    recovery: { damaged: [] },
     hardState: { term: 1, vote: 1 },
     get end() {
       return batches.length;
