@@ -261,6 +261,11 @@ export class Replication {
   /** There is a new connection to this process. Forgets what was said over the former one, and asks. */
   reset(from: Sender): void {
     const peer = this.#find(from);
+    // The disk that this node had before will never answer, and what was sent to it takes room from all groups.
+    for (const former of this.#peers) {
+      if (former !== peer && former.member.id === from.id && former.state === 'replicate')
+        former.becomeProbe(former.next);
+    }
     if (peer === undefined || !peer.heardFrom(from.incarnation)) return;
     peer.forget();
     this.#fill(peer);
