@@ -176,10 +176,15 @@ export class NodeTopics {
     this.#lack = undefined;
     this.#parts.onTopics();
     const stored = new Set<string>();
+    const deleted: LogName[] = [];
     for (const log of store.listLogs()) {
-      if (state.isDeleted(log.topicId)) await this.#deleteIfPossible(log);
+      if (state.isDeleted(log.topicId)) deleted.push(log);
       else stored.add(keyOf(log.topicId, log.partition));
     }
+    // A checkpoint has the controller's high watermark. Without it a crash would leave a topic that seems to be there and has no logs:
+    // they would be begun a second time. On a full disk none is written, and deleting goes first.
+    if (deleted.length > 0) await store.checkpoint();
+    for (const log of deleted) await this.#deleteIfPossible(log);
     const missing: (readonly [topic: KnownTopic, partition: number])[] = [];
     for (const topic of this.known.values()) {
       for (let partition = 0; partition < topic.partitions; partition++) {
