@@ -124,8 +124,8 @@ export const clusterMutants = [
     file: 'src/cluster/node-topics.ts',
     changes: [
       [
-        'if (state.isDeleted(log.topicId)) await this.#deleteIfPossible(log);',
-        "if (state.topicOf(log.topicId) === undefined && log.topic !== '__controller') {\n        await this.#deleteIfPossible(log);\n      }",
+        'if (state.isDeleted(log.topicId)) deleted.push(log);',
+        "if (state.topicOf(log.topicId) === undefined && log.topic !== '__controller') {\n        deleted.push(log);\n      }",
       ],
     ],
     killer: simulation,
