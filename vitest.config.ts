@@ -1,31 +1,56 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { dirname, join, relative, resolve } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
-import { SecondTries, secondTry } from './test/second-tries.js';
+import { SOURCE_FOLDERS } from './test/global-setup.js';
+import { memoryFlags } from './torture/memory-flags.js';
 
-/** Folders whose tests leave nothing behind in their process, and may share it: most of their time was spent on starting it. */
-const SHARED = ['checker', 'controller', 'index', 'issues', 'journal', 'record', 'rpc', 'segment'].map(
-  (folder) => `test/${folder}/**/*.test.ts`,
-);
+const root = import.meta.dirname;
 
-/** `TEST_SHARD=1/2`: half of the files, where `--shard` cannot be said, as to `npm cit`. */
-const shard = process.env['TEST_SHARD'];
+/**
+ * Tests import the source, and get its compiled form in dist/, which Node.js loads itself. Vitest's own module runner would
+ * transform every file and turn each use of an import into a property lookup.
+ */
+const compiledSource = {
+  name: 'compiled-source',
+  enforce: 'pre',
+  resolveId(id, importer) {
+    if (!id.startsWith('.') || !id.endsWith('.js') || importer === undefined) return undefined;
+    const path = relative(root, resolve(dirname(importer), id));
+    return SOURCE_FOLDERS.includes(path.split('/')[0]) ? join(root, 'dist', path) : undefined;
+  },
+};
 
-// Deadlines are generous on purpose: no test asserts a duration, and the machines that run them are noisy.
+/** Files that mock modules get a process of their own and the module runner. All others share the workers. */
+const mocking = readdirSync(join(root, 'test'), { recursive: true })
+  .map((file) => `test/${file}`)
+  .filter((file) => file.endsWith('.test.ts') && readFileSync(join(root, file), 'utf8').includes('vi.mock('));
+
+// No test asserts a duration: the timeouts only make a broken build end.
+const common = {
+  testTimeout: 120_000,
+  hookTimeout: 120_000,
+  setupFiles: ['test/setup.ts'],
+};
+
 export default defineConfig({
   test: {
-    pool: 'forks',
-    // By default one core is left free: half of the time where there are two.
+    // The default leaves one core idle.
     maxWorkers: '100%',
-    testTimeout: 120_000,
-    hookTimeout: 120_000,
-    retry: secondTry,
-    ...(shard !== undefined && { shard }),
-    reporters: ['default', new SecondTries()],
+    globalSetup: 'test/global-setup.ts',
     projects: [
       {
-        extends: true,
-        test: { name: 'own', include: ['test/**/*.test.ts'], exclude: [...configDefaults.exclude, ...SHARED] },
+        plugins: [compiledSource],
+        test: {
+          ...common,
+          name: 'shared',
+          include: ['test/**/*.test.ts'],
+          exclude: [...configDefaults.exclude, ...mocking],
+          isolate: false,
+          execArgv: [...memoryFlags()],
+          server: { deps: { external: [new RegExp(`^${join(root, 'dist')}/`)] } },
+        },
       },
-      { extends: true, test: { name: 'shared', include: SHARED, isolate: false } },
+      { test: { ...common, name: 'isolated', include: mocking } },
     ],
   },
 });

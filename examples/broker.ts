@@ -1,58 +1,150 @@
 /**
- * A broker on three nodes. Kill any one of them at any time (kill -9): nothing is lost, and nothing comes twice.
+ * A broker with a text protocol of its own, on three nodes. docs/BROKERS.md explains the calls.
  *
  *   npx tsc --ignoreConfig --types node --module nodenext --target es2023 broker.ts
- *   node broker.js serve 1                        and 2, and 3, each in its own terminal
- *   node broker.js create orders
- *   seq 100000 | node broker.js produce orders
- *   node broker.js consume orders billing         goes on where "billing" had come to
+ *   node broker.js 1            and 2, and 3, each in its own terminal; each prints the port for its clients
+ *   nc 127.0.0.1 <port>
+ *
+ * A request is one line. Its response ends with a line "OK …" or "ERROR <code> <message>".
+ *
+ *   CREATE <topic> <partitions>
+ *   PUT <topic> <partition> <word> …      On any node. Stores the words once, even if the leader dies. OK <first offset>
+ *   GET <topic> <partition>@<offset> …    Waits up to 5 s for any of them. One line for each word and each problem:
+ *                                         WORD <partition> <offset> <word>
+ *                                         MOVED <partition> <host:port of its leader, or "unknown">
+ *                                         FAILED <partition> <code>
+ *   TRIM <topic> <partition> <offset>     Deletes the words below that offset. OK <first offset>
  */
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
-import { Admin, Consumer, Node, Producer } from 'varve';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BatchBuilder, decodeRead, Node, type Partition, VarveError } from 'varve';
 
+const LISTENER = 'words';
+const RETRY_FOR_MS = 30_000;
+const POLL_MS = 5000;
+const POLL_BYTES = 1024 * 1024;
+
+const nodeId = Number(process.argv[2]);
 const ports = process.env['PORTS']?.split(',') ?? [9301, 9302, 9303];
 const peers = ports.map((port, i) => ({ id: i + 1, host: '127.0.0.1', port: Number(port) }));
-const brokers = peers.map(({ host, port }) => `${host}:${port}`);
+const node = await Node.start({
+  nodeId,
+  clusterId: 'words',
+  dataDirectory: `node-${nodeId}`,
+  listen: peers[nodeId - 1]!,
+  peers,
+  formatIfMissing: true,
+});
+const { cluster } = node;
 
-const commands = {
-  async serve(id: string) {
-    const listen = peers[Number(id) - 1]!;
-    await Node.start({
-      nodeId: listen.id,
-      clusterId: 'example',
-      dataDirectory: `node-${id}`,
-      listen,
-      peers,
-      formatIfMissing: true,
-    });
-    console.log(`node ${id} listens on port ${listen.port}`);
-  },
-
-  async create(topic: string) {
-    const admin = new Admin({ brokers });
-    await admin.createTopic(topic, { partitions: 3 });
-    await admin.close();
-  },
-
-  async produce(topic: string) {
-    const producer = new Producer({ brokers });
-    for await (const value of createInterface({ input: process.stdin })) {
-      await producer.whenWritable();
-      // Acknowledged while the next ones are read; one that fails ends the program.
-      producer.send({ topic, value });
+/** Repeats a call through an election. Only for calls that change nothing the second time. */
+async function retried<T>(call: () => Promise<T>): Promise<T> {
+  for (const deadline = Date.now() + RETRY_FOR_MS; ; await sleep(50)) {
+    try {
+      return await call();
+    } catch (error) {
+      const passes = error instanceof VarveError && (error.retriable || error.code === 'OUTCOME_UNKNOWN');
+      if (!passes || Date.now() > deadline) throw error;
     }
-    await producer.close();
-  },
+  }
+}
 
-  async consume(topic: string, name: string) {
-    const consumer = new Consumer({ brokers, topic, name });
-    await consumer.run({
-      eachBatch({ records }) {
-        for (const { value } of records) console.log(String(value));
-      },
-    });
-  },
-};
+async function partitionOf(topic: string, index: string | undefined, forward: boolean): Promise<Partition> {
+  // The topic may have been created on another node a moment ago.
+  if (cluster.view.topic(topic) === undefined) await cluster.sync();
+  return node.partition(topic, Number(index), { forward });
+}
 
-const [command, ...names] = process.argv.slice(2);
-await commands[command as keyof typeof commands]?.(names[0]!, names[1]!);
+function addressOf(id: number): string {
+  const address = cluster.view.nodes.find((each) => each.id === id)?.advertised[LISTENER];
+  return address === undefined ? 'unknown' : `${address.host}:${address.port}`;
+}
+
+/** One client. Each method serves one request, and returns the lines of its response. */
+class Session {
+  /** Each partition numbers this client's batches, so that one which is sent again is stored only once. */
+  readonly #producers = new Map<Partition, { producerId: number; producerEpoch: number; baseSequence: number }>();
+
+  async create(topic: string, [partitions]: string[]): Promise<string[]> {
+    await cluster.createTopic(topic, { partitions: Number(partitions), properties: { broker: LISTENER } });
+    return ['OK'];
+  }
+
+  async put(topic: string, [index, ...words]: string[]): Promise<string[]> {
+    const partition = await partitionOf(topic, index, true);
+    const producer = this.#producers.get(partition) ?? {
+      producerId: await cluster.newProducerId(),
+      producerEpoch: 0,
+      baseSequence: 0,
+    };
+    const builder = new BatchBuilder();
+    for (const word of words) builder.append(Date.now(), null, word);
+    const batch = builder.finish(producer);
+    // If this fails for good, nobody knows which sequence comes next: the next request gets a new producer id.
+    this.#producers.delete(partition);
+    await partition.whenWritable();
+    const { baseOffset } = await retried(() => partition.append(batch));
+    this.#producers.set(partition, { ...producer, baseSequence: (producer.baseSequence + words.length) % 2 ** 31 });
+    return [`OK ${baseOffset}`];
+  }
+
+  async get(topic: string, positions: string[]): Promise<string[]> {
+    const session = cluster.fetchSession<Partition>();
+    try {
+      for (const [index, offset] of positions.map((position) => position.split('@'))) {
+        const partition = await partitionOf(topic, index, false);
+        session.set(partition, partition, Number(offset), { isolation: 'read_committed' });
+      }
+      await session.wait({ maxWaitMs: POLL_MS });
+      const lines: string[] = [];
+      for (const { key: partition, read, error } of await session.read(POLL_BYTES)) {
+        if (error?.code === 'NOT_LEADER') lines.push(`MOVED ${partition.index} ${addressOf(partition.leader)}`);
+        else if (error !== undefined) lines.push(`FAILED ${partition.index} ${error.code}`);
+        else {
+          // Other protocols write to the same topics, and their values may hold spaces and line ends.
+          for (const { offset, value } of await decodeRead(read)) {
+            lines.push(`WORD ${partition.index} ${offset} ${String(value).replaceAll(/\s/g, '_')}`);
+          }
+        }
+      }
+      return [...lines, 'OK'];
+    } finally {
+      session.close();
+    }
+  }
+
+  async trim(topic: string, [index, offset]: string[]): Promise<string[]> {
+    const partition = await partitionOf(topic, index, true);
+    return [`OK ${await retried(() => partition.deleteBefore(Number(offset)))}`];
+  }
+}
+
+const COMMANDS = ['create', 'put', 'get', 'trim'] as const;
+
+async function serve(socket: Socket): Promise<void> {
+  const session = new Session();
+  for await (const line of createInterface({ input: socket })) {
+    const [name = '', topic = '', ...rest] = line.trim().split(/\s+/);
+    const command = COMMANDS.find((each) => each === name.toLowerCase());
+    let response = ['ERROR INVALID_ARGUMENT expected CREATE, PUT, GET or TRIM'];
+    try {
+      if (command !== undefined) response = await session[command](topic, rest);
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      response = [`ERROR ${error.code} ${error.message}`];
+    }
+    await new Promise((resolve) => socket.write(`${response.join('\n')}\n`, resolve));
+  }
+  socket.end();
+}
+
+const server = createServer({ allowHalfOpen: true }, (socket) => {
+  socket.on('error', () => socket.destroy());
+  serve(socket).catch(() => socket.destroy());
+});
+await once(server.listen(0, '127.0.0.1'), 'listening');
+const { port } = server.address() as AddressInfo;
+node.advertise(LISTENER, { host: '127.0.0.1', port });
+console.log(`node ${nodeId} serves clients on port ${port}`);

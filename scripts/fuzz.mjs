@@ -1,8 +1,8 @@
 // Fuzzes the native decoders (native/fuzz) with libFuzzer under AddressSanitizer + UndefinedBehaviorSanitizer, starting
 // from bytes that a real store wrote.
 //
-//   npm run fuzz                        # 10 s per target
-//   npm run fuzz -- --seconds 600 batch_scan
+//   node scripts/fuzz.mjs                        # 10 s per target
+//   node scripts/fuzz.mjs --seconds 600 batch_scan
 //
 // Inputs that found something new are kept in build/fuzz/corpus and taken up by the next run. An input that fails is left in
 // build/fuzz, and the line that replays it is printed. Installs nothing: without clang it says how to get it and exits
@@ -16,7 +16,7 @@ import { Command } from 'commander';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const folder = join(root, 'build', 'fuzz');
-const command = new Command('npm run fuzz --')
+const command = new Command('node scripts/fuzz.mjs')
   .description('fuzz the native decoders with libFuzzer')
   .argument('[targets...]', 'default: all')
   .option('--seconds <n>', 'for each target', Number, 10)
@@ -94,6 +94,7 @@ const TARGETS = {
     ],
     maxBytes: 2048,
   },
+  record_walk: { heads: [[4], [5], [6], [8]], maxBytes: 2048 },
 };
 
 function fuzz(target, segments) {

@@ -1,8 +1,9 @@
 // Gives this checkout or package its native addon: a shipped prebuild if there is one that loads, else a build with
 // cmake-js, else (without cmake) with the node-gyp that npm brings. Downloads nothing. Run by `npm install`; with --force
-// it builds even if an addon is already there.
+// it builds even if an addon is already there. A failed build does not fail the install of a dependent project, whose clients
+// work without the addon.
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -32,6 +33,9 @@ function isOnPath(command) {
 function buildWithCmake() {
   const require = createRequire(join(root, 'package.json'));
   const manifest = require.resolve('cmake-js/package.json');
+  // A configure step that failed, for lack of a compiler say, leaves a cache behind, and cmake-js would never repeat it.
+  const isConfigured = ['build.ninja', 'Makefile'].some((name) => existsSync(join(root, 'build', name)));
+  if (!isConfigured) rmSync(join(root, 'build', 'CMakeCache.txt'), { force: true });
   // `build`, not `compile`: the latter answers a failed build by deleting the whole build folder.
   return run(process.execPath, [
     join(dirname(manifest), require(manifest).bin['cmake-js']),
@@ -68,14 +72,23 @@ function buildWithNodeGyp() {
 
 /** `npx varve` in a clone runs this script, unseen, before anything is installed there. varve.mjs sees to both next. */
 function isBareCloneUnderNpx() {
-  const isClone = existsSync(join(root, 'scripts', 'prestart.mjs'));
+  const isClone = existsSync(join(root, 'tsconfig.json'));
   return process.env['npm_command'] === 'exec' && isClone && !existsSync(join(root, 'node_modules'));
+}
+
+/** Whether npm runs this for another project; see prepare.mjs for the variable. */
+function isDependency() {
+  const project = process.env['npm_config_local_prefix'];
+  if (process.env['_PACOTE_NO_PREPARE_'] !== undefined) return true;
+  return project === undefined
+    ? !existsSync(join(root, 'tsconfig.json'))
+    : realpathSync(project) !== realpathSync(root);
 }
 
 function main() {
   if (!supported.includes(platform)) {
     console.log(
-      `varve: no native store for ${platform} (there is one for ${supported.join(' and ')}); importing it will say so.`,
+      `varve: the native addon is for ${supported.join(' and ')}, not ${platform}. Clients work; a store or node does not.`,
     );
     return 0;
   }
@@ -90,9 +103,10 @@ function main() {
   if (!ok || !loads(built)) {
     console.error(
       'varve: the native addon could not be built. It needs a C++20 compiler (gcc 11 or clang 14, or newer), make, and ' +
-        'cmake 3.19 or newer (or Python 3, for node-gyp). Debian: apt-get install g++ make cmake. Then run: npm run build:native',
+        'cmake 3.19 or newer (or Python 3, for node-gyp). Debian: apt-get install g++ make cmake. Then run: ' +
+        `node ${fileURLToPath(import.meta.url)} --force\nUntil then clients work, but a store or node does not.`,
     );
-    return 1;
+    return force || !isDependency() ? 1 : 0;
   }
   return 0;
 }

@@ -1,11 +1,11 @@
 /**
- * `npm run mutants`: the proof that the tests would notice. Each mutant is a bug planted in a copy of the sources (released
+ * `npm run test:long -- mutants`: the proof that the tests would notice. Each mutant is a bug planted in a copy of the sources (released
  * code has no switch for it); the tests that are named with it must pass without it and fail with it.
  *
- *   npm run mutants                          every mutant, killed by its named test
- *   npm run mutants -- --only NAME,NAME
- *   npm run mutants -- --unit                also: does it pass the ordinary tests? (some minutes each)
- *   npm run mutants -- --only NAME --into D  tests nothing: leaves a copy with that bug in D, built, to see a failure for oneself
+ *   npm run test:long -- mutants                          every mutant, killed by its named test
+ *   npm run test:long -- mutants --only NAME,NAME
+ *   npm run test:long -- mutants --unit                also: does it pass the ordinary tests? (some minutes each)
+ *   npm run test:long -- mutants --only NAME --into D  tests nothing: leaves a copy with that bug in D, built, to see a failure for oneself
  *
  * Exit code 0: every mutant was killed; 1: one survived, or a test fails without any; 2: a flag or the table is wrong.
  */
@@ -15,14 +15,20 @@ import { availableParallelism, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
+import { brokerMutants } from '../test/mutants/broker-mutants.mjs';
 import { clusterMutants } from '../test/mutants/cluster-mutants.mjs';
+import { queueMutants } from '../test/mutants/queue-mutants.mjs';
 import { raftMutants } from '../test/mutants/raft-mutants.mjs';
 import { storeMutants } from '../test/mutants/store-mutants.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 /** The ordinary tests of what a mutant changes: no simulation, no crash images. */
 const UNIT_TESTS = {
-  store: ['disk', 'index', 'journal', 'log', 'record', 'segment'].map((folder) => `test/${folder}/`),
+  store: [
+    ...['disk', 'index', 'journal', 'log', 'record', 'segment', 'store'].map((folder) => `test/${folder}/`),
+    '--exclude',
+    'test/store/simulated/**',
+  ],
   raft: ['test/raft/', '--exclude', 'test/raft/simulation.test.ts'],
   cluster: ['test/cluster/', 'test/client/'],
 };
@@ -95,8 +101,8 @@ function planted({ name, file, changes }) {
 /** At the density at which seeds find most: a fault every two seconds. */
 const CLUSTERS = ['torture', 'sim', '--fault-every', '2', '--appends', '20', '--jobs', '1', '--json'];
 
-/** The players are processes of their own. What is made in spite of wrong types is a mutant, too. */
-const compile = (folder) => run(folder, 'npx', ['tsc', '-p', 'tsconfig.json']);
+/** A mutant need not type-check. */
+const compile = (folder) => run(folder, 'npx', ['tsc', '--noCheck']);
 
 function clusters(folder, [first, last]) {
   const replayed = process.env.SIM_SEED;
@@ -104,7 +110,6 @@ function clusters(folder, [first, last]) {
   return run(folder, 'node', ['dist/src/cli/main.js', ...CLUSTERS, '--seeds', seeds]);
 }
 
-/** @param folder compiled, if clusters are to be simulated */
 function runKiller(folder, killer) {
   return killer.seeds === undefined ? vitest(folder, killer) : clusters(folder, killer.seeds);
 }
@@ -118,28 +123,28 @@ function vitest(folder, { files, test, env }) {
   return run(folder, 'npx', ['vitest', 'run', ...files, ...(test === undefined ? [] : ['-t', test])], env);
 }
 
-/** Killed by a test that ran and failed; a mutant that does not compile proves nothing. */
+/** Killed by a test that ran and failed; a mutant that does not compile, or a run that does not end, proves nothing. */
 function verdictOf({ status, output }) {
   if (status === 0) return 'SURVIVED';
-  if (status === 'timeout') return 'killed (timeout)';
+  if (status === 'timeout') return 'TIMED OUT';
   if (FAILED_CLUSTER.includes(status)) return 'killed';
   return /\bTests\s+.*\d+ failed/.test(output) ? 'killed' : 'BROKEN';
 }
 
 /** By the beginning of a test's path. */
 const LEVELS = [
-  ['test/images/images', 'crash images'],
-  ['test/images/calls', 'failed calls'],
+  ['test/torture/images/images', 'crash images'],
+  ['test/torture/images/calls', 'failed calls'],
   ['test/raft/simulation', 'Raft simulation'],
   ['test/raft/scenarios', 'Raft scenarios'],
-  ['test/sim/', 'disk twin'],
+  ['test/store/simulated/', 'disk twin'],
   ['test/', 'tests'],
 ];
 
 /** The level, the seed if it has any, and what failed; of a simulation also the line that plants the bug again and replays the seed. */
 function killedBy({ status, output }, { name, killer }) {
   const replayed = (why, variable, seed) =>
-    `seed ${seed}: ${why.split('\n', 1)[0].slice(0, 200)}\n          ${variable}=${seed} npm run mutants -- --only ${name}`;
+    `seed ${seed}: ${why.split('\n', 1)[0].slice(0, 200)}\n          ${variable}=${seed} npm run test:long -- mutants --only ${name}`;
   if (FAILED_CLUSTER.includes(status)) {
     const { seed, message } = JSON.parse(output.split('\n').find((line) => line.startsWith('{'))).failures[0];
     return `cluster simulation, ${replayed(message, 'SIM_SEED', seed)}`;
@@ -159,7 +164,7 @@ function unitTestsOf({ file }) {
   return file.startsWith('src/cluster/') ? UNIT_TESTS.cluster : UNIT_TESTS.store;
 }
 
-const command = new Command('npm run mutants --')
+const command = new Command('npm run test:long -- mutants')
   .description('plant one bug after the other in a copy of the sources; the test that is named with it must find it')
   .option('--only <names>', 'some of them, comma separated')
   .option('--unit', 'also: does it pass the ordinary tests? Some minutes each', false)
@@ -170,7 +175,7 @@ const command = new Command('npm run mutants --')
   )
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2));
 const values = command.parse().opts();
-const allMutants = [...storeMutants, ...clusterMutants, ...raftMutants];
+const allMutants = [...storeMutants, ...clusterMutants, ...raftMutants, ...brokerMutants, ...queueMutants];
 const names = values.only?.split(',');
 const unknown = names?.find((name) => !allMutants.some((mutant) => mutant.name === name));
 if (unknown !== undefined)
@@ -193,7 +198,7 @@ if (values.into !== undefined) {
 console.log('without a mutant:');
 let failed;
 const killers = [...new Map(chosen.map(({ killer }) => [JSON.stringify(killer), killer])).values()];
-if (killers.some(({ seeds }) => seeds !== undefined)) await compile(root);
+await compile(root);
 await each(killers, async (killer) => {
   if (failed !== undefined) return;
   const { status, output } = await runKiller(root, killer);
@@ -208,7 +213,7 @@ await each(chosen, async (mutant) => {
   const folder = mkdtempSync(join(tmpdir(), 'varve-mutant-'));
   copies.add(folder);
   const unbuilt = await plant(mutant, folder);
-  if (mutant.killer.seeds !== undefined) await compile(folder);
+  await compile(folder);
   const result = unbuilt ?? (await runKiller(folder, mutant.killer));
   const verdict = verdictOf(result);
   let unit = '';

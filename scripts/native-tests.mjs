@@ -62,6 +62,7 @@ const scenes = [
   'workers',
   'terminated-scans',
   'terminated-creations',
+  'terminated-calls',
 ];
 
 function play(scene, addon, preload) {

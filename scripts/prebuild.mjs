@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 const root = fileURLToPath(new URL('..', import.meta.url));
 const prebuilds = join(root, 'prebuilds');
 const folder = join(prebuilds, `${process.platform}-${process.arch}`);
-const output = join(root, 'build', 'prebuild');
+const output = join(root, 'build-prebuild');
 
 function build() {
   const args = ['build', '--out', output, '--CDVARVE_STATIC_CXX=ON', '--log-level', 'warn'];

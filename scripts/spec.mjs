@@ -1,10 +1,10 @@
 /**
- * `npm run spec`: the model checker spin visits every state of spec/replication.pml within bounds (docs/SPEC.md). It needs
+ * `npm run test:long -- spec`: the model checker spin visits every state of spec/replication.pml within bounds (docs/SPEC.md). It needs
  * spin and gcc (Debian packages of these names) and installs nothing.
  *
- *   npm run spec                     every claim and every control, some minutes; one on each core, as far as memory goes
- *   npm run spec -- --big            the larger bounds too: about an hour and 16 GB of memory
- *   npm run spec -- --only NAME,NAME
+ *   npm run test:long -- spec                     every claim and every control, some minutes; one on each core, as far as memory goes
+ *   npm run test:long -- spec --big            the larger bounds too: about an hour and 16 GB of memory
+ *   npm run test:long -- spec --only NAME,NAME
  *
  * Exit code 0: each claim held and each control was refuted; 1: not so, or not exhausted; 2: wrong flag; 3: spin or gcc is
  * missing.
@@ -87,7 +87,7 @@ function verdictOf({ refuted, reaches }, result) {
   return missing.length > 0 ? `NEVER REACHED: ${missing.join(' ')}` : 'holds';
 }
 
-const values = new Command('npm run spec --')
+const values = new Command('npm run test:long -- spec')
   .description('exhaust the specification with spin')
   .option('--big', 'the runs that take more memory and minutes, too', false)
   .option('--only <names>', 'some of them, comma separated')

@@ -8,10 +8,15 @@ import { fileURLToPath } from 'node:url';
 const program = new URL('../dist/src/cli/main.js', import.meta.url);
 
 if (!existsSync(program)) {
+  if (!existsSync(new URL('../tsconfig.json', import.meta.url))) {
+    console.error('varve: this copy was installed from git without running scripts, so it was never compiled.');
+    console.error('Install it again without --ignore-scripts, or install the tarball that "npm pack" makes.');
+    process.exit(1);
+  }
   console.error('varve: this clone is not built yet; doing that first');
-  const setUp = fileURLToPath(new URL('prestart.mjs', import.meta.url));
+  const setUp = [fileURLToPath(new URL('prepare.mjs', import.meta.url)), '--addon'];
   // Standard input and output belong to the command.
-  const { status } = spawnSync(process.execPath, [setUp], { stdio: ['ignore', process.stderr, process.stderr] });
+  const { status } = spawnSync(process.execPath, setUp, { stdio: ['ignore', process.stderr, process.stderr] });
   if (status !== 0) process.exit(1);
 }
 await import(program.href);

@@ -1,5 +1,5 @@
 /**
- * What `npm run spec` asks the model checker: claims that must hold in every state, and controls, which must be refuted
+ * What `npm run test:long -- spec` asks the model checker: claims that must hold in every state, and controls, which must be refuted
  * with a counterexample. A planted bug shows that the claim would notice; a refuted promise, that the contract does not
  * promise too little.
  */

@@ -10,10 +10,13 @@ import { randomBytes } from 'node:crypto';
 
 /** A timer that was set, for `cancel`; one that is unreferenced does not keep the process alive. */
 export interface Timer {
+  /** It keeps the process alive, as by default. */
   ref(): unknown;
+  /** It does not keep the process alive. */
   unref(): unknown;
 }
 
+/** The clock, timers and randomness of a node. */
 export interface Environment {
   /** Wall clock: milliseconds since 1970. May jump in either direction. */
   readonly now: () => number;

@@ -3,7 +3,7 @@
  * happened, where, and what to do about it, and (where there is one) the underlying error as `cause`.
  */
 export const ERROR_CODES = [
-  /** This platform has no native store (supported: Linux x64 and arm64). */
+  /** The native addon that a store or node needs (Linux x64 and arm64), or the package of a codec, is not available. */
   'UNSUPPORTED_PLATFORM',
   /** A caller passed an argument or option that cannot be right. */
   'INVALID_ARGUMENT',
@@ -14,8 +14,8 @@ export const ERROR_CODES = [
   /** The bytes are not a well-formed record batch (magic 2). */
   'CORRUPT_BATCH',
   /**
-   * A well-formed batch that the producer path refuses: control bit set, record count ≠ last offset delta + 1, or
-   * producer fields that cannot be.
+   * A well-formed batch that the producer path refuses: control bit set, record count ≠ last offset delta + 1,
+   * impossible producer fields, or malformed records under a valid CRC.
    */
   'INVALID_BATCH',
   /** A gap in the sequence numbers of an idempotent producer: a batch before this one is missing. Nothing was appended. */
@@ -97,6 +97,22 @@ export const ERROR_CODES = [
   'FENCED_LEADER_EPOCH',
   /** A broken invariant; the node stops. Better down than wrong. */
   'INVARIANT_BROKEN',
+  /** A backup is missing, incomplete or corrupted; the message names the file. */
+  'INVALID_BACKUP',
+  /** No such consumer group. */
+  'UNKNOWN_GROUP',
+  /** A broker's consumer group cannot be changed while it has members. */
+  'GROUP_IN_USE',
+  /** A session of a state machine has ended without being closed. The command was not applied; open a new session. */
+  'SESSION_EXPIRED',
+  /** No such queue. */
+  'UNKNOWN_QUEUE',
+  /** The queue has consumers, or an exclusive one. Nothing was changed. */
+  'QUEUE_IN_USE',
+  /** The queue has messages, and was to be deleted only if empty. */
+  'QUEUE_NOT_EMPTY',
+  /** A transaction of the queue engine was rolled back. */
+  'TRANSACTION_ABORTED',
 ] as const;
 
 /** One of `ERROR_CODES`. */

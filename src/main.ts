@@ -3,10 +3,26 @@
  * @module varve
  */
 
-export { Admin, type RecoverOptions, type ReplaceOptions } from './client/admin.js';
-export { Consumer } from './client/consumer.js';
+export { type BackupOptions, createBackup } from './backup/create-backup.js';
+export type { BackupLog, BackupManifest } from './backup/manifest.js';
+export { restoreBackup, type RestoreOptions } from './backup/restore-backup.js';
+export {
+  continueFromSurvivor,
+  type SurvivingPartition,
+  type SurvivorOptions,
+  type SurvivorReport,
+} from './backup/survivor.js';
+export { verifyBackup } from './backup/verify-backup.js';
+export {
+  Admin,
+  type RecoverOptions,
+  type RecoverPartitionsOptions,
+  type ReplaceOptions,
+} from './client/admin/admin.js';
+export type { RecoveryResult } from './client/admin/unclean-recovery.js';
+export { Consumer } from './client/consumer/consumer.js';
 export { buggify } from './buggify.js';
-export type { FetchedBatches } from './client/fetched-batches.js';
+export type { FetchedBatches } from './client/consumer/fetched-batches.js';
 export type { FoundOffset } from './client/list-offset.js';
 export type { ClusterMetadata, PartitionMetadata, TopicMetadata } from './client/metadata-cache.js';
 export type {
@@ -26,16 +42,32 @@ export type {
   SendResult,
   TopicPartition,
 } from './client/options.js';
-export type { PartitionDescription, ReplicaDescription, ReplicaState } from './client/partition-description.js';
-export { Producer } from './client/producer.js';
-export type { ManyMovesOptions, MoveOptions, MoveProgress, ReplacedPartition } from './client/replica-moves.js';
+export type {
+  GroupDescription,
+  GroupOptions,
+  GroupPartition,
+  OffsetReset,
+  ResetGroupOptions,
+} from './client/admin/groups.js';
+export type { GroupOffset, GroupStore } from './cluster/group-store.js';
+export type { PartitionDescription, ReplicaDescription, ReplicaState } from './client/admin/partition-description.js';
+export { Producer } from './client/producer/producer.js';
+export type { ManyMovesOptions, MoveOptions, MoveProgress, ReplacedPartition } from './client/admin/replica-moves.js';
 export type {
   BrokerAddress,
   ResolvedClientOptions,
   ResolvedConsumerOptions,
   ResolvedProducerOptions,
 } from './client/resolved-options.js';
-export type { AccessRequest, Authorizer, Operation } from './cluster/access-rules.js';
+export type { AccessRequest, Authorizer, Operation, Resource } from './cluster/access-rules.js';
+export type { Metric, MetricSource, Sample } from './cluster/metric.js';
+export type {
+  BrokerSecurity,
+  ClientAccess,
+  ServerCertificates,
+  ServerTlsOptions,
+} from './cluster/node/broker-security.js';
+export type { ScramCredential, ScramMechanism, User } from './cluster/users.js';
 export type {
   ClusterDescription,
   CreateTopicOptions,
@@ -44,8 +76,8 @@ export type {
   TopicDescription,
   TopicSettings,
   TopicSummary,
-} from './client/topics.js';
-export { Node } from './cluster/node.js';
+} from './client/admin/topics.js';
+export { Node } from './cluster/node/node.js';
 export type {
   Address,
   NodeEvent,
@@ -55,12 +87,36 @@ export type {
   ResolvedTopic,
   TopicOptions,
 } from './cluster/node-options.js';
-export type { RepairStats } from './cluster/repairer.js';
-export type { ScrubberStats } from './cluster/scrubber.js';
-export type { LinkStatus, NodeStatus, PartitionStatus } from './cluster/status.js';
-export type { UncleanRecovery } from './cluster/unclean-recovery.js';
-export type { FlushMode, JournalStats, SegmentStats } from './disk/disk.js';
+export type { PartitionState } from './cluster/control/metadata.js';
+export type { Cluster, RetryOptions } from './cluster/partition/cluster.js';
+export type { ClusterView, NodeView, Reassignment, TopicView } from './cluster/partition/cluster-view.js';
+export { decodeRead } from './cluster/partition/decode-read.js';
+export type { FetchResult, FetchSession } from './cluster/partition/fetch-session.js';
+export type {
+  AppendOptions,
+  AppendResult,
+  EndTransactionOptions,
+  Partition,
+  PartitionOffset,
+  PartitionOptions,
+  PartitionRead,
+  PartitionReadOptions,
+  ReadLimits,
+  WaitOptions,
+} from './cluster/partition/types.js';
+export type { PartitionSettings } from './cluster/partition-settings.js';
+export type {
+  LinkStatus,
+  NodeStatus,
+  PartitionStatus,
+  RepairStats,
+  ReplicationStatus,
+  ScrubberStats,
+  UncleanRecovery,
+} from './cluster/status.js';
+export type { FlushMode, JournalStats, SegmentStats, Shortage } from './disk/disk.js';
 export { type FailingKind, Trace, type TraceEvent, type TraceFault, type TraceKind } from './disk/trace.js';
+export type { Environment, Timer } from './environment.js';
 export { ERROR_CODES, type ErrorCode, VarveError } from './errors.js';
 export {
   type AbortedRange,
@@ -76,6 +132,7 @@ export {
   type Log,
   type OfferedBatches,
   type LogPosition,
+  type ProducerDescription,
   type ReadLimit,
   type ReadOptions,
   type ReadResult,
@@ -89,10 +146,30 @@ export {
 } from './log/log.js';
 export type { CompactionEnd, CompactionReport, CompactionStats } from './log/compaction-report.js';
 export type { Cleanup, LogOptions, StoreOptions } from './log/options.js';
-export { formatStore, type LogName, type OpenLogOptions, openStore, type Store, type StoreStats } from './log/store.js';
+export {
+  formatStore,
+  type LogName,
+  type OpenLogOptions,
+  openStore,
+  type Store,
+  type StoreStats,
+} from './store/store.js';
+export type { MachineContext, MachineFactory, MachineKind } from './cluster/machine-factories.js';
+export type { Channel, ChannelHandler, ChannelServeOptions } from './cluster/machine/channels.js';
+export type { MachineHandle } from './cluster/machine/machine-handle.js';
+export type { MachineSession } from './cluster/machine/machine-session.js';
 export { runMachine } from './machine/embedded-machine.js';
 export type { MachineOptions, RunningMachine } from './machine/running-machine.js';
-export type { AnswerOf, CommandOf, Entry, StateMachine } from './machine/state-machine.js';
+export type {
+  AnswerOf,
+  AnyStateMachine,
+  CommandOf,
+  Entry,
+  MachineRules,
+  PartedStateMachine,
+  SessionInfo,
+  StateMachine,
+} from './machine/state-machine.js';
 export type { TlsOptions } from './rpc/tls-credentials.js';
 export { BatchBuilder, type BatchBuilderOptions } from './record/batch-builder.js';
 export type { BatchProducer } from './record/batch-producer.js';
@@ -104,6 +181,7 @@ export {
   forEachRecordAsync,
 } from './record/decode.js';
 export type { DecompressionLimits } from './record/limits.js';
+export { type BatchHeader, readBatchHeader } from './record/record-batch.js';
 export type { RecordVisitor } from './record/record-visitor.js';
 export type {
   Configuration as MemberConfiguration,
@@ -116,5 +194,6 @@ export type {
   PeerStatus,
   Role,
 } from './raft/types.js';
+export { stampLogAppendTime } from './record/validate-records.js';
 export type { TransactionResult } from './record/transaction-marker.js';
 export { COMPRESSIONS, type Compression, type Header, type Record, type RecordInput } from './record/types.js';

@@ -1,6 +1,7 @@
-// House rules that a reader relies on: which way imports point, one place that loads the addon, one error type.
+// House rules that a reader relies on: determinism, one place that loads the addon, mutants that fit.
+// Import direction is checked by the linter (scripts/imports.grit).
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { FrameType } from '../src/rpc/protocol.js';
@@ -13,80 +14,14 @@ function* sourceFiles(folder: string): Generator<string> {
   }
 }
 
-const importPattern = /(?:from|import)\s*\(?\s*'(\.[^']+)'/g;
-
-/** Folder of src/ that each relative import of a file lands in; '' for files directly in src/. */
-function importedFolders(file: string): string[] {
-  const text = readFileSync(join(root, file), 'utf8');
-  return [...text.matchAll(importPattern)].map((match) => {
-    const target = relative(join(root, 'src'), join(root, dirname(file), match[1]!));
-    return target.includes('/') ? target.split('/')[0]! : '';
-  });
-}
-
-/** Each folder may import from itself, from src/ files and from those named here. Types of the Raft vocabulary are shared by the log. */
-const allowed: Readonly<globalThis.Record<string, readonly string[]>> = {
-  disk: [],
-  record: ['disk'],
-  index: ['record', 'disk'],
-  segment: ['index', 'record', 'disk'],
-  journal: ['segment', 'index', 'record', 'disk', 'raft'],
-  compaction: ['record', 'disk'],
-  log: ['compaction', 'journal', 'segment', 'index', 'record', 'disk', 'raft'],
-  inspect: ['log', 'journal', 'segment', 'index', 'record', 'disk'],
-  raft: [],
-  checker: [],
-  rpc: ['disk'],
-  machine: ['log', 'record'],
-  controller: ['machine'],
-  cluster: ['controller', 'machine', 'rpc', 'raft', 'log', 'record', 'disk'],
-  client: ['rpc', 'record', 'disk', 'cluster', 'controller'],
-  metrics: ['cluster'],
-  cli: ['metrics', 'cluster', 'client', 'inspect', 'checker', 'rpc', 'log', 'record', 'disk', '..'],
-};
-
-test.each(Object.keys(allowed))('imports of src/%s point one way', (folder) => {
-  for (const file of sourceFiles(`src/${folder}`)) {
-    for (const target of importedFolders(file)) {
-      if (target === '' || target === folder) continue;
-      expect(allowed[folder], `${file} imports from src/${target}`).toContain(target);
-    }
-  }
-});
-
-test('torture/ ships with the engine, so it needs no test code, and its simulator nothing but the engine', () => {
-  for (const file of sourceFiles('torture')) {
-    const text = readFileSync(join(root, file), 'utf8');
-    const isProgram = ['torture', 'torture/processes'].includes(dirname(file));
-    const allowedRoots = isProgram ? /^(src|torture|bench)\// : /^(src|torture)\//;
-    for (const match of text.matchAll(importPattern)) {
-      expect(relative(root, join(root, dirname(file), match[1]!)), file).toMatch(allowedRoots);
-    }
-  }
-});
-
-test('the Raft core imports nothing at all from outside its folder', () => {
-  for (const file of sourceFiles('src/raft')) {
-    const text = readFileSync(join(root, file), 'utf8');
-    for (const match of text.matchAll(/from\s+'([^']+)'/g)) {
-      expect(match[1], `${file} imports ${match[1]}`).toMatch(/^\.\/[^/]+\.js$/);
-    }
-    expect(text, `${file} uses a clock, timer or randomness`).not.toMatch(
-      /Date\.now|performance\.now|setTimeout|setInterval|setImmediate|Math\.random/,
-    );
-  }
-});
-
 /** Globals and modules that answer with something else in every run. */
 const outside =
-  /(?<![.\w:'])(?:Date\b|performance\.|process\.|crypto\.|Math\.random\b|(?:set|clear)(?:Timeout|Interval|Immediate)\b)|'node:(?!crypto'|path'|util'|events')[^']+'|\{[^}]*\brandom\w+[^}]*\} from 'node:crypto'/;
+  /(?<![.\w:'])(?:Date\b(?!\.prototype,)|performance\.|process\.|crypto\.|Math\.random\b|(?:set|clear)(?:Timeout|Interval|Immediate)\b)|'node:(?!crypto'|path'|util'|events')[^']+'|\{[^}]*\brandom\w+[^}]*\} from 'node:crypto'/;
 
 /** Where the outside comes in: what a simulator brings in its own form, and what it leaves alone. */
 const doors: readonly string[] = [
-  'src/cluster/process-load.ts',
-  // At import, from package.json.
-  'src/cluster/version.ts',
-  'src/log/store.ts',
+  'src/cluster/node/process-load.ts',
+  'src/store/store.ts',
   // Compression runs on threads: simulated records are not compressed.
   'src/record/codecs.ts',
   'src/rpc/tls-credentials.ts',
@@ -101,12 +36,13 @@ test('a node takes time, chance, files and network from its environment alone', 
     'index',
     'segment',
     'journal',
-    'compaction',
     'log',
+    'store',
     'machine',
     'controller',
     'rpc',
     'cluster',
+    'queue',
   ]) {
     for (const file of sourceFiles(`src/${folder}`)) {
       if (doors.includes(file)) continue;
@@ -138,9 +74,7 @@ test('no two frames have the same type', () => {
 });
 
 test('only one file loads the addon', () => {
-  const loaders = [...sourceFiles('src')].filter((file) =>
-    /varve\.node|createRequire/.test(readFileSync(join(root, file), 'utf8')),
-  );
+  const loaders = [...sourceFiles('src')].filter((file) => /varve\.node/.test(readFileSync(join(root, file), 'utf8')));
   expect(loaders).toEqual(['src/disk/addon.ts']);
 });
 
@@ -155,13 +89,20 @@ test('native code changes files through posix_file alone, so that a trace misses
   const folder = join(root, 'native/src');
   const calls =
     /(?<![A-Za-z])::(pwritev?|fallocate|ftruncate|fdatasync|fsync|rename|unlink|open)\(|\bsync_file_range\(/;
-  const files = readdirSync(folder).filter((file) => calls.test(readFileSync(join(folder, file), 'utf8')));
+  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter(
+    (file) => /\.(cc|h)$/.test(file) && calls.test(readFileSync(join(folder, file), 'utf8')),
+  );
   // The lock holds nothing that anybody relies on after a crash; the trace makes the calls in posix_file's place.
-  expect(files.sort()).toEqual(['directory_lock.cc', 'posix_file.cc', 'trace.cc', 'trace.h']);
+  expect(files.sort()).toEqual([
+    'system/directory_lock.cc',
+    'system/posix_file.cc',
+    'system/trace.cc',
+    'system/trace.h',
+  ]);
 });
 
 /** What scripts/mutants.mjs asks of its table: else a mutant would be noticed as broken only when somebody runs them all. */
-test.each(['store', 'cluster', 'raft'])(
+test.each(['store', 'cluster', 'raft', 'broker', 'queue'])(
   'each mutant of the %s fits the present sources, and the tests named with it exist',
   async (what) => {
     type Mutant = {

@@ -2,17 +2,23 @@
 import { accessSync, constants, mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, onTestFinished } from 'vitest';
+import { afterAll } from 'vitest';
 
 const MEMORY = '/dev/shm';
 /** A file system in memory with less than this is left alone. */
 const NEEDED_BYTES = 512 * 1024 * 1024;
 
-/** Removed when the test has ended. */
+const ofTest: string[] = [];
+
+/** Removed when the test has ended and its nodes and stores are closed, in whichever order they were made. */
 export function temporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  onTestFinished(() => removeDirectory(directory));
+  ofTest.push(directory);
   return directory;
+}
+
+export function removeTemporaryDirectories(): void {
+  for (const directory of ofTest.splice(0)) removeDirectory(directory);
 }
 
 /** Removed when the tests of the file, or of the `describe` around the call, have ended. */

@@ -4,7 +4,7 @@
 //   input: options u8 | bytes
 //   options: bit 0 repair the CRC of whatever looks like a batch, so that the checks behind it are reached
 //            bit 1 expect the first offset 0   bit 2 at most two batches   bits 3-7 the scan starts at this position
-#include "batch_scan.h"
+#include "record/batch_scan.h"
 
 #include <cstdint>
 #include <cstdio>
@@ -12,8 +12,8 @@
 #include <cstring>
 #include <memory>
 
-#include "big_endian.h"
-#include "crc32c.h"
+#include "record/big_endian.h"
+#include "record/crc32c.h"
 
 using namespace varve;
 

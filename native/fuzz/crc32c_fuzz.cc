@@ -2,7 +2,7 @@
 // definition, bit by bit.
 //
 //   input: split u8 | alignment u8 | bytes
-#include "crc32c.h"
+#include "record/crc32c.h"
 
 #include <cstdint>
 #include <cstdlib>

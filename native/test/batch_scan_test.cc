@@ -1,4 +1,4 @@
-#include "batch_scan.h"
+#include "record/batch_scan.h"
 
 #include <cstring>
 #include <memory>
@@ -7,7 +7,7 @@
 
 #include <doctest/doctest.h>
 
-#include "crc32c.h"
+#include "record/crc32c.h"
 
 using namespace varve;
 

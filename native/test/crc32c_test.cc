@@ -1,4 +1,4 @@
-#include "crc32c.h"
+#include "record/crc32c.h"
 
 #include <cstring>
 #include <random>

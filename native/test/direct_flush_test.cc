@@ -1,4 +1,4 @@
-#include "direct_flush.h"
+#include "journal/direct_flush.h"
 
 #include <doctest/doctest.h>
 
@@ -132,11 +132,18 @@ TEST_CASE("the first batch of an epoch or of a generation is journalled") {
 
 TEST_CASE("batches that nobody waits for have a threshold of their own") {
   Stream stream;
-  stream.batches(0, 1).batches(0, 1500, FlushMode::async).batches(0, 1500, FlushMode::none);
+  stream.batches(0, 1).batches(0, 1500, FlushMode::async).batches(0, 1500, FlushMode::async);
   CHECK(parts_of(stream, 0) == Parts{{1, false}, {2, true}});
   CHECK(parts_of(stream, 0, kMinBytes, 3001) == Parts{{1, false}, {2, false}});
   CHECK(parts_of(stream, 0, kMinBytes, 0) == Parts{{3, false}});
   CHECK(parts_of(stream, 0, 0) == Parts{{1, false}, {2, true}});
+}
+
+TEST_CASE("flush=none batches do not cause a direct flush unless somebody waits for them") {
+  Stream stream;
+  stream.batches(0, 100, FlushMode::none).batches(0, 50000, FlushMode::none).batches(0, 100, FlushMode::async);
+  CHECK(parts_of(stream, 0) == Parts{{1, false}, {2, false}});
+  CHECK(parts_of(stream, 3) == Parts{{1, false}, {2, true}});
 }
 
 TEST_CASE("a run ends where nobody waits any more") {

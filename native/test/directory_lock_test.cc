@@ -1,4 +1,4 @@
-#include "directory_lock.h"
+#include "system/directory_lock.h"
 
 #include <unistd.h>
 

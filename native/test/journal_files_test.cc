@@ -1,4 +1,4 @@
-#include "journal_files.h"
+#include "journal/journal_files.h"
 
 #include <signal.h>
 #include <sys/resource.h>
@@ -8,7 +8,7 @@
 
 #include <doctest/doctest.h>
 
-#include "journal_format.h"
+#include "journal/journal_format.h"
 #include "temporary_directory.h"
 
 using namespace varve;

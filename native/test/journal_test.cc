@@ -1,4 +1,4 @@
-#include "journal.h"
+#include "journal/journal.h"
 
 #include <algorithm>
 #include <condition_variable>
@@ -11,8 +11,8 @@
 
 #include <doctest/doctest.h>
 
-#include "crc32c.h"
-#include "journal_format.h"
+#include "journal/journal_format.h"
+#include "record/crc32c.h"
 #include "temporary_directory.h"
 
 using namespace varve;
@@ -361,10 +361,11 @@ TEST_CASE("async batches that are due are synced in their segment; those that so
   fixture.append_stored(log, a, 60100, 60000, FlushMode::none);
   fixture.await_durable(fixture.append_stored(log, a, 120100, 60000, FlushMode::sync));
   CHECK(fixture.journal->counters().direct_bytes == 60000);
-  // Nobody asks for these, and they are written all the same once there are enough.
+  // Nobody asks for these, so they go into the journal, without a sync of their segment.
+  const uint64_t written = fixture.journal->counters().written_bytes;
   for (int i = 0; i < 30; i++) fixture.append_stored(log, a, 180100, 200000, FlushMode::none);
-  fixture.await_durable(fixture.journal->last_ticket() - 9);
-  CHECK(fixture.journal->counters().direct_bytes >= 60000 + 21 * 200000);
+  while (fixture.journal->counters().written_bytes < written + 21 * 200000) std::this_thread::yield();
+  CHECK(fixture.journal->counters().direct_bytes == 60000);
 }
 
 TEST_CASE("the mark of a direct flush is written by the journal's own clock, and at the latest when it is closed") {

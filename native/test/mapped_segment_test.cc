@@ -1,4 +1,4 @@
-#include "mapped_segment.h"
+#include "segment/mapped_segment.h"
 
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -16,8 +16,8 @@
 
 #include <doctest/doctest.h>
 
+#include "system/trace.h"
 #include "temporary_directory.h"
-#include "trace.h"
 
 using namespace varve;
 

@@ -1,4 +1,4 @@
-#include "posix_file.h"
+#include "system/posix_file.h"
 
 #include <fcntl.h>
 
@@ -7,7 +7,7 @@
 
 #include <doctest/doctest.h>
 
-#include "aligned_buffer.h"
+#include "system/aligned_buffer.h"
 #include "temporary_directory.h"
 
 using namespace varve;

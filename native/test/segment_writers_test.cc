@@ -1,5 +1,5 @@
 // How appends get into the page cache: through the mapping, or by system calls.
-#include "mapped_segment.h"
+#include "segment/mapped_segment.h"
 
 #include <algorithm>
 #include <cerrno>
@@ -9,8 +9,8 @@
 
 #include <doctest/doctest.h>
 
+#include "system/trace.h"
 #include "temporary_directory.h"
-#include "trace.h"
 
 using namespace varve;
 

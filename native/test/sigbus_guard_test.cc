@@ -1,4 +1,4 @@
-#include "sigbus_guard.h"
+#include "segment/sigbus_guard.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -10,7 +10,7 @@
 
 #include <doctest/doctest.h>
 
-#include "posix_file.h"
+#include "system/posix_file.h"
 #include "temporary_directory.h"
 
 using namespace varve;

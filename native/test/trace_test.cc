@@ -1,4 +1,4 @@
-#include "trace.h"
+#include "system/trace.h"
 
 #include <fcntl.h>
 
@@ -8,8 +8,8 @@
 
 #include <doctest/doctest.h>
 
-#include "mapped_segment.h"
-#include "posix_file.h"
+#include "segment/mapped_segment.h"
+#include "system/posix_file.h"
 #include "temporary_directory.h"
 
 using namespace varve;

@@ -9,10 +9,11 @@
 import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { VarveError } from '../errors.js';
+import { inParallel } from '../in-parallel.js';
+import { isWildcard } from '../input/address.js';
 import type { Reply } from '../rpc/connection.js';
 import type { Handshake } from '../rpc/handshake.js';
 import { FrameType } from '../rpc/protocol.js';
-import { backoffMs } from './backoff.js';
 import { transportTo } from './local-transport.js';
 import { type ClusterMetadata, MetadataCache, parseMetadata, type TopicMetadata } from './metadata-cache.js';
 import { isRefusedDial, NodeLink, type NodeLinkOptions } from './node-link.js';
@@ -49,6 +50,8 @@ const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PAR
 
 /** Stands for "the topics in use" among the refreshes that are running; no topic has this name. */
 const TOPICS_IN_USE = '';
+/** When topics are asked for one by one: a node refuses a connection's requests beyond its limit. */
+const PARALLEL_REFRESHES = 64;
 
 export class ClusterClient {
   readonly #options: ResolvedClientOptions;
@@ -62,6 +65,7 @@ export class ClusterClient {
   /** Refreshes that are running, by topic or for TOPICS_IN_USE. */
   readonly #refreshes = new Map<string, Promise<void>>();
   #firstAsked = 0;
+  #lastError: VarveError | undefined;
 
   constructor(options: ResolvedClientOptions) {
     this.#options = options;
@@ -70,7 +74,7 @@ export class ClusterClient {
     this.#handshake = {
       kind: 'client',
       channel: 'client',
-      clusterId: options.clusterId,
+      clusterId: options.clusterId || (options.node?.options.clusterId ?? ''),
       nodeId: 0,
       directoryId: '',
       incarnation: randomBytes(16).toString('hex'),
@@ -95,6 +99,22 @@ export class ClusterClient {
   /** Node that leads the partition by what is known; 0: unknown. */
   leaderOf(topic: string, partition: number): number {
     return this.#metadata.leaderOf(topic, partition);
+  }
+
+  /** A sentence about a partition whose leader is not known: the cause, as far as the nodes have told it, and what to do. */
+  whyNoLeader(topic: string, partition: number): string {
+    const name = `${topic}-${partition}`;
+    const describe = `"varve partition describe ${name}"`;
+    switch (this.#metadata.topic(topic)?.partitions[partition]?.offline) {
+      case 'no-quorum':
+        return `${name} is offline because a majority of its replicas is unreachable: ${describe} lists the nodes to start`;
+      case 'forgetful':
+        return `${name} is offline because replicas may have lost unflushed data in a crash: see "varve partition recover ${name}"`;
+      case 'damaged':
+        return `${name} is offline because replicas have a corrupted log that is not repaired yet: see ${describe}`;
+      default:
+        return `${name} has no leader: run ${describe} for the cause`;
+    }
   }
 
   /** By what is known. */
@@ -163,7 +183,7 @@ export class ClusterClient {
     this.#requireOpen();
     const address = this.#metadata.nodes.get(node);
     if (address === undefined) {
-      throw new VarveError('CONNECTION_LOST', `no address of node ${node} is known`);
+      throw new VarveError('CONNECTION_LOST', `the address of node ${node} is unknown`);
     }
     let link = this.#links.get(node);
     // Nodes may name one of them differently: a connection that works is not given up for that.
@@ -184,11 +204,20 @@ export class ClusterClient {
     await this.#pause(backoffMs(attempt));
     try {
       await this.refresh(topic);
+      this.#lastError = undefined;
     } catch (error) {
       if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
+      this.#lastError = error;
       return;
     }
     this.requirePartition(topic, partition);
+  }
+
+  /** For the messages of timeouts: why the latest attempt failed, or else which node has not been reached. */
+  get lastError(): VarveError | undefined {
+    if (this.#lastError !== undefined) return this.#lastError;
+    for (const link of this.#links.values()) if (link.dialError !== undefined) return link.dialError;
+    return undefined;
   }
 
   /** By what is known. */
@@ -202,7 +231,7 @@ export class ClusterClient {
     if (partition >= partitions.length) {
       throw new VarveError(
         'UNKNOWN_PARTITION',
-        `topic "${topic}" has ${partitions.length} partitions (0 to ${partitions.length - 1}); there is no partition ${partition}`,
+        `partition ${partition} does not exist: topic "${topic}" has ${partitions.length} partitions (0 to ${partitions.length - 1})`,
       );
     }
   }
@@ -211,7 +240,6 @@ export class ClusterClient {
    * Asks the leader of a partition, whoever that is by then, until it answers.
    * Only for requests that may be repeated: an attempt that was lost half-way is made again.
    * @param header or what makes it for each attempt, from the topic's id as it is known by then
-   * @param timeoutMs for everything; `answerMs` more of it are for the leader to take its time (long polls)
    * @throws VarveError TIMEOUT with the last failure as its cause, CLOSED, or what the leader said
    */
   requestLeader(
@@ -220,21 +248,35 @@ export class ClusterClient {
     type: number,
     header: readonly unknown[] | ((topicId: string) => readonly unknown[]),
     timeoutMs = this.#options.requestTimeoutMs,
-    answerMs = 0,
   ): Promise<Reply> {
-    const deadlineMs = performance.now() + timeoutMs + answerMs;
-    return this.#untilDeadline(`leader of ${topic}-${partition}`, timeoutMs + answerMs, async (attempt) => {
+    return this.withLeader(topic, partition, timeoutMs, (link, topicId, leftMs) =>
+      link.request(type, typeof header === 'function' ? header(topicId) : header, leftMs),
+    );
+  }
+
+  /** As `requestLeader`, for a caller that sends the request itself. */
+  withLeader<T>(
+    topic: string,
+    partition: number,
+    timeoutMs: number,
+    ask: (link: NodeLink, topicId: string, leftMs: number) => Promise<T>,
+  ): Promise<T> {
+    const deadlineMs = performance.now() + timeoutMs;
+    return this.#untilDeadline(`leader of ${topic}-${partition}`, timeoutMs, async (attempt) => {
       if (this.leaderOf(topic, partition) === 0 || attempt > 0) await this.refresh(topic);
       await this.topic(topic, partition);
       const leader = this.leaderOf(topic, partition);
       if (leader === 0) {
-        const name = `${topic}-${partition}`;
-        const advice = `"varve partition describe ${name}" says why, and what to do`;
-        throw new VarveError('NOT_LEADER', `${name} has no leader at present: ${advice}`);
+        throw new VarveError('NOT_LEADER', this.whyNoLeader(topic, partition));
       }
-      const fields = typeof header === 'function' ? header(this.#requireTopic(topic).topicId) : header;
+      // What `ask` throws before it sends anything is its own verdict.
+      const answer = ask(
+        this.link(leader),
+        this.#requireTopic(topic).topicId,
+        Math.max(1, deadlineMs - performance.now()),
+      );
       try {
-        return await this.link(leader).request(type, fields, Math.max(1, deadlineMs - performance.now()));
+        return await answer;
       } catch (error) {
         // It was just started, perhaps, and has yet to hear of it. The next attempt asks all nodes.
         if (!(error instanceof VarveError) || !NOT_HEARD_OF.has(error.code)) throw error;
@@ -248,7 +290,7 @@ export class ClusterClient {
     const { header } = await this.requestAny('producer id', FrameType.InitProducerId, []);
     const [id] = header;
     if (Number.isSafeInteger(id) && (id as number) >= 0) return id as number;
-    throw new VarveError('PROTOCOL_ERROR', 'a node answered with no producer id');
+    throw new VarveError('PROTOCOL_ERROR', 'the response has no producer id');
   }
 
   /**
@@ -279,7 +321,7 @@ export class ClusterClient {
       await this.lookFor(node);
       if (!this.#metadata.nodes.has(node)) {
         const known = [...this.#metadata.nodes.keys()].join(', ');
-        throw new VarveError('INVALID_ARGUMENT', `the cluster has no node ${node}; its nodes are ${known}`);
+        throw new VarveError('INVALID_ARGUMENT', `node ${node} is not in the cluster; its nodes are ${known}`);
       }
       return this.link(node).request(type, header, requestTimeoutMs);
     });
@@ -296,7 +338,7 @@ export class ClusterClient {
     if (topic === undefined) {
       throw new VarveError(
         'UNKNOWN_TOPIC',
-        `the cluster has no topic "${name}": "varve topic create ${name}" makes it`,
+        `topic "${name}" does not exist: create it with "varve topic create ${name}"`,
       );
     }
     return topic;
@@ -343,9 +385,11 @@ export class ClusterClient {
           throw error;
         }
         // One that was deleted spoils the answer for all: whoever needs it finds it gone.
-        const each = await Promise.allSettled(topics.map((name) => this.#refresh(name)));
-        if (each.some(({ status }) => status === 'fulfilled')) return;
-        throw (each[0] as PromiseRejectedResult).reason;
+        const failures: unknown[] = [];
+        await inParallel(topics, PARALLEL_REFRESHES, (name) =>
+          this.#refresh(name).catch((failure: unknown) => void failures.push(failure)),
+        );
+        if (failures.length === topics.length) throw failures[0];
       },
     );
     this.#refreshes.set(what, refreshed);
@@ -371,7 +415,7 @@ export class ClusterClient {
     const lost = led.filter(([topic, partition]) => ![0, node].includes(this.leaderOf(topic, partition)));
     if (lost.length === 0) return;
     const [topic, partition] = lost[0]!;
-    const reason = `node ${node} does not answer, and ${topic}-${partition} has another leader`;
+    const reason = `node ${node} is not responding, and ${topic}-${partition} has a new leader`;
     this.#links.get(node)?.reset(new VarveError('CONNECTION_LOST', reason));
   }
 
@@ -409,7 +453,7 @@ export class ClusterClient {
         link.request(FrameType.Metadata, [topics], METADATA_TIMEOUT_MS).then(
           ({ header }) => {
             clearTimeout(timer);
-            settle(() => resolve(parseMetadata(header)));
+            settle(() => resolve(this.#withUsableAddresses(parseMetadata(header), link)));
           },
           (error: VarveError) => {
             running--;
@@ -434,7 +478,7 @@ export class ClusterClient {
               }
               const asked = links.map(({ address }) => address).join(', ');
               reject(
-                new VarveError('CONNECTION_LOST', `no node answered (asked ${asked}): ${error.message}`, {
+                new VarveError('CONNECTION_LOST', `no node responded (tried ${asked}): ${error.message}`, {
                   cause: error,
                 }),
               );
@@ -451,6 +495,15 @@ export class ClusterClient {
       };
       askNext();
     });
+  }
+
+  /** A node that listens on all interfaces and advertises nothing is reached at the address where it has answered. */
+  #withUsableAddresses(metadata: ClusterMetadata, answered: NodeLink): ClusterMetadata {
+    const reached = [answered, ...this.#bootstrapLinks].map(({ peer }) => peer);
+    const nodes = metadata.nodes.map(
+      (node) => (isWildcard(node.host) && reached.find(({ id }) => id === node.id)) || node,
+    );
+    return { ...metadata, nodes };
   }
 
   /** Every node known and every bootstrap address that is none of them, beginning somewhere else each time. */
@@ -471,19 +524,18 @@ export class ClusterClient {
     for (let number = 0; ; number++) {
       this.#requireOpen();
       try {
-        return await attempt(number);
+        const result = await attempt(number);
+        this.#lastError = undefined;
+        return result;
       } catch (error) {
         this.#requireOpen();
         if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
+        this.#lastError = error;
         const waitMs = backoffMs(number);
         if (performance.now() + waitMs >= deadlineMs) {
-          throw new VarveError(
-            'TIMEOUT',
-            `${what}: no answer within ${timeoutMs} ms; the last attempt said: ${error.message}`,
-            {
-              cause: error,
-            },
-          );
+          throw new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${error.message}`, {
+            cause: error,
+          });
         }
         await this.#pause(waitMs);
       }
@@ -513,4 +565,20 @@ export class ClusterClient {
 
 function isUnknownTopic(error: unknown): boolean {
   return error instanceof VarveError && error.code === 'UNKNOWN_TOPIC';
+}
+
+const BACKOFF_MIN_MS = 20;
+const BACKOFF_MAX_MS = 250;
+
+/**
+ * Waiting times between attempts: the first retry is immediate (the usual cause is stale metadata, which was just
+ * thrown away), then they double up to a limit, each spread over its upper half, so that the clients of a node that
+ * just died do not come back all at once.
+ *
+ * Milliseconds to wait before retry number `attempt` (from 0). `random`: uniform in [0, 1).
+ */
+export function backoffMs(attempt: number, random: () => number = Math.random): number {
+  if (attempt === 0) return 0;
+  const ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(attempt - 1, 16));
+  return (ceiling / 2) * (1 + random());
 }

@@ -37,7 +37,7 @@ async function ask(cluster: ClusterClient, request: ListPositionsHeader): Promis
   const { header } = await cluster.requestLeader(POSITIONS_TOPIC, 0, FrameType.ListPositions, request);
   const [names, positions] = header;
   if (Array.isArray(names) && Array.isArray(positions)) return header as ListPositionsReplyHeader;
-  throw new VarveError('PROTOCOL_ERROR', 'a reply to list-positions has neither names nor positions');
+  throw new VarveError('PROTOCOL_ERROR', 'the list-positions response has neither groups nor offsets');
 }
 
 /** In one request: more would not fit the header of a frame. */
@@ -46,10 +46,24 @@ const CHANGES_MAX = 1000;
 interface Owned {
   readonly topicId: string;
   readonly generation: number;
+  /** What was committed when it was taken over. */
+  readonly found: ConsumerPosition | undefined;
 }
 
 /** A partition of the topic with this id; undefined: of the one that has the name now. */
 type Place = TopicPartition & { readonly topicId?: string | undefined };
+
+export type PlacedPosition = Place & ConsumerPosition;
+
+type KnownPlace = TopicPartition & { readonly topicId: string };
+
+/** What is asked for while the previous round is in flight. Keys are partition names. */
+interface Round {
+  readonly takeOvers: Map<string, KnownPlace>;
+  readonly commits: Map<string, KnownPlace & ConsumerPosition>;
+  /** The partitions whose commit was fenced. */
+  readonly done: Promise<ReadonlySet<string>>;
+}
 
 export class CommittedPositions {
   readonly #cluster: ClusterClient;
@@ -57,7 +71,9 @@ export class CommittedPositions {
   readonly #owner = randomBytes(8).toString('hex');
   readonly #owned = new Map<string, Owned>();
   #sequence = 0;
-  #last: Promise<void> = Promise.resolve();
+  #openRound: Round | undefined;
+  #lastRound: Promise<unknown> = Promise.resolve();
+  #lastQueued: Promise<unknown> = Promise.resolve();
 
   constructor(cluster: ClusterClient, name: string) {
     this.#cluster = cluster;
@@ -65,69 +81,119 @@ export class CommittedPositions {
   }
 
   /**
-   * From now on this consumer alone commits for the partition.
+   * From now on this consumer alone commits for the partition. Calls of one event-loop turn share their requests.
    * @returns what was committed last; undefined: nothing yet
-   * @throws VarveError UNKNOWN_TOPIC, TIMEOUT, CLOSED
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
    */
   async takeOver({ topic, partition, ...place }: Place): Promise<ConsumerPosition | undefined> {
-    const { topicId = (await this.#cluster.topic(topic)).topicId } = place;
-    for (let generation = 1; ; ) {
-      const [answer] = await this.#send([[topic, topicId, partition, generation, -1, -1]]);
-      const [isAccepted, present, offset, epoch] = answer!;
-      if (isAccepted) {
-        this.#owned.set(nameOf(topic, partition), { topicId, generation });
-        return offset < 0 ? undefined : { offset, epoch };
-      }
-      generation = present + 1;
-    }
+    const { topicId = (await this.#cluster.topic(topic, partition)).topicId } = place;
+    const name = nameOf({ topic, partition });
+    const { takeOvers, done } = this.#round();
+    takeOvers.set(name, { topic, partition, topicId });
+    await done;
+    return this.#owned.get(name)!.found;
+  }
+
+  /** How many consumers of the group had the partition before this one; undefined: it was not taken over. */
+  earlierOwners(place: TopicPartition): number | undefined {
+    const owned = this.#owned.get(nameOf(place));
+    return owned && owned.generation - 1;
   }
 
   /**
-   * One after the other: an earlier one must not undo a later one.
+   * Commits take effect in the order of the calls, even if their positions are still being looked up.
    * @throws VarveError CONSUMER_FENCED: another consumer has taken one of them over; TIMEOUT, CLOSED
    */
-  commit(positions: readonly (Place & ConsumerPosition)[]): Promise<void> {
-    const committed = this.#last.then(async () => {
-      for (let at = 0; at < positions.length; at += CHANGES_MAX)
-        await this.#commit(positions.slice(at, at + CHANGES_MAX));
-    });
-    this.#last = committed.catch(() => {});
-    return committed;
+  async commit(positions: readonly PlacedPosition[] | Promise<readonly PlacedPosition[]>): Promise<void> {
+    const earlier = this.#lastQueued;
+    const queued = Promise.all([positions, earlier]).then(([all]) => this.#queue(all));
+    this.#lastQueued = queued.then(
+      () => {},
+      () => earlier,
+    );
+    const { names, done } = await queued;
+    const fenced = await done;
+    const lost = names.filter((name) => fenced.has(name));
+    if (lost.length === 0) return;
+    throw new VarveError(
+      'CONSUMER_FENCED',
+      `a newer consumer of group "${this.#name}" has taken over ${lost.join(', ')}: this consumer can no longer commit offsets there. Close one of them, or give them different names or partitions`,
+    );
   }
 
-  async #commit(positions: readonly (Place & ConsumerPosition)[]): Promise<void> {
-    // Whoever began with `seek` has not asked for what was committed before, perhaps in another topic of this name.
-    const others = positions.filter(({ topic, partition, topicId = this.#cluster.topicIdOf(topic) }) => {
-      const owned = this.#owned.get(nameOf(topic, partition));
-      return owned === undefined || (topicId !== undefined && topicId !== owned.topicId);
+  async #queue(positions: readonly PlacedPosition[]): Promise<{ names: string[]; done: Round['done'] }> {
+    const known: (KnownPlace & ConsumerPosition)[] = [];
+    for (const position of positions) {
+      const { topic, partition, offset, epoch } = position;
+      const owned = this.#owned.get(nameOf(position));
+      const topicId =
+        position.topicId ??
+        (owned && (this.#cluster.topicIdOf(topic) ?? owned.topicId)) ??
+        (await this.#cluster.topic(topic, partition)).topicId;
+      known.push({ topic, partition, topicId, offset, epoch });
+    }
+    const { commits, done } = this.#round();
+    for (const position of known) commits.set(nameOf(position), position);
+    return { names: known.map(nameOf), done };
+  }
+
+  #round(): Round {
+    if (this.#openRound !== undefined) return this.#openRound;
+    const done = this.#lastRound.then(async () => {
+      await new Promise(setImmediate);
+      this.#openRound = undefined;
+      return this.#run(round);
     });
-    await Promise.all(others.map((place) => this.takeOver(place)));
+    const round: Round = { takeOvers: new Map(), commits: new Map(), done };
+    this.#lastRound = done.catch(() => {});
+    this.#openRound = round;
+    return round;
+  }
+
+  async #run({ takeOvers, commits }: Round): Promise<ReadonlySet<string>> {
+    // Whoever began with `seek` has not asked for what was committed before, perhaps in another topic of this name.
+    for (const [name, place] of commits)
+      if (this.#owned.get(name)?.topicId !== place.topicId) takeOvers.set(name, place);
+    await this.#takeOver([...takeOvers.values()]);
     const answers = await this.#send(
-      positions.map(({ topic, partition, offset, epoch }): PositionChange => {
-        const { topicId, generation } = this.#owned.get(nameOf(topic, partition))!;
+      Array.from(commits, ([name, { topic, partition, offset, epoch }]): PositionChange => {
+        const { topicId, generation } = this.#owned.get(name)!;
         return [topic, topicId, partition, generation, offset, epoch];
       }),
     );
-    const lost = positions.filter((_, i) => !answers[i]![0]);
-    if (lost.length === 0) return;
-    const names = lost.map(({ topic, partition }) => nameOf(topic, partition)).join(', ');
-    throw new VarveError(
-      'CONSUMER_FENCED',
-      `a later consumer named "${this.#name}" has taken over ${names}: this one's positions count no more there. Close one of them, or give them other names or partitions`,
-    );
+    return new Set([...commits.keys()].filter((_, i) => !answers[i]![0]));
   }
 
-  async #send(changes: readonly PositionChange[]): Promise<readonly PositionAnswer[]> {
-    const request = [this.#name, this.#owner, ++this.#sequence, changes];
-    const { header } = await this.#cluster.requestLeader(POSITIONS_TOPIC, 0, FrameType.CommitPositions, request);
-    const [answers] = header;
-    if (Array.isArray(answers) && answers.length === changes.length && answers.every(Array.isArray)) {
-      return answers as PositionAnswer[];
+  async #takeOver(places: readonly KnownPlace[]): Promise<void> {
+    let changes = places.map(({ topic, topicId, partition }): PositionChange => [topic, topicId, partition, 1, -1, -1]);
+    while (changes.length > 0) {
+      const answers = await this.#send(changes);
+      changes = changes.flatMap(([topic, topicId, partition, generation], i): PositionChange[] => {
+        const [isAccepted, present, offset, epoch] = answers[i]!;
+        if (!isAccepted) return [[topic, topicId, partition, present + 1, -1, -1]];
+        const found = offset < 0 ? undefined : { offset, epoch };
+        this.#owned.set(nameOf({ topic, partition }), { topicId, generation, found });
+        return [];
+      });
     }
-    throw new VarveError('PROTOCOL_ERROR', `a reply to commit-positions does not answer ${changes.length} of them`);
+  }
+
+  async #send(all: readonly PositionChange[]): Promise<readonly PositionAnswer[]> {
+    const results: PositionAnswer[] = [];
+    for (let at = 0; at < all.length; at += CHANGES_MAX) {
+      const changes = all.slice(at, at + CHANGES_MAX);
+      const request = [this.#name, this.#owner, ++this.#sequence, changes];
+      const { header } = await this.#cluster.requestLeader(POSITIONS_TOPIC, 0, FrameType.CommitPositions, request);
+      const [answers] = header;
+      if (!Array.isArray(answers) || answers.length !== changes.length || !answers.every(Array.isArray)) {
+        throw new VarveError('PROTOCOL_ERROR', `the commit-positions response does not have ${changes.length} results`);
+      }
+      results.push(...(answers as PositionAnswer[]));
+    }
+    return results;
   }
 }
 
-function nameOf(topic: string, partition: number): string {
+export function nameOf({ topic, partition }: TopicPartition): string {
   return `${topic}-${partition}`;
 }

@@ -20,17 +20,40 @@ export async function listOffset(
   topic: string,
   partition: number,
   timestamp: number,
+  isolation: ListOffsetsHeader[4] = 'read_uncommitted',
 ): Promise<FoundOffset> {
-  const request = (topicId: string): ListOffsetsHeader => [topic, partition, timestamp, topicId];
+  const request = (topicId: string): ListOffsetsHeader => [topic, partition, timestamp, topicId, isolation];
   const { header } = await cluster.requestLeader(topic, partition, FrameType.ListOffsets, request);
   const [offset, found] = header;
   if (!Number.isSafeInteger(offset) || !Number.isSafeInteger(found)) {
     throw new VarveError(
       'PROTOCOL_ERROR',
-      `${topic}-${partition}: a reply to list-offsets names no offset and timestamp`,
+      `${topic}-${partition}: the list-offsets response has no offset and timestamp`,
     );
   }
   return { offset: offset as number, timestamp: found as number };
+}
+
+/** The log start. No record was deleted at or after `recordsEnd`. */
+export async function listStart(
+  cluster: ClusterClient,
+  topic: string,
+  partition: number,
+): Promise<{ readonly offset: number; readonly recordsEnd: number }> {
+  const request = (topicId: string): ListOffsetsHeader => [
+    topic,
+    partition,
+    EARLIEST,
+    topicId,
+    'read_uncommitted',
+    true,
+  ];
+  const { header } = await cluster.requestLeader(topic, partition, FrameType.ListOffsets, request);
+  const [offset, , , recordsEnd = offset] = header;
+  if (!Number.isSafeInteger(offset) || !Number.isSafeInteger(recordsEnd)) {
+    throw new VarveError('PROTOCOL_ERROR', `${topic}-${partition}: the list-offsets response has no offset`);
+  }
+  return { offset: offset as number, recordsEnd: recordsEnd as number };
 }
 
 /** The last epoch ≤ the one asked for that the log holds, −1: none; and where it ends. */
@@ -44,7 +67,7 @@ export async function endOfEpoch(
   const { header } = await cluster.requestLeader(topic, partition, FrameType.EndOfEpoch, request);
   const [found, end] = header;
   if (!Number.isSafeInteger(found) || !Number.isSafeInteger(end)) {
-    throw new VarveError('PROTOCOL_ERROR', `${topic}-${partition}: a reply to end-of-epoch names no epoch and offset`);
+    throw new VarveError('PROTOCOL_ERROR', `${topic}-${partition}: the end-of-epoch response has no epoch and offset`);
   }
   return { epoch: found as number, end: end as number };
 }

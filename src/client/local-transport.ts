@@ -3,7 +3,7 @@
  * `Producer`, `Consumer` and `Admin` behave the same, back-pressure included.
  */
 import { type Duplex, duplexPair } from 'node:stream';
-import type { Node } from '../cluster/node.js';
+import type { Node } from '../cluster/node/node.js';
 import type { ByteStream, Transport } from '../rpc/transport.js';
 
 export function transportTo(node: Node): Pick<Transport, 'connect'> {

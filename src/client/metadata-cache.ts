@@ -14,6 +14,8 @@ export interface PartitionMetadata {
   /** Leader epoch: grows with every election. */
   readonly epoch: number;
   readonly replicas: readonly number[];
+  /** Without a leader: why, if a replica can tell. 'no-quorum', 'forgetful' or 'damaged'; later versions may add more. */
+  readonly offline?: string;
 }
 
 /** A topic and its partitions. */
@@ -53,16 +55,16 @@ export function parseMetadata(header: readonly unknown[]): ClusterMetadata {
           name,
           topicId,
           flush,
-          partitions: partitions.map(([leader, epoch, replicas]) => {
+          partitions: partitions.map(([leader, epoch, replicas, offline]) => {
             check(isCount(leader) && Number.isSafeInteger(epoch) && replicas.every(isCount));
-            return { leader, epoch, replicas };
+            return { leader, epoch, replicas, ...(typeof offline === 'string' && { offline }) };
           }),
           maxBatchBytes,
         };
       }),
     };
   } catch (cause) {
-    throw new VarveError('PROTOCOL_ERROR', 'a metadata reply does not have the shape of one', { cause });
+    throw new VarveError('PROTOCOL_ERROR', 'malformed metadata response', { cause });
   }
 }
 
@@ -114,7 +116,10 @@ function newerOf(known: TopicMetadata | undefined, told: TopicMetadata): TopicMe
   if (known === undefined || known.topicId !== told.topicId) return told;
   const partitions = told.partitions.map((partition, i) => {
     const before = known.partitions[i];
-    return before !== undefined && before.epoch > partition.epoch ? before : partition;
+    const newer = before !== undefined && before.epoch > partition.epoch ? before : partition;
+    // Only some nodes know the reason.
+    const offline = partition.offline ?? before?.offline;
+    return newer.leader === 0 && offline !== undefined ? { ...newer, offline } : newer;
   });
   return { ...told, partitions: [...partitions, ...known.partitions.slice(partitions.length)] };
 }

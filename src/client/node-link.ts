@@ -6,8 +6,9 @@
  * will change (WRONG_CLUSTER, AUTHENTICATION_FAILED, UNSUPPORTED_VERSION). There is no retry here; callers know their deadlines.
  */
 import { VarveError } from '../errors.js';
+import { formatAddress } from '../input/address.js';
 import type { Connection, Reply } from '../rpc/connection.js';
-import { dial } from '../rpc/dial.js';
+import { checkPeer, dial } from '../rpc/dial.js';
 import type { Handshake } from '../rpc/handshake.js';
 import { FrameType } from '../rpc/protocol.js';
 import { clientTransport } from '../rpc/tls-transport.js';
@@ -18,7 +19,8 @@ import type { BrokerAddress } from './resolved-options.js';
 export type LinkUser = (error: VarveError | undefined, connection: Connection | undefined) => void;
 
 export interface NodeLinkOptions extends BrokerAddress {
-  readonly handshake: Handshake;
+  /** Shared by all links of a client. If `clusterId` is empty, the first node that answers pins it. */
+  readonly handshake: Handshake & { clusterId: string };
   readonly tls: TlsOptions | undefined;
   /** Another node at this address is refused. Undefined: any node (a bootstrap address). */
   readonly nodeId?: number;
@@ -39,7 +41,7 @@ export function isRefusedDial(error: unknown): error is VarveError {
   return error instanceof VarveError && FINAL.has(error.code);
 }
 
-/** Requests without an answer. A node refuses those beyond 1,024 of a connection: a consumer has one for each partition. */
+/** Requests without an answer. A node refuses those beyond 1,024 of a connection. */
 const UNANSWERED_MAX = 1000;
 
 /** How long a node may say nothing, while requests wait, before somebody else is asked who leads. */
@@ -49,6 +51,8 @@ export class NodeLink {
   readonly #options: NodeLinkOptions;
   readonly #abort = new AbortController();
   #connection: Connection | undefined;
+  #peerId = 0;
+  #featureLevel = 0;
   #dialing = false;
   #waiting: LinkUser[] = [];
   #unanswered = 0;
@@ -56,13 +60,25 @@ export class NodeLink {
   readonly #queued: (() => void)[] = [];
   #watch: NodeJS.Timeout | undefined;
   #closed = false;
+  /** Why a node is not connected, from the start of a dial until one succeeds. */
+  dialError: VarveError | undefined;
 
   constructor(options: NodeLinkOptions) {
     this.#options = options;
   }
 
   get address(): string {
-    return `${this.#options.host}:${this.#options.port}`;
+    return formatAddress(this.#options);
+  }
+
+  /** The id and address of the node that answered last; the id is 0 before that. */
+  get peer(): BrokerAddress & { readonly id: number } {
+    return { id: this.#peerId, host: this.#options.host, port: this.#options.port };
+  }
+
+  /** Of the node that answered last. */
+  get featureLevel(): number {
+    return this.#featureLevel;
   }
 
   isAt({ host, port }: BrokerAddress): boolean {
@@ -76,7 +92,7 @@ export class NodeLink {
   /** Calls back with an open connection: at once if there is one and nobody waits, else after dialling. */
   use(user: LinkUser): void {
     if (this.#closed) {
-      user(new VarveError('CONNECTION_LOST', `the link to ${this.address} was closed`), undefined);
+      user(new VarveError('CONNECTION_LOST', `the connection to ${this.address} was closed`), undefined);
     } else if (this.#waiting.length === 0 && this.#connection?.isOpen) {
       user(undefined, this.#connection);
     } else {
@@ -125,6 +141,9 @@ export class NodeLink {
   async #dial(): Promise<void> {
     const { host, port, handshake, tls, nodeId, dialTimeoutMs } = this.#options;
     this.#dialing = true;
+    if (nodeId !== undefined) {
+      this.dialError ??= atAdvertisedAddress(nodeId, new VarveError('TIMEOUT', `${this.address} has not answered yet`));
+    }
     let failure: VarveError | undefined;
     try {
       const { connection } = await dial({
@@ -134,13 +153,22 @@ export class NodeLink {
         transport: this.#options.transport ?? clientTransport(tls),
         timeoutMs: dialTimeoutMs,
         signal: this.#abort.signal,
+        onOpen: ({ peer }) => {
+          // Another link may have pinned the cluster id since this handshake was sent.
+          checkPeer(this.address, peer, handshake.clusterId);
+          handshake.clusterId = peer.clusterId;
+          this.#peerId = peer.nodeId;
+          this.#featureLevel = peer.featureLevel ?? 0;
+        },
         ...(nodeId === undefined ? {} : { expectNodeId: nodeId }),
       });
       this.#adopt(connection);
     } catch (error) {
       failure = dialFailure(error);
+      if (nodeId !== undefined && !this.#closed) failure = atAdvertisedAddress(nodeId, failure);
     }
     this.#dialing = false;
+    this.dialError = failure;
     for (const user of this.#waiting.splice(0)) user(failure, failure === undefined ? this.#connection : undefined);
   }
 
@@ -159,6 +187,11 @@ export class NodeLink {
       if (stalled) this.#options.onStalled?.();
     }, STALL_MS).unref();
   }
+}
+
+function atAdvertisedAddress(nodeId: number, cause: VarveError): VarveError {
+  const message = `node ${nodeId} is not reachable at its advertised address (--advertise): ${cause.message}`;
+  return new VarveError(cause.code, message, { cause });
 }
 
 function dialFailure(error: unknown): VarveError {

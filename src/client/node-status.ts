@@ -1,4 +1,4 @@
-/** What a node says about itself, put together from its answers: each holds a part of the partitions (cluster/status-page.ts). */
+/** What a node says about itself, put together from its answers: each holds a part of the partitions (cluster/node/status-page.ts). */
 import type { NodeStatus } from '../cluster/status.js';
 import type { Reply } from '../rpc/connection.js';
 import type { StatusHeader, StatusReplyHeader } from '../rpc/protocol.js';

@@ -1,14 +1,14 @@
-import type { Node } from '../cluster/node.js';
+import type { Node } from '../cluster/node/node.js';
 import type { Compression, Record, RecordInput } from '../record/types.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 
 /** What `Producer`, `Consumer` and `Admin` have in common: how to reach the cluster. */
 export interface ClientOptions {
-  /** "host:port" of some nodes; the rest is learnt from them. Needed unless there is a `node`. */
+  /** Bootstrap servers, as "host:port"; an item may hold several, separated by commas. Needed unless there is a `node`. */
   readonly brokers?: readonly string[];
   /** A node in this process: it is reached without a socket, and the others by way of it. */
   readonly node?: Node;
-  /** When given, a node of another cluster is refused (WRONG_CLUSTER). */
+  /** Nodes of other clusters are refused (WRONG_CLUSTER). Default: the cluster of the first node that answers. */
   readonly clusterId?: string;
   /**
    * Certificates for connections to nodes that have them. The files are read again for each connection: renewing them needs no
@@ -95,7 +95,7 @@ export type SendCallback = (error: Error | null, offset: number, partition: numb
 
 /** Names one partition. */
 export interface TopicPartition {
-  /** 1 to 200 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
+  /** 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
   readonly topic: string;
   /** From 0 on. */
   readonly partition: number;
@@ -133,14 +133,19 @@ export interface ConsumerOptions extends ClientOptions {
    * "-". Default: none, nothing is kept.
    */
   readonly name?: string;
-  /** Where to begin when nothing was committed under the name. Default 'earliest'. */
+  /** Where to begin when nothing was committed under the name; 'latest' and a time are committed at once. Default 'earliest'. */
   readonly from?: SeekTarget;
-  /** Of one answer; at least one batch. Default 1 MiB. */
+  /** Of one partition's answer; at least one batch. Default 1 MiB. */
   readonly maxBytes?: number;
-  /** Long poll: wait for this many bytes … default 1 */
+  /** Long poll: wait for this many bytes, of all partitions on a node together … default 1 */
   readonly minBytes?: number;
   /** … at most this long. Default 500 ms. */
   readonly maxWaitMs?: number;
+  /**
+   * 'read_committed' waits for transactions to end, and leaves out the records of aborted ones. It needs feature level 4 on the
+   * leaders. Default 'read_uncommitted'.
+   */
+  readonly isolation?: 'read_uncommitted' | 'read_committed';
 }
 
 /** A record, and where it lies. */

@@ -2,13 +2,17 @@
  * Validates what a caller gave, fills in the defaults and freezes the result. Each refusal names the option, the value
  * and what would be right (INVALID_ARGUMENT); nothing is checked again later.
  */
-import type { Node } from '../cluster/node.js';
+import type { Node } from '../cluster/node/node.js';
 import { VarveError } from '../errors.js';
+import { parseBrokers } from '../input/address.js';
+import { parseAcks } from '../input/values.js';
 import { checkOptionNames } from '../option-names.js';
+import { checkCodecPackage } from '../record/codec-packages.js';
 import { COMPRESSIONS } from '../record/types.js';
 import { MAX_BATCH_BYTES } from '../rpc/protocol.js';
 import { readTlsCredentials, type TlsOptions } from '../rpc/tls-credentials.js';
 import { shown } from '../shown.js';
+import { MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../topic-name.js';
 import type { ClientOptions, ConsumerOptions, ProducerOptions, SeekTarget, TopicPartition } from './options.js';
 
 /** Where a node listens. */
@@ -51,7 +55,7 @@ export type BatchingOptions = Pick<
   'compression' | 'lingerMs' | 'batchBytes' | 'batchRecords' | 'maxInFlight' | 'bufferBytes'
 >;
 
-const TOPIC_NAME = /^[a-zA-Z0-9._-]{1,200}$/;
+const CONSUMER_NAME = /^[a-zA-Z0-9._-]{1,200}$/;
 
 const CLIENT_OPTION_NAMES = ['brokers', 'node', 'clusterId', 'tls', 'requestTimeoutMs'];
 const PRODUCER_OPTION_NAMES = [
@@ -61,7 +65,7 @@ const PRODUCER_OPTION_NAMES = [
 ];
 const CONSUMER_OPTION_NAMES = [
   ...CLIENT_OPTION_NAMES,
-  ...['topic', 'partition', 'name', 'from', 'maxBytes', 'minBytes', 'maxWaitMs'],
+  ...['topic', 'partition', 'name', 'from', 'maxBytes', 'minBytes', 'maxWaitMs', 'isolation'],
 ];
 
 export function resolveClientOptions(options: ClientOptions): ResolvedClientOptions {
@@ -70,7 +74,7 @@ export function resolveClientOptions(options: ClientOptions): ResolvedClientOpti
 
 export function resolveProducerOptions(options: ProducerOptions): ResolvedProducerOptions {
   const client = resolveConnection(options, PRODUCER_OPTION_NAMES);
-  const acks = oneOf('acks', options.acks, 'all', [0, 1, 'all'] as const);
+  const acks = options.acks === undefined ? 'all' : parsed('acks', options.acks, parseAcks);
   const idempotence = oneOf('idempotence', options.idempotence, acks === 'all', [true, false]);
   if (idempotence && acks !== 'all') {
     throw new VarveError(
@@ -113,8 +117,10 @@ function resolveConnection(options: ClientOptions, known: readonly string[]): Re
 /** The part of a producer's options that does not concern connections. */
 export function resolveBatchingOptions(options: Partial<BatchingOptions>): BatchingOptions {
   const batchBytes = integer('batchBytes', options.batchBytes, 256 * 1024, 1, MAX_BATCH_BYTES);
+  const compression = oneOf('compression', options.compression, 'none', COMPRESSIONS);
+  checkCodecPackage(compression);
   return Object.freeze({
-    compression: oneOf('compression', options.compression, 'none', COMPRESSIONS),
+    compression,
     lingerMs: integer('lingerMs', options.lingerMs, 0, 0, 60_000),
     batchBytes,
     batchRecords: integer('batchRecords', options.batchRecords, MAX_BATCH_RECORDS, 1, MAX_BATCH_RECORDS),
@@ -145,6 +151,10 @@ export function resolveConsumerOptions(options: ConsumerOptions): ResolvedConsum
     maxBytes: integer('maxBytes', options.maxBytes, 1024 * 1024, 1, MAX_BATCH_BYTES),
     minBytes: integer('minBytes', options.minBytes, 1, 0, MAX_BATCH_BYTES),
     maxWaitMs: integer('maxWaitMs', options.maxWaitMs, 500, 0, 60_000),
+    isolation: oneOf('isolation', options.isolation, 'read_uncommitted', [
+      'read_uncommitted',
+      'read_committed',
+    ] as const),
   });
 }
 
@@ -152,17 +162,17 @@ export function resolveConsumerOptions(options: ConsumerOptions): ResolvedConsum
 const MAX_BATCH_RECORDS = 1_000_000;
 
 export function checkTopic(topic: unknown): string {
-  if (typeof topic !== 'string' || !TOPIC_NAME.test(topic) || topic === '.' || topic === '..') {
+  if (typeof topic !== 'string' || !TOPIC_PATTERN.test(topic) || topic === '.' || topic === '..') {
     throw new VarveError(
       'INVALID_TOPIC',
-      `topic ${shown(topic)}: give 1 to 200 characters out of a-z, A-Z, 0-9, ".", "_" and "-"`,
+      `topic ${shown(topic)}: give 1 to ${MAX_TOPIC_LENGTH} characters out of a-z, A-Z, 0-9, ".", "_" and "-"`,
     );
   }
   return topic;
 }
 
 export function checkConsumerName(name: unknown): string {
-  if (typeof name === 'string' && TOPIC_NAME.test(name)) return name;
+  if (typeof name === 'string' && CONSUMER_NAME.test(name)) return name;
   throw new VarveError(
     'INVALID_ARGUMENT',
     `name ${shown(name)}: give 1 to 200 characters out of a-z, A-Z, 0-9, ".", "_" and "-"`,
@@ -216,24 +226,25 @@ function requireObject(options: unknown): void {
   }
 }
 
+/** The list, and each item of it, may also be one string with commas, as an environment variable holds it. */
 function brokerAddresses(brokers: unknown): BrokerAddress[] {
-  if (!Array.isArray(brokers) || brokers.length === 0) {
+  const items: unknown = typeof brokers === 'string' ? [brokers] : brokers;
+  if (!Array.isArray(items) || items.length === 0) {
     throw new VarveError(
       'INVALID_ARGUMENT',
       'brokers: give a list with at least one "host:port", or a node of this process (node)',
     );
   }
-  return brokers.map(brokerAddress);
+  return items.flatMap((item) => parsed('brokers', item, parseBrokers));
 }
 
-/** "host:port" or "[ipv6]:port". */
-function brokerAddress(broker: unknown): BrokerAddress {
-  const match = typeof broker === 'string' ? /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]\s]+)):(\d{1,5})$/.exec(broker) : null;
-  const port = Number(match?.[3]);
-  if (match === null || port < 1 || port > 65_535) {
-    throw new VarveError('INVALID_ARGUMENT', `brokers: "${String(broker)}" is not "host:port"`);
+/** Applies a parser of the command line to an option. */
+function parsed<T>(name: string, value: unknown, parse: (text: string) => T): T {
+  try {
+    return parse(typeof value === 'string' ? value : shown(value));
+  } catch (cause) {
+    throw new VarveError('INVALID_ARGUMENT', `${name}: ${(cause as Error).message}`, { cause });
   }
-  return Object.freeze({ host: (match[1] ?? match[2])!, port });
 }
 
 function clusterIdOf(clusterId: unknown): string {

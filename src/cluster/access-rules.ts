@@ -5,12 +5,16 @@
  *     - who: CN:orders                # a name of the certificate, or a list of them; "*": everybody who can connect
  *       may: [produce, consume]
  *       topics: [orders, orders-*]    # "*" at the end: all that begin so
+ *     - who: User:billing             # authenticated by a broker, with a password
+ *       may: consume
+ *       groups: billing-*             # also transactionalIds, queues and exchanges
  *     - who: CN:alice
- *       may: admin                    # without topics: all of them, and the cluster itself
+ *       may: admin                    # without resources: all of them, and the cluster itself
  */
 import { isMap, isScalar, isSeq, type Pair, type Node as YamlNode } from 'yaml';
 import { didYouMean } from '../suggestion.js';
-import { parseYaml, type WrongYaml as Wrong } from '../yaml-file.js';
+import { quoted } from '../input/terminal-text.js';
+import { nameOf, parseYaml, type WrongYaml as Wrong } from '../input/yaml-file.js';
 
 export const OPERATIONS = ['produce', 'consume', 'admin'] as const;
 /**
@@ -19,13 +23,33 @@ export const OPERATIONS = ['produce', 'consume', 'admin'] as const;
  */
 export type Operation = (typeof OPERATIONS)[number];
 
+/** Something that ACLs protect. */
+export interface Resource {
+  readonly type: 'topic' | 'group' | 'transactionalId' | 'queue' | 'exchange';
+  readonly name: string;
+}
+
+/** The key of a rule that lists the resources of each type. */
+const RESOURCE_KEYS: Readonly<Record<string, Resource['type']>> = {
+  topics: 'topic',
+  groups: 'group',
+  transactionalIds: 'transactionalId',
+  queues: 'queue',
+  exchanges: 'exchange',
+};
+
 /** What an `Authorizer` is asked. */
 export interface AccessRequest {
-  /** Who asks: all names of the certificate, as "CN:orders", "DNS:…", "URI:…", "email:…"; none without TLS. */
+  /**
+   * Who asks: all names of the certificate, as "CN:orders", "DNS:…", "URI:…", "email:…", or "User:alice" after a login at a broker.
+   * Empty for an anonymous client.
+   */
   readonly names: readonly string[];
   readonly operation: Operation;
-  /** Undefined: the cluster as a whole. */
+  /** Undefined: the cluster as a whole, or `resource`. */
   readonly topic: string | undefined;
+  /** Set by brokers, for resources other than topics. An authorizer that ignores it treats them like the cluster. */
+  readonly resource?: Resource;
 }
 
 /** Says whether somebody may do something. Asked on the event loop: it must answer at once. */
@@ -35,21 +59,36 @@ interface Rule {
   readonly who: readonly string[];
   readonly may: readonly string[];
   /** Undefined: all, and the cluster itself. */
-  readonly topics: readonly string[] | undefined;
+  readonly patterns: ReadonlyMap<Resource['type'], readonly string[]> | undefined;
+}
+
+/** The authorizer of a file. */
+export interface AccessRules extends Authorizer {
+  /** Whether any rule gives the operation on some resource of the type. */
+  allowsSome(names: readonly string[], operation: Operation, type: Resource['type']): boolean;
 }
 
 /** @throws VarveError INVALID_CONFIG with file and line */
-export function parseAccessRules(text: string, path: string): Authorizer {
+export function parseAccessRules(text: string, path: string): AccessRules {
   const { contents, wrong } = parseYaml(text, path);
   const { rules } = mapping(contents, ['rules'], wrong);
-  if (!isSeq<YamlNode>(rules)) throw wrong(rules?.range?.[0] ?? 0, 'a list of rules is needed, under the key "rules"');
+  if (!isSeq<YamlNode>(rules)) throw wrong(rules?.range?.[0] ?? 0, 'expected a list of rules under the key "rules"');
   const all = rules.items.map((item) => readRule(item, wrong));
-  return (request) => all.some((rule) => allows(rule, request));
+  const allowsSome: AccessRules['allowsSome'] = (names, operation, type) =>
+    all.some((rule) => appliesTo(rule, names, operation) && (rule.patterns?.has(type) ?? true));
+  return Object.assign((request: AccessRequest) => all.some((rule) => allows(rule, request)), { allowsSome });
 }
 
-function allows({ who, may, topics }: Rule, { names, operation, topic }: AccessRequest): boolean {
-  if (!may.includes(operation) || !who.some((name) => name === '*' || names.includes(name))) return false;
-  return topics === undefined || (topic !== undefined && topics.some((pattern) => fits(pattern, topic)));
+function appliesTo({ who, may }: Rule, names: readonly string[], operation: Operation): boolean {
+  return may.includes(operation) && who.some((name) => name === '*' || names.includes(name));
+}
+
+function allows(rule: Rule, { names, operation, topic, resource }: AccessRequest): boolean {
+  if (!appliesTo(rule, names, operation)) return false;
+  const { patterns } = rule;
+  if (patterns === undefined) return true;
+  const name = resource?.name ?? topic;
+  return name !== undefined && (patterns.get(resource?.type ?? 'topic') ?? []).some((pattern) => fits(pattern, name));
 }
 
 function fits(pattern: string, topic: string): boolean {
@@ -57,34 +96,37 @@ function fits(pattern: string, topic: string): boolean {
 }
 
 function readRule(node: YamlNode, wrong: Wrong): Rule {
-  const { who, may, topics } = mapping(node, ['who', 'may', 'topics'], wrong);
+  const { who, may, ...resources } = mapping(node, ['who', 'may', ...Object.keys(RESOURCE_KEYS)], wrong);
   const at = node.range?.[0];
-  if (who === undefined || may === undefined)
-    throw wrong(at, 'a rule says who may do what: it needs the keys "who" and "may"');
+  if (who === undefined || may === undefined) throw wrong(at, 'a rule needs the keys "who" and "may"');
+  const patterns = Object.entries(resources).map(([key, list]) => {
+    const [isPattern, what] = key === 'topics' ? [isTopicPattern, 'a topic name'] : [isNamePattern, 'a name'];
+    return [RESOURCE_KEYS[key]!, words(list!, isPattern, `is not ${what} or a prefix followed by "*"`, wrong)] as const;
+  });
   return {
     who: words(
       who,
       isName,
-      'is no name of a certificate: write "CN:orders", "DNS:…", "URI:…", "email:…" or "*"',
+      'is not a certificate name or user: expected "CN:orders", "DNS:…", "URI:…", "email:…", "User:…" or "*"',
       wrong,
     ),
-    may: words(may, isOperation, `is none of ${OPERATIONS.join(', ')}`, wrong),
-    topics:
-      topics && words(topics, isTopicPattern, 'is no topic name, and no beginning of one with "*" after it', wrong),
+    may: words(may, isOperation, `is not an operation: expected one of ${OPERATIONS.join(', ')}`, wrong),
+    patterns: patterns.length === 0 ? undefined : new Map(patterns),
   };
 }
 
-const isName = (word: string): boolean => word === '*' || /^(CN|DNS|URI|email):./.test(word);
+const isName = (word: string): boolean => word === '*' || /^(CN|DNS|URI|email|User):./.test(word);
 const isOperation = (word: string): boolean => (OPERATIONS as readonly string[]).includes(word);
-const isTopicPattern = (word: string): boolean => /^[a-zA-Z0-9._-]{0,200}\*?$/.test(word) && word !== '';
+const isTopicPattern = (word: string): boolean => /^[a-zA-Z0-9._-]{0,249}\*?$/.test(word) && word !== '';
+const isNamePattern = (word: string): boolean => /^[^*]*\*?$/.test(word) && word !== '';
 
 /** One word, or a list of them. */
 function words(node: YamlNode, isRight: (word: string) => boolean, complaint: string, wrong: Wrong): string[] {
   const items = isSeq<YamlNode>(node) ? node.items : [node];
   if (items.length === 0) throw wrong(node.range?.[0], 'an empty list allows nothing: leave the rule out');
   return items.map((item) => {
-    const word = isScalar(item) ? String(item.value ?? '') : '';
-    if (!isRight(word)) throw wrong(item.range?.[0], `"${word}" ${complaint}`);
+    const word = isScalar(item) ? nameOf(item) : '';
+    if (!isRight(word)) throw wrong(item.range?.[0], `${quoted(word)} ${complaint}`);
     return word;
   });
 }
@@ -95,11 +137,11 @@ function mapping(
   wrong: Wrong,
 ): Readonly<Record<string, YamlNode | undefined>> {
   if (!isMap<YamlNode, YamlNode | null>(node))
-    throw wrong(node?.range?.[0] ?? 0, `a mapping with ${keys.join(', ')} is needed`);
+    throw wrong(node?.range?.[0] ?? 0, `expected a mapping with ${keys.join(', ')}`);
   const found: Record<string, YamlNode> = {};
   for (const { key, value } of node.items as Pair<YamlNode, YamlNode | null>[]) {
     const name = isScalar(key) ? String(key.value) : '';
-    if (!keys.includes(name)) throw wrong(key.range?.[0], `there is no key "${name}" here${didYouMean(name, keys)}`);
+    if (!keys.includes(name)) throw wrong(key.range?.[0], `unknown key ${quoted(name)}${didYouMean(name, keys)}`);
     if (value === null || (isScalar(value) && value.value === null))
       throw wrong(key.range?.[0], `${name} has no value`);
     found[name] = value;

@@ -3,15 +3,19 @@
  * The lists of peers and topics are where a cluster begins; the controller knows what has changed since.
  */
 import { CONTROLLER_TOPIC, FEATURE_LEVEL } from '../controller/controller-state.js';
+import { isLongTopic, MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../topic-name.js';
 import { POSITIONS_TOPIC } from '../controller/position-state.js';
 import type { FlushMode } from '../disk/disk.js';
 import { VarveError } from '../errors.js';
-import { CLUSTER_ID_PATTERN } from '../log/data-directory.js';
+import { isWildcard, sameAddress } from '../input/address.js';
+import { CLUSTER_ID_PATTERN } from '../store/recovery/data-directory.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
 import { DATA_FRAME_BYTES, MAX_BATCH_BYTES } from '../rpc/protocol.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 import type { Authorizer } from './access-rules.js';
+import { type MachineFactory, type MachineKind, resolveMachineKinds } from './machine-factories.js';
+import { checkPartitionSettings, type PartitionSettings, splitSettings } from './partition-settings.js';
 
 /** Where somebody listens. */
 export interface Address {
@@ -26,8 +30,8 @@ export interface PeerOptions extends Address {
 }
 
 /** A topic, with the settings of its logs. */
-export interface TopicOptions extends Partial<LogOptions> {
-  /** 1 to 200 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
+export interface TopicOptions extends Partial<LogOptions>, PartitionSettings {
+  /** 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
   readonly name: string;
   /** Default 1. */
   readonly partitions?: number;
@@ -41,12 +45,20 @@ export interface NodeOptions {
   readonly clusterId: string;
   /** Path of its own directory, which one process has at a time. */
   readonly dataDirectory: string;
-  /** Where clients and peers reach it. Port 0: any free one, see `Node.port`. */
+  /** The address that it binds, for clients and peers. Port 0: any free one, see `Node.port`. */
   readonly listen: Address;
+  /**
+   * The addresses that clients are told to connect to, by listener name: `varve` for the native protocol, other names for
+   * brokers. Needed where clients reach the node through a port mapping or proxy. Other nodes learn them at feature level 4.
+   * See also `Node.advertise`. Default for `varve`: this node's entry in `peers`.
+   */
+  readonly advertise?: Readonly<Record<string, Address>>;
   /** All nodes of the cluster, this one included; they are the voters of every partition. Default: this node alone. */
   readonly peers?: readonly PeerOptions[];
   /** Topics that there are from the beginning; others are made while the cluster runs (`Admin.createTopic`). Default: none. */
   readonly topics?: readonly TopicOptions[];
+  /** Factories of state machines by kind, for topics with a `machine` setting. Give every node the same. Default: none. */
+  readonly machines?: Readonly<Record<string, MachineFactory | MachineKind>>;
   /** Nodes of one rack (or zone, or machine) fail together: replicas of new partitions are spread over them. Default '': not known. */
   readonly rack?: string;
   /** Format the data directory if it is missing or empty. Default false: then DIRECTORY_MISSING. */
@@ -58,6 +70,8 @@ export interface NodeOptions {
   readonly tls?: TlsOptions;
   /** YAML file with the rules of who may do what (docs/OPERATIONS.md). Default: whoever can connect may do everything. */
   readonly accessFile?: string;
+  /** YAML file with the users whom brokers authenticate (docs/OPERATIONS.md). Reloaded like `accessFile`. Default: no users. */
+  readonly usersFile?: string;
   /**
    * Decides instead of a file. Asked once for each connection, operation and topic, and again after `Node.reload`. It must answer at
    * once; anything but `true` is a no.
@@ -84,6 +98,8 @@ export interface NodeOptions {
    * replica of each. Default 30,000; 0: never.
    */
   readonly balanceAfterMs?: number;
+  /** A follower is in sync while it has caught up with its leader within this time (Kafka's `replica.lag.time.max.ms`). Default 30,000. */
+  readonly replicaLagMs?: number;
   /**
    * The newest rules of the controller's log that this node says it knows, from 1 on. Default: all that this version knows. While a
    * node holds back, the cluster does, so that an upgrade can be taken back; commands that need newer rules are refused.
@@ -131,20 +147,27 @@ export interface ResolvedTopic {
   readonly name: string;
   readonly partitions: number;
   readonly log: Partial<LogOptions> & { readonly flush: FlushMode };
+  /** Missing: none was given. */
+  readonly partitionSettings?: PartitionSettings;
 }
 
 /** What has no default. */
-type Unset = 'tls' | 'accessFile' | 'authorize' | 'featureLevel';
+type Unset = 'tls' | 'accessFile' | 'usersFile' | 'authorize' | 'featureLevel';
 
 /** `NodeOptions` with the defaults filled in. */
 export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics' | 'onEvent' | Unset>> {
   readonly topics: readonly ResolvedTopic[];
+  readonly machines: Readonly<Record<string, Required<MachineKind>>>;
   readonly onEvent: (event: NodeEvent) => void;
   readonly tls: TlsOptions | undefined;
   readonly accessFile: string | undefined;
+  readonly usersFile?: string | undefined;
   readonly authorize: Authorizer | undefined;
   readonly featureLevel: number | undefined;
 }
+
+/** The listener name of the native protocol. */
+export const NATIVE_LISTENER = 'varve';
 
 /** The log of what the whole cluster agrees on. */
 export const CONTROLLER_LOG: ResolvedTopic = internalLog(CONTROLLER_TOPIC);
@@ -166,6 +189,7 @@ const MAX_NODE_ID = 2 ** 31 - 1;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const MIB = 1024 * 1024;
 const MAX_RACK = 100;
+const MAX_LISTENERS = 32;
 export const MAX_PARTITIONS = 10_000;
 export const FLUSH_MODES: readonly string[] = ['sync', 'async', 'none'];
 
@@ -174,7 +198,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   const { nodeId, clusterId, dataDirectory, listen } = options;
   checkInteger('the node id', nodeId, 1, MAX_NODE_ID);
   checkClusterId(clusterId);
-  if (dataDirectory === '') throw invalid('the data directory is empty');
+  if (dataDirectory === '') throw invalid('the data directory path is empty');
   checkAddress('listen', listen, 0);
 
   const peers = options.peers ?? [{ id: nodeId, ...listen }];
@@ -186,27 +210,29 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   if (twin !== undefined) throw invalid(`two peers have the same id, ${twin}`);
   const self = peers.find((peer) => peer.id === nodeId);
   if (self === undefined) {
-    throw invalid(`the list of peers lacks node ${nodeId}, this node: it names all nodes of the cluster`);
+    throw invalid(`the peer list does not include this node (${nodeId}): it must list all nodes of the cluster`);
   }
-  // Another host may be the same machine by another name; another port of the same host is not this node.
-  if (self.host === listen.host && self.port !== listen.port && listen.port !== 0) {
+  const advertise = resolveListeners(options.advertise ?? {});
+  const isMapped = sameAddress(self, advertise[NATIVE_LISTENER] ?? listen);
+  // Another host may be the same machine by another name; another port of the same host is a mistake, unless it is advertised.
+  if (self.host === listen.host && !isMapped && self.port !== listen.port && listen.port !== 0) {
     throw invalid(
-      `this node, ${nodeId}, listens on ${listen.host}:${listen.port}, but the list of peers has it at port ${self.port}: give both the same`,
+      `this node (${nodeId}) listens on ${listen.host}:${listen.port}, but the peer list has it at port ${self.port}: use the same port in both`,
     );
   }
 
   const rack = options.rack ?? '';
   if (typeof rack !== 'string' || rack.length > MAX_RACK)
-    throw invalid(`the rack takes at most ${MAX_RACK} characters`);
+    throw invalid(`the rack name is longer than ${MAX_RACK} characters`);
   const allowPlaintext = options.allowPlaintext ?? false;
   if (options.tls === undefined && !allowPlaintext && !isLoopback(listen.host)) {
     throw invalid(
-      `listening on ${listen.host} sends everything in plain text where others can read it. Give the node certificates (--tls-cert-file …), listen on 127.0.0.1, or allow it with --allow-plaintext (allowPlaintext) on a network you trust`,
+      `listening on ${listen.host} without TLS exposes all traffic in plain text. Configure certificates (--tls-cert-file …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
     );
   }
 
   if (options.accessFile !== undefined && options.authorize !== undefined) {
-    throw invalid('accessFile and authorize are both given: one of them decides who may do what');
+    throw invalid('accessFile and authorize are both set: use only one source of ACLs');
   }
 
   const topics = (options.topics ?? []).map(resolveTopic);
@@ -222,16 +248,24 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   const uncleanRecovery = options.uncleanRecovery ?? 'never';
   if (!['never', 'longest-log'].includes(uncleanRecovery)) {
     throw invalid(
-      `uncleanRecovery is "${uncleanRecovery}": give "never", or "longest-log" to lose what only others knew`,
+      `invalid uncleanRecovery "${uncleanRecovery}": expected "never", or "longest-log", which may lose acknowledged records`,
     );
   }
   if (electionMs < 5 * heartbeatMs) {
-    throw invalid(`electionMs ${electionMs} must be at least 5 × heartbeatMs ${heartbeatMs}, or late heartbeats elect`);
+    throw invalid(
+      `electionMs ${electionMs} must be at least 5 × heartbeatMs ${heartbeatMs}, or a late heartbeat starts an election`,
+    );
   }
   const balanceAfterMs = options.balanceAfterMs ?? 30_000;
   checkInteger('balanceAfterMs', balanceAfterMs, 0, MAX_TIMER_MS);
+  const replicaLagMs = options.replicaLagMs ?? 30_000;
+  checkInteger('replicaLagMs', replicaLagMs, 100, MAX_TIMER_MS);
   const { featureLevel } = options;
   if (featureLevel !== undefined) checkInteger('featureLevel', featureLevel, 1, FEATURE_LEVEL);
+  const long = topics.find(({ name }) => isLongTopic(name));
+  if (long !== undefined && (featureLevel ?? FEATURE_LEVEL) < 4) {
+    throw invalid(`topic ${long.name}: a name of over 200 characters needs feature level 4`);
+  }
   const replicationMaxInflightBytes = options.replicationMaxInflightBytes ?? 8 * 1024 * 1024;
   checkInteger('replicationMaxInflightBytes', replicationMaxInflightBytes, DATA_FRAME_BYTES, 2 ** 30);
   const replicationMaxInflightMessages = options.replicationMaxInflightMessages ?? 64;
@@ -256,10 +290,13 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     clusterId,
     dataDirectory,
     listen,
+    advertise,
     peers,
     topics,
+    machines: asConfig('machines', () => resolveMachineKinds(options.machines ?? {})),
     tls: options.tls,
     accessFile: options.accessFile,
+    usersFile: options.usersFile,
     authorize: options.authorize,
     rack,
     allowPlaintext,
@@ -267,6 +304,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     electionMs,
     uncleanRecovery,
     balanceAfterMs,
+    replicaLagMs,
     featureLevel,
     replicationMaxInflightBytes,
     replicationMaxInflightMessages,
@@ -283,6 +321,27 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   });
 }
 
+/** A checked copy of `NodeOptions.advertise`. @throws VarveError INVALID_CONFIG */
+export function resolveListeners(given: Readonly<Record<string, Address>>): Readonly<Record<string, Address>> {
+  const example = `such as { ${NATIVE_LISTENER}: { host: 'node1.example', port: 9101 } }`;
+  if (typeof given !== 'object') throw invalid(`advertise: expected addresses by listener name, ${example}`);
+  const entries = Object.entries(given).map(([listener, address]): [string, Address] => {
+    if (!/^[a-z][a-z0-9-]{0,31}$/.test(listener)) {
+      throw invalid(`advertise: invalid listener name "${listener}": use a letter, then up to 31 of a-z, 0-9 and "-"`);
+    }
+    if (typeof address?.host !== 'string' || address.host.length > 255) {
+      throw invalid(`advertise: "${listener}" has no valid address: expected addresses by listener name, ${example}`);
+    }
+    checkAddress(`advertised listener "${listener}"`, address, 1);
+    if (isWildcard(address.host)) {
+      throw invalid(`clients cannot connect to ${address.host}: advertise a host name or address for "${listener}"`);
+    }
+    return [listener, { host: address.host, port: address.port }];
+  });
+  if (entries.length > MAX_LISTENERS) throw invalid(`advertise: more than ${MAX_LISTENERS} listeners`);
+  return Object.fromEntries(entries);
+}
+
 /** @throws VarveError INVALID_CONFIG */
 export function checkClusterId(clusterId: string): void {
   if (!CLUSTER_ID_PATTERN.test(clusterId)) {
@@ -292,7 +351,7 @@ export function checkClusterId(clusterId: string): void {
 
 /** A topic's name becomes part of a path: nothing that could leave the data directory. */
 export function isTopicName(name: string): boolean {
-  return /^[a-zA-Z0-9._-]{1,200}$/.test(name) && !/^\.+$/.test(name);
+  return TOPIC_PATTERN.test(name) && !/^\.+$/.test(name);
 }
 
 /** @throws VarveError INVALID_TOPIC */
@@ -300,7 +359,7 @@ export function checkTopicName(name: string): void {
   if (!isTopicName(name)) {
     throw new VarveError(
       'INVALID_TOPIC',
-      `"${name}" is no topic name: it takes 1 to 200 characters of a-z, A-Z, 0-9, ".", "_" and "-", and more than dots`,
+      `invalid topic name "${name}": use 1 to ${MAX_TOPIC_LENGTH} characters of a-z, A-Z, 0-9, ".", "_" and "-", and not only dots`,
     );
   }
 }
@@ -308,23 +367,29 @@ export function checkTopicName(name: string): void {
 function resolveTopic(topic: TopicOptions): ResolvedTopic {
   const { name, partitions = 1, flush = 'sync', ...given } = topic;
   // What is undefined is not given: other nodes are told of these settings.
-  const log = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) as typeof given;
+  const { log, partition } = splitSettings(given);
   checkTopicName(name);
   if (isInternalTopic(name)) {
-    throw new VarveError('INVALID_TOPIC', `"${name}" is the name of a log of the cluster's own`);
+    throw new VarveError('INVALID_TOPIC', `"${name}" is reserved for an internal topic`);
   }
   checkInteger(`the number of partitions of topic ${name}`, partitions, 1, MAX_PARTITIONS);
   if (!FLUSH_MODES.includes(flush)) {
     throw invalid(`flush of topic ${name} is "${flush}"; it must be sync, async or none`);
   }
   asConfig(`topic ${name}`, () => resolveLogOptions(log));
-  return { name, partitions, log: { ...log, flush } };
+  asConfig(`topic ${name}`, () => checkPartitionSettings(partition, log));
+  return {
+    name,
+    partitions,
+    log: { ...log, flush },
+    ...(Object.keys(partition).length > 0 && { partitionSettings: partition }),
+  };
 }
 
 /** The limits of stores and logs are theirs to check; in a node's settings they are a mistake of the configuration. */
-function asConfig(what: string, check: () => void): void {
+function asConfig<T>(what: string, check: () => T): T {
   try {
-    check();
+    return check();
   } catch (error) {
     if (!(error instanceof VarveError)) throw error;
     throw new VarveError('INVALID_CONFIG', `${what}: ${error.message}`, { cause: error });

@@ -1,11 +1,8 @@
 /** What a node says about itself: `varve status` shows it, the benchmark and the torture run read it. */
 import type { FlushMode, JournalStats } from '../disk/disk.js';
 import type { DamageReport, Health, RecoveryReport } from '../log/log.js';
-import type { StoreStats } from '../log/store.js';
+import type { StoreStats } from '../store/store.js';
 import type { Membership, PeerStatus, Role } from '../raft/types.js';
-import type { RepairStats } from './repairer.js';
-import type { ScrubberStats } from './scrubber.js';
-import type { UncleanRecovery } from './unclean-recovery.js';
 
 /** What a node says about itself. */
 export interface NodeStatus {
@@ -47,6 +44,24 @@ export interface NodeStatus {
   readonly controller: PartitionStatus;
   /** The log of how far consumers have come. */
   readonly positions: PartitionStatus;
+  readonly replication: ReplicationStatus;
+  /** What endangers the cluster's data or availability, a sentence each. */
+  readonly warnings: readonly string[];
+}
+
+/** Counts of the partitions of the whole cluster, internal logs included, as one node knows them. */
+export interface ReplicationStatus {
+  /** Without a leader that this node is connected to. */
+  readonly offline: number;
+  readonly singleReplica: number;
+  /** Below their target replication factor, or created with one replica for lack of nodes that the cluster now has. */
+  readonly lackingReplicas: number;
+  /** `isGrowing`: enough nodes are connected for more voters, which are being added. */
+  readonly internalLogs: readonly {
+    readonly topic: string;
+    readonly voters: readonly number[];
+    readonly isGrowing: boolean;
+  }[];
 }
 
 /** How a node is connected to another one. */
@@ -87,6 +102,8 @@ export interface PartitionStatus {
   /** Everything below is committed, as far as this replica knows. */
   readonly highWatermark: number;
   /** Truncation generation: how often this replica had to drop records that were not committed. */
+  /** Control batches that have no dense offset, up to the log end. The offsets above count them; clients' offsets do not. */
+  readonly hiddenBatches: number;
   readonly generation: number;
   /** Producers are held back: the disk is behind. */
   readonly throttled: boolean;
@@ -107,4 +124,34 @@ export interface PartitionStatus {
   readonly uncleanRecovery: UncleanRecovery | null;
   /** On the leader: what it knows of its followers. */
   readonly followers: readonly PeerStatus[];
+}
+
+/** What the repair of damaged logs has done since the node was started. */
+export interface RepairStats {
+  /** Taken from peers. */
+  readonly batches: number;
+  readonly bytes: number;
+  /** Attempts after which something was left. */
+  readonly failures: number;
+}
+
+/** What the search for damage has done since the node was started. */
+export interface ScrubberStats {
+  /** Passes over everything that have ended. */
+  readonly passes: number;
+  readonly bytes: number;
+  /** Damaged ranges found. */
+  readonly damaged: number;
+}
+
+/** What an unclean recovery kept, and what it may have lost. */
+export interface UncleanRecovery {
+  /** The leader epoch that began with it. */
+  readonly epoch: number;
+  /** Records from this offset on that had been acknowledged before are lost; what is there now is new. */
+  readonly lostFrom: number;
+  /** Timestamp of the last batch that was kept; −1: none was, or it cannot be read. */
+  readonly keptUntilMs: number;
+  /** The partition has one replica, which went on by itself. */
+  readonly isAlone: boolean;
 }

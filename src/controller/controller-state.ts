@@ -12,9 +12,11 @@
  * What is refused is an answer, too: apply returns the error.
  */
 import { VarveError } from '../errors.js';
+import { isLongTopic } from '../topic-name.js';
 import type { StateMachine } from '../machine/state-machine.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
+import { type ReassignmentRecord, Reassignments } from './reassignments.js';
 
 /** The topic of the controller's log; no other may have its name. */
 export const CONTROLLER_TOPIC = '__controller';
@@ -22,8 +24,11 @@ export const CONTROLLER_TOPIC = '__controller';
 /** Producer ids that one node may give out. */
 export const PRODUCER_ID_BLOCK = 1000;
 
-/** The rules of this code. 1 knew nothing but producer ids, 2 neither nodes nor replicas that come and go. */
-export const FEATURE_LEVEL = 3;
+/** The newest feature level that this code supports: see docs/CONTROLLER.md. */
+export const FEATURE_LEVEL = 4;
+
+/** The replication factor of the internal logs, and of topics that name none, in a cluster with enough nodes. */
+export const DEFAULT_REPLICAS = 3;
 
 /** Of so many deleted topics the ids are remembered; a node that was away for longer keeps what it has of the others. */
 const MAX_DELETED = 10_000;
@@ -46,6 +51,11 @@ export type TopicSettings = Readonly<Record<string, string | number>>;
 /** Null: the default again. */
 export type TopicChanges = Readonly<Record<string, string | number | null>>;
 
+export type TopicProperties = Readonly<Record<string, string>>;
+
+/** Of one topic. */
+export const MAX_PROPERTIES = 100;
+
 export interface TopicRecord {
   readonly name: string;
   /** 32 hex digits. */
@@ -57,12 +67,26 @@ export interface TopicRecord {
   readonly isConfigured: boolean;
   /** What is said here of a configured topic's settings counts, and no longer what the nodes' configuration says. */
   readonly isAltered: boolean;
+  /** Kept for brokers. Missing: none. */
+  readonly properties?: TopicProperties;
+  /** It was created with a replication factor of 1 on purpose. Only health checks read this: older snapshots lack it. */
+  readonly isUnreplicated?: true;
+  /** A state machine has run on it, so it cannot have retention or compaction. */
+  readonly holdsMachine?: true;
+  /** Partitions whose initial voters the caller chose, with the preferred leader first. */
+  readonly assigned?: readonly number[];
 }
+
+/** Node ids by partition. */
+export type Assignments = readonly (readonly number[])[];
 
 export interface NodeAddress {
   readonly host: string;
   readonly port: number;
 }
+
+/** Advertised addresses by listener name. */
+export type Listeners = Readonly<Record<string, NodeAddress>>;
 
 /** As the leader of the controller's log sees them when it takes a command. */
 export interface KnownNodes {
@@ -79,6 +103,27 @@ export type ControllerCommand =
   | { readonly type: 'add-node'; readonly node: number; readonly host: string; readonly port: number }
   /** Nobody knows this node any more, also who is started with its name. */
   | { readonly type: 'remove-node'; readonly node: number }
+  /** Replaces all advertised addresses of a node. */
+  | { readonly type: 'advertise'; readonly node: number; readonly listeners: Listeners }
+  /** An operator has reduced the replicas of a topic or internal log: see cluster/control/replica-growth.ts. */
+  | { readonly type: 'suspend-growth'; readonly topicId: string }
+  /** A node runs a state machine on a partition of this topic. */
+  | { readonly type: 'protect-machine'; readonly topicId: string }
+  /** Starts a reassignment, or replaces the target of one. Null goes back to where it began. */
+  | {
+      readonly type: 'reassign';
+      readonly topicId: string;
+      readonly partition: number;
+      readonly from: readonly number[];
+      readonly to: readonly number[] | null;
+    }
+  /** The partition's leader has finished the reassignment to these nodes. */
+  | {
+      readonly type: 'end-reassignment';
+      readonly topicId: string;
+      readonly partition: number;
+      readonly to: readonly number[];
+    }
   /** The leader of a partition has a membership committed that is not the one known here. */
   | ({ readonly type: 'place-replicas'; readonly topicId: string; readonly partition: number } & Placement)
   /** The id is the asker's: who asks again with the same one changes nothing. Replicas 0: three, or as many as there are nodes. */
@@ -89,6 +134,8 @@ export type ControllerCommand =
       readonly partitions: number;
       readonly replicas: number;
       readonly settings: TopicSettings;
+      readonly properties?: TopicProperties;
+      readonly assignments?: Assignments;
       readonly nodes?: KnownNodes;
     }
   /** A node's configuration names this topic. */
@@ -101,19 +148,26 @@ export type ControllerCommand =
       readonly settings: TopicSettings;
     }
   | { readonly type: 'delete-topic'; readonly topicId: string }
-  | { readonly type: 'alter-topic'; readonly topicId: string; readonly settings: TopicChanges }
+  | {
+      readonly type: 'alter-topic';
+      readonly topicId: string;
+      readonly settings: TopicChanges;
+      readonly properties?: Readonly<Record<string, string | null>>;
+    }
   /** There are to be so many. */
   | {
       readonly type: 'add-partitions';
       readonly topicId: string;
       readonly partitions: number;
+      /** Of the new partitions. */
+      readonly assignments?: Assignments;
       readonly nodes?: KnownNodes;
     };
 
 /** An error: the command was refused, and changed nothing. */
 export type ControllerAnswer = number | null | VarveError;
 
-interface ControllerSnapshot {
+export interface ControllerSnapshot {
   readonly nextProducerId: number;
   /** Missing in what version 1 wrote, as are the others. */
   readonly nodes?: readonly NodeRecord[];
@@ -121,20 +175,52 @@ interface ControllerSnapshot {
   readonly deleted?: readonly (readonly [topicId: string, name: string])[];
   readonly members?: readonly (readonly [node: number, address: NodeAddress | null])[];
   readonly placements?: readonly PlacementRow[];
+  readonly listeners?: readonly (readonly [node: number, listeners: Listeners])[];
+  readonly growthSuspended?: readonly string[];
+  readonly retiredDirectories?: readonly string[];
+  readonly reassignments?: readonly ReassignmentRecord[];
 }
 
-const LATEST: ReadonlySet<string> = new Set<ControllerCommand['type']>(['add-node', 'remove-node', 'place-replicas']);
+/** The feature level that introduced a command; the others have level 2. */
+const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
+  'allocate-producer-ids': 1,
+  'add-node': 3,
+  'remove-node': 3,
+  'place-replicas': 3,
+  advertise: 4,
+  'suspend-growth': 4,
+  'protect-machine': 4,
+  reassign: 4,
+  'end-reassignment': 4,
+};
+
+const LEVEL_4_SETTINGS = [
+  'offsets',
+  'minInSyncReplicas',
+  'targetReplicas',
+  'machine',
+  'uncleanRecovery',
+  'maxCompactionLagMs',
+];
 
 /** The feature level whose rules know a command. */
-export function levelOf({ type }: ControllerCommand): number {
-  if (type === 'allocate-producer-ids') return 1;
-  return LATEST.has(type) ? 3 : 2;
+export function levelOf(command: ControllerCommand): number {
+  const settings = 'settings' in command ? command.settings : {};
+  if ('properties' in command || 'assignments' in command || LEVEL_4_SETTINGS.some((name) => name in settings))
+    return 4;
+  if ('name' in command && isLongTopic(command.name)) return 4;
+  return LEVELS[command.type] ?? 2;
 }
+
+/**
+ * Called on every node after a change; nothing of it may come back into the state.
+ * @param topicId of the only topic that is affected; undefined: nodes have changed, or anything may have
+ */
+type OnChange = (topicId: string | undefined) => void;
 
 export class ControllerState implements StateMachine<ControllerCommand, ControllerAnswer, ControllerSnapshot> {
   readonly version: number;
-  /** Called on every node when nodes or topics have changed; nothing of it may come back into the state. */
-  readonly #onChange: () => void;
+  readonly #onChange: OnChange;
   #nextProducerId = 0;
   #nodes = new Map<number, NodeRecord>();
   /** By name. */
@@ -146,9 +232,16 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** Nodes that were added while the cluster ran; null: removed. */
   #members = new Map<number, NodeAddress | null>();
   #placements = new Placements();
+  #reassignments = new Reassignments();
+  /** By node id; derived from the topics and their placements. */
+  #replicaCounts = new Map<number, number>();
+  #listeners = new Map<number, Listeners>();
+  /** Topic ids. */
+  #growthSuspended = new Set<string>();
+  #retiredDirectories: readonly string[] = [];
 
   /** @param level of the rules that this node knows */
-  constructor(onChange: () => void = () => {}, level: number = FEATURE_LEVEL) {
+  constructor(onChange: OnChange = () => {}, level: number = FEATURE_LEVEL) {
     this.#onChange = onChange;
     this.version = level;
   }
@@ -162,6 +255,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#members;
   }
 
+  /** The addresses that a node has advertised. */
+  listenersOf(node: number): Listeners {
+    return this.#listeners.get(node) ?? {};
+  }
+
   get topics(): ReadonlyMap<string, TopicRecord> {
     return this.#topics;
   }
@@ -169,6 +267,25 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** Who has a partition; undefined: its founders. */
   placementOf(topicId: string, partition: number): Placement | undefined {
     return this.#placements.of(topicId, partition);
+  }
+
+  /** Those in progress. */
+  get reassignments(): readonly ReassignmentRecord[] {
+    return this.#reassignments.rows;
+  }
+
+  /** Replicas of topics, by node id. */
+  replicaCounts(): Map<number, number> {
+    return new Map(this.#replicaCounts);
+  }
+
+  isGrowthSuspended(topicId: string): boolean {
+    return this.#growthSuspended.has(topicId);
+  }
+
+  /** The cluster has continued from one survivor without this data directory, whose logs belong to another history. */
+  isRetired(directory: string): boolean {
+    return this.#retiredDirectories.includes(directory);
   }
 
   topicOf(topicId: string): TopicRecord | undefined {
@@ -191,11 +308,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       return first;
     }
     const answer = this.#change(command);
-    if (!(answer instanceof VarveError)) this.#onChange();
+    if (!(answer instanceof VarveError)) this.#onChange('topicId' in command ? command.topicId : undefined);
     return answer;
   }
 
-  snapshot(): ControllerSnapshot {
+  snapshot(): Required<ControllerSnapshot> {
     return {
       nextProducerId: this.#nextProducerId,
       nodes: [...this.#nodes.values()],
@@ -203,6 +320,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       deleted: [...this.#deleted],
       members: [...this.#members],
       placements: this.#placements.rows,
+      listeners: [...this.#listeners],
+      growthSuspended: [...this.#growthSuspended],
+      retiredDirectories: this.#retiredDirectories,
+      reassignments: this.#reassignments.rows,
     };
   }
 
@@ -213,6 +334,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     deleted = [],
     members = [],
     placements,
+    listeners = [],
+    growthSuspended = [],
+    retiredDirectories = [],
+    reassignments,
   }: ControllerSnapshot): void {
     this.#nextProducerId = nextProducerId;
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
@@ -221,7 +346,13 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#deleted = new Map(deleted);
     this.#members = new Map(members);
     this.#placements = new Placements(placements);
-    this.#onChange();
+    this.#reassignments = new Reassignments(reassignments);
+    this.#listeners = new Map(listeners);
+    this.#growthSuspended = new Set(growthSuspended);
+    this.#retiredDirectories = retiredDirectories;
+    this.#replicaCounts = new Map();
+    for (const topic of topics) this.#count(topic, 1);
+    this.#onChange(undefined);
   }
 
   #change(command: Exclude<ControllerCommand, { type: 'allocate-producer-ids' }>): ControllerAnswer {
@@ -233,6 +364,21 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return null;
       case 'remove-node':
         return this.#removeNode(command.node);
+      case 'advertise':
+        if (this.#nodes.has(command.node)) this.#listeners.set(command.node, command.listeners);
+        return null;
+      case 'suspend-growth':
+        this.#growthSuspended.add(command.topicId);
+        return null;
+      case 'protect-machine':
+        return this.#protectMachine(command.topicId);
+      case 'reassign':
+        if (this.topicOf(command.topicId) === undefined) return unknownTopic(command.topicId);
+        this.#reassignments.start(command);
+        return null;
+      case 'end-reassignment':
+        this.#reassignments.end(command);
+        return null;
       case 'place-replicas':
         return this.#placed(command);
       case 'create-topic':
@@ -242,7 +388,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'delete-topic':
         return this.#delete(command.topicId);
       case 'alter-topic':
-        return this.#alter(command.topicId, command.settings);
+        return this.#alter(command);
       case 'add-partitions':
         return this.#addPartitions(command);
     }
@@ -252,6 +398,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (this.#members.get(node.id) === null) {
       return new VarveError('INVALID_ARGUMENT', `node ${node.id} was removed from the cluster`);
     }
+    if (!this.#nodes.has(node.id)) this.#growthSuspended.clear();
     this.#nodes.set(node.id, node);
     return null;
   }
@@ -267,28 +414,55 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
     this.#members.set(node, null);
     this.#nodes.delete(node);
+    this.#listeners.delete(node);
     return null;
+  }
+
+  /** Retention may have been set since the machine began. */
+  #protectMachine(topicId: string): null {
+    const topic = this.topicOf(topicId);
+    if (topic === undefined) return null;
+    return this.#set({ ...topic, settings: withoutCleanup(topic.settings), holdsMachine: true });
   }
 
   #placed(command: ControllerCommand & { type: 'place-replicas' }): null {
     const { topicId, partition, term, offset, replicas } = command;
-    if (this.topicOf(topicId) !== undefined) this.#placements.set(topicId, partition, { term, offset, replicas });
+    const topic = this.topicOf(topicId);
+    if (topic === undefined) return null;
+    this.#count(topic, -1, partition, partition + 1);
+    this.#placements.set(topicId, partition, { term, offset, replicas });
+    this.#count(topic, 1, partition, partition + 1);
     return null;
   }
 
   #create(command: ControllerCommand & { type: 'create-topic' }): ControllerAnswer {
-    const { name, topicId, partitions, settings, nodes } = command;
+    const { name, topicId, partitions, settings, properties, assignments, nodes } = command;
     const known = this.#topics.get(name);
     if (known?.topicId === topicId) return null;
-    if (known !== undefined) return new VarveError('TOPIC_EXISTS', `there is a topic "${name}" already`);
-    if (this.isDeleted(topicId)) return new VarveError('UNKNOWN_TOPIC', `topic "${name}" was made, and deleted since`);
+    if (known !== undefined) return new VarveError('TOPIC_EXISTS', `topic "${name}" already exists`);
+    if (this.isDeleted(topicId))
+      return new VarveError('UNKNOWN_TOPIC', `topic "${name}" was created and has since been deleted`);
     // Whoever may make a topic must not get at another one by its id.
     if (this.topicOf(topicId) !== undefined)
-      return new VarveError('INVALID_ARGUMENT', `another topic has the id ${topicId}: choose one at random`);
-    const replicas = command.replicas || Math.min(DEFAULT_REPLICAS, nodes?.all.length ?? 0);
-    const founders = this.#place(0, partitions, replicas, nodes);
+      return new VarveError('INVALID_ARGUMENT', `topic id ${topicId} is in use by another topic: choose a random one`);
+    const replicas =
+      command.replicas || this.#towardsTarget(settings, nodes) || Math.min(DEFAULT_REPLICAS, nodes?.all.length ?? 0);
+    const founders = assignments
+      ? this.#assign(assignments, partitions, nodes)
+      : this.#place(0, partitions, replicas, nodes);
     if (founders instanceof VarveError) return founders;
-    return this.#set({ name, topicId, partitions: founders, settings, isConfigured: false, isAltered: false });
+    return this.#set({
+      name,
+      topicId,
+      partitions: founders,
+      settings,
+      isConfigured: false,
+      isAltered: false,
+      ...(properties && { properties }),
+      ...('machine' in settings && { holdsMachine: true }),
+      ...((assignments?.[0]?.length ?? command.replicas) === 1 && { isUnreplicated: true }),
+      ...(assignments && { assigned: [...assignments.keys()] }),
+    });
   }
 
   #adopt({ name, topicId, partitions, founders, settings }: ControllerCommand & { type: 'adopt-topic' }): null {
@@ -299,16 +473,37 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const all = Array.from({ length: count }, (_, partition) => known?.partitions[partition] ?? founders);
     const isAltered = known?.isAltered === true;
     // They count where no configuration names the topic any more.
-    const latest = isAltered ? known!.settings : settings;
-    return this.#set({ name, topicId, partitions: all, settings: latest, isConfigured: true, isAltered });
+    const given = isAltered ? known!.settings : settings;
+    const latest = known?.holdsMachine || 'machine' in settings ? withoutCleanup(given) : given;
+    const dense = known?.settings['offsets'] === 'dense' && { offsets: 'dense' };
+    const targetReplicas = known?.settings['targetReplicas'];
+    const machine = known?.settings['machine'] ?? settings['machine'];
+    return this.#set({
+      ...known,
+      name,
+      topicId,
+      partitions: all,
+      settings: {
+        ...(targetReplicas !== undefined && { targetReplicas }),
+        ...latest,
+        ...dense,
+        ...(machine !== undefined && { machine }),
+      },
+      ...(machine !== undefined && { holdsMachine: true }),
+      isConfigured: true,
+      isAltered,
+    });
   }
 
   #delete(topicId: string): ControllerAnswer {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return this.isDeleted(topicId) ? null : unknownTopic(topicId);
+    this.#count(topic, -1);
     this.#topics.delete(topic.name);
     this.#names.delete(topicId);
     this.#placements.forget(topicId);
+    this.#reassignments.forget(topicId);
+    this.#growthSuspended.delete(topicId);
     this.#deleted.set(topicId, topic.name);
     for (const oldest of this.#deleted.keys()) {
       if (this.#deleted.size <= MAX_DELETED) break;
@@ -317,42 +512,86 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  #alter(topicId: string, changes: TopicChanges): ControllerAnswer {
+  #alter({ topicId, ...changes }: ControllerCommand & { type: 'alter-topic' }): ControllerAnswer {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return unknownTopic(topicId);
-    const all = Object.entries({ ...topic.settings, ...changes });
-    const settings = Object.fromEntries(all.filter(([, value]) => value !== null)) as TopicSettings;
-    return this.#set({ ...topic, settings, isAltered: true });
+    const settings = merged(topic.settings, changes.settings);
+    if (topic.settings['offsets'] === 'dense' && settings['offsets'] !== 'dense') {
+      return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has dense offsets, which cannot be undone`);
+    }
+    if (topic.holdsMachine && hasCleanup(changes.settings)) {
+      return new VarveError(
+        'INVALID_ARGUMENT',
+        `topic "${topic.name}" holds a state machine, which deletes records itself after a snapshot: retentionMs, retentionBytes and compaction would destroy its state`,
+      );
+    }
+    if (settings['machine'] !== topic.settings['machine']) {
+      return new VarveError(
+        'INVALID_ARGUMENT',
+        `the machine of topic "${topic.name}" cannot be changed: create a new topic`,
+      );
+    }
+    const properties = merged(topic.properties ?? {}, changes.properties ?? {});
+    if (Object.keys(properties).length > MAX_PROPERTIES) {
+      return new VarveError(
+        'INVALID_ARGUMENT',
+        `topic "${topic.name}" would have more than ${MAX_PROPERTIES} properties`,
+      );
+    }
+    const { targetReplicas, ...others } = changes.settings;
+    if (targetReplicas !== undefined) this.#growthSuspended.delete(topicId);
+    // Properties and the target alone leave a configured topic's settings to the configuration.
+    const isMetadata = Object.keys(others).length === 0 && (changes.properties ?? targetReplicas) !== undefined;
+    return this.#set({
+      ...topic,
+      settings,
+      ...(changes.properties && { properties }),
+      isAltered: topic.isAltered || !isMetadata,
+    });
   }
 
-  #addPartitions({ topicId, partitions, nodes }: ControllerCommand & { type: 'add-partitions' }): ControllerAnswer {
+  #addPartitions({
+    topicId,
+    partitions,
+    assignments,
+    nodes,
+  }: ControllerCommand & { type: 'add-partitions' }): ControllerAnswer {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return unknownTopic(topicId);
     const { length } = topic.partitions;
     if (partitions === length) return null;
     if (partitions < length) {
-      const advice = 'partitions are never taken away. Make another topic';
+      const advice = 'the partition count cannot be reduced. Create a new topic';
       return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has ${length} partitions: ${advice}`);
+    }
+    if (assignments !== undefined) {
+      if (topic.isConfigured) {
+        return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" is static, so its replicas cannot be chosen`);
+      }
+      const chosen = this.#assign(assignments, partitions - length, nodes);
+      if (chosen instanceof VarveError) return chosen;
+      const assigned = [...(topic.assigned ?? []), ...chosen.map((_, i) => length + i)];
+      return this.#set({ ...topic, partitions: [...topic.partitions, ...chosen], assigned });
     }
     const [first] = topic.partitions;
     // All nodes that are started with its name take these for granted.
     const founders = topic.isConfigured
       ? Array.from({ length: partitions - length }, () => first!)
-      : this.#place(length, partitions, first!.length, nodes);
+      : this.#place(length, partitions, Math.max(first!.length, this.#towardsTarget(topic.settings, nodes)), nodes);
     if (founders instanceof VarveError) return founders;
     return this.#set({ ...topic, partitions: [...topic.partitions, ...founders] });
+  }
+
+  /** As many of a topic's target replicas as the registered nodes allow; 0 if it has no target. */
+  #towardsTarget({ targetReplicas = 0 }: TopicSettings, nodes: KnownNodes = NOBODY): number {
+    return Math.min(Number(targetReplicas), nodes.all.filter((id) => this.#nodes.has(id)).length);
   }
 
   /** Founders of the partitions [from, to). */
   #place(from: number, to: number, replicas: number, nodes: KnownNodes = NOBODY): Founder[][] | VarveError {
     const records = this.nodes.filter(({ id }) => nodes.all.includes(id));
-    const load = new Map<number, number>();
+    const load = this.replicaCounts();
     const add = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
-    for (const { topicId, partitions } of this.#topics.values()) {
-      for (const [partition, founders] of partitions.entries()) {
-        for (const [id] of this.placementOf(topicId, partition)?.replicas ?? founders) add(id);
-      }
-    }
     const placed: Founder[][] = [];
     for (let partition = from; partition < to; partition++) {
       const candidates = records.map(({ id, rack }): Candidate => {
@@ -366,23 +605,70 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return placed;
   }
 
+  /** The initial voters of `count` partitions, as the caller chose them. */
+  #assign(assignments: Assignments, count: number, { up }: KnownNodes = NOBODY): Founder[][] | VarveError {
+    if (assignments.length !== count)
+      return new VarveError(
+        'INVALID_ARGUMENT',
+        `${assignments.length} assignments were given for ${count} new partitions`,
+      );
+    for (const ids of assignments) {
+      const unknown = ids.find((id) => !this.#nodes.has(id));
+      if (unknown !== undefined) return new VarveError('INVALID_ARGUMENT', `node ${unknown} is not in the cluster`);
+      if (ids.filter((id) => up.includes(id)).length <= ids.length / 2)
+        return new VarveError('NOT_ENOUGH_NODES', `a majority of the assigned nodes (${ids.join(', ')}) must be up`);
+    }
+    return assignments.map((ids) => ids.map((id) => [id, this.#nodes.get(id)!.directory]));
+  }
+
+  /** Adds the replicas of the partitions [from, to) to the counts, or subtracts them. */
+  #count({ topicId, partitions }: TopicRecord, sign: 1 | -1, from = 0, to = partitions.length): void {
+    for (let partition = from; partition < Math.min(to, partitions.length); partition++) {
+      for (const [id] of this.placementOf(topicId, partition)?.replicas ?? partitions[partition]!) {
+        const count = (this.#replicaCounts.get(id) ?? 0) + sign;
+        if (count === 0) this.#replicaCounts.delete(id);
+        else this.#replicaCounts.set(id, count);
+      }
+    }
+  }
+
   #set(topic: TopicRecord): null {
+    // Partitions are only ever added.
+    this.#count(topic, 1, this.#topics.get(topic.name)?.partitions.length);
     this.#topics.set(topic.name, topic);
     this.#names.set(topic.topicId, topic.name);
     return null;
   }
 }
 
-const DEFAULT_REPLICAS = 3;
 const NOBODY: KnownNodes = { all: [], up: [] };
 
+/** The settings without those that make a log remove records by itself. */
+export function withoutCleanup<T extends object>(settings: T): T {
+  const names = ['retentionMs', 'retentionBytes', 'cleanup'];
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => !names.includes(name))) as T;
+}
+
+function hasCleanup({ retentionMs, retentionBytes, cleanup }: TopicChanges): boolean {
+  return Number(retentionMs ?? -1) >= 0 || Number(retentionBytes ?? -1) >= 0 || (cleanup ?? 'delete') !== 'delete';
+}
+
+/** Null removes a value. */
+function merged<T>(
+  values: Readonly<Record<string, T>>,
+  changes: Readonly<Record<string, T | null>>,
+): Record<string, T> {
+  const all = Object.entries({ ...values, ...changes });
+  return Object.fromEntries(all.filter((entry): entry is [string, T] => entry[1] !== null));
+}
+
 function unknownTopic(topicId: string): VarveError {
-  return new VarveError('UNKNOWN_TOPIC', `there is no topic with id ${topicId}`);
+  return new VarveError('UNKNOWN_TOPIC', `no topic has id ${topicId}`);
 }
 
 function notEnough(replicas: number, registered: number, { up }: KnownNodes): VarveError {
   return new VarveError(
     'NOT_ENOUGH_NODES',
-    `${replicas} replicas need as many nodes, most of them up: the controller knows ${registered}, and ${up.length} are up`,
+    `replication factor ${replicas} needs that many nodes, with a majority up: ${registered} are registered, and ${up.length} are up`,
   );
 }

@@ -22,23 +22,35 @@ export function placeReplicas(
   partition: number,
 ): readonly number[] | undefined {
   if (nodes.length < replicas) return undefined;
-  const chosen: Candidate[] = [];
-  const racks = new Map<string, number>();
+  const chosen = addReplicas([], nodes, replicas, partition);
+  const up = chosen.filter(({ isUp }) => isUp).length;
+  return up > replicas / 2 ? chosen.map(({ id }) => id) : undefined;
+}
+
+/** `present`, and the best of `nodes` until there are `replicas`. There must be enough of them. */
+export function addReplicas(
+  present: readonly Candidate[],
+  nodes: readonly Candidate[],
+  replicas: number,
+  partition: number,
+): Candidate[] {
+  const chosen = [...present];
   const cost = (node: Candidate): readonly number[] => [
     node.isUp ? 0 : 1,
-    racks.get(rackOf(node)) ?? 0,
+    chosen.filter((other) => rackOf(other) === rackOf(node)).length,
     node.load,
     (nodes.indexOf(node) - (partition % nodes.length) + nodes.length) % nodes.length,
   ];
   while (chosen.length < replicas) {
-    const next = nodes
-      .filter((node) => !chosen.includes(node))
-      .reduce((best, node) => (isLess(cost(node), cost(best)) ? node : best));
-    chosen.push(next);
-    racks.set(rackOf(next), (racks.get(rackOf(next)) ?? 0) + 1);
+    const rest = nodes.filter((node) => !chosen.includes(node));
+    chosen.push(rest.reduce((best, node) => (isLess(cost(node), cost(best)) ? node : best)));
   }
-  const up = chosen.filter(({ isUp }) => isUp).length;
-  return up > replicas / 2 ? chosen.map(({ id }) => id) : undefined;
+  return chosen;
+}
+
+/** How far a partition grows towards its target. It skips even numbers: two voters fail with either node, one only with its own. */
+export function reachableReplicas(target: number, nodes: number): number {
+  return nodes >= target ? target : nodes - ((nodes + 1) % 2);
 }
 
 function rackOf({ id, rack }: Candidate): string {

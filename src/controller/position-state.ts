@@ -13,6 +13,9 @@ import type { StateMachine } from '../machine/state-machine.js';
 /** The topic of their log; no other may have its name. */
 export const POSITIONS_TOPIC = '__positions';
 
+/** The protocol of the consumer groups whose offsets are kept here. */
+export const NATIVE_PROTOCOL = 'varve';
+
 /** Offset −1 moves nothing: it only takes the partition over, with a generation above the present one. */
 export type PositionChange = [
   topic: string,
@@ -102,6 +105,14 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
       const topicId = key.slice(key.lastIndexOf('.') + 1);
       return offset < 0 || !isThere(topic, topicId, partition) ? [] : [[topic, partition, offset, epoch]];
     });
+  }
+
+  /** For a restore, in which some topics get new ids. @param ids new by old */
+  replaceTopicIds(ids: ReadonlyMap<string, string>): void {
+    const replaced = (key: string): string => key.replace(/[^.]+$/, (topicId) => ids.get(topicId) ?? topicId);
+    for (const [name, positions] of this.#names) {
+      this.#names.set(name, new Map(Array.from(positions, ([key, held]) => [replaced(key), held])));
+    }
   }
 
   snapshot(): PositionsSnapshot {

@@ -1,12 +1,14 @@
 /**
  * The one file that loads the native addon. Importing it never fails; the first use on a platform without an addon, or
- * with a missing or broken build, throws `UNSUPPORTED_PLATFORM` and says what to do.
+ * with a missing or broken build, throws `UNSUPPORTED_PLATFORM` and says what to do. Only `crc32c` works without it, which
+ * is all that clients need.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import portableCrc32c from 'crc-32/crc32c.js';
 import { type ErrorCode, VarveError } from '../errors.js';
+import { requireNative, VARVE_PACKAGE } from '../package-files.js';
+import { nativeError } from './disk-errors.js';
 import type { Crc32c, ScanBatches, ScanEnd, ScanResult } from './batch-scan.js';
 import type { JournalStats, SegmentStats } from './disk.js';
 
@@ -35,7 +37,7 @@ export interface NativeTraceEvent {
 
 /** What the addon exports. Numbers are checked by it; the classes that make them comfortable are in this folder. */
 interface Addon {
-  configure(makeError: (code: ErrorCode, message: string) => VarveError): void;
+  configure(makeError: (code: ErrorCode, message: string, errno: number) => VarveError): void;
   readonly crc32cImplementation: string;
   crc32c(bytes: Uint8Array, start: number, end: number, seed: number): number;
   scanBatches(
@@ -46,6 +48,15 @@ interface Addon {
     minEpoch: number,
     maxBatches: number,
   ): { end: number; validEnd: number; batches: Float64Array };
+  /** The max timestamp; undefined if the records are invalid (native/src/record/record_walk.h). */
+  walkRecords(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    count: number,
+    baseTimestamp: number,
+    needsKeys: 0 | 1,
+  ): number | undefined;
 
   openStore(root: string, maxOpenFiles: number, trace: NativeTraceHandle | undefined): NativeStoreHandle;
   closeStore(store: NativeStoreHandle): Promise<void>;
@@ -107,7 +118,7 @@ interface Addon {
       started: boolean,
     ) => void,
   ): void;
-  registerLog(store: NativeStoreHandle, topicId: Uint8Array, partition: number): number;
+  registerLog(store: NativeStoreHandle, topicId: Uint8Array, partition: number, awaitsMarks: 0 | 1): number;
   journalAppendStored(
     store: NativeStoreHandle,
     log: number,
@@ -129,6 +140,7 @@ interface Addon {
     epoch: number,
     payload: Uint8Array,
     mode: number,
+    hwFloor?: number,
   ): number;
   journalFlush(store: NativeStoreHandle): number;
   journalRecycle(store: NativeStoreHandle, fileNumber: number): void;
@@ -180,29 +192,34 @@ export function addon(): Addon {
 function load(): Addon {
   const platform = `${process.platform}-${process.arch}`;
   if (!SUPPORTED_PLATFORMS.includes(platform)) {
-    throw new VarveError(
-      'UNSUPPORTED_PLATFORM',
-      `Varve has no native store for ${platform}; run it on ${SUPPORTED_PLATFORMS.join(' or ')} (a container will do)`,
-    );
+    throw unavailable(`is for ${SUPPORTED_PLATFORMS.join(' and ')}, not ${platform}; run it in a Linux container`);
   }
-  const require = createRequire(import.meta.url);
-  const failures: unknown[] = [];
-  for (const file of candidates(packageRoot(), platform)) {
+  if (VARVE_PACKAGE === undefined) {
+    throw unavailable('cannot be bundled; install varve next to the bundle, or mark it as external');
+  }
+  const failures: Error[] = [];
+  for (const file of candidates(VARVE_PACKAGE.root, platform)) {
     try {
-      const binding = require(file) as Addon;
-      binding.configure((code, message) => new VarveError(code, message));
+      const binding = requireNative(file) as Addon;
+      binding.configure(nativeError);
       return binding;
     } catch (error) {
-      failures.push(error);
+      failures.push(error as Error);
     }
   }
-  throw new VarveError(
-    'UNSUPPORTED_PLATFORM',
-    failures.length === 0
-      ? 'the native addon of Varve was never built; run "npm run build:native" in its package folder (npm may have been told to ignore install scripts)'
-      : 'the native addon of Varve does not load; run "npm run build:native" in its package folder',
-    { cause: failures[0] },
+  const [cause] = failures;
+  const why = cause
+    ? `does not load (${cause.message})`
+    : 'is not built (no compiler, or install scripts were blocked)';
+  throw unavailable(
+    `${why}; build it with "node ${join(VARVE_PACKAGE.root, 'scripts', 'install.mjs')} --force"`,
+    cause,
   );
+}
+
+function unavailable(why: string, cause?: Error): VarveError {
+  const message = `a store or node needs Varve's native addon, which ${why}. Producer, Consumer and Admin work without it`;
+  return new VarveError('UNSUPPORTED_PLATFORM', message, { cause });
 }
 
 /** What was built here comes first: it fits this machine. */
@@ -213,20 +230,20 @@ function candidates(root: string, platform: string): string[] {
   return [built, ...prebuilt.map((name) => join(folder, name))].filter((file) => existsSync(file));
 }
 
-/** This file runs from src/ (tests) and from dist/src/ (compiled), so the package is looked for upwards. */
-function packageRoot(): string {
-  for (let folder = dirname(fileURLToPath(import.meta.url)); ; folder = dirname(folder)) {
-    const manifest = join(folder, 'package.json');
-    if (existsSync(manifest) && (JSON.parse(readFileSync(manifest, 'utf8')) as { name?: string }).name === 'varve') {
-      return folder;
-    }
-    if (dirname(folder) === folder) {
-      throw new VarveError('UNSUPPORTED_PLATFORM', 'the package folder of Varve was not found above the running file');
-    }
+let chosenCrc32c: Addon['crc32c'] | undefined;
+
+export const crc32c: Crc32c = (bytes, start, end, seed = 0) => {
+  chosenCrc32c ??= chooseCrc32c();
+  return chosenCrc32c(bytes, start, end, seed);
+};
+
+function chooseCrc32c(): Addon['crc32c'] {
+  try {
+    return addon().crc32c;
+  } catch {
+    return (bytes, start, end, seed) => portableCrc32c.buf(bytes.subarray(start, end), seed) >>> 0;
   }
 }
-
-export const crc32c: Crc32c = (bytes, start, end, seed = 0) => addon().crc32c(bytes, start, end, seed);
 
 /** 'sse4.2', 'armv8' or 'table': chosen once, by what this processor has. */
 export function crc32cImplementation(): string {

@@ -1,5 +1,7 @@
 /** Turns what the operating system says into the errors of Varve. */
+import { getSystemErrorName } from 'node:util';
 import { type ErrorCode, VarveError } from '../errors.js';
+import type { Shortage } from './disk.js';
 
 interface SystemError extends Error {
   readonly code?: string;
@@ -29,6 +31,13 @@ export function diskError(error: unknown, path: string): VarveError {
   );
 }
 
+/** @param errno positive; 0 if the addon gives none */
+export function nativeError(code: ErrorCode, message: string, errno = 0): VarveError {
+  if (errno === 0) return new VarveError(code, message);
+  const name = getSystemErrorName(-errno);
+  return new VarveError(code, message, { cause: Object.assign(new Error(name), { code: name }) });
+}
+
 /** Node.js says "ENOENT: no such file or directory, open '/there'": the call and the path are said already. */
 function reason(code: string, syscall: string, message: string): string {
   if (!message.startsWith(`${code}: `)) return `${code}: ${message}`;
@@ -39,8 +48,9 @@ function reason(code: string, syscall: string, message: string): string {
 function advice(code: string, full: boolean): string {
   if (OUT_OF_FILES.has(code)) return '; nothing was changed, close some files or raise the limit (ulimit -n)';
   if (full) return '; nothing was changed, free some space';
-  if (code === 'ELOOP') return '; links in the data directory are not followed: put there what they point to';
-  return FORBIDDEN.has(code) ? '; the user that runs this must be allowed to read and write there' : '';
+  if (code === 'ELOOP')
+    return '; symbolic links in the data directory are not followed: replace the link with its target';
+  return FORBIDDEN.has(code) ? '; the user running this process needs read and write permission there' : '';
 }
 
 export function isMissing(error: unknown): boolean {
@@ -50,6 +60,25 @@ export function isMissing(error: unknown): boolean {
 /** Nothing was changed: it can be tried again when there is space, or a file descriptor. */
 export function isDiskFull(error: unknown): boolean {
   return error instanceof VarveError && error.code === 'DISK_FULL';
+}
+
+/** The resource that a DISK_FULL lacks; undefined for any other error. */
+export function shortageOf(error: unknown): Shortage | undefined {
+  if (!isDiskFull(error)) return undefined;
+  if (isOutOfFiles(error)) return 'descriptors';
+  return ((error as Error).cause as SystemError | undefined)?.code === 'ENOMEM' ? 'address-space' : 'space';
+}
+
+/** For messages. */
+export const SHORTAGE_TEXT: Readonly<Record<Shortage, string>> = {
+  space: 'the disk is full',
+  descriptors: 'the process is out of file descriptors',
+  'address-space': 'the process is out of address space',
+};
+
+/** What a store lacks, as a sentence; empty if it takes appends. Older nodes report `full` without a `shortage`. */
+export function shortageText(store: { readonly full: boolean; readonly shortage?: Shortage | undefined }): string {
+  return store.full ? SHORTAGE_TEXT[store.shortage ?? 'space'] : '';
 }
 
 /** There was no file descriptor; also of what `diskError` made of it. */

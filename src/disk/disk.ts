@@ -57,9 +57,24 @@ export interface NewFile {
   readonly bytes: Uint8Array;
 }
 
+/** One file per data directory that outlives the process but is not on the disk (volatile-file.ts). No call throws. */
+export interface VolatileFile {
+  /** Undefined when there is none. */
+  read(): Buffer | undefined;
+  /** Creates the file at the first call after `remove`. A write that fails leaves the file empty. */
+  write(position: number, bytes: Uint8Array): void;
+  remove(): void;
+}
+
+/** A resource that a store can run out of. Each is reported as DISK_FULL, and passes without a restart. */
+export type Shortage = 'space' | 'descriptors' | 'address-space';
+
 export interface Disk {
+  readonly volatileFile: VolatileFile;
   /** Entries of a directory, sorted by name; an empty list when it does not exist. */
   readDirectory(path: string): Promise<DirectoryEntry[]>;
+  /** Set by the owner. Called whenever a call, of a segment too, finds no file descriptor or no address space. */
+  onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
   /** Bytes of a file from `position`, at most `length` of them; undefined when the file does not exist. */
@@ -197,6 +212,8 @@ export interface LogIdentity {
   /** 16 bytes. All zeros with partition 0: the data directory itself. */
   readonly topicId: Uint8Array;
   readonly partition: number;
+  /** Its `sync` batches are durable only when the journal knows of them: after a direct flush, once the mark is. Default false. */
+  readonly awaitsMarks?: boolean;
 }
 
 export interface JournalOptions {
@@ -225,7 +242,7 @@ export interface JournalOptions {
    * least this long is not copied into the journal; those segments are synced instead. 0: never. docs/STORE.md has the rules.
    */
   readonly directFlushBytes: number;
-  /** The same of batches that nobody waits for: `async` ones that are due, and `none`. */
+  /** The same for `async` batches that nobody waits for. `none` batches do not count: they never cause an fsync. */
   readonly relaxedDirectFlushBytes: number;
   /** The durable mark of a direct flush is on disk after this time at the latest, even if nothing else is written. */
   readonly directMarkMaxMs: number;
@@ -245,8 +262,9 @@ export interface JournalOptions {
 /**
  * Whether there is space for the journal's next file. `lacking`: not ahead of need, and it is tried again several times a
  * second. `waiting`: the journal stands still for it; what is pending becomes durable when there is space.
+ * `no-descriptor`: either of these, because the file cannot be opened.
  */
-export type JournalSpace = 'enough' | 'lacking' | 'waiting';
+export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
 
 /**
  * One ordered stream of records for a whole data directory. Each call that submits a record takes the next ticket:
@@ -277,7 +295,15 @@ export interface Journal {
     mode: FlushMode,
   ): number;
   /** Queues a small record (hard state, truncation, …): `payload` is copied. */
-  append(log: number, type: number, generation: number, epoch: number, payload: Uint8Array, mode: FlushMode): number;
+  append(
+    log: number,
+    type: number,
+    generation: number,
+    epoch: number,
+    payload: Uint8Array,
+    mode: FlushMode,
+    hwFloor?: number,
+  ): number;
   /** Syncs everything submitted so far, whatever its mode; resolves when it is durable. */
   flush(): Promise<void>;
   /** Ticket of the last submitted record; 0 before the first. */

@@ -1,5 +1,5 @@
 /**
- * Decodes the bytes of the journal, which native/src/journal_format.h draws and docs/FORMAT.md explains. Everything here
+ * Decodes the bytes of the journal, which native/src/journal/journal_format.h draws and docs/FORMAT.md explains. Everything here
  * is pure and trusts nothing: bytes that are not a whole, right group are simply no group.
  */
 import { VarveError } from '../errors.js';
@@ -61,7 +61,7 @@ export interface JournalRecord {
   /** 32 hex digits. */
   readonly topicId: string;
   readonly partition: number;
-  /** This and the next three are 0 unless the record holds batches or is a durable mark. */
+  /** This and the next three are 0 unless the record holds batches or is a durable mark; a log start may have `hwFloor`. */
   readonly segmentBaseOffset: number;
   readonly position: number;
   readonly lastOffset: number;

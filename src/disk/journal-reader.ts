@@ -118,13 +118,13 @@ export class JournalReader {
         const position = JOURNAL_BLOCK_BYTES + (lsn - file.startLsn);
         const found = await this.#groupAt(window, file.fileNumber, position);
         if (found === undefined || found.header.lsn !== lsn) {
-          if (next !== undefined) throw this.#corrupt(file.path, position, `${next.path} goes on from a later one`);
+          if (next !== undefined) throw this.#corrupt(file.path, position, `${next.path} continues from a later group`);
           await this.#refuseLaterGroup(window, file.fileNumber, position, lsn);
           break;
         }
         const { header, records } = found;
         if (header.previousChecksum !== checksum) {
-          throw this.#corrupt(file.path, position, 'it does not follow the group before it');
+          throw this.#corrupt(file.path, position, 'the group there does not follow the previous one');
         }
         yield { fileNumber: file.fileNumber, position, lsn, records };
         lsn += paddedToBlock(header.contentBytes);
@@ -135,7 +135,7 @@ export class JournalReader {
       const end = decodeFileEnd(await window.bytes(position, JOURNAL_BLOCK_BYTES), this.#directoryId);
       if (end?.fileNumber === file.fileNumber && end.lsn === lsn) left = { end, path: file.path };
       if (next !== undefined && (next.startLsn !== lsn || next.previousChecksum !== checksum)) {
-        throw this.#corrupt(next.path, 0, `it does not follow where ${file.path} ends`);
+        throw this.#corrupt(next.path, 0, `the file does not continue from the end of ${file.path}`);
       }
     }
     if (left !== undefined) this.#refuseMissing(left, lsn);
@@ -209,14 +209,14 @@ export class JournalReader {
       const end = decodeFileEnd(block, this.#directoryId);
       // A file is left only when all of it is on disk.
       if (end?.fileNumber === fileNumber && (lsn === undefined || end.lsn === lsn + (at - position))) {
-        throw this.#corrupt(window.path, position, `the end of the file, at position ${at}, says that it was on disk`);
+        throw this.#corrupt(window.path, position, `the end of the file, at position ${at}, shows that it was durable`);
       }
       const claimed = peekGroupHeader(block, 0);
       if (claimed?.fileNumber !== fileNumber) continue;
       const missing = lsn ?? claimed.lsn - (at - position);
       if (claimed.lsn !== missing + (at - position) || claimed.durableLsn <= missing) continue;
       if ((await this.#groupAt(window, fileNumber, at)) !== undefined) {
-        throw this.#corrupt(window.path, position, `a later group, at position ${at}, says that it was on disk`);
+        throw this.#corrupt(window.path, position, `a later group, at position ${at}, shows that it was durable`);
       }
     }
   }
@@ -225,14 +225,14 @@ export class JournalReader {
   #refuseMissing({ end, path }: FoundEnd, lsn: number): void {
     if (lsn >= end.durableLsn) return;
     const file = `${this.#directory}/${journalFileName(end.nextFileNumber)}`;
-    throw this.#corrupt(file, JOURNAL_BLOCK_BYTES + (lsn - end.lsn), `${path} says at its end that it was on disk`);
+    throw this.#corrupt(file, JOURNAL_BLOCK_BYTES + (lsn - end.lsn), `the end of ${path} shows that it was durable`);
   }
 
   #corrupt(path: string, position: number, reason: string): VarveError {
     return new VarveError(
       'CORRUPT_JOURNAL',
       `${path}: no valid group at position ${position}, but ${reason}. Acknowledged data may be in it, so nothing was ` +
-        'dropped: restore the file from a backup, or remove this replica and let it be copied anew',
+        'dropped: restore the file from a backup, or replace this replica',
     );
   }
 }

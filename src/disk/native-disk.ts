@@ -10,7 +10,7 @@ import { access, constants, lstat, readdir, stat, statfs } from 'node:fs/promise
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { VarveError } from '../errors.js';
-import { addon, type NativeStoreHandle } from './addon.js';
+import { addon, type NativeSegmentHandle, type NativeStoreHandle } from './addon.js';
 import type {
   DirectoryEntry,
   Disk,
@@ -25,7 +25,7 @@ import type {
   SegmentWriter,
   WriteOptions,
 } from './disk.js';
-import { diskError, isDiskFull, isMissing, isOutOfFiles } from './disk-errors.js';
+import { diskError, isDiskFull, isMissing, isOutOfFiles, shortageOf } from './disk-errors.js';
 import {
   type FileCalls,
   fileCalls,
@@ -35,13 +35,15 @@ import {
   type OpenFlags,
   readRange,
 } from './file-calls.js';
-import { collectGarbage } from './garbage.js';
 import { NativeJournal } from './native-journal.js';
 import { NativeSegment } from './native-segment.js';
 import { SharedCalls } from './shared-calls.js';
 import type { Trace } from './trace.js';
 import { tracedFileCalls } from './traced-files.js';
 import { UnsyncedFiles } from './unsynced-files.js';
+import { SharedMemoryFile } from './volatile-file.js';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 
 const DEFAULT_MAX_OPEN_FILES = 1024;
 /** How long a file descriptor is waited for, and how often it is asked for. */
@@ -71,20 +73,30 @@ export async function openDisk(root: string, options: DiskOptions = {}): Promise
   });
   const { maxOpenFiles = DEFAULT_MAX_OPEN_FILES, trace } = options;
   const files = trace === undefined ? fileCalls : tracedFileCalls(trace.handle);
-  return new NativeDisk(absolute, addon().openStore(absolute, maxOpenFiles, trace?.handle), files, maxOpenFiles);
+  const store = addon().openStore(absolute, maxOpenFiles, trace?.handle);
+  return new NativeDisk(absolute, store, files, maxOpenFiles, new SharedMemoryFile(found));
 }
 
 class NativeDisk implements Disk {
+  readonly volatileFile: SharedMemoryFile;
   readonly #root: string;
   readonly #store: NativeStoreHandle;
   readonly #native = addon();
   readonly #files: FileCalls;
   readonly #directorySyncs = new SharedCalls((directory) => this.#syncDirectory(directory));
   readonly #unsynced: UnsyncedFiles;
+  onShortage: Disk['onShortage'];
   #journal: NativeJournal | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(root: string, store: NativeStoreHandle, files: FileCalls, maxOpenFiles: number) {
+  constructor(
+    root: string,
+    store: NativeStoreHandle,
+    files: FileCalls,
+    maxOpenFiles: number,
+    volatileFile: SharedMemoryFile,
+  ) {
+    this.volatileFile = volatileFile;
     this.#root = root;
     this.#store = store;
     this.#files = files;
@@ -100,6 +112,7 @@ class NativeDisk implements Disk {
         .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
     } catch (error) {
       if (isMissing(error)) return [];
+      this.#noteShortage(error);
       throw diskError(error, this.#locate(path));
     }
   }
@@ -147,6 +160,7 @@ class NativeDisk implements Disk {
       }
     } catch (error) {
       if (isMissing(error)) return undefined;
+      this.#noteShortage(error);
       throw diskError(error, target);
     }
   }
@@ -211,7 +225,7 @@ class NativeDisk implements Disk {
 
   async truncateFile(path: string, size: number, { syncLater = false } = {}): Promise<void> {
     if (await this.#change(path, 'r+', syncLater, (file) => file.truncate(size))) return;
-    throw new VarveError('DISK_FAILED', `truncation of ${this.#locate(path)} failed: there is no such file`);
+    throw new VarveError('DISK_FAILED', `truncation of ${this.#locate(path)} failed: the file does not exist`);
   }
 
   async syncFile(path: string): Promise<void> {
@@ -290,27 +304,35 @@ class NativeDisk implements Disk {
 
   createSegment(path: string, options: SegmentOptions): SegmentFile {
     const { reserveBytes, writer = 'cheaper' } = options;
-    const file = this.#locate(path);
-    return new NativeSegment(
-      path,
-      reserveBytes,
+    return this.#segment(path, reserveBytes, (file) =>
       this.#native.createSegment(this.#store, file, reserveBytes, WRITERS[writer]),
     );
   }
 
   openSegment(path: string, options: OpenSegmentOptions): SegmentFile {
     const { reserveBytes, size, writable, writer = 'cheaper', keepTail = false } = options;
-    const file = this.#locate(path);
-    if (!writable) return new NativeSegment(path, reserveBytes, this.#native.openSegmentReadOnly(this.#store, file));
-    if (size === undefined) {
-      throw new VarveError('INVALID_ARGUMENT', `${path} cannot be opened for writing without its size`);
-    }
-    return new NativeSegment(
-      path,
-      reserveBytes,
-      this.#native.openSegment(this.#store, file, reserveBytes, size, WRITERS[writer], keepTail ? 1 : 0),
-    );
+    return this.#segment(path, reserveBytes, (file) => {
+      if (!writable) return this.#native.openSegmentReadOnly(this.#store, file);
+      if (size === undefined) {
+        throw new VarveError('INVALID_ARGUMENT', `${path} cannot be opened for writing without its size`);
+      }
+      return this.#native.openSegment(this.#store, file, reserveBytes, size, WRITERS[writer], keepTail ? 1 : 0);
+    });
   }
+
+  #segment(path: string, reserveBytes: number, open: (file: string) => NativeSegmentHandle): SegmentFile {
+    try {
+      return new NativeSegment(path, reserveBytes, open(this.#locate(path)), this.#noteShortage);
+    } catch (error) {
+      this.#noteShortage(error);
+      throw error;
+    }
+  }
+
+  readonly #noteShortage = (error: unknown): void => {
+    if (isOutOfFiles(error)) this.onShortage?.('descriptors');
+    else if (shortageOf(error) === 'address-space') this.onShortage?.('address-space');
+  };
 
   stats(): SegmentStats {
     return this.#native.segmentStats(this.#store);
@@ -331,6 +353,7 @@ class NativeDisk implements Disk {
       await this.#unsynced.close();
       await this.#journal?.close();
     } finally {
+      this.volatileFile.close();
       await this.#native.closeStore(this.#store);
     }
   }
@@ -361,20 +384,39 @@ class NativeDisk implements Disk {
     }
   }
 
-  /** What was changed in the directory stays changed: that it cannot be synced is never told as if nothing had happened. */
+  /**
+   * What was changed in the directory stays changed: that it cannot be synced is never told as if nothing had happened.
+   * So while the store runs, this waits for a file descriptor without a limit.
+   */
   async #syncDirectory(directory: string): Promise<void> {
     try {
-      await withDescriptor(() => this.#finally(directory, () => this.#files.syncDirectory(directory)));
+      await this.#withDescriptor(
+        () => this.#finally(directory, () => this.#files.syncDirectory(directory)),
+        () => this.#journal?.waitsOutShortages === true && this.#closing === undefined,
+      );
     } catch (error) {
       if (!isOutOfFiles(error)) throw error;
-      const message = `sync of ${directory} failed: there was no file descriptor for ${DESCRIPTOR_WAIT_MS / 1000} s; close some files or raise the limit (ulimit -n)`;
+      const message = `sync of ${directory} failed: no file descriptor was available for ${DESCRIPTOR_WAIT_MS / 1000} s; close some files or raise the limit (ulimit -n)`;
       this.#native.failStore(this.#store, message);
       throw new VarveError('DISK_FAILED', message, { cause: error });
     }
   }
 
   #open(path: string, flags: OpenFlags): Promise<OpenFile> {
-    return withDescriptor(() => this.#files.open(path, flags));
+    return this.#withDescriptor(() => this.#files.open(path, flags));
+  }
+
+  /** A storm of clients may have taken all file descriptors, which passes: it is waited out for a while. */
+  async #withDescriptor<T>(run: () => Promise<T>, waitsLonger = (): boolean => false): Promise<T> {
+    for (let waited = 0; ; waited += ASK_AGAIN_MS) {
+      try {
+        return await run();
+      } catch (error) {
+        this.#noteShortage(error);
+        if (!isOutOfFiles(error) || (waited >= DESCRIPTOR_WAIT_MS && !waitsLonger())) throw error;
+      }
+      await setTimeout(ASK_AGAIN_MS);
+    }
   }
 
   async #renameIfPresent(from: string, to: string): Promise<void> {
@@ -457,18 +499,6 @@ class NativeDisk implements Disk {
   }
 }
 
-/** Where there is no file descriptor: a storm of clients may have taken them all, which passes. It is waited out for a while. */
-async function withDescriptor<T>(run: () => Promise<T>): Promise<T> {
-  for (let waited = 0; ; waited += ASK_AGAIN_MS) {
-    try {
-      return await run();
-    } catch (error) {
-      if (waited >= DESCRIPTOR_WAIT_MS || !isOutOfFiles(error)) throw error;
-    }
-    await setTimeout(ASK_AGAIN_MS);
-  }
-}
-
 async function writeAll(file: OpenFile, bytes: Uint8Array, position: number): Promise<void> {
   for (let written = 0; written < bytes.length; ) {
     const { bytesWritten } = await file.write(bytes, written, bytes.length - written, position + written);
@@ -487,4 +517,19 @@ async function writeUnreferenced(file: OpenFile, bytes: Uint8Array, position: nu
       cause: error,
     });
   }
+}
+
+let collect: (() => void) | undefined;
+
+/**
+ * A deleted segment keeps its space as long as a buffer over it exists, and an idle process may not collect garbage for
+ * hours. Here the collection is asked for. It stops the process for as long as one takes.
+ */
+export function collectGarbage(): void {
+  if (collect === undefined) {
+    setFlagsFromString('--expose-gc');
+    collect = runInNewContext('gc') as () => void;
+    setFlagsFromString('--no-expose-gc');
+  }
+  collect();
 }

@@ -17,9 +17,11 @@ import { NativeSegment } from './native-segment.js';
 
 const MODES: Readonly<Record<FlushMode, number>> = { sync: 0, async: 1, none: 2 };
 /** In the order of the native enumeration. */
-const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting'];
+const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor'];
 
 export class NativeJournal implements Journal {
+  /** Until `stopWaiting`. */
+  waitsOutShortages = true;
   readonly #native = addon();
   readonly #store: NativeStoreHandle;
   readonly #waiters: JournalWaiters;
@@ -61,7 +63,7 @@ export class NativeJournal implements Journal {
 
   registerLog(identity: LogIdentity): number {
     this.#waiters.refuseClosed();
-    return this.#native.registerLog(this.#store, identity.topicId, identity.partition);
+    return this.#native.registerLog(this.#store, identity.topicId, identity.partition, identity.awaitsMarks ? 1 : 0);
   }
 
   appendStored(
@@ -96,9 +98,26 @@ export class NativeJournal implements Journal {
     return this.#lastTicket;
   }
 
-  append(log: number, type: number, generation: number, epoch: number, payload: Uint8Array, mode: FlushMode): number {
+  append(
+    log: number,
+    type: number,
+    generation: number,
+    epoch: number,
+    payload: Uint8Array,
+    mode: FlushMode,
+    hwFloor = 0,
+  ): number {
     this.#waiters.refuseClosed();
-    this.#lastTicket = this.#native.journalAppend(this.#store, log, type, generation, epoch, payload, MODES[mode]);
+    this.#lastTicket = this.#native.journalAppend(
+      this.#store,
+      log,
+      type,
+      generation,
+      epoch,
+      payload,
+      MODES[mode],
+      hwFloor,
+    );
     return this.#lastTicket;
   }
 
@@ -124,6 +143,7 @@ export class NativeJournal implements Journal {
   }
 
   stopWaiting(): void {
+    this.waitsOutShortages = false;
     if (!this.#waiters.isClosing) this.#native.journalStopWaiting(this.#store);
   }
 

@@ -20,6 +20,8 @@ export class NativeSegment implements SegmentFile {
   readonly reserveBytes: number;
   readonly #native = addon();
   readonly #handle: NativeSegmentHandle;
+  /** Sees every error of an append or a mapping before it is thrown. */
+  readonly #onError: (error: unknown) => void;
   #size: number;
   #buffer: ArrayBuffer | undefined;
   /** Where the segment begins in it. */
@@ -28,7 +30,8 @@ export class NativeSegment implements SegmentFile {
   #turns = 0;
   #closed = false;
 
-  constructor(path: string, reserveBytes: number, handle: NativeSegmentHandle) {
+  constructor(path: string, reserveBytes: number, handle: NativeSegmentHandle, onError: (error: unknown) => void) {
+    this.#onError = onError;
     this.path = path;
     this.reserveBytes = reserveBytes;
     this.#handle = handle;
@@ -50,9 +53,14 @@ export class NativeSegment implements SegmentFile {
   }
 
   append(source: Uint8Array, start: number, end: number): number {
-    const position = this.#native.appendSegment(this.#handle, source, start, end);
-    this.#size = position + (end - start);
-    return position;
+    try {
+      const position = this.#native.appendSegment(this.#handle, source, start, end);
+      this.#size = position + (end - start);
+      return position;
+    } catch (error) {
+      this.#onError(error);
+      throw error;
+    }
   }
 
   view(position: number, length: number): Buffer {
@@ -66,7 +74,12 @@ export class NativeSegment implements SegmentFile {
 
   async touch(position: number, length: number): Promise<void> {
     this.#checkRange('touch', position, length);
-    await this.#native.touchSegment(this.#handle, position, length);
+    try {
+      await this.#native.touchSegment(this.#handle, position, length);
+    } catch (error) {
+      this.#onError(error);
+      throw error;
+    }
   }
 
   prepare(bytes: number): void {
@@ -89,10 +102,16 @@ export class NativeSegment implements SegmentFile {
   }
 
   #map(whole: boolean): ArrayBuffer {
-    if (whole) this.#front = FRONT_BYTES - TURN_BYTES * this.#turns++;
-    const buffer = this.#native.segmentBuffer(this.#handle, this.#turns);
-    noteMapped(buffer);
-    return buffer;
+    try {
+      const buffer = this.#native.segmentBuffer(this.#handle, this.#turns + Number(whole));
+      // Only now: after a failure the buffer from before is still in use.
+      if (whole) this.#front = FRONT_BYTES - TURN_BYTES * this.#turns++;
+      noteMapped(buffer);
+      return buffer;
+    } catch (error) {
+      this.#onError(error);
+      throw error;
+    }
   }
 
   #checkRange(what: string, position: number, length: number): void {

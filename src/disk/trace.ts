@@ -145,7 +145,7 @@ export class Trace {
     const { error, call, repeat = false, path = '' } = fault;
     const kinds = fault.kinds ?? (error === 'short write' ? ['write'] : FAILING_KINDS);
     if (!TRACE_ERRORS.includes(error)) throw refused('error', error, `one of ${TRACE_ERRORS.join(', ')}`);
-    if (!Number.isInteger(call) || call < 1) throw refused('call', call, 'a whole number from 1');
+    if (!Number.isInteger(call) || call < 1) throw refused('call', call, 'a positive integer');
     const unknown = kinds.find((kind) => !FAILING_KINDS.includes(kind));
     if (unknown !== undefined) throw refused('kinds', unknown, `some of ${FAILING_KINDS.join(', ')}`);
     if (error === 'short write' && kinds.some((kind) => kind !== 'write')) {
@@ -182,5 +182,5 @@ export function errorName(error: number): string {
 }
 
 function refused(name: string, given: unknown, allowed: string): VarveError {
-  return new VarveError('INVALID_ARGUMENT', `trace: ${name} ${String(given)}: give ${allowed}`);
+  return new VarveError('INVALID_ARGUMENT', `trace: invalid ${name} ${String(given)}: expected ${allowed}`);
 }

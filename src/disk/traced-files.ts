@@ -185,7 +185,7 @@ class TracedFile implements OpenFile {
 
 function systemError(error: number, syscall: string, path: string): NodeJS.ErrnoException {
   const code = errorName(error);
-  return Object.assign(new Error(`${code}: made to fail, ${syscall} '${path}'`), {
+  return Object.assign(new Error(`${code}: injected failure, ${syscall} '${path}'`), {
     code,
     syscall,
     path,

@@ -7,13 +7,15 @@
  *   | u32                          | u32              |
  *   +------------------------------+------------------+
  *
- * The offset of an entry is the *base* offset of the batch at its position, so a search that starts there misses nothing.
- * Both columns grow strictly. The layout is Kafka's; the segment's first batch has no entry, since it lies at 0.
+ * The offset of an entry is the *last* offset of the batch at its position, as in Kafka. Release 0.1.0 wrote the base offset, and
+ * so does recovery for a batch after corrupted bytes; a search that starts at an entry misses nothing with either. Both columns
+ * grow strictly. The segment's first batch has no entry, since it lies at 0.
  *
  * The index of an active segment lives in memory and is written when the segment is sealed. It can always be rebuilt
  * from the log: `fromBytes` answers undefined for anything that cannot be right, and the caller rebuilds.
  */
 import { invariant } from '../errors.js';
+import { lastOffsetDeltaAt } from '../record/record-batch.js';
 
 export const OFFSET_INDEX_ENTRY_BYTES = 8;
 const INITIAL_ENTRIES = 16;
@@ -27,6 +29,12 @@ export interface OffsetIndexLimits {
   readonly endOffset: number;
   /** Bytes of the segment. */
   readonly sizeBytes: number;
+}
+
+/** Whether an entry with this offset is true of the batch with the given header. The header may be garbage. */
+export function entryMatches(offset: number, header: Buffer, at: number): boolean {
+  const base = header.readUInt32BE(at) * 2 ** 32 + header.readUInt32BE(at + 4);
+  return offset === base || (offset > base && offset === base + lastOffsetDeltaAt(header, at));
 }
 
 export class OffsetIndex {
@@ -76,7 +84,7 @@ export class OffsetIndex {
     return this.#count === 0 ? 0 : this.#positions[this.#count - 1]!;
   }
 
-  /** A batch with this base offset begins at this position. Both must be greater than those of the entry before. */
+  /** The batch that holds this offset begins at this position. Both must be greater than those of the entry before. */
   append(offset: number, position: number): void {
     const relativeOffset = offset - this.baseOffset;
     const last = this.#count - 1;
@@ -88,9 +96,10 @@ export class OffsetIndex {
     this.#push(relativeOffset, position);
   }
 
-  /** Where to start looking for `offset`: a batch boundary at or before the batch that holds it. 0 without an entry. */
-  lookup(offset: number): number {
-    return this.positionAt(this.entryFor(offset));
+  /** The positions of the entries around `offset`: the batch that holds it begins between them, or after the last entry. */
+  rangeOf(offset: number): [from: number, to: number] {
+    const entry = this.entryFor(offset);
+    return [this.positionAt(entry), this.positionAt(Math.min(entry + 1, this.#count - 1))];
   }
 
   /** Offset and position of an entry; −1, the segment's first batch, has none and lies at 0. */

@@ -11,13 +11,14 @@
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { bootId } from '../disk/boot-id.js';
+import { SharedMemoryFile } from '../disk/volatile-file.js';
 import { VarveError } from '../errors.js';
 import { CHECKPOINT_FILE, type Checkpoint, decodeCheckpoint, PREVIOUS_CHECKPOINT_FILE } from '../journal/checkpoint.js';
 import { type LogState, logKey } from '../journal/log-state.js';
-import { CLEAN_FILE, type DirectoryMeta, JOURNAL_DIRECTORY, META_FILE, readMeta } from '../log/data-directory.js';
-import { RESERVE_FILE } from '../log/disk-reserve.js';
+import { type DirectoryMeta, JOURNAL_DIRECTORY, META_FILE, readMeta } from '../store/recovery/data-directory.js';
+import { CLEAN_FILE, RESERVE_FILE } from '../store/recovery/own-files.js';
 import { cleanReport, type RecoveryReport } from '../log/recovery-report.js';
-import { recoverStore } from '../log/store-recovery.js';
+import { recoverStore } from '../store/recovery/store-recovery.js';
 import { partitionDirectory } from '../segment/file-names.js';
 import type {
   CheckpointInspection,
@@ -45,14 +46,14 @@ export async function inspectDirectory(path: string, options: InspectOptions = {
   const root = resolve(path);
   const found = await stat(root).catch(() => undefined);
   if (!found?.isDirectory()) {
-    throw new VarveError('DIRECTORY_MISSING', `${root} is not a directory: give the path of a data directory`);
+    throw new VarveError('DIRECTORY_MISSING', `${root} is not a directory: specify the path of a data directory`);
   }
   const files = new ReadOnlyFiles(root);
   const meta = await readMeta(files, root);
   if (meta === undefined) {
     throw new VarveError(
       'DIRECTORY_MISSING',
-      `${root} is no data directory: it has no ${META_FILE}, so it was never formatted. Give the path of a data directory`,
+      `${root} is not a data directory: it has no ${META_FILE}, so it was never formatted. Check the path`,
     );
   }
   const before = await fingerprint(files);
@@ -110,7 +111,7 @@ async function readCheckpoint(
     const { sequence, logs, journalFile, directoryId, bootId: itsBoot } = decoded;
     if (directoryId !== meta.directoryId) {
       const what = `it belongs to directory ${directoryId}`;
-      findings.push({ severity: 'damage', where: file, what, advice: 'put back the file that belongs here' });
+      findings.push({ severity: 'damage', where: file, what, advice: 'restore the correct file' });
       return {};
     }
     const sameBoot = boot === '' || itsBoot === '' ? undefined : boot === itsBoot;
@@ -121,7 +122,7 @@ async function readCheckpoint(
       severity: 'damage',
       where: file,
       what: error.message,
-      advice: 'keep the directory as it is',
+      advice: 'do not modify the directory',
     });
     return {};
   }
@@ -133,7 +134,7 @@ function noteStandIn(findings: Finding[]): void {
   const found = findings[at];
   if (found === undefined) return;
   const what = found.what.replace(/; restore the directory .*$/, '');
-  const advice = `${PREVIOUS_CHECKPOINT_FILE} stands in for it, and opening writes a new one: nothing is lost by it`;
+  const advice = `${PREVIOUS_CHECKPOINT_FILE} is used instead, and opening writes a new checkpoint: nothing is lost`;
   findings[at] = { ...found, what, advice };
 }
 
@@ -153,7 +154,7 @@ async function tryOpening(
   checkpoint: Checkpoint | undefined,
   findings: Finding[],
 ): Promise<Opening> {
-  const overlay = new OverlayDisk(files);
+  const overlay = new OverlayDisk(files, new SharedMemoryFile(await stat(root)).read());
   try {
     const { states, reports } = await recoverStore(overlay, root, meta, cleanMark, boot);
     return { states, reports, files: overlay, clean: [...reports.values()].every((report) => report.clean) };
@@ -165,10 +166,8 @@ async function tryOpening(
       findings.push({
         severity: isLimit ? 'note' : 'damage',
         where: root,
-        what: isLimit ? error.message : `opening would be refused: ${error.message}`,
-        advice: isLimit
-          ? 'the partitions are shown as the checkpoint has them'
-          : 'nothing was changed; keep the directory',
+        what: isLimit ? error.message : `opening would fail: ${error.message}`,
+        advice: isLimit ? 'the partitions are shown as of the checkpoint' : 'nothing was changed; keep the directory',
       });
     }
     const states = new Map((checkpoint?.logs ?? []).map((state) => [logKey(state.topicId, state.partition), state]));
@@ -219,7 +218,7 @@ function checkHolds(chosen: readonly LogState[], offset: number): void {
     const name = `${state.topic}-${state.partition}`;
     return state.end === firstOf(state) ? `${name} is empty` : `${name} holds ${firstOf(state)} to ${state.end - 1}`;
   });
-  throw new VarveError('OFFSET_OUT_OF_RANGE', `there is no offset ${offset}: ${held.join(', ')}`);
+  throw new VarveError('OFFSET_OUT_OF_RANGE', `offset ${offset} is out of range: ${held.join(', ')}`);
 }
 
 function choose(states: readonly LogState[], partition: string | undefined): LogState[] {
@@ -236,7 +235,7 @@ function choose(states: readonly LogState[], partition: string | undefined): Log
   const names = sorted.slice(0, 10).map((state) => `${state.topic}-${state.partition}`);
   throw new VarveError(
     'INVALID_ARGUMENT',
-    `there is no partition '${partition}' here; there ${sorted.length === 1 ? 'is' : 'are'} ${names.join(', ') || 'none'}${sorted.length > 10 ? ' and more' : ''}`,
+    `partition '${partition}' not found; there ${sorted.length === 1 ? 'is' : 'are'} ${names.join(', ') || 'none'}${sorted.length > 10 ? ' and more' : ''}`,
   );
 }
 

@@ -3,7 +3,7 @@ import { JOURNAL_BLOCK_BYTES, journalFileName, parseJournalFileName, peekGroupHe
 import { type JournalEnd, JournalReader } from '../disk/journal-reader.js';
 import { VarveError } from '../errors.js';
 import { RecordType } from '../journal/journal-records.js';
-import { JOURNAL_DIRECTORY } from '../log/data-directory.js';
+import { JOURNAL_DIRECTORY } from '../store/recovery/data-directory.js';
 import type { Finding, JournalFileInspection, JournalGroupInspection, JournalInspection } from './inspection.js';
 import type { ReadableFiles } from './read-only-files.js';
 
@@ -52,7 +52,7 @@ export async function inspectJournal(
       severity: 'damage',
       where: JOURNAL_DIRECTORY,
       what: error.message,
-      advice: 'the store does not open like this; keep the directory',
+      advice: 'the store cannot be opened in this state; keep the directory',
     });
   }
   for (const { fileNumber } of end?.files ?? []) inUse.add(fileNumber);
@@ -124,7 +124,7 @@ function whyItEnds(block: Buffer, fileNumber: number, lsn: number): string {
   if (block.length === 0) return 'the file is full';
   if (block.every((byte) => byte === 0)) return 'zeros follow: nothing was written there';
   const header = peekGroupHeader(block, 0);
-  if (header === undefined) return 'bytes of no group follow: a torn write, or an older life of the file';
-  if (header.fileNumber !== fileNumber || header.lsn !== lsn) return 'a group of an older life of the file follows';
-  return 'a group follows that does not check out: a torn write, dropped whole';
+  if (header === undefined) return 'invalid bytes follow: a torn write, or old contents of a reused file';
+  if (header.fileNumber !== fileNumber || header.lsn !== lsn) return 'a group from an earlier use of the file follows';
+  return 'a group with a bad checksum follows: a torn write, dropped whole';
 }

@@ -6,7 +6,16 @@
  *
  * What can go wrong: OVERLOADED when the difference is larger than what may be kept in memory.
  */
-import type { DirectoryEntry, Disk, FreeSpace, Journal, NewFile, SegmentFile, SegmentStats } from '../disk/disk.js';
+import type {
+  DirectoryEntry,
+  Disk,
+  FreeSpace,
+  Journal,
+  NewFile,
+  SegmentFile,
+  SegmentStats,
+  VolatileFile,
+} from '../disk/disk.js';
 import { invariant, VarveError } from '../errors.js';
 import type { ReadableFiles } from './read-only-files.js';
 
@@ -23,13 +32,16 @@ interface OverlayFile {
 }
 
 export class OverlayDisk implements Disk {
+  readonly volatileFile: VolatileFile;
   readonly #files: ReadableFiles;
   /** By path; undefined: removed. */
   readonly #changed = new Map<string, OverlayFile | undefined>();
   readonly #directories = new Set<string>();
   #keptBytes = 0;
 
-  constructor(files: ReadableFiles) {
+  /** @param volatileBytes contents of the directory's volatile file */
+  constructor(files: ReadableFiles, volatileBytes?: Buffer) {
+    this.volatileFile = { read: () => volatileBytes, write: () => {}, remove: () => {} };
     this.#files = files;
   }
 
@@ -199,7 +211,7 @@ export class OverlayDisk implements Disk {
     if (this.#keptBytes > MAX_KEPT_BYTES) {
       throw new VarveError(
         'OVERLOADED',
-        'recovery would change more than 1 GiB, which is more than is kept in memory to try it: open the store instead',
+        'recovery would change more than 1 GiB, too much to simulate in memory: open the store instead',
       );
     }
     invariant(page.length === PAGE_BYTES, 'pages are whole');
@@ -208,5 +220,5 @@ export class OverlayDisk implements Disk {
 }
 
 function recoveryOnly(): VarveError {
-  return new VarveError('INVARIANT_BROKEN', 'recovery is only tried here: it opens no segment and no journal');
+  return new VarveError('INVARIANT_BROKEN', 'recovery is only simulated here: it cannot open a segment or the journal');
 }

@@ -2,11 +2,11 @@
 import { EpochIndex } from '../index/epoch-index.js';
 import { decodeTxnIndex } from '../index/txn-index.js';
 import type { LogState, SegmentState } from '../journal/log-state.js';
-import { EPOCH_FILE } from '../log/checkpointer.js';
+import { EPOCH_FILE, isDiscardedLogFile } from '../store/recovery/own-files.js';
 import type { RecoveryReport } from '../log/log.js';
-import { decodeSnapshot, parseSnapshotFileName } from '../log/producer-snapshot.js';
+import { decodeSnapshot, parseSnapshotFileName } from '../log/producers/producer-snapshot.js';
 import { offsetsOf } from '../log/recovery-report.js';
-import { isSetAside, logFileName, parseLogFileName, partitionDirectory } from '../segment/file-names.js';
+import { logFileName, parseLogFileName, partitionDirectory } from '../segment/file-names.js';
 import type { DamagedRange } from '../segment/segment.js';
 import type { Finding, IndexInspection, InspectOptions, PartitionInspection, SegmentInspection } from './inspection.js';
 import type { ReadableFiles } from './read-only-files.js';
@@ -21,7 +21,7 @@ import {
 } from './segment-inspection.js';
 
 const REPLACE =
-  'nothing is deleted, and offsets outside of it still read; restore this replica from a peer or a backup';
+  'nothing is deleted, and other offsets are still readable; restore this replica from a peer or a backup';
 const REBUILT = 'it is rebuilt from the log when it is needed';
 
 export interface PartitionLook {
@@ -83,7 +83,7 @@ async function inspectSegment(
   const damaged = [...(row.damaged ?? [])];
   if (fileBytes < row.length && damaged.length === 0) {
     const reason =
-      fileBytes === 0 ? 'the file is gone or empty' : `the file has ${fileBytes} of its ${row.length} bytes`;
+      fileBytes === 0 ? 'the file is missing or empty' : `the file has ${fileBytes} of its ${row.length} bytes`;
     damaged.push({ from: fileBytes, to: row.length, reason });
   }
   const segment: SegmentLook = {
@@ -120,11 +120,11 @@ async function inspectSegment(
     findings.push({
       severity: 'damage',
       where: path.replace(/\.log$/, '.seal'),
-      what: 'the batches are not those that were sealed, though the CRC of each is right: an offset, length or epoch rotted, or the file is of another segment',
+      what: 'the batches do not match the seal, although each CRC is valid: an offset, length or epoch is corrupted, or the file belongs to another segment',
       advice: REPLACE,
     });
   } else if (row.sealed && reading.seal === 'unusable') {
-    const what = 'it does not check out';
+    const what = 'it is corrupted';
     findings.push({
       severity: 'note',
       where: path.replace(/\.log$/, '.seal'),
@@ -169,11 +169,11 @@ async function asStored(
 
 function noteIndex(where: string, { state }: IndexInspection, isExpected: boolean, findings: Finding[]): void {
   if (state === 'wrong') {
-    const what = 'an entry says something else than the batches';
-    const advice = 'no read is wrong by it, only slower; remove the file, and it is rebuilt when it is needed';
+    const what = 'an entry does not match the batches';
+    const advice = 'reads are correct, but slower; remove the file, and it is rebuilt when needed';
     findings.push({ severity: 'damage', where, what, advice });
   } else if (isExpected && (state === 'missing' || state === 'unusable')) {
-    const what = state === 'missing' ? 'there is no such file' : 'it does not fit its segment';
+    const what = state === 'missing' ? 'the file is missing' : 'it does not match its segment';
     findings.push({ severity: 'note', where, what, advice: REBUILT });
   }
 }
@@ -242,16 +242,16 @@ async function inspectFilesBeside(
       const bytes = (await files.readFile(where)) ?? Buffer.alloc(0);
       const { topicId, partition } = state;
       if (decodeSnapshot(bytes, { topicId, partition, offset }) === undefined) {
-        findings.push({ severity: 'note', where, what: 'it does not check out', advice: REBUILT });
+        findings.push({ severity: 'note', where, what: 'it is corrupted', advice: REBUILT });
       }
     } else if (name.endsWith('.txnindex')) {
       txnIndexes++;
       if (decodeTxnIndex((await files.readFile(where)) ?? Buffer.alloc(0)) === undefined) {
-        findings.push({ severity: 'note', where, what: 'it does not check out', advice: REBUILT });
+        findings.push({ severity: 'note', where, what: 'it is corrupted', advice: REBUILT });
       }
-    } else if (name.endsWith('.tmp') || isSetAside(name)) {
-      const what = 'it is left over from before, and means nothing';
-      findings.push({ severity: 'note', where, what, advice: 'it is replaced or removed by itself' });
+    } else if (isDiscardedLogFile(name)) {
+      const what = 'it is an unused leftover file';
+      findings.push({ severity: 'note', where, what, advice: 'it is replaced or removed automatically' });
     } else if (parseLogFileName(name) !== undefined && !isNamed(state, name)) {
       const what = 'no segment of the log has this name';
       findings.push({ severity: 'note', where, what, advice: 'it is left as it is' });

@@ -4,10 +4,19 @@
  */
 import { scanBatches } from '../disk/addon.js';
 import { SCAN_STRIDE, type ScanEnd } from '../disk/batch-scan.js';
-import { OFFSET_INDEX_ENTRY_BYTES, OffsetIndex } from '../index/offset-index.js';
+import { entryMatches, OFFSET_INDEX_ENTRY_BYTES, OffsetIndex } from '../index/offset-index.js';
 import { TIME_INDEX_ENTRY_BYTES, TimeIndex } from '../index/time-index.js';
-import { faultText } from '../log/segment-scan.js';
-import { type BatchHeader, compressionOf, isControlAt, readBatchHeader } from '../record/record-batch.js';
+import { faultText } from '../log/segments/segment-scan.js';
+import {
+  BATCH_HEADER_BYTES,
+  baseOffsetAt,
+  DELETE_HORIZON_BIT,
+  LOG_APPEND_TIME_BIT,
+  type BatchHeader,
+  compressionOf,
+  isControlAt,
+  readBatchHeader,
+} from '../record/record-batch.js';
 import { decodeSeal, SealBuilder, sameSeal } from '../segment/seal.js';
 import type { DamagedRange } from '../segment/segment.js';
 import type { IndexInspection } from './inspection.js';
@@ -92,7 +101,7 @@ export async function readSegment(
       limit,
       async (place, bytes, header) => {
         count(counts, header, isControlAt(bytes, 0));
-        offsets.see(place, header.baseOffset);
+        offsets.see(place, bytes);
         times.see(header.lastOffset, header.maxTimestamp);
         seal.add(bytes, 0, bytes.length, header.lastOffset, header.maxTimestamp);
         await seen?.(place, bytes, header);
@@ -100,7 +109,7 @@ export async function readSegment(
     );
     at = { position, offset, epoch };
     if (end === 'complete') continue;
-    const next = offsets.entryBehind(position) ?? { position: look.length, offset: look.end };
+    const next = (await offsets.batchAfter(files, look.path, position)) ?? { position: look.length, offset: look.end };
     const to = Math.min(look.length, next.position);
     faults.push({
       from: position,
@@ -205,9 +214,10 @@ function count(counts: SegmentCounts, header: BatchHeader, isControl: boolean): 
   if (counts.firstEpoch < 0) counts.firstEpoch = header.epoch;
   counts.lastEpoch = header.epoch;
   if (header.maxTimestamp < 0) return;
-  if (header.baseTimestamp >= 0 && (counts.minTimestamp < 0 || header.baseTimestamp < counts.minTimestamp)) {
-    counts.minTimestamp = header.baseTimestamp;
-  }
+  // The base timestamp is not a record's under log-append time, nor once it is a delete horizon.
+  const hasFirst = (header.attributes & (LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT)) === 0;
+  const first = hasFirst ? header.baseTimestamp : header.maxTimestamp;
+  if (first >= 0 && (counts.minTimestamp < 0 || first < counts.minTimestamp)) counts.minTimestamp = first;
   counts.maxTimestamp = Math.max(counts.maxTimestamp, header.maxTimestamp);
 }
 
@@ -215,7 +225,7 @@ export function codecName(codec: number): string {
   return compressionOf(codec) ?? `codec ${codec}`;
 }
 
-/** Each entry of `.index` must name a batch, by its position and its base offset. */
+/** Each entry of `.index` must name a batch, by its position and its last or base offset. */
 class OffsetCheck {
   readonly #entries: { readonly position: number; readonly offset: number }[] = [];
   readonly #state: 'missing' | 'unusable' | undefined;
@@ -239,16 +249,27 @@ class OffsetCheck {
     return new OffsetCheck(await files.readFile(look.path.replace(/\.log$/, '.index')), look);
   }
 
-  see(position: number, baseOffset: number): void {
+  see(position: number, batch: Buffer): void {
     for (let entry = this.#entries[this.#next]; entry !== undefined; entry = this.#entries[this.#next]) {
       if (entry.position > position) return;
-      if (entry.position !== position || entry.offset !== baseOffset) this.#wrong = true;
+      if (entry.position !== position || !entryMatches(entry.offset, batch, 0)) this.#wrong = true;
       this.#next++;
     }
   }
 
-  entryBehind(position: number): { readonly position: number; readonly offset: number } | undefined {
-    return this.#entries.find((entry) => entry.position > position);
+  /** The first batch after `position` whose header agrees with its entry, and its base offset. */
+  async batchAfter(
+    files: ReadableFiles,
+    path: string,
+    position: number,
+  ): Promise<{ readonly position: number; readonly offset: number } | undefined> {
+    for (const entry of this.#entries) {
+      if (entry.position <= position) continue;
+      const header = await files.readFile(path, entry.position, BATCH_HEADER_BYTES);
+      if (header?.length !== BATCH_HEADER_BYTES) return undefined;
+      if (entryMatches(entry.offset, header, 0)) return { position: entry.position, offset: baseOffsetAt(header, 0) };
+    }
+    return undefined;
   }
 
   /** @param whole all batches were seen */

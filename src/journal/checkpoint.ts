@@ -44,6 +44,8 @@ export interface Checkpoint {
    * have been written yet, as in the first checkpoint of an opening.
    */
   readonly journalStarted?: boolean;
+  /** Sequence of the checkpoint that opened the store; identifies its tail witness. Missing: written by release 0.1.0. */
+  readonly opening?: number;
   readonly logs: readonly LogState[];
 }
 
@@ -99,12 +101,12 @@ export function decodeCheckpoint(bytes: Buffer, file: string): Checkpoint {
   }
   const length = bytes.readUInt32LE(12);
   if (length !== bytes.length - HEADER_BYTES) {
-    throw corrupt(file, `a body of ${length} bytes is announced, ${bytes.length - HEADER_BYTES} are there`);
+    throw corrupt(file, `the header declares ${length} bytes, but ${bytes.length - HEADER_BYTES} follow`);
   }
   if (crc32c(bytes, HEADER_BYTES, bytes.length) !== bytes.readUInt32LE(16))
     throw corrupt(file, 'its CRC32C does not match');
   const body = parseBody(bytes.toString('utf8', HEADER_BYTES));
-  if (body === undefined) throw corrupt(file, 'its checksum is right, but it does not say what a checkpoint says');
+  if (body === undefined) throw corrupt(file, 'its checksum is valid, but its content is malformed');
   return body;
 }
 

@@ -109,7 +109,7 @@ export function holdsConfiguration(bytes: Buffer, start: number, end: number): b
 }
 
 /** Their positions. Ends at what cannot be a batch. */
-function* batchesOf(bytes: Buffer, start: number, end: number): Generator<number> {
+export function* batchesOf(bytes: Buffer, start: number, end: number): Generator<number> {
   for (let pos = start; pos + BATCH_HEADER_BYTES <= end; ) {
     const size = batchSizeAt(bytes, pos);
     if (size < BATCH_HEADER_BYTES) return;

@@ -30,6 +30,7 @@ import { VarveError } from '../errors.js';
 import type { HardState } from '../raft/types.js';
 import type { SegmentName } from '../segment/file-names.js';
 import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
+import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 
 /** Types of journal records. Stored batches and durable marks are the journal's own. */
 export const RecordType = {
@@ -79,6 +80,7 @@ export interface Reset {
   readonly removed: readonly SegmentName[];
   readonly epochs: readonly (readonly [epoch: number, start: number])[];
   readonly configurations: readonly ConfigurationRow[];
+  readonly hidden?: HiddenRow;
 }
 
 const HARD_STATE_BYTES = 12;
@@ -170,7 +172,7 @@ export function decodeReset(payload: Buffer): Reset {
     const { logStart, segment, removed, epochs, configurations } = reset;
     const numbers = [logStart, segment.base, segment.tag, ...removed.flatMap(({ base, tag }) => [base, tag])];
     const areNumbers = [...numbers, ...epochs.flat()].every((number) => Number.isSafeInteger(number) && number >= 0);
-    if (areNumbers && configurations.every(isConfigurationRow)) return reset;
+    if (areNumbers && configurations.every(isConfigurationRow) && isHiddenRow(reset.hidden ?? [0])) return reset;
   } catch {
     // Said below.
   }

@@ -3,6 +3,7 @@
  * the end of the last segment in the list: (that segment, its length, `end`, the last epoch).
  */
 import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
+import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 import type { SegmentName } from '../segment/file-names.js';
 import type { DamagedRange } from '../segment/segment.js';
 
@@ -47,6 +48,8 @@ export interface LogState {
   readonly epochs: readonly (readonly [epoch: number, start: number])[];
   /** The membership history (configuration-history.ts); offsets rise, values are base64. Missing: empty. */
   readonly configurations?: readonly ConfigurationRow[];
+  /** The batches that dense offsets hide (hidden-batches.ts). Missing: none. */
+  readonly hidden?: HiddenRow;
   /** Batches below this leave no trace in the producer state. Default 0. */
   readonly producersEmptyBelow?: number;
 }
@@ -75,6 +78,7 @@ export function isLogState(value: unknown): value is LogState {
     segments.every(isSegmentState) &&
     Array.isArray(epochs) &&
     epochs.every((epoch) => Array.isArray(epoch) && epoch.length === 2 && epoch.every(isNatural)) &&
+    isHiddenRow(rest.hidden ?? [0]) &&
     Array.isArray(configurations) &&
     configurations.every((row, i) => isConfigurationRow(row) && (i === 0 || configurations[i - 1]![0] < row[0]))
   );

@@ -7,8 +7,8 @@
  * on that is not, all of them have to join on to each other.
  *
  * A durable mark (direct flush) moves the durable end without bytes: those are in the segment, synced. So what was
- * journalled may have gaps, each of which ends at a mark. Marks never hold the start of a leader epoch, or a
- * configuration: those are journalled.
+ * journalled may have gaps, each of which ends at a mark. Marks never hold the start of a leader epoch, a
+ * configuration or a hidden batch: those are journalled.
  *
  * What can go wrong: records of one log that do not join up are CORRUPT_JOURNAL, since the stream has one order and a
  * sync covers all that precedes it.
@@ -19,6 +19,7 @@ import { EpochIndex } from '../index/epoch-index.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, batchSizeAt, epochAt } from '../record/record-batch.js';
 import type { SegmentName } from '../segment/file-names.js';
 import { ConfigurationHistory } from './configuration-history.js';
+import { HiddenBatches } from './hidden-batches.js';
 import {
   decodeHardState,
   decodeLogStart,
@@ -77,6 +78,7 @@ export class LogFold {
   readonly epochs: EpochIndex;
   /** Likewise. */
   readonly configurations: ConfigurationHistory;
+  readonly hidden: HiddenBatches;
   /** Segments that truncations removed, or compaction replaced. */
   readonly removed: SegmentName[] = [];
   /** The checkpoint's durable mark, lowered by truncations: nothing below it is in the journal. */
@@ -104,6 +106,7 @@ export class LogFold {
     this.producersEmptyBelow = state.producersEmptyBelow ?? 0;
     this.epochs = EpochIndex.fromEntries(state.epochs.map(([epoch, startOffset]) => ({ epoch, startOffset })));
     this.configurations = ConfigurationHistory.fromRows(state.configurations);
+    this.hidden = new HiddenBatches(state.hidden);
     const last = state.segments.at(-1);
     this.segments = state.segments.map((segment) => ({ ...segment }));
     if (last !== undefined) {
@@ -144,6 +147,7 @@ export class LogFold {
         // Of a log that was given up since: the checkpoint's may start below it.
         if (record.generation < this.generation) break;
         this.logStart = Math.max(this.logStart, decodeLogStart(record.payload));
+        this.hwFloor = Math.max(this.hwFloor, record.hwFloor);
         this.appliedCount++;
         break;
       case RecordType.Relaxed:
@@ -157,7 +161,7 @@ export class LogFold {
         this.#applyReset(record);
         break;
       default:
-        throw this.#corrupt(`a record of type ${record.type}, which this build does not know`);
+        throw this.#corrupt(`unknown record type ${record.type}`);
     }
   }
 
@@ -181,6 +185,7 @@ export class LogFold {
     this.pieces.push({ segmentBase, position, length, skip, startOffset, endOffset: lastOffset + 1, record: ordinal });
     this.#noteEpochs(record, skip);
     this.configurations.noteBatches(record.payload, skip, record.payload.length);
+    this.hidden.noteBatches(record.payload, skip, record.payload.length);
   }
 
   #applyMark(record: JournalRecord): void {
@@ -242,7 +247,7 @@ export class LogFold {
     if (endSegment !== undefined) {
       const last = this.segments.at(-1);
       if (last?.base !== endSegment.base)
-        throw this.#corrupt(`a truncation ends segment ${endSegment.base}, which is not there`);
+        throw this.#corrupt(`a truncation ends segment ${endSegment.base}, which does not exist`);
       this.segments[this.segments.length - 1] = { ...last, tag: endSegment.tag, length: endLength };
     }
     this.segments.push({ base: to, tag: newTag, length: -1 });
@@ -259,6 +264,7 @@ export class LogFold {
     this.#maybeCovered = false;
     this.epochs.truncateTo(to);
     this.configurations.truncateTo(to);
+    this.hidden.truncateTo(to);
     const start: DurablePoint = { segmentBase: to, position: 0, offset: to };
     if (this.mark === undefined || this.mark.offset >= to) this.mark = start;
     if (this.#tail === undefined || this.#tail.offset >= to) this.#tail = start;
@@ -267,7 +273,7 @@ export class LogFold {
   /** What the log held is gone, and so is what the journal holds for it. */
   #applyReset(record: JournalRecord): void {
     if (record.generation <= this.generation) return;
-    const { logStart, segment, removed, epochs, configurations } = decodeReset(record.payload);
+    const { logStart, segment, removed, epochs, configurations, hidden } = decodeReset(record.payload);
     this.generation = record.generation;
     this.appliedCount++;
     this.removed.push(...removed);
@@ -279,6 +285,7 @@ export class LogFold {
     this.hwFloor = logStart;
     this.epochs.reset(epochs.map(([epoch, startOffset]) => ({ epoch, startOffset })));
     this.configurations.reset(configurations);
+    this.hidden.reset(hidden);
     this.compactedTo = 0;
     this.tombstonesRemovedTo = 0;
     this.producersEmptyBelow = 0;
@@ -309,7 +316,7 @@ export class LogFold {
     // The segment that follows is not known here while nothing was stored in it.
     if (!allThere || (following?.base ?? this.#tail?.offset) !== end) {
       throw this.#corrupt(
-        `a compaction replaces segments from ${base} up to offset ${end}, which are not there like that`,
+        `a compaction replaces segments from ${base} up to offset ${end}, which do not match the log's segments`,
       );
     }
     this.segments.splice(first, replaced.length, { base, tag, length, compacted: { maxTimestamp } });
@@ -333,7 +340,7 @@ export class LogFold {
   #apart(what: string, segmentBase: number, position: number): VarveError {
     const tail = this.#tail;
     return this.#corrupt(
-      `${what} at segment ${segmentBase}, position ${position}, do not join on to segment ${tail?.segmentBase}, position ${tail?.position}`,
+      `${what} at segment ${segmentBase}, position ${position}, do not continue from segment ${tail?.segmentBase}, position ${tail?.position}`,
     );
   }
 

@@ -3,18 +3,21 @@
  * `Disk`; src/cluster replicates it; embedded users get it from `Store.openLog`.
  *
  * Cursors, each the end of a gap-free prefix: durable ≤ written ≤ end. With mapped segments bytes are written (in the
- * page cache) as soon as they are accepted, so written = end.
+ * page cache) as soon as they are accepted, so written = end, except while a journal record is awaited (docs/STORE.md).
  */
 import type { Configuration } from '../journal/configuration-history.js';
+import type { OffsetTranslation } from '../journal/hidden-batches.js';
 import type { HardState, LogSpan, LogView } from '../raft/types.js';
+import type { AbortedRange } from '../record/aborted-records.js';
 import type { ControlKind } from '../record/control-batch.js';
 import type { TransactionResult } from '../record/transaction-marker.js';
-import type { Compression, Record, RecordInput } from '../record/types.js';
+import type { Compression, Header, Record, RecordInput } from '../record/types.js';
 import type { CompactionReport } from './compaction-report.js';
 import type { LogOptions } from './options.js';
 import type { DamageReport, RecoveryReport } from './recovery-report.js';
 
 export type { Configuration } from '../journal/configuration-history.js';
+export type { AbortedRange } from '../record/aborted-records.js';
 export { ControlKind } from '../record/control-batch.js';
 export type { CutBytes, DamageReport, LogPosition, RecoveryReport } from './recovery-report.js';
 
@@ -24,6 +27,8 @@ export interface AppendedRange {
   readonly lastOffset: number;
   /** An idempotent producer sent it again: this is where the log has had it since. It is acknowledged when that is. */
   readonly duplicate?: true;
+  /** Of a duplicate in a log with dense offsets: the hidden batches below it, which may have been deleted since. @internal */
+  readonly hiddenBelow?: number;
 }
 
 /** How much is read, and how long one waits for it. */
@@ -47,10 +52,30 @@ export type ReadLimit = 'committed' | 'stable' | 'end';
 /** Whether a reader sees records of transactions that have not ended, or were aborted. */
 export type Isolation = 'read_uncommitted' | 'read_committed';
 
-/** A transaction that was aborted: the producer's transactional records from `firstOffset` to its next abort marker. */
-export interface AbortedRange {
+/** An idempotent or transactional producer, as one partition knows it. Includes writes that are not committed yet. */
+export interface ProducerDescription {
   readonly producerId: number;
-  readonly firstOffset: number;
+  readonly producerEpoch: number;
+  /** −1 if it has written no records in this epoch. */
+  readonly lastSequence: number;
+  /** Of its last batch or marker. */
+  readonly lastTimestamp: number;
+  /** Of its last marker; −1 if there was none. */
+  readonly coordinatorEpoch: number;
+  /** The first offset of its open transaction; −1 if it has none. */
+  readonly transactionStart: number;
+}
+
+/** What a log knows of producers and transactions. */
+export interface LogProducers {
+  /** Corrupted batches are missing from this state until they are repaired. */
+  readonly hasGaps: boolean;
+  /** Whether any aborted transaction is known. */
+  readonly hasAborted: boolean;
+  /** Aborted transactions with records in the raw offsets [from, to), which lie below the last stable offset. */
+  abortedBetween(from: number, to: number): Promise<readonly AbortedRange[]>;
+  /** One producer, or all. `transactionStart` is a dense offset. */
+  describe(producerId?: number): ProducerDescription[];
 }
 
 /** Record batches where they lie. */
@@ -151,7 +176,7 @@ export interface RepairReport {
 }
 
 /** One partition on this node: a log of record batches. */
-export interface Log extends Omit<LogView, 'logStart' | 'span'> {
+export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> {
   readonly topic: string;
   readonly partition: number;
   /** UUID, 32 hex digits without dashes. */
@@ -163,7 +188,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
   readonly start: number;
   /** Where what is kept begins: a batch boundary, at or below `start`. The log end if there is nothing. */
   readonly physicalStart: number;
-  /** Everything below is in the page cache. */
+  /** Bytes of the batches in all segments: what `retentionBytes` limits. */
+  readonly sizeBytes: number;
+  /** Everything below is in the page cache, and may be acknowledged under a relaxed flush mode. */
   readonly written: number;
   /** Everything below is on disk. */
   readonly durable: number;
@@ -183,6 +210,10 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
    * change makes a new array.
    */
   readonly configurations: readonly Configuration[];
+  /** Maps this log's offsets to the dense offsets of a `Partition`. @internal */
+  readonly hidden: OffsetTranslation;
+  /** @internal */
+  readonly producerState: LogProducers;
 
   // ---- replication ----
 
@@ -195,18 +226,28 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
   saveHardState(state: HardState, done: () => void): void;
   /**
    * The producer path: bytes[start, end) is a run of whole batches. Checks each one (magic 2, CRC, no control bit,
-   * record count, size), stamps base offset and epoch *in place*, stores and journals them. All or nothing. Views that a
-   * read returned are copied first.
+   * size, every record), corrects a wrong max timestamp, stamps base offset and epoch *in place*, stores and journals them.
+   * All or nothing. Views that a read returned are copied first.
    * Batches of an idempotent producer that are among its last five here are not stored again: the range says where they
    * are (KIP-98). A run that mixes such batches with others is refused.
    * @param epoch leader epoch, from that of the last record on. Default: `Math.max(log.lastEpoch, 0)`, which is what
    *   embedded users want.
    * @throws VarveError INVALID_ARGUMENT, CORRUPT_BATCH, INVALID_BATCH, OUT_OF_ORDER_SEQUENCE, PRODUCER_FENCED,
-   *   BATCH_TOO_LARGE, DISK_FULL, DISK_FAILED, CLOSED, OVERLOADED
+   *   BATCH_TOO_LARGE, UNSUPPORTED_CODEC, DISK_FULL, DISK_FAILED, CLOSED, OVERLOADED
    */
   appendProduced(bytes: Uint8Array, start: number, end: number, epoch?: number): AppendedRange;
-  /** Appends a control batch; always synced. */
-  appendControl(kind: ControlKind, value: Uint8Array, epoch: number): AppendedRange;
+  /**
+   * Appends a control batch; always synced.
+   * @param hide give it no dense offset. All later control batches of this log are hidden, too. Default false.
+   * @param headers of its record. Default: none
+   */
+  appendControl(
+    kind: ControlKind,
+    value: Uint8Array,
+    epoch: number,
+    hide?: boolean,
+    headers?: readonly Header[],
+  ): AppendedRange;
   /**
    * Ends the producer's transaction in this partition with a control batch; always synced. The transaction coordinator
    * calls it; sent again, it is appended again, which changes nothing.
@@ -236,8 +277,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
    * others have deleted. Journalled before any file is touched.
    * @param logStart at or above the high watermark, which moves there
    * @param prevEpoch of the record before it; −1: not known
+   * @param hiddenBelow hidden batches below `logStart`. Default 0.
    */
-  reset(logStart: number, prevEpoch: number, configuration: Configuration | undefined): void;
+  reset(logStart: number, prevEpoch: number, configuration: Configuration | undefined, hiddenBelow?: number): void;
   /**
    * Empties the log as `reset` does, and begins at 0 again, also below the high watermark: an operator let a log lead that
    * lacks committed records, and this one holds some of them. The log is empty at once; nothing may be appended before the promise
@@ -248,6 +290,11 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
   /** Monotone. Wakes waiting reads. */
   advanceHighWatermark(to: number): void;
   /**
+   * Resolves once no crash can bring the log back with a lower high watermark than it has now. Works on a full disk.
+   * @throws VarveError DISK_FAILED, CLOSED
+   */
+  saveHighWatermark(): Promise<void>;
+  /**
    * The log start moves up to `offset` (≤ high watermark); whole segments below it are deleted.
    * @throws VarveError OFFSET_OUT_OF_RANGE, DISK_FAILED, CLOSED
    */
@@ -257,7 +304,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
    * log start when there is nothing to delete. An embedded log acts on it by itself; of a replicated one the leader does.
    */
   retentionPoint(): number;
-  /** Called whenever `durable` moved or `generation` changed; at most once per group commit. */
+  /** Changes the options of a replicated log in place, as far as `liveOptions` allows. @internal */
+  reconfigure(options: LogOptions): void;
+  /** Called when a group commit moved `durable` or `written`, or `generation` changed. */
   onProgress: (() => void) | undefined;
   /** True while producers should be held back (pendingMaxBytes, the async bound, or the journal limit is reached). */
   readonly throttled: boolean;
@@ -268,7 +317,10 @@ export interface Log extends Omit<LogView, 'logStart' | 'span'> {
 
   /** Whole batches from `start` (a batch boundary) on, at most `maxBytes` but at least one. At once: `warm` reads them first. */
   span(start: number, maxBytes: number): LogSpan;
-  /** Views of [offset, …) below `limit`. Synchronous, no waiting. */
+  /**
+   * Views of [offset, …) below `limit`. Synchronous, no waiting. A replicated log verifies the batches: the views end before a
+   * corrupted one, and its `health` changes. @throws VarveError CORRUPT_LOG when that is the first
+   */
   viewsFrom(offset: number, maxBytes: number, limit?: ReadLimit): ReadViewsResult;
   /**
    * Reads what `viewsFrom` would look at from the disk, off the event loop. Undefined when it is in memory as far as

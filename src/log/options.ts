@@ -28,8 +28,8 @@ export interface StoreOptions {
    */
   readonly directFlushBytes: number;
   /**
-   * The same for batches under `flush: 'async'` and `'none'` that nobody waits for: the journal would be quicker, but their
-   * bytes would be written twice. Default 1 MiB.
+   * The same for batches under `flush: 'async'` that nobody waits for: the journal would be quicker, but their bytes would
+   * be written twice. Batches under `flush: 'none'` do not count, since they must not cause an fsync. Default 1 MiB.
    */
   readonly relaxedDirectFlushBytes: number;
   /**
@@ -100,6 +100,11 @@ export interface LogOptions {
   readonly minCleanableDirtyRatio: number;
   /** Segments with a record younger than this are not compacted. Default 0. */
   readonly minCompactionLagMs: number;
+  /**
+   * A record waits at most about this long for compaction (KIP-354): its segment is then rolled, and compacted whatever the dirty
+   * ratio. `minCompactionLagMs` takes precedence. In a cluster it needs feature level 4. Default −1: no limit.
+   */
+  readonly maxCompactionLagMs: number;
   /** How long tombstones (records with a null value) stay after their first compaction. Default 24 hours. */
   readonly deleteRetentionMs: number;
 }

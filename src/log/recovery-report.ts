@@ -41,7 +41,7 @@ export interface DamageReport {
 /** What opening a log found and did. */
 export interface RecoveryReport {
   readonly clean: boolean;
-  /** After an unclean stop: the machine did not restart since, so what the operating system had cached is still there. */
+  /** After an unclean stop: no reboot or remount was detected since. It does not prove that unflushed data survived. */
   readonly pageCacheSurvived: boolean;
   /** Sequence number of the checkpoint that it began with; 0: there was none. */
   readonly checkpoint: number;
@@ -68,9 +68,8 @@ export interface RecoveryReport {
   /** Ranges at or below the durable mark that do not read back right. Kept, not served. */
   readonly damaged: readonly DamageReport[];
   /**
-   * Unclean restart of a relaxed partition, or a log that ends below a known high watermark: records that were
-   * acknowledged may be gone. With `pageCacheSurvived` under relaxed flush nothing is missing. True until the replica has
-   * taken over a leader's log.
+   * Acknowledged records may be lost: the log has a relaxed flush mode and cannot prove that it kept its tail (an embedded log
+   * never can after an unclean stop), or it ends below a known high watermark. True until the replica has caught up with a leader.
    */
   readonly mayHaveForgotten: boolean;
 }

@@ -50,8 +50,17 @@ export const DEFAULT_LOG_OPTIONS: Readonly<LogOptions> = {
   cleanup: 'delete',
   minCleanableDirtyRatio: 0.5,
   minCompactionLagMs: 0,
+  maxCompactionLagMs: -1,
   deleteRetentionMs: DAY_MS,
 };
+
+/** Raft's commit rule, the size of a segment's mapping and the layout of its index are decided when a log is opened. */
+const FIXED_WHILE_OPEN = ['flush', 'segmentBytes', 'indexIntervalBytes'] as const;
+
+/** The options that an open log can take: `wanted`, except for those that need it reopened. */
+export function liveOptions(current: LogOptions, wanted: LogOptions): LogOptions {
+  return Object.freeze({ ...wanted, ...Object.fromEntries(FIXED_WHILE_OPEN.map((name) => [name, current[name]])) });
+}
 
 const CLEANUPS: readonly Cleanup[] = ['delete', 'compact', 'compact,delete'];
 
@@ -95,6 +104,7 @@ export const LOG_RANGES = {
   maxBatchBytes: [KIB, MAX_STORED_BATCH_BYTES],
   producerIdExpirationMs: [60_000, MAX_MS],
   minCompactionLagMs: [0, MAX_MS],
+  maxCompactionLagMs: [-1, MAX_MS],
   deleteRetentionMs: [0, MAX_MS],
 } as const satisfies Readonly<Partial<Record<keyof LogOptions, Range>>>;
 
@@ -121,7 +131,7 @@ function checkJournalSize({ journalFileBytes, journalMaxBytes }: StoreOptions, i
   if (journalMaxBytes >= min) return;
   throw new VarveError(
     'INVALID_ARGUMENT',
-    `journalMaxBytes ${journalMaxBytes}${isDefault ? ' (the default)' : ''}: give a whole number from ${min} to ${STORE_RANGES.journalMaxBytes[1]}, for at least two files of journalFileBytes, which is ${journalFileBytes}`,
+    `invalid journalMaxBytes ${journalMaxBytes}${isDefault ? ' (the default)' : ''}: expected an integer from ${min} to ${STORE_RANGES.journalMaxBytes[1]}, to hold at least two files of journalFileBytes (${journalFileBytes})`,
   );
 }
 
@@ -137,7 +147,7 @@ function checkPending({ pendingMaxBytes, reserveBytes }: StoreOptions): void {
   if (reserveBytes === 0 || pendingMaxBytes <= reserveBytes) return;
   throw new VarveError(
     'INVALID_ARGUMENT',
-    `pendingMaxBytes ${pendingMaxBytes} exceeds reserveBytes ${reserveBytes}, which is to take it when the disk is full: give at most that, or a larger reserve`,
+    `pendingMaxBytes ${pendingMaxBytes} exceeds reserveBytes ${reserveBytes}, which must hold the pending data when the disk is full: lower pendingMaxBytes or raise reserveBytes`,
   );
 }
 
@@ -154,17 +164,23 @@ export function resolveLogOptions(given: Partial<LogOptions>): LogOptions {
   const options = Object.fromEntries(names.map((name) => [name, all[name]])) as unknown as LogOptions;
   const { flush, minCleanableDirtyRatio } = options;
   if (flush !== 'sync' && flush !== 'async' && flush !== 'none') {
-    throw new VarveError('INVALID_ARGUMENT', `flush ${JSON.stringify(flush)}: give 'sync', 'async' or 'none'`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid flush ${JSON.stringify(flush)}: expected 'sync', 'async' or 'none'`,
+    );
   }
   const cleanup = cleanupFrom(options.cleanup);
   if (cleanup === undefined) {
     const allowed = CLEANUPS.map((name) => `'${name}'`).join(', ');
-    throw new VarveError('INVALID_ARGUMENT', `cleanup ${JSON.stringify(options.cleanup)}: give one of ${allowed}`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid cleanup ${JSON.stringify(options.cleanup)}: expected one of ${allowed}`,
+    );
   }
   if (typeof minCleanableDirtyRatio !== 'number' || !(minCleanableDirtyRatio >= 0 && minCleanableDirtyRatio <= 1)) {
     throw new VarveError(
       'INVALID_ARGUMENT',
-      `minCleanableDirtyRatio ${shown(minCleanableDirtyRatio)}: give a number from 0 to 1`,
+      `invalid minCleanableDirtyRatio ${shown(minCleanableDirtyRatio)}: expected a number from 0 to 1`,
     );
   }
   checkRanges(options, LOG_RANGES);
@@ -181,7 +197,10 @@ function checkRanges<K extends string>(
 
 function checkRange(name: string, value: number, [min, max]: Range): void {
   if (!Number.isInteger(value) || value < min || value > max) {
-    throw new VarveError('INVALID_ARGUMENT', `${name} ${shown(value)}: give a whole number from ${min} to ${max}`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid ${name} ${shown(value)}: expected an integer from ${min} to ${max}`,
+    );
   }
 }
 

@@ -1,22 +1,25 @@
 /** The records of a machine's log from an offset on, as far as they are committed and fit into one step. */
 import { VarveError } from '../errors.js';
-import { findRot } from '../log/rot.js';
+import { findRot } from '../log/repair/rot.js';
 import { forEachRecord } from '../record/decode.js';
-import { batchSizeAt, isControlAt } from '../record/record-batch.js';
+import { baseOffsetAt, batchSizeAt, isControlAt } from '../record/record-batch.js';
+import type { RecordVisitor } from '../record/record-visitor.js';
 import type { CommittedLog } from './machine-log.js';
 
 /** What is looked at in one turn of the event loop. */
 const STEP_BYTES = 512 * 1024;
+/** Also per turn, but a batch is never split. */
+const STEP_RECORDS = 4096;
 
-/** `value` is a view of the log: never write to it, and copy what is kept. */
-export type VisitRecord = (offset: number, timestamp: number, value: Buffer) => void;
+/** `value` and `body` are views of the log: never write to them, and copy what is kept. */
+export type VisitRecord = (offset: number, timestamp: number, value: Buffer, body: Buffer | undefined) => void;
 
 /**
  * Loads what the next step reads, off the event loop. What it failed of shows again when it is read.
  * @returns undefined when it is in memory already
  */
-export function warmStep(log: CommittedLog, offset: number): Promise<unknown> | undefined {
-  return log.warm(offset, STEP_BYTES)?.catch(() => undefined);
+export function warmStep(log: CommittedLog, offset: number, maxBytes = STEP_BYTES): Promise<unknown> | undefined {
+  return log.warm(offset, maxBytes)?.catch(() => undefined);
 }
 
 /**
@@ -24,15 +27,23 @@ export function warmStep(log: CommittedLog, offset: number): Promise<unknown> | 
  * @returns where the next step begins; @throws VarveError CORRUPT_LOG, CLOSED and what else a read may meet
  */
 export function visitStep(log: CommittedLog, offset: number, visit: VisitRecord): number {
-  const { views, nextOffset } = log.viewsFrom(offset, STEP_BYTES);
+  return scanStep(log, offset, STEP_BYTES, (at, timestamp, bytes, key, keyLength, start, length) => {
+    // The first batch may begin below the offset asked for.
+    if (at < offset || length <= 0) return;
+    const body = keyLength < 0 ? undefined : bytes.subarray(key, key + keyLength);
+    visit(at, timestamp, bytes.subarray(start, start + length), body);
+  });
+}
+
+/** As `visitStep`, with positions instead of views, and from the start of the batch that holds `offset`. */
+export function scanStep(log: CommittedLog, offset: number, maxBytes: number, visit: RecordVisitor): number {
+  const { views, nextOffset } = log.viewsFrom(offset, maxBytes);
   checkBatches(log, offset, views);
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
-      if (isControlAt(view, at)) continue;
-      forEachRecord(view, at, view.length, (recordOffset, timestamp, bytes, _key, _keyLength, start, length) => {
-        // The first batch may begin below the offset asked for.
-        if (recordOffset >= offset && length > 0) visit(recordOffset, timestamp, bytes.subarray(start, start + length));
-      });
+      const baseOffset = baseOffsetAt(view, at);
+      if (baseOffset - offset >= STEP_RECORDS) return baseOffset;
+      if (!isControlAt(view, at)) forEachRecord(view, at, view.length, visit);
     }
   }
   return nextOffset;
@@ -43,5 +54,5 @@ function checkBatches(log: CommittedLog, offset: number, views: readonly Buffer[
   const rotten = findRot(views, offset);
   if (rotten === undefined) return;
   log.suspect(rotten.offset);
-  throw new VarveError('CORRUPT_LOG', `the batch at offset ${rotten.offset} does not read back right: ${rotten.fault}`);
+  throw new VarveError('CORRUPT_LOG', `the batch at offset ${rotten.offset} is corrupted: ${rotten.fault}`);
 }

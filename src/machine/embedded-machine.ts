@@ -4,14 +4,14 @@ import type { Log, ReadViewsResult } from '../log/log.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';
 import { checkMachineLog, type CommittedLog, type MachineLog } from './machine-log.js';
 import { type MachineOptions, RunningMachine } from './running-machine.js';
-import type { StateMachine } from './state-machine.js';
+import type { AnyStateMachine } from './state-machine.js';
 
 /**
  * Runs a state machine on an embedded log that nobody else writes to: docs/MACHINES.md. Whatever the log's flush mode, what is
  * answered is on disk. For a replicated one see `Node.runMachine`.
  * @throws VarveError INVALID_ARGUMENT for a log with retention or compaction
  */
-export function runMachine<Machine extends StateMachine>(
+export function runMachine<Machine extends AnyStateMachine>(
   log: Log,
   machine: Machine,
   options?: MachineOptions,

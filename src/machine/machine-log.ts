@@ -1,5 +1,5 @@
 /**
- * What a running machine needs of the log under it: one replica of a partition (src/cluster/replica-machine-log.ts), or an
+ * What a running machine needs of the log under it: one replica of a partition (src/cluster/replica/replica-machine-log.ts), or an
  * embedded log (embedded-machine.ts).
  */
 import { VarveError } from '../errors.js';
@@ -43,10 +43,14 @@ export interface MachineLog {
 
 /** A log that deletes by itself would delete what no snapshot holds. @throws VarveError INVALID_ARGUMENT */
 export function checkMachineLog({ topic, partition, options }: Log): void {
-  const { retentionMs, retentionBytes, cleanup } = options;
+  checkMachineSettings(`${topic}-${partition}`, options);
+}
+
+/** @throws VarveError INVALID_ARGUMENT */
+export function checkMachineSettings(name: string, { retentionMs, retentionBytes, cleanup }: Log['options']): void {
   if (retentionMs < 0 && retentionBytes < 0 && cleanup === 'delete') return;
   throw new VarveError(
     'INVALID_ARGUMENT',
-    `${topic}-${partition} cannot be a state machine's: it needs a log without retentionMs, retentionBytes and compaction, since it deletes what its snapshots hold by itself`,
+    `${name} cannot hold a state machine: it needs a log without retentionMs, retentionBytes and compaction, because the machine deletes records itself after a snapshot`,
   );
 }

@@ -1,5 +1,5 @@
 /**
- * The records of a machine's log. Key null; the timestamp is the leader's clock.
+ * The records of a machine's log. The timestamp is the leader's clock. The key is the body of a command, or null.
  *
  *   value   0      1
  *           +------+------------------------------------------------------------------------------+
@@ -9,19 +9,47 @@
  *   2       time       nothing: it only says that time has passed
  *   3       version    u32: the version of the machine's rules from here on
  *   4       snapshot   i64 as of | i64 log start | u32 index | u8 1 = the last part | bytes of the snapshot
+ *   5       request    i64 session (−1: none) | i64 nonce | i64 sequence | i64 answered | u32 commands
+ *   6       open       msgpack [nonce, node, incarnation]: begins a session, whose id is this record's offset
+ *   7       end        msgpack [id, nonce]: ends a session
  *
- * Integers are big-endian. A snapshot is its parts in order, with other records between them; put together they are the
- * msgpack array [time, version, state]. "As of" is the first offset that is not in it, "log start" what the machine needs
- * of the log besides. A part with index 0 begins anew: whoever wrote parts before it will not finish.
+ * Integers are big-endian. A snapshot is its parts in order, with other records between them. Put together they are the
+ * msgpack array [time, version, state, sessions]; or, from `snapshotParts`, the byte 0xc1 and then msgpack values, each after
+ * its length (u32): [time, version, null, sessions] and the machine's parts. "As of" is the first offset that is not in it,
+ * "log start" what the machine needs of the log besides. A part with index 0 begins anew: whoever wrote parts before it will
+ * not finish.
+ *
+ * A request is the first record of a batch that a `MachineHandle` sent; the rest of that batch are its commands. Kinds 5 to 7
+ * occur only in topics that have a `machine` setting, which needs feature level 4.
  *
  * Other kinds are nobody's commands and are passed over, so a kind that is added later must come behind a raised version.
  */
-import { Packr, Unpackr } from 'msgpackr';
+import { invariant } from '../errors.js';
+import { BATCH_HEADER_BYTES, batchSizeAt, recordCountAt, writeInt64 } from '../record/record-batch.js';
+import { pack, unpack } from './values.js';
 
-export const MachineRecord = { Command: 1, Time: 2, Version: 3, Snapshot: 4 } as const;
+export const MachineRecord = { Command: 1, Time: 2, Version: 3, Snapshot: 4, Request: 5, Open: 6, End: 7 } as const;
+
+/** Begins a snapshot from `snapshotParts`. No msgpack value begins with it, so older code fails instead of misreading it. */
+export const PARTED_SNAPSHOT = 0xc1;
 
 /** Bytes of a snapshot part before its share of the snapshot. */
 export const PART_HEADER_BYTES = 1 + 8 + 8 + 4 + 1;
+
+/** The first record of a request, until the leader fills it in. */
+export const BLANK_REQUEST: Buffer = Buffer.alloc(1 + 4 * 8 + 4).fill(MachineRecord.Request, 0, 1);
+/** Where its value lies in the batch: the six fields of the record before it take one byte each. */
+const REQUEST_AT = BATCH_HEADER_BYTES + 6;
+
+/** The place of a batch in its session. */
+export type RequestTag = readonly [session: number, nonce: number, sequence: number, answered: number];
+export const NO_SESSION: RequestTag = [-1, 0, 0, 0];
+
+/** Who opens a session. The nonce is random, and tells it from the others of that process. */
+export type SessionOwner = readonly [nonce: number, node: number, incarnation: string];
+
+/** After an unclean recovery, the id alone may be another session's. */
+export type SessionKey = readonly [id: number, nonce: number];
 
 export interface SnapshotPart {
   readonly asOf: number;
@@ -31,26 +59,34 @@ export interface SnapshotPart {
   readonly bytes: Buffer;
 }
 
-// Plain data only, and each value by itself: what was written years ago needs no shared definitions.
-const packr = new Packr({ useRecords: false });
-const unpackr = new Unpackr({ useRecords: false });
-
-export function pack(value: unknown): Buffer {
-  return packr.pack(value);
-}
-
-/** The value may hold views of the bytes: give it bytes of its own. */
-export function unpack(bytes: Buffer): unknown {
-  return unpackr.unpack(bytes);
-}
-
-export function encodeCommand(command: unknown): Buffer {
-  return Buffer.concat([Buffer.of(MachineRecord.Command), pack(command)]);
+/** A record whose value is msgpack after the kind. */
+export function encodeRecord(kind: number, content: unknown): Buffer {
+  return Buffer.concat([Buffer.of(kind), pack(content)]);
 }
 
 /** Copies what it needs of the value. */
-export function decodeCommand(value: Buffer): unknown {
-  return unpack(Buffer.from(value.subarray(1)));
+export function decodeRecord(value: Buffer): unknown {
+  const copy = Buffer.allocUnsafe(value.length - 1);
+  value.copy(copy, 0, 1);
+  return unpack(copy);
+}
+
+/** Fills in the first record of a batch that begins with `BLANK_REQUEST`. The batch needs a new CRC afterwards. */
+export function stampRequest(batch: Buffer, tag: RequestTag): void {
+  invariant(isRequest(batch), 'a request begins with its request record');
+  for (const [i, field] of tag.entries()) writeInt64(batch, REQUEST_AT + 1 + 8 * i, field);
+  batch.writeUInt32BE(recordCountAt(batch, 0) - 1, REQUEST_AT + 33);
+}
+
+/** One whole batch with a request record and at least one command. */
+export function isRequest(batch: Buffer): boolean {
+  if (batch.length <= REQUEST_AT + BLANK_REQUEST.length || batchSizeAt(batch, 0) !== batch.length) return false;
+  return batch[REQUEST_AT] === MachineRecord.Request && recordCountAt(batch, 0) > 1;
+}
+
+export function decodeRequest(value: Buffer): { readonly tag: RequestTag; readonly commands: number } {
+  const field = (i: number): number => Number(value.readBigInt64BE(1 + 8 * i));
+  return { tag: [field(0), field(1), field(2), field(3)], commands: value.readUInt32BE(33) };
 }
 
 export function encodeTime(): Buffer {

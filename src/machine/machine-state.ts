@@ -6,26 +6,48 @@
  */
 import { VarveError } from '../errors.js';
 import {
-  decodeCommand,
   decodePart,
+  decodeRecord,
+  decodeRequest,
   decodeVersion,
   MachineRecord,
-  pack,
+  PARTED_SNAPSHOT,
+  type SessionKey,
+  type SessionOwner,
   type SnapshotPart,
-  unpack,
 } from './machine-record.js';
-import type { AnswerOf, Entry, StateMachine } from './state-machine.js';
+import { type RequestOutcome, type SessionRow, SessionTable } from './session-table.js';
+import type { AnyStateMachine, Entry, PartedStateMachine, SessionInfo, StateMachine } from './state-machine.js';
+import { ItemReader, unpack, ValueWriter } from './values.js';
 
-export class MachineState<Machine extends StateMachine> {
+/** The answers to one request travel in one frame. */
+const MAX_ANSWER_BYTES = 7 * 1024 * 1024;
+
+type SnapshotHead = readonly [time: number, version: number, state: unknown, sessions?: readonly SessionRow[]];
+
+/** The request whose commands are being applied. It is one batch, so it never outlasts a step. */
+interface OpenRequest {
+  commands: number;
+  readonly session: SessionInfo | undefined;
+  /** Set if its commands are skipped. */
+  readonly outcome: RequestOutcome | undefined;
+}
+
+export class MachineState<Machine extends AnyStateMachine> {
   readonly machine: Machine;
   /** For messages: topic and partition. */
   readonly #name: string;
   readonly #onEffect: (action: () => void) => void;
   readonly #onPart: (offset: number, part: SnapshotPart) => void;
+  readonly #answers = new ValueWriter();
   /** The first offset that is not in the state. */
   next = 0;
+  sessions = new SessionTable();
+  /** A restore was begun and not finished. */
+  isPartial = false;
   #time = 0;
   #version = 1;
+  #request: OpenRequest | undefined;
 
   constructor(
     name: string,
@@ -48,50 +70,179 @@ export class MachineState<Machine extends StateMachine> {
     return this.#version;
   }
 
-  /** @returns what the machine answered, if the record is a command; @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION */
-  apply(offset: number, timestamp: number, value: Buffer): AnswerOf<Machine> | undefined {
+  /**
+   * @returns the machine's answer to a command; for the last record of a request, its `RequestOutcome`; the id of a new session
+   * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION
+   */
+  apply(offset: number, timestamp: number, value: Buffer, body: Buffer | undefined): unknown {
     const kind = value[0];
     this.next = offset + 1;
-    if (kind === undefined || kind < MachineRecord.Command || kind > MachineRecord.Snapshot) return undefined;
+    if (kind === undefined || kind < MachineRecord.Command || kind > MachineRecord.End) return undefined;
     this.#time = Math.max(this.#time, timestamp);
-    return this.#guard(offset, () => {
+    try {
       this.#wake(offset);
-      if (kind === MachineRecord.Command) {
-        return this.machine.apply(decodeCommand(value), this.#entry(offset)) as AnswerOf<Machine>;
-      }
+      if (kind === MachineRecord.Command) return this.#applyCommand(offset, value, body);
+      if (kind === MachineRecord.Open) return this.sessions.open(offset, decodeRecord(value) as SessionOwner);
+      if (kind === MachineRecord.Request) this.#beginRequest(value);
+      if (kind === MachineRecord.End) this.#endSession(offset, decodeRecord(value) as SessionKey);
       if (kind === MachineRecord.Version) this.#raise(Math.max(this.#version, decodeVersion(value)));
       if (kind === MachineRecord.Snapshot) this.#onPart(offset, decodePart(value));
       return undefined;
-    });
+    } catch (error) {
+      throw this.#failure(offset, error);
+    }
   }
 
   /** This replica leads from now on. */
   lead(): void {
-    this.#guard(this.next, () => this.machine.lead?.(this.#entry(this.next)));
+    this.#guard(() => this.machine.lead?.(this.#entry(this.next)));
+  }
+
+  follow(): void {
+    this.#guard(() => this.machine.follow?.());
   }
 
   wakeAt(): number | undefined {
-    return this.#guard(this.next, () => this.#due());
+    return this.#guard(() => this.#due());
   }
 
   /** What the machine needs of the log besides a snapshot of now. */
   releaseTo(): number {
-    return this.#guard(this.next, () => Math.min(this.machine.releaseTo?.() ?? this.next, this.next));
+    return this.#guard(() => Math.min(this.machine.releaseTo?.() ?? this.next, this.next));
   }
 
-  snapshot(): Buffer {
-    return this.#guard(this.next, () => pack([this.#time, this.#version, this.machine.snapshot()]));
+  /**
+   * Encodes the state, and yields after each of the machine's parts. Nothing may be applied meanwhile.
+   * @throws VarveError INVALID_ARGUMENT if it is not plain data; MACHINE_FAILED
+   */
+  *snapshot(writer: ValueWriter): Generator<void> {
+    const writeHead = (state: unknown): void => {
+      writer.beginArray(4);
+      writer.value(this.#time, 'time');
+      writer.value(this.#version, 'version');
+      writer.value(state, `the snapshot of ${this.#name}: state`);
+      writer.value(this.sessions.rows, 'sessions');
+    };
+    const { machine } = this;
+    if (!isParted(machine)) return writeHead(this.#guard(() => machine.snapshot()));
+    writer.byte(PARTED_SNAPSHOT);
+    writer.item(() => writeHead(null));
+    let index = 0;
+    for (const part of this.#partsOf(machine)) {
+      writer.item(() => writer.value(part, `the snapshot of ${this.#name}: parts[${index++}]`));
+      yield;
+    }
   }
 
-  /** @param asOf the first offset that is not in it */
-  restore(asOf: number, snapshot: Buffer): void {
-    this.#guard(asOf, () => {
-      const [time, version, state] = unpack(snapshot) as [number, number, unknown];
-      this.#raise(version);
-      this.machine.restore(state);
-      this.#time = time;
-      this.next = asOf;
-    });
+  /**
+   * @param asOf the first offset that is not in it
+   * @throws VarveError MACHINE_FAILED, UNSUPPORTED_VERSION; what `chunks` throws
+   */
+  async restore(asOf: number, chunks: AsyncGenerator<Buffer>): Promise<void> {
+    const first: Buffer = (await chunks.next()).value;
+    if (first[0] === PARTED_SNAPSHOT) {
+      await this.#restoreParts(asOf, itemsOf(first.subarray(1), chunks));
+    } else {
+      const all = [first];
+      for await (const chunk of chunks) all.push(chunk);
+      this.#guard(() => {
+        const state = this.#restoreHead(Buffer.concat(all));
+        const machine = this.machine as Partial<StateMachine>;
+        if (machine.restore === undefined) throw new Error('the log has a snapshot that needs restore()');
+        machine.restore(state);
+      }, asOf);
+    }
+    this.isPartial = false;
+    this.next = asOf;
+  }
+
+  async #restoreParts(asOf: number, items: AsyncGenerator<Buffer>): Promise<void> {
+    const head: Buffer = (await items.next()).value;
+    const source: { isDone: boolean; failure?: { readonly error: unknown } } = { isDone: false };
+    async function* parts(): AsyncGenerator<unknown> {
+      try {
+        for await (const item of items) yield unpack(item);
+        source.isDone = true;
+      } catch (error) {
+        source.failure = { error };
+        throw error;
+      }
+    }
+    try {
+      this.#restoreHead(head);
+      const machine = this.machine as Partial<PartedStateMachine>;
+      if (machine.restoreParts === undefined) throw new Error('the log has a snapshot that needs restoreParts()');
+      await machine.restoreParts(parts());
+      if (!source.isDone) throw new Error('restoreParts() returned before it had read all parts');
+    } catch (error) {
+      throw source.failure === undefined ? this.#failure(asOf, error) : source.failure.error;
+    }
+  }
+
+  /** @returns the machine's share of it */
+  #restoreHead(bytes: Buffer): unknown {
+    const [time, version, state, sessions] = unpack(bytes) as SnapshotHead;
+    this.#raise(version);
+    this.isPartial = true;
+    this.#time = time;
+    this.sessions = new SessionTable(sessions);
+    return state;
+  }
+
+  /** Only what the machine throws is its failure, not what the consumer does. */
+  *#partsOf(machine: PartedStateMachine): Generator<unknown> {
+    try {
+      yield* machine.snapshotParts();
+    } catch (error) {
+      throw this.#failure(this.next, error);
+    }
+  }
+
+  #applyCommand(offset: number, value: Buffer, body: Buffer | undefined): unknown {
+    const request = this.#request;
+    if (request === undefined) return this.machine.apply(decodeRecord(value), this.#entry(offset, body));
+    if (request.outcome === undefined) {
+      this.#addAnswer(this.machine.apply(decodeRecord(value), this.#entry(offset, body, request.session)));
+    }
+    return --request.commands === 0 ? this.#endRequest(request) : undefined;
+  }
+
+  #beginRequest(value: Buffer): void {
+    const { tag, commands } = decodeRequest(value);
+    const admitted = tag[0] < 0 ? undefined : this.sessions.admit(tag);
+    if (typeof admitted === 'string' || Buffer.isBuffer(admitted)) {
+      this.#request = { commands, session: undefined, outcome: admitted };
+    } else {
+      this.#request = { commands, session: admitted, outcome: undefined };
+      this.#answers.beginArray(commands);
+    }
+  }
+
+  /** Encoded at once: it may share objects with the state, which the next command changes. */
+  #addAnswer(answer: unknown): void {
+    const writer = this.#answers;
+    const { length } = writer;
+    try {
+      writer.value(answer, 'answer');
+    } catch (error) {
+      writer.error((error as VarveError).message);
+    }
+    if (writer.length <= MAX_ANSWER_BYTES || answer === undefined) return;
+    writer.truncate(length);
+    writer.error(`the answers to its batch exceed ${MAX_ANSWER_BYTES} bytes`);
+  }
+
+  #endRequest({ session, outcome }: OpenRequest): RequestOutcome {
+    this.#request = undefined;
+    if (outcome !== undefined) return outcome;
+    const answers = this.#answers.take();
+    if (session !== undefined) this.sessions.complete(session.id, answers);
+    return answers;
+  }
+
+  #endSession(offset: number, key: SessionKey): void {
+    const session = this.sessions.end(key);
+    if (session !== undefined) this.machine.sessionEnded?.(session, this.#entry(offset));
   }
 
   #raise(version: number): void {
@@ -99,7 +250,7 @@ export class MachineState<Machine extends StateMachine> {
     if (version > known) {
       throw new VarveError(
         'UNSUPPORTED_VERSION',
-        `${this.#name}: version ${version} of the state machine's rules is in effect, and this code knows ${known}: upgrade this node`,
+        `${this.#name}: state machine version ${version} is in effect, but this code supports up to ${known}: upgrade this node`,
       );
     }
     this.#version = version;
@@ -116,29 +267,39 @@ export class MachineState<Machine extends StateMachine> {
     const { machine } = this;
     let last = Number.NEGATIVE_INFINITY;
     for (let due = this.#due(); due !== undefined && due <= this.#time; due = this.#due()) {
-      if (due <= last) throw new Error(`wakeAt still says ${due} after wake was called for it`);
+      if (due <= last) throw new Error(`wakeAt still returns ${due} after wake was called for that time`);
       last = due;
       machine.wake?.(this.#entry(offset));
     }
   }
 
-  #entry(offset: number): Entry {
-    return { offset, time: this.#time, version: this.#version, effect: this.#onEffect };
+  #entry(offset: number, body?: Buffer, session?: SessionInfo): Entry {
+    return { offset, time: this.#time, version: this.#version, body, session, effect: this.#onEffect };
   }
 
-  #guard<T>(offset: number, call: () => T): T {
+  #guard<T>(call: () => T, offset = this.next): T {
     try {
       return call();
     } catch (error) {
-      if (error instanceof VarveError && error.code === 'UNSUPPORTED_VERSION') throw error;
-      const message = error instanceof Error ? error.message : String(error);
-      throw new VarveError(
-        'MACHINE_FAILED',
-        `${this.#name}: the state machine failed at offset ${offset}: ${message}`,
-        {
-          cause: error,
-        },
-      );
+      throw this.#failure(offset, error);
     }
   }
+
+  #failure(offset: number, cause: unknown): VarveError {
+    if (cause instanceof VarveError && cause.code === 'UNSUPPORTED_VERSION') return cause;
+    const message = cause instanceof Error ? cause.message : String(cause);
+    return new VarveError('MACHINE_FAILED', `${this.#name}: the state machine failed at offset ${offset}: ${message}`, {
+      cause,
+    });
+  }
+}
+
+export function isParted(machine: AnyStateMachine): machine is PartedStateMachine {
+  return typeof (machine as Partial<PartedStateMachine>).snapshotParts === 'function';
+}
+
+async function* itemsOf(first: Buffer, rest: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const reader = new ItemReader();
+  yield* reader.push(first);
+  for await (const chunk of rest) yield* reader.push(chunk);
 }

@@ -6,7 +6,7 @@
  *
  *   restore   only when the log no longer holds what comes next: find the newest whole snapshot, begin there
  *   apply     up to the high watermark; answers, queries and effects follow
- *   lead      once everything is applied: timer, snapshot when enough was applied, log start moved behind the last snapshot
+ *   lead      from when everything was applied once: timer, snapshots and the log start (snapshotter.ts)
  *
  * What can go wrong. The log stops, or a machine throws: the machine ends, and everybody who waits is told why. The replica
  * under it goes on: it stores and votes. A part of the log has rotted: nothing from there on is applied before it is mended.
@@ -14,60 +14,61 @@
 import { type Environment, systemEnvironment, turn } from '../environment.js';
 import { VarveError } from '../errors.js';
 import { checkOptionNames } from '../option-names.js';
+import { shown } from '../shown.js';
+import { Batcher, rejectAll } from './batcher.js';
+import { CommandReader } from './command-reader.js';
 import { visitStep, warmStep } from './committed-records.js';
+import { LeaderClock } from './leader-clock.js';
 import type { MachineLog } from './machine-log.js';
 import {
-  decodeCommand,
-  encodeCommand,
-  encodePart,
+  encodeRecord,
   encodeTime,
   encodeVersion,
   MachineRecord,
-  PART_HEADER_BYTES,
+  type RequestTag,
+  type SessionKey,
+  type SessionOwner,
+  stampRequest,
 } from './machine-record.js';
-import { MachineState } from './machine-state.js';
-import { SnapshotFinder } from './snapshot-finder.js';
+import { isParted, MachineState } from './machine-state.js';
+import type { RequestOutcome, SessionTable } from './session-table.js';
 import { SnapshotSearch } from './snapshot-search.js';
-import type { AnswerOf, CommandOf, StateMachine } from './state-machine.js';
-import { RECORD_OVERHEAD_BYTES, Submissions } from './submissions.js';
+import { Snapshotter } from './snapshotter.js';
+import type { AnswerOf, AnyStateMachine, CommandOf } from './state-machine.js';
+import { Submissions } from './submissions.js';
 import { WakeTimer } from './wake-timer.js';
 
 /** Settings of a running state machine. */
 export interface MachineOptions {
   /**
-   * A snapshot is taken when this many bytes of commands were applied since the last one, or twice its size if that is
-   * more. Default 16 MiB.
+   * A snapshot is taken when this many bytes of commands and bodies were applied since the last one, or twice its size
+   * if that is more. Default 16 MiB.
    */
   readonly snapshotBytes?: number;
 }
 
 const DEFAULT_SNAPSHOT_BYTES = 16 * 1024 * 1024;
-/** Of a snapshot, in one record: small beside what else goes through the log. */
-const PART_BYTES = 128 * 1024;
-
-/** After one that failed; longer each time: the first parts of a snapshot may take what little space there is. */
-const SNAPSHOT_RETRY_MS = { first: 1000, max: 60_000 };
-
-/** Failures of what the leader does by itself, after which another one, or this one later, will do it. */
-const PASSING: ReadonlySet<string> = new Set(['NOT_LEADER', 'OUTCOME_UNKNOWN', 'DISK_FULL', 'OVERLOADED']);
 
 /** A state machine at work on this replica: docs/MACHINES.md. */
-export class RunningMachine<Machine extends StateMachine> {
+export class RunningMachine<Machine extends AnyStateMachine> {
   /** As this replica has it: what others were acknowledged may still be missing. `query` waits for that. */
   readonly machine: Machine;
   /** Resolves when the machine has ended, with the reason; CLOSED when it was closed or its node was. */
   readonly stopped: Promise<VarveError>;
+  /** Called when `snapshotError` was set. @internal */
+  onSnapshotError: (error: VarveError) => void = () => {};
 
   readonly #log: MachineLog;
   readonly #environment: Environment;
-  readonly #snapshotBytes: number;
   readonly #state: MachineState<Machine>;
-  readonly #submissions: Submissions<AnswerOf<Machine> | undefined>;
+  readonly #batcher: Batcher;
+  readonly #submissions: Submissions;
+  readonly #reader: CommandReader;
+  readonly #snapshotter: Snapshotter;
   readonly #search: SnapshotSearch;
   readonly #timer: WakeTimer;
   readonly #unwatch: () => void;
-  /** Of the records that were applied. */
-  readonly #snapshots = new SnapshotFinder();
+  #effects: (() => void)[] = [];
   #end: VarveError | undefined;
   #settleStopped: (reason: VarveError) => void = () => {};
   /** Something happened that the loop has not looked at. */
@@ -82,41 +83,41 @@ export class RunningMachine<Machine extends StateMachine> {
     [];
   /** Who waits until this replica leads. */
   #hopefuls: { readonly resolve: () => void; readonly reject: (error: VarveError) => void }[] = [];
-  /** Applied since the last snapshot was taken or completed. */
-  #commandBytes = 0;
-  #snapshotting: Promise<void> | undefined;
-  /** When one may be taken again after one that failed, by the monotonic clock: encoding the state takes its time. */
-  #snapshotFrom = 0;
-  #snapshotRetryMs = SNAPSHOT_RETRY_MS.first;
-  #isTrimming = false;
 
   constructor(log: MachineLog, machine: Machine, options: MachineOptions = {}, environment = systemEnvironment) {
-    checkOptionNames(options, ['snapshotBytes']);
-    const { snapshotBytes = DEFAULT_SNAPSHOT_BYTES } = options;
-    if (!Number.isSafeInteger(snapshotBytes) || snapshotBytes < 1) {
-      throw new VarveError('INVALID_ARGUMENT', `snapshotBytes: ${snapshotBytes} is not a number of bytes above 0`);
-    }
+    const { snapshotBytes } = resolveMachineOptions(options);
+    checkMethods(machine);
     this.machine = machine;
     this.#log = log;
     this.#environment = environment;
-    this.#snapshotBytes = snapshotBytes;
-    this.#submissions = new Submissions(log, environment);
+    const clock = new LeaderClock(environment, () => this.#state.time);
+    this.#submissions = new Submissions(log, clock);
+    this.#batcher = new Batcher(log, environment, (batch) => {
+      if (this.#end === undefined) this.#submissions.add(batch);
+      else rejectAll(batch, this.#end);
+    });
+    this.#reader = new CommandReader(log, environment);
     this.#search = new SnapshotSearch(log.log, environment);
-    this.#timer = new WakeTimer(environment, () => this.#submissions.submit(encodeTime()));
+    this.#timer = new WakeTimer(environment, clock, () => this.#append(encodeTime()));
     this.stopped = new Promise((resolve) => {
       this.#settleStopped = resolve;
     });
     this.#state = new MachineState(
       log.name,
       machine,
-      (action) => {
-        // After the call that asked for it.
-        if (this.isLeading) queueMicrotask(() => this.#act(action));
-      },
-      (offset, part) => {
-        if (this.#snapshots.see(offset, part)) this.#commandBytes = 0;
-      },
+      (action) => this.#addEffect(action),
+      (offset, part) => this.#snapshotter.partApplied(offset, part),
     );
+    this.#snapshotter = new Snapshotter({
+      log,
+      state: this.#state,
+      environment,
+      snapshotBytes,
+      isLeading: () => this.isLeading,
+      append: (value) => this.#append(value),
+      onRefusal: (error) => this.onSnapshotError(error),
+      onFailure: (error) => this.#stop(error),
+    });
     this.#unwatch = log.watch(() => this.#wake());
     this.#wake();
   }
@@ -141,6 +142,16 @@ export class RunningMachine<Machine extends StateMachine> {
     return this.#reign >= 0 && this.#reign === this.#log.leadingTerm;
   }
 
+  /** Why the last snapshot that this replica tried could not be encoded. The machine goes on, but its log is not trimmed. */
+  get snapshotError(): VarveError | undefined {
+    return this.#snapshotter.refusal;
+  }
+
+  /** @internal */
+  get sessions(): SessionTable {
+    return this.#state.sessions;
+  }
+
   /**
    * Resolves as soon as `isLeading`, which on a follower may take for ever: await it on the side.
    * @throws VarveError the reason when the machine ends before
@@ -152,11 +163,34 @@ export class RunningMachine<Machine extends StateMachine> {
 
   /**
    * Puts a command into the log; resolves with what the machine answered, once it is committed and applied here.
-   * @throws VarveError NOT_LEADER, BATCH_TOO_LARGE, DISK_FULL, MACHINE_FAILED, CLOSED: nothing was appended;
+   * @param body stored beside the command as it is: see `Entry.body` and `readBodies`
+   * @throws VarveError INVALID_ARGUMENT, NOT_LEADER, BATCH_TOO_LARGE, DISK_FULL, MACHINE_FAILED, CLOSED: nothing was appended;
    *   OUTCOME_UNKNOWN when the leadership or the machine ended meanwhile: it may be applied or not
    */
-  async submit(command: CommandOf<Machine>): Promise<AnswerOf<Machine>> {
-    return (await this.#append(encodeCommand(command))) as AnswerOf<Machine>;
+  submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
+    if (this.#end !== undefined) return Promise.reject(this.#end);
+    return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;
+  }
+
+  /** Appends a batch that begins with a request record. Its bytes are changed, and not kept. @throws as `submit` @internal */
+  request(bytes: Buffer, tag: RequestTag): Promise<RequestOutcome> {
+    return new Promise<unknown>((resolve, reject) => {
+      this.#checkRunning();
+      // The end of its session may be in there.
+      this.#batcher.flush();
+      stampRequest(bytes, tag);
+      this.#submissions.add({ bytes, waiters: [{ resolve, reject }] });
+    }) as Promise<RequestOutcome>;
+  }
+
+  /** @returns its id; @throws as `submit` @internal */
+  openSession(owner: SessionOwner): Promise<number> {
+    return this.#append(encodeRecord(MachineRecord.Open, owner)) as Promise<number>;
+  }
+
+  /** @throws as `submit` @internal */
+  async endSession(key: SessionKey): Promise<void> {
+    await this.#append(encodeRecord(MachineRecord.End, key));
   }
 
   /**
@@ -187,25 +221,32 @@ export class RunningMachine<Machine extends StateMachine> {
    */
   async read(offset: number): Promise<CommandOf<Machine>> {
     this.#checkRunning();
-    await warmStep(this.#log.log, offset);
-    let command: { readonly value: unknown } | undefined;
-    visitStep(this.#log.log, offset, (at, _timestamp, value) => {
-      if (at === offset && value[0] === MachineRecord.Command) command = { value: decodeCommand(value) };
-    });
-    if (command === undefined) {
-      throw new VarveError('INVALID_ARGUMENT', `${this.#log.name}: there is no command at offset ${offset}`);
-    }
-    return command.value as CommandOf<Machine>;
+    return (await this.#reader.commands([offset]))[0] as CommandOf<Machine>;
   }
 
-  /** Takes a snapshot now; resolves once it is committed. @throws VarveError NOT_LEADER, OUTCOME_UNKNOWN, DISK_FULL … */
+  /** As `read`, for many offsets; fastest in ascending order. */
+  async readMany(offsets: Iterable<number>): Promise<CommandOf<Machine>[]> {
+    this.#checkRunning();
+    return (await this.#reader.commands(offsets)) as CommandOf<Machine>[];
+  }
+
+  /**
+   * The bodies of commands, which are not decoded. They are views of the log: never write to them. A command without a body gives
+   * an empty one.
+   * @throws VarveError as `read`
+   */
+  async readBodies(offsets: Iterable<number>): Promise<Buffer[]> {
+    this.#checkRunning();
+    return await this.#reader.bodies(offsets);
+  }
+
+  /**
+   * Takes a snapshot now; resolves once it is committed.
+   * @throws VarveError INVALID_ARGUMENT if the state is not plain data; NOT_LEADER, OUTCOME_UNKNOWN, DISK_FULL …
+   */
   async snapshot(): Promise<void> {
     this.#checkRunning();
-    while (this.#snapshotting !== undefined) await this.#snapshotting.catch(() => {});
-    if (!this.isLeading) {
-      throw new VarveError('NOT_LEADER', `${this.#log.name}: this node does not lead the state machine at present`);
-    }
-    await this.#takeSnapshot();
+    await this.#snapshotter.take();
   }
 
   /**
@@ -217,7 +258,7 @@ export class RunningMachine<Machine extends StateMachine> {
   async upgrade(version: number = this.machine.version ?? 1): Promise<void> {
     const known = this.machine.version ?? 1;
     if (!Number.isInteger(version) || version < 1 || version > known) {
-      throw new VarveError('INVALID_ARGUMENT', `version ${version}: this code knows the versions 1 to ${known}`);
+      throw new VarveError('INVALID_ARGUMENT', `invalid version ${version}: this code supports versions 1 to ${known}`);
     }
     await this.#append(encodeVersion(version));
   }
@@ -225,6 +266,16 @@ export class RunningMachine<Machine extends StateMachine> {
   /** Ends the machine here. The log stays as it is. */
   close(): void {
     this.#stop(new VarveError('CLOSED', `${this.#log.name}: the state machine was closed`));
+  }
+
+  /** It runs after the step that asked for it, and before that entry's answer is seen. */
+  #addEffect(effect: () => void): void {
+    if (!this.isLeading || this.#effects.push(effect) > 1) return;
+    queueMicrotask(() => {
+      const effects = this.#effects;
+      this.#effects = [];
+      for (const each of effects) this.#act(each);
+    });
   }
 
   /** What an effect throws ends the machine as whatever else of it throws: its next leader may have more luck. */
@@ -237,9 +288,8 @@ export class RunningMachine<Machine extends StateMachine> {
     }
   }
 
-  #append(value: Buffer): Promise<AnswerOf<Machine> | undefined> {
-    this.#checkRunning();
-    return this.#submissions.submit(value);
+  #append(value: Buffer): Promise<unknown> {
+    return this.#end === undefined ? this.#batcher.addRecord(value) : Promise.reject(this.#end);
   }
 
   #checkRunning(): void {
@@ -249,9 +299,11 @@ export class RunningMachine<Machine extends StateMachine> {
   #stop(reason: VarveError): void {
     if (this.#end !== undefined) return;
     this.#end = reason;
-    this.#reign = -1;
+    // Whoever ends it may be in the middle of something. What `follow` throws now changes nothing.
+    if (this.#resign()) queueMicrotask(() => this.#act(() => this.#state.follow()));
     this.#unwatch();
-    this.#timer.stop();
+    this.#reader.clear();
+    this.#batcher.flush();
     this.#submissions.fail(reason);
     for (const { reject } of [...this.#queries.splice(0), ...this.#hopefuls.splice(0)]) reject(reason);
     this.#settleStopped(reason);
@@ -288,6 +340,7 @@ export class RunningMachine<Machine extends StateMachine> {
     const { log } = this.#log;
     const state = this.#state;
     while (this.#end === undefined) {
+      this.#checkReign();
       if (state.next < log.start) this.#isWhole = false;
       if (this.#isWhole && state.next > log.highWatermark) throw this.#truncated();
       if (!this.#isWhole) {
@@ -295,10 +348,14 @@ export class RunningMachine<Machine extends StateMachine> {
       } else if (state.next >= log.highWatermark) {
         return true;
       } else {
-        await warmStep(log, state.next);
-        // The log start may have moved on meanwhile.
-        if (this.#end === undefined && state.next >= log.start) this.#applyStep();
-        if (state.next < log.highWatermark) await turn(this.#environment);
+        await (this.#snapshotter.encoding ?? warmStep(log, state.next));
+        // A snapshot may have begun meanwhile, and the log may have been cut.
+        if (this.#end !== undefined || this.#snapshotter.encoding !== undefined) continue;
+        if (state.next >= log.start && state.next < log.highWatermark) this.#applyStep();
+        if (state.next >= log.highWatermark) continue;
+        // Under load, a leader may never have applied everything.
+        if (this.isLeading) this.#lead();
+        await turn(this.#environment);
       }
     }
     return false;
@@ -314,7 +371,7 @@ export class RunningMachine<Machine extends StateMachine> {
   #truncated(): VarveError {
     return new VarveError(
       'LOG_TRUNCATED',
-      `${this.#log.name}: the state machine has applied entries up to ${this.#state.next} that are no longer committed: start this node again`,
+      `${this.#log.name}: the state machine has applied entries up to ${this.#state.next} that are no longer committed: restart this node`,
     );
   }
 
@@ -323,10 +380,18 @@ export class RunningMachine<Machine extends StateMachine> {
     const snapshot = await this.#search.newest();
     if (this.#end !== undefined) return false;
     if (snapshot !== undefined) {
-      this.#state.restore(snapshot.asOf, snapshot.bytes);
+      try {
+        await this.#state.restore(snapshot.asOf, this.#search.read(snapshot));
+      } catch (error) {
+        // It was trimmed away, so there is a newer one.
+        if (error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE') return true;
+        throw error;
+      }
       this.#submissions.skipTo(snapshot.asOf);
     } else if (this.#log.log.start > 0) {
       return false;
+    } else if (this.#state.isPartial) {
+      throw this.#truncated();
     }
     this.#isWhole = true;
     this.#answerQueries();
@@ -335,10 +400,10 @@ export class RunningMachine<Machine extends StateMachine> {
 
   #applyStep(): void {
     const state = this.#state;
-    state.next = visitStep(this.#log.log, state.next, (offset, timestamp, value) => {
+    state.next = visitStep(this.#log.log, state.next, (offset, timestamp, value, body) => {
       if (this.#end !== undefined) return;
-      if (value[0] !== MachineRecord.Snapshot) this.#commandBytes += value.length;
-      this.#submissions.answer(offset, state.apply(offset, timestamp, value));
+      if (value[0] !== MachineRecord.Snapshot) this.#snapshotter.commandBytes += value.length + (body?.length ?? 0);
+      this.#submissions.answer(offset, state.apply(offset, timestamp, value, body));
     });
     this.#answerQueries();
   }
@@ -355,71 +420,54 @@ export class RunningMachine<Machine extends StateMachine> {
 
   // ---- the leader ----
 
-  /** Everything committed is applied. */
+  /** Everything committed is applied, or was at some time in this term. */
   #lead(): void {
+    this.#checkReign();
     const { leadingTerm } = this.#log;
-    if (leadingTerm < 0) {
-      this.#reign = -1;
-      this.#timer.stop();
-      return;
-    }
-    if (this.#reign !== leadingTerm) {
+    if (leadingTerm < 0 || this.#end !== undefined) return;
+    if (this.#reign < 0) {
       this.#reign = leadingTerm;
       this.#state.lead();
     }
     for (const { resolve } of this.#hopefuls.splice(0)) resolve();
     this.#timer.set(this.#state.wakeAt(), this.#state.time);
-    this.#trim();
-    const enough = Math.max(this.#snapshotBytes, 2 * (this.#snapshots.found?.bytes ?? 0));
-    const isDue = this.#commandBytes >= enough && this.#environment.monotonic() >= this.#snapshotFrom;
-    if (this.#snapshotting === undefined && isDue) {
-      this.#takeSnapshot().catch((error: VarveError) => this.#pass(error));
-    }
+    this.#snapshotter.maintain();
   }
 
-  /** What the last whole snapshot holds is needed no more. */
-  #trim(): void {
-    const to = this.#snapshots.found?.logStart ?? 0;
-    if (this.#isTrimming || to <= this.#log.log.start) return;
-    this.#isTrimming = true;
-    const done = (error?: VarveError): void => {
-      this.#isTrimming = false;
-      if (error !== undefined) this.#pass(error);
-    };
-    this.#log.deleteBefore(to).then(() => done(), done);
+  #checkReign(): void {
+    if (!this.isLeading && this.#resign()) this.#state.follow();
   }
 
-  /** The state of now goes into the log, part by part, each after the one before is committed: commands go on between them. */
-  #takeSnapshot(): Promise<void> {
-    const asOf = this.#state.next;
-    const logStart = this.#state.releaseTo();
-    const snapshot = this.#state.snapshot();
-    const partBytes = Math.min(PART_BYTES, this.#log.maxBatchBytes - PART_HEADER_BYTES - 2 * RECORD_OVERHEAD_BYTES);
-    const commandBytes = this.#commandBytes;
-    this.#commandBytes = 0;
-    const write = async (): Promise<void> => {
-      for (let index = 0, at = 0; at < snapshot.length; index++, at += partBytes) {
-        const bytes = snapshot.subarray(at, at + partBytes);
-        const isLast = at + partBytes >= snapshot.length;
-        await this.#append(encodePart({ asOf, logStart, index, isLast, bytes }));
-      }
-      this.#snapshotRetryMs = SNAPSHOT_RETRY_MS.first;
-    };
-    this.#snapshotting = write()
-      .catch((error: unknown) => {
-        // It is still due.
-        this.#commandBytes += commandBytes;
-        this.#snapshotFrom = this.#environment.monotonic() + this.#snapshotRetryMs;
-        this.#snapshotRetryMs = Math.min(2 * this.#snapshotRetryMs, SNAPSHOT_RETRY_MS.max);
-        throw error;
-      })
-      .finally(() => {
-        this.#snapshotting = undefined;
-      });
-    return this.#snapshotting;
+  /** @returns whether the machine had been told to lead */
+  #resign(): boolean {
+    if (this.#reign < 0) return false;
+    this.#reign = -1;
+    this.#timer.stop();
+    this.#snapshotter.stop();
+    return true;
   }
+}
 
-  #pass(error: VarveError): void {
-    if (!PASSING.has(error.code)) this.#stop(error);
+/** @throws VarveError INVALID_ARGUMENT */
+export function resolveMachineOptions(options: MachineOptions): Required<MachineOptions> {
+  checkOptionNames(options, ['snapshotBytes']);
+  const { snapshotBytes = DEFAULT_SNAPSHOT_BYTES } = options;
+  if (Number.isSafeInteger(snapshotBytes) && snapshotBytes >= 1) return { snapshotBytes };
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid snapshotBytes ${snapshotBytes}: expected a positive number of bytes`,
+  );
+}
+
+/** A snapshot that nothing can restore would be noticed only after the log was trimmed. */
+function checkMethods(machine: AnyStateMachine): void {
+  if (typeof machine?.apply !== 'function') {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid state machine ${shown(machine)}: expected an object with apply()`,
+    );
+  }
+  if (isParted(machine) && typeof machine.restoreParts !== 'function') {
+    throw new VarveError('INVALID_ARGUMENT', 'a state machine with snapshotParts() also needs restoreParts()');
   }
 }

@@ -1,25 +1,24 @@
 /**
- * Finds the newest whole snapshot between the log start and the high watermark, and reads it. It goes on where it stopped when
- * the high watermark has moved: a replica that was reset gets the snapshot only with what follows the log start.
+ * Finds the newest whole snapshot between the log start and the high watermark, and reads it. It looks at the end of the log
+ * first, since a machine may keep gigabytes of bodies before its snapshot. It goes on where it stopped when the high watermark has
+ * moved: a replica that was reset gets the snapshot only with what follows the log start.
  */
 import { type Environment, turn } from '../environment.js';
 import { visitStep, warmStep } from './committed-records.js';
 import type { CommittedLog } from './machine-log.js';
-import { decodePart, MachineRecord } from './machine-record.js';
-import { type FoundSnapshot, SnapshotFinder } from './snapshot-finder.js';
+import { decodePart, MachineRecord, type SnapshotPart } from './machine-record.js';
 
-export interface Snapshot {
-  readonly asOf: number;
-  readonly bytes: Buffer;
-}
+/** Offsets before the high watermark that are searched first, and the factor by which each further attempt widens that. */
+const FIRST_SPAN = 64;
+const WIDENING = 8;
 
 export class SnapshotSearch {
   readonly #log: CommittedLog;
   readonly #environment: Environment;
   #finder = new SnapshotFinder();
-  /** The log start from which on it looks. */
-  #start = -1;
-  #next = 0;
+  /** [from, next) has been searched. */
+  #from = -1;
+  #next = -1;
 
   constructor(log: CommittedLog, environment: Environment) {
     this.#log = log;
@@ -27,47 +26,90 @@ export class SnapshotSearch {
   }
 
   /** Undefined: there is none yet. @throws VarveError CORRUPT_LOG, CLOSED and what else a read may meet */
-  async newest(): Promise<Snapshot | undefined> {
+  async newest(): Promise<FoundSnapshot | undefined> {
     const log = this.#log;
     for (;;) {
-      if (this.#start !== log.start) {
-        this.#start = log.start;
-        this.#next = log.start;
-        this.#finder = new SnapshotFinder();
-      }
-      if (this.#next < log.highWatermark) {
-        await this.#look();
-      } else {
-        const { found } = this.#finder;
-        if (found === undefined || found.asOf < log.start) return undefined;
-        const bytes = await this.#read(found);
-        if (this.#start === log.start) return { asOf: found.asOf, bytes };
-      }
+      if (this.#next < log.start || this.#next > log.highWatermark) this.#begin(FIRST_SPAN);
+      const { found } = this.#finder;
+      if (this.#next < log.highWatermark) await this.#look();
+      else if (found !== undefined && found.asOf >= log.start) return found;
+      else if (this.#from <= log.start) return undefined;
+      else this.#begin(WIDENING * (this.#next - this.#from));
     }
   }
 
-  async #look(): Promise<void> {
-    await warmStep(this.#log, this.#next);
-    if (this.#start !== this.#log.start) return;
-    this.#next = visitStep(this.#log, this.#next, (offset, _timestamp, value) => {
-      if (value[0] === MachineRecord.Snapshot) this.#finder.see(offset, decodePart(value));
-    });
-    await turn(this.#environment);
-  }
-
-  /** What it returns is incomplete if the log start has moved meanwhile. */
-  async #read({ asOf, first, last }: FoundSnapshot): Promise<Buffer> {
-    const parts: Buffer[] = [];
+  /**
+   * The bytes of a snapshot: one part, as a copy, per turn of the event loop.
+   * @throws VarveError OFFSET_OUT_OF_RANGE when the log start has passed it meanwhile; as `newest`
+   */
+  async *read({ asOf, first, last }: FoundSnapshot): AsyncGenerator<Buffer> {
     for (let next = first; next <= last; ) {
       await warmStep(this.#log, next);
-      if (this.#start !== this.#log.start) break;
+      const parts: Buffer[] = [];
       next = visitStep(this.#log, next, (offset, _timestamp, value) => {
         if (offset > last || value[0] !== MachineRecord.Snapshot) return;
         const part = decodePart(value);
         if (part.asOf === asOf) parts.push(Buffer.from(part.bytes));
       });
-      await turn(this.#environment);
+      if (parts.length === 0) await turn(this.#environment);
+      for (const part of parts) {
+        yield part;
+        await turn(this.#environment);
+      }
     }
-    return Buffer.concat(parts);
+  }
+
+  #begin(span: number): void {
+    this.#from = Math.max(this.#log.start, this.#log.highWatermark - span);
+    this.#next = this.#from;
+    this.#finder = new SnapshotFinder();
+  }
+
+  async #look(): Promise<void> {
+    await warmStep(this.#log, this.#next);
+    if (this.#next < this.#log.start || this.#next > this.#log.highWatermark) return;
+    this.#next = visitStep(this.#log, this.#next, (offset, _timestamp, value) => {
+      if (value[0] === MachineRecord.Snapshot) this.#finder.see(offset, decodePart(value));
+    });
+    await turn(this.#environment);
+  }
+}
+
+export interface FoundSnapshot {
+  /** The first offset that is not in it. */
+  readonly asOf: number;
+  /** What the machine needs of the log besides. */
+  readonly logStart: number;
+  /** Offsets of its first and last part. */
+  readonly first: number;
+  readonly last: number;
+  readonly bytes: number;
+}
+
+/**
+ * Tells, record by record, which snapshot was the last one to be completed. Parts of one snapshot lie in order; the leader
+ * that wrote them may have been replaced in the middle, and its successor begins with a first part of its own.
+ */
+export class SnapshotFinder {
+  /** The last complete one. */
+  found: FoundSnapshot | undefined;
+  /** The one whose parts are coming. */
+  #open: { readonly asOf: number; readonly first: number; parts: number; bytes: number } | undefined;
+
+  /** A snapshot part at the next offset that holds one. @returns true when it completes a snapshot */
+  see(offset: number, { asOf, logStart, index, isLast, bytes }: SnapshotPart): boolean {
+    if (index === 0) this.#open = { asOf, first: offset, parts: 0, bytes: 0 };
+    const open = this.#open;
+    if (open === undefined || open.asOf !== asOf || open.parts !== index) {
+      // Its beginning was deleted.
+      this.#open = undefined;
+      return false;
+    }
+    open.parts++;
+    open.bytes += bytes.length;
+    if (!isLast) return false;
+    this.found = { asOf, logStart, first: open.first, last: offset, bytes: open.bytes };
+    this.#open = undefined;
+    return true;
   }
 }

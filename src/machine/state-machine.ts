@@ -2,10 +2,18 @@
  * What a broker's author writes: a state machine whose commands are the records of a log, so that every replica comes to the
  * same state. Coordinators, registries and queues are such machines. docs/MACHINES.md is the manual.
  *
- * The contract. State changes in `apply`, `wake` and `restore` alone, and depends on nothing but what these are given: no
- * clock, no randomness, no files, no settings that differ between nodes. What the world is to see of it goes through
- * `entry.effect`.
+ * The contract. State changes in `apply`, `wake`, `sessionEnded` and the restoring methods alone, and depends on nothing but
+ * what these are given: no clock, no randomness, no files, no settings that differ between nodes. What the world is to see of
+ * it goes through `entry.effect`.
  */
+
+/** A session of `MachineHandle.session`, as the machine sees it. */
+export interface SessionInfo {
+  /** Unique in this machine's log; a later session has a higher one. */
+  readonly id: number;
+  /** The node that opened it. */
+  readonly node: number;
+}
 
 /** The entry of the log that is being applied. */
 export interface Entry {
@@ -15,6 +23,10 @@ export interface Entry {
   readonly time: number;
   /** The version of the machine's rules that is in effect: see `StateMachine.version`. */
   readonly version: number;
+  /** The bytes that were submitted beside the command. A view of the log: never write to it, and keep the offset instead. */
+  readonly body?: Buffer | undefined;
+  /** The session through which the command was submitted. */
+  readonly session?: SessionInfo | undefined;
   /**
    * Runs `action` if this replica leads, after this call has returned: the entry is committed. Not run where the entry is
    * applied again after a restart. What a leader that died had still to do is for `lead` to find out.
@@ -23,10 +35,11 @@ export interface Entry {
 }
 
 /**
- * Commands, answers and snapshots are plain data: null, booleans, numbers, strings, Uint8Array, and arrays and objects of
- * these. `Answer` never travels, so it may be anything.
+ * What every machine has besides its snapshots. Commands and snapshots are plain data: null, undefined, booleans, numbers,
+ * bigints, strings, dates, buffers, typed arrays, and arrays and plain objects of these. So is an answer that goes through a
+ * `MachineHandle`; that of `RunningMachine.submit` may be anything.
  */
-export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = unknown> {
+export interface MachineRules<Command = unknown, Answer = unknown> {
   /**
    * The latest version of its rules that this code knows; it must know the earlier ones, too. Entries say which one is in
    * effect: 1, until `RunningMachine.upgrade` has raised it. Default 1.
@@ -34,10 +47,6 @@ export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = un
   readonly version?: number;
   /** Takes in a command. A command that is refused is an answer, too: what this throws ends the machine, on every replica. */
   apply(command: Command, entry: Entry): Answer;
-  /** The whole state. Encoded before anything else is applied, so it need not be a copy. */
-  snapshot(): Snapshot;
-  /** Replaces the whole state. */
-  restore(snapshot: Snapshot): void;
   /**
    * When `wake` is to be called next, in milliseconds since 1970, as the state says: it is a timer that survives everything.
    * Undefined: not at all.
@@ -47,6 +56,12 @@ export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = un
   wake?(entry: Entry): void;
   /** This replica leads from now on, and has the whole state: repeat the effects of whatever is still open. Changes nothing. */
   lead?(entry: Entry): void;
+  /** This replica leads no more, or the machine has ended here: undo what `lead` and effects set up. Once per `lead`. */
+  follow?(): void;
+  /** A session was closed, or its node is gone. None of its commands is applied after this. */
+  sessionEnded?(session: SessionInfo, entry: Entry): void;
+  /** Answers `MachineHandle.ask` on the leader. Changes nothing. */
+  answer?(question: never): unknown;
   /**
    * The first offset whose command is still needed in the log (`RunningMachine.read`), as the state says; for machines that
    * keep the offset of something large instead of the thing. Undefined: none.
@@ -54,7 +69,33 @@ export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = un
   releaseTo?(): number | undefined;
 }
 
+/** A machine whose state is small enough to be encoded at once. */
+export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = unknown>
+  extends MachineRules<Command, Answer> {
+  /** The whole state. Encoded before anything else is applied, so it need not be a copy. */
+  snapshot(): Snapshot;
+  /** Replaces the whole state. */
+  restore(snapshot: Snapshot): void;
+}
+
+/** A machine with a large state, which is encoded and restored over many turns of the event loop. */
+export interface PartedStateMachine<Command = unknown, Answer = unknown, Part = unknown>
+  extends MachineRules<Command, Answer> {
+  /**
+   * The whole state, in parts of up to a few thousand entries. Nothing is applied until the iteration has ended, and each part is
+   * encoded before the next one is asked for, so none need be a copy.
+   */
+  snapshotParts(): Iterable<Part>;
+  /** Replaces the whole state. If `parts` throws, pass that on: it will be called again. */
+  restoreParts(parts: AsyncIterable<Part>): Promise<void>;
+  /** For a log that still holds a snapshot from the time when this machine had `snapshot`. */
+  restore?(snapshot: never): void;
+}
+
+/** A machine with either kind of snapshot. */
+export type AnyStateMachine = StateMachine | PartedStateMachine;
+
 /** What the `apply` of a machine takes. */
-export type CommandOf<Machine extends StateMachine> = Parameters<Machine['apply']>[0];
+export type CommandOf<Machine extends MachineRules> = Parameters<Machine['apply']>[0];
 /** What the `apply` of a machine answers. */
-export type AnswerOf<Machine extends StateMachine> = ReturnType<Machine['apply']>;
+export type AnswerOf<Machine extends MachineRules> = ReturnType<Machine['apply']>;

@@ -1,114 +1,97 @@
 /**
- * Records on their way into a machine's log, and those who wait for an answer. What is submitted in one turn of the event loop
- * goes out as one batch.
+ * Batches on their way into a machine's log, in order, and those who wait for an answer.
  *
  * An answer comes from applying the entry here. When the leadership ends before the entry is committed, nobody can tell
  * whether it will be: OUTCOME_UNKNOWN.
  */
-import type { Environment } from '../environment.js';
 import { VarveError } from '../errors.js';
-import { BatchBuilder } from '../record/batch-builder.js';
+import { withNewCrc } from '../record/batch-header.js';
+import { BASE_TIMESTAMP_AT, MAX_TIMESTAMP_AT, recordCountAt, writeInt64 } from '../record/record-batch.js';
+import { type CommandBatch, rejectAll, type Waiter } from './batcher.js';
+import type { LeaderClock } from './leader-clock.js';
 import type { MachineLog } from './machine-log.js';
 
-interface Submission<Answer> {
-  readonly value: Buffer;
-  readonly resolve: (answer: Answer) => void;
-  readonly reject: (error: VarveError) => void;
+interface Appended {
+  readonly waiters: readonly Waiter[];
+  /** The offset that the first of them waits for. */
+  readonly first: number;
 }
 
-/** A batch is closed at this size, unless one record is larger. */
-const BATCH_BYTES = 256 * 1024;
-/** What a record takes in a batch besides its value, at most; so does the batch's header. */
-export const RECORD_OVERHEAD_BYTES = 64;
-
-export class Submissions<Answer> {
+export class Submissions {
   readonly #log: MachineLog;
-  readonly #environment: Environment;
-  #queue: Submission<Answer>[] = [];
-  #sending = false;
-  /** By offset, oldest first. */
-  readonly #appended = new Map<number, Submission<Answer>>();
+  readonly #clock: LeaderClock;
+  /** Wait for the log to take appends again. */
+  readonly #queue: CommandBatch[] = [];
+  /** Oldest first. */
+  #appended: Appended[] = [];
 
-  constructor(log: MachineLog, environment: Environment) {
+  constructor(log: MachineLog, clock: LeaderClock) {
     this.#log = log;
-    this.#environment = environment;
+    this.#clock = clock;
   }
 
-  /** Resolves with the answer once the record is committed and applied here. @throws VarveError as `MachineLog.append` */
-  submit(value: Buffer): Promise<Answer> {
-    return new Promise((resolve, reject) => {
-      this.#queue.push({ value, resolve, reject });
-      if (this.#sending) return;
-      this.#sending = true;
-      queueMicrotask(() => void this.#send());
-    });
+  /** Its waiters are answered once it is committed and applied here. The bytes are stamped in place, and not kept. */
+  add(batch: CommandBatch): void {
+    if (this.#queue.length > 0) {
+      this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
+      return;
+    }
+    const writable = this.#log.whenWritable();
+    if (writable === undefined) {
+      this.#append(batch);
+      return;
+    }
+    this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
+    this.#drain(writable).catch((error: VarveError) => this.fail(error));
   }
 
   /** The entry was applied. */
-  answer(offset: number, answer: Answer): void {
-    const submission = this.#appended.get(offset);
-    if (submission === undefined) return;
-    this.#appended.delete(offset);
-    submission.resolve(answer);
+  answer(offset: number, answer: unknown): void {
+    const oldest = this.#appended[0];
+    if (oldest === undefined || offset < oldest.first) return;
+    const index = offset - oldest.first;
+    oldest.waiters[index]!.resolve(answer);
+    if (index === oldest.waiters.length - 1) this.#appended.shift();
   }
 
   /** The state was replaced by a snapshot: nobody here will ever see the answers of entries below `offset`. */
   skipTo(offset: number): void {
-    for (const [at, { reject }] of this.#appended) {
-      if (at >= offset) return;
-      this.#appended.delete(at);
-      reject(new VarveError('OUTCOME_UNKNOWN', `${this.#log.name}: the command was applied, its answer was lost`));
+    while (this.#appended.length > 0 && this.#appended[0]!.first < offset) {
+      const message = `${this.#log.name}: the command was applied, but its result was lost`;
+      rejectAll(this.#appended.shift()!, new VarveError('OUTCOME_UNKNOWN', message));
     }
   }
 
   /** The log or the machine has ended: what lies in the log may still be applied elsewhere, or later. */
   fail(reason: VarveError): void {
-    for (const { reject } of this.#queue.splice(0)) reject(reason);
+    for (const batch of this.#queue.splice(0)) rejectAll(batch, reason);
     const unknown = `${reason.message}; the command may or may not take effect`;
-    for (const { reject } of this.#appended.values()) {
-      reject(new VarveError('OUTCOME_UNKNOWN', unknown, { cause: reason }));
+    for (const batch of this.#appended.splice(0)) {
+      rejectAll(batch, new VarveError('OUTCOME_UNKNOWN', unknown, { cause: reason }));
     }
-    this.#appended.clear();
   }
 
-  async #send(): Promise<void> {
+  async #drain(writable: Promise<void>): Promise<void> {
+    await writable;
+    while (this.#queue.length > 0) {
+      const again = this.#log.whenWritable();
+      if (again === undefined) this.#append(this.#queue.shift()!);
+      else await again;
+    }
+  }
+
+  #append({ bytes, waiters }: CommandBatch): void {
+    const now = this.#clock.now();
+    writeInt64(bytes, BASE_TIMESTAMP_AT, now);
+    writeInt64(bytes, MAX_TIMESTAMP_AT, now);
     try {
-      while (this.#queue.length > 0) {
-        await this.#log.whenWritable();
-        this.#append();
-      }
+      const baseOffset = this.#log.append(withNewCrc(bytes), (error) => {
+        this.#appended = this.#appended.filter((appended) => appended.waiters !== waiters);
+        rejectAll({ waiters }, error);
+      });
+      this.#appended.push({ waiters, first: baseOffset + recordCountAt(bytes, 0) - waiters.length });
     } catch (error) {
-      this.fail(error as VarveError);
-    }
-    this.#sending = false;
-  }
-
-  #append(): void {
-    const batch: Submission<Answer>[] = [];
-    const builder = new BatchBuilder();
-    const now = this.#environment.now();
-    for (const submission of this.#queue) {
-      const bytes = submission.value.length + RECORD_OVERHEAD_BYTES;
-      if (batch.length > 0 && builder.sizeBytes + bytes > Math.min(BATCH_BYTES, this.#log.maxBatchBytes)) break;
-      builder.append(now, null, submission.value);
-      batch.push(submission);
-    }
-    this.#queue = this.#queue.slice(batch.length);
-    if (batch.length === 0) return;
-    let baseOffset: number;
-    try {
-      baseOffset = this.#log.append(builder.finish(), (error) => this.#lose(baseOffset, batch.length, error));
-    } catch (error) {
-      for (const { reject } of batch) reject(error as VarveError);
-      return;
-    }
-    for (const [i, submission] of batch.entries()) this.#appended.set(baseOffset + i, submission);
-  }
-
-  #lose(baseOffset: number, count: number, error: VarveError): void {
-    for (let offset = baseOffset; offset < baseOffset + count; offset++) {
-      this.#appended.get(offset)?.reject(error);
-      this.#appended.delete(offset);
+      rejectAll({ waiters }, error as VarveError);
     }
   }
 }

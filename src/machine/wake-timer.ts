@@ -1,8 +1,9 @@
 /**
- * The leader's clock for the timers of a machine. The state says when the next one is due; when that time has come, an entry
+ * Fires the timers of a machine, on its leader. The state says when the next one is due; when that time has come, an entry
  * that says so goes into the log, and its time fires the timer on every replica.
  */
 import type { Environment, Timer } from '../environment.js';
+import type { LeaderClock } from './leader-clock.js';
 
 /** Node.js takes a longer time for none at all. */
 const MAX_TIMER_MS = 0x7fff_ffff;
@@ -11,12 +12,14 @@ const RETRY_MS = 1000;
 
 export class WakeTimer {
   readonly #environment: Environment;
+  readonly #clock: LeaderClock;
   readonly #appendTime: () => Promise<unknown>;
   #timer: Timer | undefined;
   #due: number | undefined;
 
-  constructor(environment: Environment, appendTime: () => Promise<unknown>) {
+  constructor(environment: Environment, clock: LeaderClock, appendTime: () => Promise<unknown>) {
     this.#environment = environment;
+    this.#clock = clock;
     this.#appendTime = appendTime;
   }
 
@@ -25,7 +28,8 @@ export class WakeTimer {
     if (due === this.#due) return;
     this.stop();
     this.#due = due;
-    if (due !== undefined && due !== Number.POSITIVE_INFINITY) this.#wait(due, due <= time ? 0 : this.#msUntil(due));
+    if (due !== undefined && due !== Number.POSITIVE_INFINITY)
+      this.#wait(due, due <= time ? 0 : this.#clock.msUntil(due));
   }
 
   stop(): void {
@@ -33,14 +37,10 @@ export class WakeTimer {
     this.#due = undefined;
   }
 
-  #msUntil(due: number): number {
-    return due - this.#environment.now();
-  }
-
   #wait(due: number, ms: number): void {
     this.#timer = this.#environment.after(Math.min(Math.max(0, ms), MAX_TIMER_MS), () => {
       // A timer may fire early, and the clock may have been set back.
-      if (ms > 0 && this.#msUntil(due) > 0) this.#wait(due, this.#msUntil(due));
+      if (ms > 0 && this.#clock.msUntil(due) > 0) this.#wait(due, this.#clock.msUntil(due));
       else this.#fire(due);
     });
   }

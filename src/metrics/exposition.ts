@@ -1,19 +1,41 @@
 /**
  * Prometheus' text format, version 0.0.4: for each metric its help, its type, and a line for each series.
  */
-export type Sample = readonly [value: number, labels?: Readonly<Record<string, string | number>>, suffix?: string];
+import type { Metric, Sample } from '../cluster/metric.js';
 
-export interface Metric {
-  readonly name: string;
-  readonly type: 'gauge' | 'counter' | 'histogram';
-  /** One line. */
-  readonly help: string;
-  readonly samples: readonly Sample[];
+export type { Metric, Sample };
+
+/** The format allows each name once, so metrics of one name from several sources become one. */
+export function merged(metrics: readonly Metric[]): Metric[] {
+  const byName = new Map<string, Metric>();
+  for (const metric of metrics) {
+    const first = byName.get(metric.name);
+    byName.set(
+      metric.name,
+      first === undefined ? metric : { ...first, samples: [...first.samples, ...metric.samples] },
+    );
+  }
+  return [...byName.values()];
 }
 
 export function written({ name, type, help, samples }: Metric): string {
   const lines = samples.map(([value, labels = {}, suffix = '']) => `${name}${suffix}${inBraces(labels)} ${value}\n`);
   return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${lines.join('')}`;
+}
+
+/** Prometheus' buckets are cumulative. @param counts per bucket; the last has no bound */
+export function histogram(
+  counts: readonly number[],
+  boundOf: (bucket: number) => number,
+  sum: number,
+  labels: Sample[1] = {},
+): Sample[] {
+  let count = 0;
+  const buckets = counts.map((counted, i): Sample => {
+    count += counted;
+    return [count, { ...labels, le: i === counts.length - 1 ? '+Inf' : boundOf(i) }, '_bucket'];
+  });
+  return [...buckets, [sum, labels, '_sum'], [count, labels, '_count']];
 }
 
 function inBraces(labels: Readonly<Record<string, string | number>>): string {

@@ -5,13 +5,13 @@
  *   /healthz   200 while the process answers
  *   /readyz    200 when it can do its part, else 503 with the reasons
  *
- * It is in plain text and asks nobody who they are: figures and the names of topics, no records.
+ * It is in plain text and asks nobody who they are: figures and the names of topics and consumer groups, no records.
  */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Address } from '../cluster/node-options.js';
-import type { Node } from '../cluster/node.js';
+import type { Node } from '../cluster/node/node.js';
 import { VarveError } from '../errors.js';
 import { NodeMetrics } from './node-metrics.js';
 import { notReadyBecause } from './readiness.js';
@@ -76,7 +76,7 @@ async function answer(
     response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(value)}\n`);
   };
   // Many probes send HEAD: the same answer, of which only the beginning is sent.
-  if (method !== 'GET' && method !== 'HEAD') return say(405, { error: 'only GET and HEAD are answered here' });
+  if (method !== 'GET' && method !== 'HEAD') return say(405, { error: 'only GET and HEAD are supported' });
   switch (url?.split('?')[0]) {
     case '/metrics': {
       const text = await metrics.text();
@@ -86,10 +86,13 @@ async function answer(
     case '/healthz':
       return say(200, { healthy: true });
     case '/readyz': {
-      const reasons = notReadyBecause(node.figures());
-      return say(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
+      const figures = node.figures();
+      const reasons = notReadyBecause(figures);
+      const { warnings } = figures;
+      const ready = reasons.length === 0;
+      return say(ready ? 200 : 503, { ready, reasons, ...(warnings.length > 0 && { warnings }) });
     }
     default:
-      return say(404, { error: 'there are /metrics, /healthz and /readyz' });
+      return say(404, { error: 'not found; use /metrics, /healthz or /readyz' });
   }
 }

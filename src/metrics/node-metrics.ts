@@ -1,14 +1,17 @@
 /**
  * The metrics of a node, in Prometheus' text format. Everything is read when somebody scrapes; between two scrapes they cost
- * nothing but the probes of the event loop.
+ * nothing but the probes of the event loop and the timing of requests.
  *
  * Names and units are those that Prometheus recommends: seconds and bytes, `_total` for what only grows.
  */
 import { statfs } from 'node:fs/promises';
-import type { Node } from '../cluster/node.js';
-import type { NodeFigures } from '../cluster/node-figures.js';
-import type { Replica } from '../cluster/replica.js';
-import { type Metric, type Sample, written } from './exposition.js';
+import type { Node } from '../cluster/node/node.js';
+import type { NodeFigures } from '../cluster/node/node-report.js';
+import type { Replica } from '../cluster/replica/replica.js';
+import { LATENCY_BOUNDS_MS } from '../cluster/session/request-latencies.js';
+import { FrameType } from '../rpc/protocol.js';
+import { histogram, type Metric, merged, type Sample, written } from './exposition.js';
+import { groupLagMetrics } from './group-lag.js';
 import { ProcessMetrics } from './process-metrics.js';
 
 /** With more partitions than this there are no series of their own: their number must not grow with the cluster. */
@@ -43,7 +46,7 @@ const counter = (name: string, help: string, value: (figures: NodeFigures) => nu
 const ofPartitions = (name: string, help: string, value: (replica: Replica) => number): Definition => ({
   name: `varve_partition_${name}`,
   type: 'gauge',
-  help: `${help} Left out on nodes with more than ${PARTITION_SERIES_MAX} partitions`,
+  help: `${help} Omitted on nodes with more than ${PARTITION_SERIES_MAX} partitions`,
   samples: ({ replicas }) => {
     if (replicas.length > PARTITION_SERIES_MAX) return [];
     return replicas.map((replica) => {
@@ -68,102 +71,137 @@ const DEFINITIONS: readonly Definition[] = [
   {
     name: 'varve_node_info',
     type: 'gauge',
-    help: 'Which node this is; always 1',
+    help: 'Identity of this node; always 1',
     samples: ({ figures: { nodeId, clusterId, version } }) => [[1, { node: nodeId, cluster: clusterId, version }]],
   },
   gauge('partitions', 'Replicas on this node', ({ partitions }) => partitions.total),
   gauge('partitions_led', 'Partitions that this node leads', ({ partitions }) => partitions.led),
   gauge(
     'partitions_under_replicated',
-    'Partitions led here of which a voter does not follow',
+    'Partitions led by this node with a voter that is not replicating',
     ({ partitions }) => partitions.underReplicated,
   ),
-  gauge('partitions_offline', 'Replicas here that know no leader', ({ partitions }) => partitions.offline),
-  gauge('partitions_damaged', 'Replicas here that wait for repair', ({ partitions }) => partitions.damaged),
+  gauge('partitions_offline', 'Replicas on this node with no known leader', ({ partitions }) => partitions.offline),
   gauge(
-    'partitions_stopped',
-    'Replicas here that take part in nothing any more',
-    ({ partitions }) => partitions.stopped,
+    'partitions_damaged',
+    'Corrupted replicas on this node that are waiting for repair',
+    ({ partitions }) => partitions.damaged,
   ),
+  gauge('partitions_stopped', 'Stopped replicas on this node', ({ partitions }) => partitions.stopped),
   gauge(
     'partitions_forgetful',
-    'Replicas here that lost acknowledged records in a power cut and abstain',
+    'Replicas on this node that may have lost unflushed data and do not vote',
     ({ partitions }) => partitions.forgetful,
   ),
   gauge(
+    'cluster_partitions_offline',
+    'Partitions of the whole cluster without a leader that this node is connected to',
+    ({ replication }) => replication.offline,
+  ),
+  gauge(
+    'cluster_partitions_single_replica',
+    'Partitions of the whole cluster, internal logs included, that have one voter',
+    ({ replication }) => replication.singleReplica,
+  ),
+  gauge(
+    'cluster_partitions_lacking_replicas',
+    'Partitions of the whole cluster, internal logs included, with fewer voters than they should have',
+    ({ replication }) => replication.lackingReplicas,
+  ),
+  gauge(
     'uncommitted_records_max',
-    'The most records of a partition led here that a majority does not have yet',
+    'Largest number of uncommitted records in a partition led by this node',
     ({ partitions }) => partitions.uncommittedMax,
   ),
-  counter(
-    'truncations',
-    'Times that uncommitted records were cut off a log here',
-    ({ partitions }) => partitions.truncations,
-  ),
-  counter('journal_appended_bytes', 'Batches given to the journal', ({ store }) => store.journal.payloadBytes),
+  counter('truncations', 'Truncations of uncommitted records on this node', ({ partitions }) => partitions.truncations),
+  counter('journal_appended_bytes', 'Batches submitted to the journal', ({ store }) => store.journal.payloadBytes),
   counter('journal_written_bytes', 'Bytes written to journal files', ({ store }) => store.journal.writtenBytes),
   {
     name: 'varve_journal_sync_duration_seconds',
     type: 'histogram',
-    help: 'How long syncs of the journal took',
+    help: 'Journal fsync latency',
     samples: ({ figures }) => syncDurations(figures.store.journal),
   },
-  gauge('pending_bytes', 'Accepted under flush=sync and not on disk yet', ({ store }) => store.pendingBytes),
+  gauge('pending_bytes', 'Bytes accepted under flush=sync that are not durable yet', ({ store }) => store.pendingBytes),
   {
     name: 'varve_disk_free_bytes',
     type: 'gauge',
-    help: 'Space that is left on the file system of the data directory',
+    help: 'Free space on the file system of the data directory',
     samples: ({ disk }) => [[disk.bavail * disk.bsize]],
   },
   {
     name: 'varve_disk_size_bytes',
     type: 'gauge',
-    help: 'Size of that file system',
+    help: 'Size of the file system of the data directory',
     samples: ({ disk }) => [[disk.blocks * disk.bsize]],
   },
   gauge('disk_failed', '1 when a write or sync has failed: replace the disk', ({ diskFailed }) => Number(diskFailed)),
-  gauge('disk_full', '1 while producers are refused for want of space', ({ store }) => Number(store.full)),
-  counter('scrubbed_bytes', 'Stored bytes read again to look for damage', ({ scrubber }) => scrubber.bytes),
-  counter('damaged_ranges', 'Damaged ranges found by reading again', ({ scrubber }) => scrubber.damaged),
-  counter('repaired_batches', 'Batches taken from other nodes to mend logs', ({ repairs }) => repairs.batches),
-  counter('repair_failures', 'Attempts to mend a log that left something damaged', ({ repairs }) => repairs.failures),
-  counter('compacted_bytes', 'Bytes that compaction has freed', ({ store }) => store.compaction.bytesFreed),
-  gauge('connections', 'Connections that clients and other nodes have made', ({ connections }) => connections),
+  gauge('disk_full', '1 while producers are refused because the disk is full', ({ store }) =>
+    Number(store.shortage === 'space'),
+  ),
+  gauge('descriptors_exhausted', '1 while the store finds no file descriptor: raise ulimit -n', ({ store }) =>
+    Number(store.shortage === 'descriptors'),
+  ),
+  gauge(
+    'address_space_exhausted',
+    '1 while segments cannot be mapped: raise ulimit -v or vm.max_map_count',
+    ({ store }) => Number(store.shortage === 'address-space'),
+  ),
+  counter('scrubbed_bytes', 'Bytes read by the scrubber', ({ scrubber }) => scrubber.bytes),
+  counter('damaged_ranges', 'Corrupted ranges found by the scrubber', ({ scrubber }) => scrubber.damaged),
+  counter('repaired_batches', 'Batches fetched from other nodes to repair logs', ({ repairs }) => repairs.batches),
+  counter('repair_failures', 'Repair attempts that left a log corrupted', ({ repairs }) => repairs.failures),
+  counter('compacted_bytes', 'Bytes freed by compaction', ({ store }) => store.compaction.bytesFreed),
+  gauge('connections', 'Inbound connections from clients and other nodes', ({ connections }) => connections),
   gauge('peers', 'Other nodes of the cluster', ({ peers }) => peers),
   gauge('peers_connected', 'Other nodes that are connected', ({ connectedPeers }) => connectedPeers),
-  counter('received_bytes', 'Received over accepted connections', ({ receivedBytes }) => receivedBytes),
-  counter('sent_bytes', 'Sent over accepted connections', ({ sentBytes }) => sentBytes),
+  counter('received_bytes', 'Bytes received on inbound connections', ({ receivedBytes }) => receivedBytes),
+  counter('sent_bytes', 'Bytes sent on inbound connections', ({ sentBytes }) => sentBytes),
   byCode(
     'refused_connections',
-    'Connections ended for what the other side is or sent',
+    "Connections closed because of the remote side's identity or data",
     (figures) => figures.refusedConnections,
   ),
-  byCode('refused_requests', 'Requests of clients answered with an error', (figures) => figures.refusedRequests),
+  byCode('refused_requests', 'Client requests answered with an error', (figures) => figures.refusedRequests),
+  {
+    name: 'varve_request_duration_seconds',
+    type: 'histogram',
+    help: 'Time from reading a request to queueing its reply. Fetches include their wait for records; acks=0 is not counted',
+    samples: ({ figures }) => requestDurations(figures.latencies),
+  },
+  {
+    name: 'varve_logs_size_bytes',
+    type: 'gauge',
+    help: 'Record batches stored in all replicas on this node',
+    samples: ({ replicas }) => [[replicas.reduce((bytes, { log }) => bytes + log.sizeBytes, 0)]],
+  },
   {
     name: 'varve_certificate_expiry_timestamp_seconds',
     type: 'gauge',
-    help: "When this node's certificate ends",
+    help: "Expiry time of this node's certificate",
     samples: ({ figures: { certificateExpiresAt: end } }) => (end === undefined ? [] : [[end / 1000]]),
   },
-  ofPartitions('leader', 'Node that leads the partition, 0: unknown.', ({ leader }) => leader),
-  ofPartitions(
-    'high_watermark',
-    'Offset up to which records are committed, as known here.',
-    (replica) => replica.highWatermark,
-  ),
-  ofPartitions('log_start_offset', 'First offset that can be read.', ({ log }) => log.start),
-  ofPartitions('log_end_offset', 'Offset after the last record stored here.', ({ log }) => log.end),
+  ofPartitions('leader', 'Leader of the partition; 0 if unknown.', ({ leader }) => leader),
+  ofPartitions('high_watermark', 'High watermark, as known on this node.', (replica) => replica.highWatermark),
+  ofPartitions('log_start_offset', 'Log start offset.', ({ log }) => log.start),
+  ofPartitions('log_end_offset', 'Log end offset on this node.', ({ log }) => log.end),
+  ofPartitions('size_bytes', 'Record batches stored on this node.', ({ log }) => log.sizeBytes),
 ];
 
-/** Bucket i of the journal counts syncs below 2^i × 16 µs; the last one has no bound. Prometheus' buckets add up. */
+/** Bucket i of the journal counts syncs below 2^i × 16 µs. */
 function syncDurations({ syncLatencyBuckets, syncMsTotal }: NodeFigures['store']['journal']): Sample[] {
-  let count = 0;
-  const buckets = syncLatencyBuckets.map((counted, i): Sample => {
-    count += counted;
-    const le = i === syncLatencyBuckets.length - 1 ? '+Inf' : (2 ** i * 16) / 1e6;
-    return [count, { le }, '_bucket'];
-  });
-  return [...buckets, [syncMsTotal / 1000, {}, '_sum'], [count, {}, '_count']];
+  return histogram(syncLatencyBuckets, (i) => (2 ** i * 16) / 1e6, syncMsTotal / 1000);
+}
+
+/** By frame type, as in `list_offsets`. */
+const REQUEST_NAMES: ReadonlyMap<number, string> = new Map(
+  Object.entries(FrameType).map(([name, type]) => [type, name.replaceAll(/\B[A-Z]/g, '_$&').toLowerCase()]),
+);
+
+function requestDurations(latencies: NodeFigures['latencies']): Sample[] {
+  return [...latencies].flatMap(([type, { buckets, totalMs }]) =>
+    histogram(buckets, (i) => LATENCY_BOUNDS_MS[i]! / 1000, totalMs / 1000, { request: REQUEST_NAMES.get(type)! }),
+  );
 }
 
 export class NodeMetrics {
@@ -171,6 +209,7 @@ export class NodeMetrics {
   readonly contentType = 'text/plain; version=0.0.4; charset=utf-8';
   readonly #node: Node;
   readonly #process = new ProcessMetrics();
+  #measuringLag: Promise<Metric[]> | undefined;
 
   constructor(node: Node) {
     this.#node = node;
@@ -180,13 +219,25 @@ export class NodeMetrics {
   async text(): Promise<string> {
     const { options, replicas } = this.#node;
     // First: what is asked of the node afterwards is of one moment.
-    const disk = await statfs(options.dataDirectory);
+    const [disk, lag, added] = await Promise.all([
+      statfs(options.dataDirectory),
+      this.#groupLag(),
+      this.#node.addedMetrics(),
+    ]);
     const scrape: Scrape = { figures: this.#node.figures(), replicas, disk };
     const own = DEFINITIONS.map(({ samples, ...metric }) => written({ ...metric, samples: samples(scrape) }));
-    return [...own, ...this.#process.take().map(written)].join('');
+    return [...own, ...merged([...lag, ...added, ...this.#process.take()]).map(written)].join('');
   }
 
   close(): void {
     this.#process.close();
+  }
+
+  /** Concurrent scrapes share one measurement, since it reads from other nodes. */
+  #groupLag(): Promise<Metric[]> {
+    this.#measuringLag ??= groupLagMetrics(this.#node).finally(() => {
+      this.#measuringLag = undefined;
+    });
+    return this.#measuringLag;
   }
 }

@@ -1,6 +1,6 @@
 /** What a process costs and how late its event loop is, under the names that dashboards for Node.js know. */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { lateness, PROBE_MS } from '../cluster/process-load.js';
+import { lateness, PROBE_MS } from '../cluster/node/process-load.js';
 import type { Metric } from './exposition.js';
 
 export class ProcessMetrics {
@@ -17,18 +17,18 @@ export class ProcessMetrics {
     const { user, system } = process.cpuUsage();
     const metrics: Metric[] = [
       counter('process_cpu_seconds_total', 'CPU time, user and system', (user + system) / 1e6),
-      gauge('process_start_time_seconds', 'When the process was started, since 1970', this.#startedAt),
+      gauge('process_start_time_seconds', 'Start time of the process, since the Unix epoch', this.#startedAt),
       gauge('process_resident_memory_bytes', 'Resident memory', rss),
       gauge('nodejs_heap_size_used_bytes', 'JavaScript heap in use', heapUsed),
       gauge('nodejs_heap_size_total_bytes', 'JavaScript heap', heapTotal),
       gauge('nodejs_external_memory_bytes', 'Memory of buffers, mapped segments included', external),
-      gauge('nodejs_eventloop_lag_mean_seconds', 'How late timers fire', lateness(this.#delay.mean) / 1000),
+      gauge('nodejs_eventloop_lag_mean_seconds', 'Event loop delay', lateness(this.#delay.mean) / 1000),
       gauge(
         'nodejs_eventloop_lag_p99_seconds',
-        'How late the latest 1 % of them fire',
+        '99th percentile of the event loop delay',
         lateness(this.#delay.percentile(99)) / 1000,
       ),
-      gauge('nodejs_eventloop_lag_max_seconds', 'How late the latest one fired', lateness(this.#delay.max) / 1000),
+      gauge('nodejs_eventloop_lag_max_seconds', 'Maximum event loop delay', lateness(this.#delay.max) / 1000),
     ];
     this.#delay.reset();
     return metrics;

@@ -1,22 +1,21 @@
 /** Whether a node can do its part, and if not, what it waits for: sentences for whoever restarts nodes one by one. */
-import type { NodeFigures } from '../cluster/node-figures.js';
+import type { NodeFigures } from '../cluster/node/node-report.js';
+import { shortageText } from '../disk/disk-errors.js';
 
 /** Nothing: it is ready. */
-export function notReadyBecause({ diskFailed, store, missingFounders, partitions }: NodeFigures): string[] {
+export function notReadyBecause(figures: NodeFigures): string[] {
+  const { nodeId, diskFailed, store, missingFounders, partitions, replication } = figures;
+  // The voters stay ready: they serve, also if a new node cannot catch up.
+  const growing = replication.internalLogs.filter(({ voters, isGrowing }) => isGrowing && !voters.includes(nodeId));
   const reasons: [boolean, string][] = [
-    [diskFailed, 'its disk has failed: it only serves reads of what is committed'],
-    [missingFounders.length > 0, `the first start of the cluster waits for ${missingFounders.join(', ')}`],
+    [diskFailed, 'the disk has failed: the node only serves reads of committed records'],
+    [missingFounders.length > 0, `the first start of the cluster is waiting for ${missingFounders.join(', ')}`],
     [partitions.stopped > 0 && !diskFailed, `${partitions.stopped} replicas have stopped`],
-    [
-      partitions.offline > 0,
-      `${partitions.offline} of ${partitions.total} partitions have no leader that is known here`,
-    ],
-    [
-      partitions.forgetful > 0,
-      `${partitions.forgetful} replicas count for nothing until they have a leader's log again`,
-    ],
-    [partitions.damaged > 0, `${partitions.damaged} replicas wait for repair`],
-    [store.full, 'its disk is full'],
+    [partitions.offline > 0, `${partitions.offline} of ${partitions.total} partitions have no known leader`],
+    [partitions.forgetful > 0, `${partitions.forgetful} replicas may have lost unflushed data and are catching up`],
+    [partitions.damaged > 0, `${partitions.damaged} replicas are waiting for repair`],
+    [growing.length > 0, `internal logs are still gaining voters: ${growing.map(({ topic }) => topic).join(', ')}`],
+    [store.full, shortageText(store)],
   ];
   return reasons.filter(([holds]) => holds).map(([, reason]) => reason);
 }

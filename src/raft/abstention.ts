@@ -34,7 +34,7 @@ export interface AbstentionParts {
   readonly log: LogView;
   readonly cursors: Cursors;
   /** @see RaftOptions.uncleanRecovery */
-  readonly uncleanRecovery: 'never' | 'longest-log';
+  allowsUnclean(): boolean;
 }
 
 export class Abstention {
@@ -158,6 +158,6 @@ export class Abstention {
   }
 
   get #allowsUnclean(): boolean {
-    return this.#longest !== undefined || this.#parts.uncleanRecovery === 'longest-log';
+    return this.#longest !== undefined || this.#parts.allowsUnclean();
   }
 }

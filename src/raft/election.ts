@@ -1,5 +1,5 @@
 /**
- * Who may lead: the election clock, and the rules by which votes are given. Pure; the conversation itself is in candidacy.ts.
+ * Who may lead: the election clock, and the rules by which votes are given. Pure; the conversation itself is in roles.ts.
  *
  * Randomised timeouts make split votes rare. Pre-votes (Raft dissertation §9.6) ask "would you vote for me?" without
  * raising anybody's term, and a node that hears a leader answers neither kind of request, so a node that was cut off
@@ -23,6 +23,11 @@ export class ElectionTimer {
   reset(): void {
     this.#elapsed = 0;
     this.#timeout = this.#electionTicks + Math.floor(this.#random() * this.#electionTicks);
+  }
+
+  /** The next tick is the last. */
+  expire(): void {
+    this.#timeout = 0;
   }
 
   /** True when the timeout has passed. */

@@ -8,7 +8,6 @@ import { isVoter, sameMember } from './membership.js';
 import { MembershipChange, type ProposedMembership } from './membership-change.js';
 import { ReadIndex } from './read-index.js';
 import { Replication, type ReplicationOptions } from './replication.js';
-import { Transfer } from './transfer.js';
 import type {
   AppendReply,
   Configuration,
@@ -42,6 +41,18 @@ export interface LeadershipHost {
 export interface LeadershipOptions extends ReplicationOptions {
   readonly heartbeatTicks: number;
   readonly electionTicks: number;
+}
+
+/**
+ * Leadership transfer (Raft dissertation §3.10): the leader takes no more records, waits until the target has the whole log,
+ * and tells it to campaign at once. The target's vote request says so, and nobody refuses it for hearing a leader.
+ *
+ * Aborted after an election timeout: the leader goes on. A `timeout-now` that arrives later than that costs one election.
+ */
+interface Transfer {
+  readonly target: Member;
+  elapsed: number;
+  sentTimeoutNow: boolean;
 }
 
 export class Leadership {
@@ -103,7 +114,11 @@ export class Leadership {
         return;
       }
     }
-    if (this.#transfer?.tick() === false) {
+    if (this.#transfer !== undefined && ++this.#transfer.elapsed >= this.#options.electionTicks) {
+      const why = this.#transfer.sentTimeoutNow ? 'it was not elected' : 'it did not catch up';
+      this.#host.transferFailed(
+        `node ${this.#transfer.target.id} did not take over within an election timeout: ${why}`,
+      );
       this.#transfer = undefined;
       if (this.#resigned) {
         this.#host.stepDown();
@@ -114,7 +129,7 @@ export class Leadership {
       this.#heartbeatElapsed = 0;
       // Who waits for an answer asks again.
       this.#replication.beat(this.#reads.isAsked || this.#change.isWaiting || this.#transfer !== undefined);
-      this.#transfer?.advance(true);
+      this.#advanceTransfer(true);
       if (this.#isOver) return;
     }
     if (this.#transfer === undefined) this.#change.tick();
@@ -163,7 +178,7 @@ export class Leadership {
     if (this.#transfer === undefined) this.#change.advance();
     this.#reads.advance();
     this.#replication.replicate();
-    this.#transfer?.advance();
+    this.#advanceTransfer();
   }
 
   onAppendReply(reply: AppendReply): void {
@@ -177,7 +192,7 @@ export class Leadership {
   }
 
   changeMembership(proposed: ProposedMembership): string | undefined {
-    if (this.#transfer !== undefined) return 'the leadership is being transferred: ask the next leader';
+    if (this.#transfer !== undefined) return 'a leadership transfer is in progress: retry on the next leader';
     return this.#change.request(proposed);
   }
 
@@ -192,33 +207,29 @@ export class Leadership {
 
   /** @returns why it is refused, a sentence */
   transferTo(target: Member): string | undefined {
-    const { configurations, self, log } = this.#host;
-    if (sameMember(target, self)) return 'this node leads already';
-    if (!isVoter(configurations.current, target)) return `node ${target.id} (${target.directory}) is no voter`;
+    const { configurations, self } = this.#host;
+    if (sameMember(target, self)) return 'this node is already the leader';
+    if (!isVoter(configurations.current, target)) return `node ${target.id} (${target.directory}) is not a voter`;
     if (this.#transfer !== undefined) {
       const { id } = this.#transfer.target;
       return id === target.id ? undefined : `the leadership is being transferred to node ${id}`;
     }
-    this.#transfer = new Transfer(
-      {
-        electionTicks: this.#options.electionTicks,
-        hasEverything: (member) => this.#replication.countedOf(member) === log.end,
-        sendTimeoutNow: (to) => {
-          this.#tellToCampaign(to);
-          // Nobody would tell it that somebody else leads.
-          if (this.#isRemoved) this.#host.stepDown();
-        },
-        failed: (reason) => this.#host.transferFailed(reason),
-      },
-      target,
-    );
-    this.#transfer.advance();
+    this.#transfer = { target, elapsed: 0, sentTimeoutNow: false };
+    this.#advanceTransfer();
     return undefined;
   }
 
-  #tellToCampaign({ id, directory }: Member): void {
-    const { self: from, term } = this.#host;
+  /** Tells the target to campaign once it has the whole log; again at each heartbeat, since the message can be lost. */
+  #advanceTransfer(again = false): void {
+    const transfer = this.#transfer;
+    if (transfer === undefined || (transfer.sentTimeoutNow && !again)) return;
+    const { self: from, term, log } = this.#host;
+    if (this.#replication.countedOf(transfer.target) !== log.end) return;
+    transfer.sentTimeoutNow = true;
+    const { id, directory } = transfer.target;
     this.#host.send({ type: 'timeout-now', from, to: { id, directory }, term });
+    // Nobody would tell it that somebody else leads.
+    if (this.#isRemoved) this.#host.stepDown();
   }
 
   /** The leadership is over: whoever waits for a read is told. */

@@ -8,12 +8,11 @@
  *   and this one's would not share a majority with it (Ongaro 2015, "bug in single-server membership changes")
  * - one change at a time: the configuration in effect is committed, and not joint
  * - a new leader that finds a joint configuration leaves the joint phase, whoever began it
- * - voters come from the voters and learners there are; a learner must have caught up (catch-up.ts)
+ * - voters come from the voters and learners there are; a learner must have caught up (`CatchUp`)
  *
  * What can go wrong: a change that waits for its learners ends with the leadership or when they are too slow; nothing was
  * changed then. One that is joint is finished by this leader or the next, or undone by a truncation.
  */
-import { CatchUp } from './catch-up.js';
 import type { Configurations } from './configurations.js';
 import { describeMembers, impossible, includes, isJoint, isMember, sameMembers } from './membership.js';
 import type { Configuration, LogView, Member } from './types.js';
@@ -103,14 +102,14 @@ export class MembershipChange {
     const { current } = this.#host.configurations;
     const problem = impossible({ voters, outgoing: [], learners });
     if (problem !== undefined) return problem;
-    if (voters.length === 0) return 'a group without voters could never decide anything again';
-    if (!this.#host.mayDecide()) return 'this leader has not committed anything in its term yet: ask again';
-    if (this.#waiting !== undefined) return 'another change waits for its learners to catch up';
-    if (isJoint(current)) return 'another change is in its joint phase';
-    if (!this.#isSettled) return 'the configuration in effect is not committed yet';
+    if (voters.length === 0) return 'a configuration needs at least one voter';
+    if (!this.#host.mayDecide()) return 'the leader has not committed in its term yet: retry';
+    if (this.#waiting !== undefined) return 'another membership change is waiting for its learners to catch up';
+    if (isJoint(current)) return 'another membership change is in its joint phase';
+    if (!this.#isSettled) return 'the current configuration is not committed yet';
     const strangers = voters.filter((member) => !isMember(current, member));
     if (strangers.length > 0) {
-      return `${describeMembers(strangers)} can't vote at once: add it as a learner first, so that it can catch up`;
+      return `${describeMembers(strangers)} cannot become a voter directly: add it as a learner first, so that it can catch up`;
     }
     return undefined;
   }
@@ -119,5 +118,60 @@ export class MembershipChange {
     const { current } = this.#host.configurations;
     const outgoing = sameMembers(voters, current.voters) ? [] : current.voters;
     this.#host.append({ voters, outgoing, learners });
+  }
+}
+
+const ROUNDS_MAX = 10;
+/** In election timeouts. */
+const SILENCE_MAX = 10;
+
+/**
+ * When may a learner vote? If it were far behind, the group would be short of one voter until it has caught up. So it is
+ * given rounds (Raft dissertation §4.2.1): a round replicates what the leader's log held when it began. Each is shorter
+ * than the one before as long as the learner is faster than the load; once one took less than an election timeout, the
+ * learner is close enough. After ten rounds it is too slow. One that makes no progress at all ends the attempt, too.
+ *
+ * Time is counted in ticks. Several learners make their rounds together: the slowest one counts.
+ */
+export class CatchUp {
+  readonly #electionTicks: number;
+  #round = 1;
+  #end: number;
+  #ticks = 0;
+  #match = 0;
+  #silence = 0;
+
+  constructor(logEnd: number, electionTicks: number) {
+    this.#end = logEnd;
+    this.#electionTicks = electionTicks;
+  }
+
+  tick(): void {
+    this.#ticks++;
+    this.#silence++;
+  }
+
+  /**
+   * @param match what the slowest learner has
+   * @param counted what counts of that: one that had the log before counts for nothing until it has it all again
+   * @returns what came of it, a sentence if it failed
+   */
+  check(match: number, counted: number, logEnd: number): 'pending' | 'caught-up' | { readonly failed: string } {
+    if (match > this.#match) {
+      this.#match = match;
+      this.#silence = 0;
+    }
+    if (counted < this.#end) {
+      if (this.#silence <= SILENCE_MAX * this.#electionTicks) return 'pending';
+      return { failed: `the new voters made no progress for ${SILENCE_MAX} election timeouts` };
+    }
+    if (this.#ticks < this.#electionTicks) return 'caught-up';
+    if (this.#round >= ROUNDS_MAX) {
+      return { failed: `the new voters did not catch up in ${ROUNDS_MAX} rounds: they are slower than the load` };
+    }
+    this.#round++;
+    this.#end = logEnd;
+    this.#ticks = 0;
+    return 'pending';
   }
 }

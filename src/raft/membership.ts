@@ -45,16 +45,16 @@ export function impossible({ voters, outgoing, learners }: Configuration): strin
   for (const [name, members] of Object.entries({ voters, outgoing, learners })) {
     for (const [i, member] of members.entries()) {
       if (!Number.isSafeInteger(member.id) || member.id < 1) {
-        return `${name}: node ids are whole numbers from 1 on, not ${member.id}`;
+        return `${name}: node ids must be positive integers, not ${member.id}`;
       }
       if (member.directory === '') return `${name}: node ${member.id} has no directory id`;
       if (members.findIndex(({ id }) => id === member.id) !== i) {
-        return `${name}: node ${member.id} appears twice; one node has one directory`;
+        return `${name}: node ${member.id} appears twice; a node can have only one directory`;
       }
     }
   }
   const both = learners.find((member) => includes(voters, member));
-  return both && `node ${both.id} can't be a voter and a learner`;
+  return both && `node ${both.id} cannot be both a voter and a learner`;
 }
 
 export function describeMembers(members: readonly Member[]): string {

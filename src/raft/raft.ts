@@ -111,7 +111,8 @@ export class Raft {
     if (lastEpoch > options.hardState.term) this.#outbox.setState({ ...options.hardState, term: lastEpoch, vote });
     this.#cursors = new Cursors(options.progress, options.countBy);
     const { self, log, uncleanRecovery } = options;
-    this.#abstention = new Abstention({ self, log, uncleanRecovery, outbox: this.#outbox, cursors: this.#cursors });
+    const allowsUnclean = (): boolean => uncleanRecovery === 'longest-log' || options.allowsUnclean?.() === true;
+    this.#abstention = new Abstention({ self, log, allowsUnclean, outbox: this.#outbox, cursors: this.#cursors });
     // Retention deletes committed records only.
     this.#highWatermark = Math.max(options.highWatermark, options.log.start);
     this.#follower = new Follower(this.#followerHost());
@@ -168,6 +169,11 @@ export class Raft {
   /** The leader's view of its followers; empty on any other node. */
   peers(): readonly PeerStatus[] {
     return this.#leadership?.peers ?? [];
+  }
+
+  /** In a group that has never held an election, the next tick starts one. As always, it begins with a pre-vote. */
+  hastenFirstElection(): void {
+    this.#roles.hastenFirstElection();
   }
 
   tick(): void {
@@ -246,14 +252,14 @@ export class Raft {
    */
   changeMembership(proposed: ProposedMembership): string | undefined {
     this.#output.assertWritesTaken();
-    if (this.#leadership === undefined) return 'this node does not lead the group: ask its leader';
+    if (this.#leadership === undefined) return 'this node is not the leader';
     return this.#leadership.changeMembership(proposed);
   }
 
   /** Leader: asks this voter to lead. @returns why it is refused, a sentence; undefined: it has begun */
   transferTo(target: Member): string | undefined {
     this.#output.assertWritesTaken();
-    if (this.#leadership === undefined) return 'this node does not lead the group: ask its leader';
+    if (this.#leadership === undefined) return 'this node is not the leader';
     return this.#leadership.transferTo(target);
   }
 

@@ -339,6 +339,7 @@ export class Replication {
     const { self, term, log, configurations } = this.#host;
     const { logStart } = log;
     const { offset, configuration } = configurations.committed;
+    const hiddenBelow = log.hiddenBelow?.(logStart) ?? 0;
     this.#host.send({
       type: 'reset',
       from: self,
@@ -347,6 +348,7 @@ export class Replication {
       logStart,
       prevEpoch: log.epochAt(logStart - 1),
       configuration: { offset: Math.min(offset, logStart - 1), configuration },
+      ...(hiddenBelow > 0 && { hiddenBelow }),
     });
   }
 

@@ -6,21 +6,30 @@
  *      ^                        │                        │                     │
  *      └── hears a leader of its term, or of a higher term; a majority refuses ┘
  *
- * The steps up are candidacies (candidacy.ts), by the clock of election.ts; how votes are given is in voter.ts, what a leader
+ * The steps up are candidacies (`Candidacy`), by the clock of election.ts; how votes are given is in `Voter`, what a leader
  * does in leadership.ts.
  */
 import type { Abstention } from './abstention.js';
-import { Candidacy } from './candidacy.js';
 import type { Configurations } from './configurations.js';
 import { ElectionTimer } from './election.js';
 import type { Follower } from './follower.js';
 import { invariant } from './invariant.js';
 import type { Leadership } from './leadership.js';
-import { isSoleVoter, sameMember } from './membership.js';
+import { isSoleVoter, isVoter, membersOf, sameMember } from './membership.js';
 import type { Outbox } from './outbox.js';
-import type { BallotResult } from './quorum.js';
-import type { LogView, Member, RaftOptions, Role, Sender, TimeoutNow, VoteReply, VoteRequest } from './types.js';
-import { Voter } from './voter.js';
+import { Ballot, type BallotResult } from './quorum.js';
+import type {
+  Configuration,
+  LogView,
+  Member,
+  Message,
+  RaftOptions,
+  Role,
+  Sender,
+  TimeoutNow,
+  VoteReply,
+  VoteRequest,
+} from './types.js';
 
 export interface RolesHost {
   readonly self: Sender;
@@ -75,6 +84,11 @@ export class Roles {
   /** Nobody has to be waited for: nobody else votes. */
   start(): void {
     if (this.#isAlone) this.#leadAlone();
+  }
+
+  /** @see Raft.hastenFirstElection */
+  hastenFirstElection(): void {
+    if (this.#host.outbox.term === 0) this.#timer.expire();
   }
 
   /** The election clock; a leader has clocks of its own. */
@@ -232,5 +246,103 @@ export class Roles {
     this.#leadership = this.#host.lead();
     // Tells everybody who leads, and starts the conflict search beside the write of the leader-change batch.
     this.#leadership.replicate();
+  }
+}
+
+interface CandidacyParts {
+  readonly self: Sender;
+  readonly configuration: Configuration;
+  readonly log: LogView;
+  /** Of the leadership that is asked for. */
+  readonly term: number;
+  /** Highest term led, for voters that forgot. */
+  readonly led: number;
+  /** The leader told us to. */
+  readonly transfer: boolean;
+  send(message: Message): void;
+}
+
+/**
+ * What a node does to be elected, in two steps: it asks who would vote for it, in the term that it would have, without raising
+ * anybody's (pre-candidate; dissertation §9.6), and then it asks for the votes of its new term (candidate). Each step is a
+ * candidacy of its own, and ends when a majority has granted or refused, when a leader speaks, or when the clock runs out.
+ */
+class Candidacy {
+  readonly role: 'pre-candidate' | 'candidate';
+  readonly #term: number;
+  readonly #ballot: Ballot;
+  /** Somebody who forgot has voted by its log: whoever wins with that may lack what was committed. */
+  hasUncleanVote = false;
+
+  /** Asks every other voter. */
+  constructor(type: VoteRequest['type'], parts: CandidacyParts) {
+    const { self, configuration, log, term, led, transfer } = parts;
+    this.role = type === 'pre-vote' ? 'pre-candidate' : 'candidate';
+    this.#term = term;
+    this.#ballot = new Ballot(configuration);
+    const { lastEpoch, end } = log;
+    for (const to of membersOf(configuration)) {
+      if (sameMember(to, self) || !isVoter(configuration, to)) continue;
+      parts.send({ type, from: self, to, term, lastEpoch, end, transfer, led });
+    }
+  }
+
+  count(voter: Member, granted: boolean): BallotResult {
+    this.#ballot.record(voter, granted);
+    return this.#ballot.result;
+  }
+
+  /** An answer to an earlier question says nothing about this one. */
+  onReply({ type, term, from, granted, unclean }: VoteReply): BallotResult {
+    const isAnswer = (type === 'pre-vote-reply') === (this.role === 'pre-candidate');
+    if (!isAnswer || (granted && term !== this.#term)) return 'pending';
+    if (unclean) this.hasUncleanVote = true;
+    return this.count(from, granted);
+  }
+}
+
+/**
+ * Whom this node votes for. One vote per term, durable before it is told (outbox.ts), for a candidate that holds everything
+ * that may be committed, as far as this node can know (abstention.ts).
+ */
+export class Voter {
+  readonly #outbox: Outbox;
+  readonly #abstention: Abstention;
+  /** Whom the vote of this term went to. Unknown after a restart, and then it is given to nobody again. */
+  #votedFor: Member | undefined;
+
+  constructor(outbox: Outbox, abstention: Abstention) {
+    this.#outbox = outbox;
+    this.#abstention = abstention;
+  }
+
+  /** Enters a term without a vote. */
+  enter(term: number): void {
+    this.#outbox.setState({ ...this.#outbox.state, term, vote: 0 });
+    this.#votedFor = undefined;
+  }
+
+  /** Enters the next term with a vote for ourselves. */
+  campaign(self: Member): void {
+    this.#outbox.setState({ ...this.#outbox.state, term: this.#outbox.term + 1, vote: self.id });
+    this.#votedFor = self;
+  }
+
+  /** A pre-vote is for the term asked for, which may be the present one, and binds to nothing. */
+  wouldVote(request: VoteRequest, hasLeader: boolean): boolean {
+    if (!this.#abstention.approves(request)) return false;
+    return request.term > this.#outbox.term || this.#isFreeFor(request.from, hasLeader);
+  }
+
+  vote(request: VoteRequest, hasLeader: boolean): boolean {
+    if (!this.#isFreeFor(request.from, hasLeader) || !this.#abstention.approves(request)) return false;
+    this.#outbox.setState({ ...this.#outbox.state, vote: request.from.id });
+    this.#votedFor = request.from;
+    return true;
+  }
+
+  #isFreeFor(candidate: Member, hasLeader: boolean): boolean {
+    if (this.#outbox.vote === 0) return !hasLeader;
+    return this.#votedFor !== undefined && sameMember(this.#votedFor, candidate);
   }
 }

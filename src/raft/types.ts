@@ -104,6 +104,8 @@ export interface LogView {
    * they have to be read from the disk first, and `Raft.accepted` follows when they are there; or they are damaged.
    */
   span(start: number, maxBytes: number): LogSpan | undefined;
+  /** How many batches below an offset are hidden from clients; a reset tells the follower. Default: none. */
+  hiddenBelow?(offset: number): number;
 }
 
 /** A batch as an append message names it, in offset order without gaps. */
@@ -216,6 +218,8 @@ export interface ResetRequest extends MessageBase {
   readonly prevEpoch: number;
   /** The last one that is committed; its offset is below logStart here, wherever it stands in the leader's log. */
   readonly configuration: LoggedConfiguration;
+  /** Hidden batches below logStart. Missing: none. */
+  readonly hiddenBelow?: number;
 }
 
 /** The leader hands over: campaign at once, whatever the clock says. */
@@ -246,6 +250,7 @@ export type LogWrite =
       readonly logStart: number;
       readonly prevEpoch: number;
       readonly configuration: LoggedConfiguration;
+      readonly hiddenBelow?: number | undefined;
     }
   /** Store the batches of `message` from `from` on, where one begins, or an empty one is to be cut. */
   | { readonly type: 'append'; readonly message: AppendRequest; readonly from: number }
@@ -359,6 +364,8 @@ export interface RaftOptions {
   readonly countBy: 'durable' | 'written';
   /** 'longest-log': forgetful replicas may elect by their logs. An operator's word from the start, which may lose records. */
   readonly uncleanRecovery: 'never' | 'longest-log';
+  /** While this returns true, the replica acts as with `uncleanRecovery: 'longest-log'`. */
+  readonly allowsUnclean?: (() => boolean) | undefined;
   /** Heartbeats are sent every this many ticks. */
   readonly heartbeatTicks: number;
   /** Elections start after a random number of ticks in [electionTicks, 2 × electionTicks). */

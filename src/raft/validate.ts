@@ -12,24 +12,22 @@ export function validate(options: RaftOptions): void {
   const integers = { heartbeatTicks, electionTicks, maxInflightMessages: options.maxInflightMessages };
   const bytes = { maxInflightBytes: options.maxInflightBytes, maxAppendBytes: options.maxAppendBytes };
   for (const [name, value] of Object.entries({ ...integers, ...bytes })) {
-    if (!Number.isSafeInteger(value) || value < 1) refuse(`${name} is ${value}; it must be a whole number from 1 on`);
+    if (!Number.isSafeInteger(value) || value < 1) refuse(`${name} is ${value}; it must be a positive integer`);
   }
-  if (!Number.isSafeInteger(self.id) || self.id < 1) refuse(`node ids are whole numbers from 1 on, not ${self.id}`);
+  if (!Number.isSafeInteger(self.id) || self.id < 1) refuse(`node ids must be positive integers, not ${self.id}`);
   if (self.directory === '') {
-    refuse(`node ${self.id} has no directory id: without one, an emptied disk would vote again as if it were this one`);
+    refuse(`node ${self.id} has no directory id: without one, a replaced disk could vote as the old one`);
   }
   if (self.incarnation === '') {
-    refuse(`node ${self.id} has no incarnation id: acknowledgements of its last run would count for this one`);
+    refuse(`node ${self.id} has no incarnation id: acknowledgements from its previous run would count for this one`);
   }
   if (options.countBy !== 'durable' && options.countBy !== 'written') {
-    refuse(`countBy is ${String(options.countBy)}: what counts for a commit is what is durable, or what is written`);
+    refuse(`countBy is ${String(options.countBy)}: expected 'durable' or 'written'`);
   }
   if (options.uncleanRecovery !== 'never' && options.uncleanRecovery !== 'longest-log') {
-    refuse(
-      `uncleanRecovery is ${String(options.uncleanRecovery)}: only 'longest-log' lets replicas that forgot elect by their logs`,
-    );
+    refuse(`uncleanRecovery is ${String(options.uncleanRecovery)}: expected 'never' or 'longest-log'`);
   }
-  if (configurations.length === 0) refuse('no configuration; a replica that knows none is given an empty founding one');
+  if (configurations.length === 0) refuse('no configuration; pass an empty initial one if none is known');
   if (electionTicks <= 2 * heartbeatTicks) {
     refuse(
       `electionTicks ${electionTicks} must be more than twice heartbeatTicks ${heartbeatTicks}: ` +
@@ -40,7 +38,7 @@ export function validate(options: RaftOptions): void {
     refuse(`maxAppendBytes ${options.maxAppendBytes} exceeds maxInflightBytes ${options.maxInflightBytes}`);
   }
   const contradict = (reason: string): never => {
-    throw new RaftInvariantError(`state found at start: ${reason}`);
+    throw new RaftInvariantError(`invalid state at start: ${reason}`);
   };
   if (!(progress.durable <= progress.written && progress.written <= log.end)) {
     contradict(`durable ${progress.durable} ≤ written ${progress.written} ≤ log end ${log.end} does not hold`);
@@ -49,7 +47,7 @@ export function validate(options: RaftOptions): void {
     contradict(`the log ends at ${log.end}, below its high watermark ${highWatermark}: committed records are missing`);
   }
   if (configurations[0]!.offset > Math.max(highWatermark, log.start)) {
-    contradict('the first configuration may not be committed, and nothing says which one was in effect before it');
+    contradict('the first configuration may be uncommitted, and the previous one is unknown');
   }
   let before = -2;
   for (const { offset, configuration } of configurations) {
@@ -63,7 +61,7 @@ export function validate(options: RaftOptions): void {
   if (!Number.isSafeInteger(hardState.vote) || hardState.vote < 0) contradict(`vote ${hardState.vote}`);
   const { forgot = 0 } = hardState;
   if (!Number.isSafeInteger(forgot) || forgot < 0 || forgot > hardState.term) {
-    contradict(`it forgot in term ${forgot}, but never was beyond term ${hardState.term}`);
+    contradict(`data loss is recorded for term ${forgot}, but the current term is ${hardState.term}`);
   }
   if (!Number.isSafeInteger(hardState.term) || hardState.term < 0) contradict(`term ${hardState.term}`);
 }
@@ -80,7 +78,7 @@ export function malformed(message: Message): string | undefined {
   if (message.term < 1) return `${message.type}: term ${message.term} is below 1`;
   if (message.type === 'append') return malformedAppend(message);
   if (message.type === 'reset' && message.configuration.offset >= message.logStart) {
-    return `reset: the configuration stands at ${message.configuration.offset}, not below log start ${message.logStart}`;
+    return `reset: the configuration is at offset ${message.configuration.offset}, not below log start ${message.logStart}`;
   }
   if (message.type === 'append-reply' && message.durable > message.written) {
     return `append-reply: durable ${message.durable} is above written ${message.written}`;
@@ -89,7 +87,7 @@ export function malformed(message: Message): string | undefined {
 }
 
 function malformedAppend({ term, start, end, prevEpoch, batches }: AppendRequest): string | undefined {
-  if (start < 0 || end < start) return `append: [${start}, ${end}) is no range`;
+  if (start < 0 || end < start) return `append: [${start}, ${end}) is not a valid range`;
   if (prevEpoch > term) return `append: previous epoch ${prevEpoch} is above term ${term}`;
   let offset = start;
   let epoch = prevEpoch;

@@ -81,7 +81,7 @@ export class BatchBuilder {
     if (!Number.isInteger(timestamp) || timestamp < -1 || timestamp > MAX_TIMESTAMP) {
       throw new VarveError(
         'INVALID_ARGUMENT',
-        `record timestamp ${timestamp}: give whole milliseconds since the epoch`,
+        `invalid record timestamp ${timestamp}: expected integer milliseconds since the epoch`,
       );
     }
     const count = this.#count;
@@ -214,7 +214,7 @@ export class BatchBuilder {
     const buf = this.#buf;
     const end = this.#pos;
     if (this.#count === 0 || buf === undefined) {
-      throw new VarveError('INVALID_ARGUMENT', 'a record batch without records cannot be finished: append one first');
+      throw new VarveError('INVALID_ARGUMENT', 'cannot finish an empty record batch: append a record first');
     }
     if (producer !== undefined) checkBatchProducer(producer);
     const transactional = producer?.transactional ? TRANSACTIONAL_BIT : 0;
@@ -253,7 +253,10 @@ export class BatchBuilder {
 
   #grow(needed: number): Buffer {
     if (needed > MAX_BYTES) {
-      throw new VarveError('INVALID_ARGUMENT', `a record batch of ${needed} bytes: the format ends at ${MAX_BYTES}`);
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `a record batch of ${needed} bytes exceeds the format's limit of ${MAX_BYTES}`,
+      );
     }
     const old = this.#buf;
     let size = old === undefined ? this.#initialBytes : 2 * old.length;
@@ -272,7 +275,10 @@ export class BatchBuilder {
 function lengthOf(bytes: Bytes, what: string): number {
   if (typeof bytes === 'string' || bytes instanceof Uint8Array) return bytes.length;
   if (bytes == null) return -1;
-  throw new VarveError('INVALID_ARGUMENT', `record ${what}: give a Uint8Array, a string or null, not ${typeof bytes}`);
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid record ${what}: expected a Uint8Array, a string or null, not ${typeof bytes}`,
+  );
 }
 
 /** @returns bytes written; for a string that is not ASCII this differs from its length, and less than all may be written */
@@ -296,13 +302,19 @@ function writeBytes(buf: Buffer, pos: number, bytes: Uint8Array | string, size: 
 
 function sizeOfHeaders(headers: readonly Header[]): number {
   if (!Array.isArray(headers)) {
-    throw new VarveError('INVALID_ARGUMENT', `record headers ${shown(headers)}: give an array of { key, value }`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid record headers ${shown(headers)}: expected an array of { key, value }`,
+    );
   }
   let size = sizeOfVarint(headers.length);
   for (const header of headers as readonly Header[]) {
     const { key, value } = header ?? {};
     if (typeof key !== 'string' || !(value === null || value instanceof Uint8Array)) {
-      throw new VarveError('INVALID_ARGUMENT', 'record header: the key is a string, the value a Uint8Array or null');
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        'invalid record header: the key must be a string, the value a Uint8Array or null',
+      );
     }
     const keySize = Buffer.byteLength(key);
     size += sizeOfVarint(keySize) + keySize;

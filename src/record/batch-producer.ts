@@ -33,13 +33,16 @@ export function checkBatchProducer(producer: BatchProducer): void {
   checkNumber('producerEpoch', producerEpoch, MAX_INT16);
   checkNumber('baseSequence', baseSequence, MAX_INT32);
   if (transactional === undefined || typeof transactional === 'boolean') return;
-  throw new VarveError('INVALID_ARGUMENT', `transactional ${shown(transactional)}: give true or false`);
+  throw new VarveError('INVALID_ARGUMENT', `invalid transactional ${shown(transactional)}: expected true or false`);
 }
 
 function checkNumber(name: string, value: unknown, max: number): void {
   if (Number.isInteger(value) && (value as number) >= 0 && (value as number) <= max) return;
-  const all = 'a batch of an idempotent producer has producerId, producerEpoch and baseSequence';
-  throw new VarveError('INVALID_ARGUMENT', `${name} ${shown(value)}: give a whole number from 0 to ${max}; ${all}`);
+  const all = 'an idempotent batch needs producerId, producerEpoch and baseSequence';
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid ${name} ${shown(value)}: expected an integer from 0 to ${max}; ${all}`,
+  );
 }
 
 /** The sequence `count` after this one; they wrap at 2^31 − 1. */

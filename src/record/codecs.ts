@@ -6,12 +6,11 @@
  * format tells the size (snappy, lz4, zstd), and while the output streams where it doesn't (gzip).
  *
  * Errors of decompression: UNSUPPORTED_CODEC (the bytes do not decompress), BATCH_TOO_LARGE (over the limits).
- * The synchronous forms are there where the library has them: zstd has one from Node.js 22.15 on.
  */
 import { promisify } from 'node:util';
 import * as zlib from 'node:zlib';
-import * as zstdAddon from '@mongodb-js/zstd';
 import { VarveError } from '../errors.js';
+import { checkCodecPackage, loadZstd } from './codec-packages.js';
 import { compressLz4Frame, compressLz4FrameSync, decompressLz4Frame, decompressLz4FrameSync } from './lz4-frame.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 import {
@@ -26,8 +25,8 @@ import { checkZstdFrame } from './zstd-frame.js';
 export interface Codec {
   compress(plain: Buffer): Promise<Buffer>;
   decompress(packed: Buffer, limits: DecompressionLimits): Promise<Buffer>;
-  compressSync?(plain: Buffer): Buffer;
-  decompressSync?(packed: Buffer, limits: DecompressionLimits): Buffer;
+  compressSync(plain: Buffer): Buffer;
+  decompressSync(packed: Buffer, limits: DecompressionLimits): Buffer;
 }
 
 /** Zstandard's own default: beyond it time grows much faster than the gain. */
@@ -121,27 +120,50 @@ function nodeZstd(library: NodeZstd): Codec {
   };
 }
 
-const addonZstd: Codec = {
-  compress: (plain) => zstdAddon.compress(plain, ZSTD_LEVEL),
-  decompress: async (packed, limits) => {
-    checkZstdFrame(packed, limits);
-    const plain = await zstdAddon.decompress(packed).catch((cause) => zlibFailed('zstd', packed, limits, cause));
+function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
+  const encoder = library && new library.Encoder(ZSTD_LEVEL);
+  const decoder = library && new library.Decoder();
+  // The library takes no bound; `checkZstdFrame` keeps the output within one block of it.
+  const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
     if (plain.length > boundBytes) throw outputTooLarge('zstd', packed.length, boundBytes);
     return plain;
-  },
-};
+  };
+  return {
+    compress: (plain) => encoder.encode(plain),
+    compressSync: (plain) => encoder.encodeSync(plain),
+    decompress: async (packed, limits) => {
+      checkZstdFrame(packed, limits);
+      const plain = await decoder.decode(packed).catch((cause) => zlibFailed('zstd', packed, limits, cause));
+      return bounded(plain, packed, limits);
+    },
+    decompressSync: (packed, limits) => {
+      checkZstdFrame(packed, limits);
+      let plain: Buffer;
+      try {
+        plain = decoder.decodeSync(packed);
+      } catch (cause) {
+        return zlibFailed('zstd', packed, limits, cause);
+      }
+      return bounded(plain, packed, limits);
+    },
+  };
+}
 
-const zstd = 'zstdCompress' in zlib ? nodeZstd(zlib as unknown as NodeZstd) : addonZstd;
+const zstd = 'zstdCompress' in zlib ? nodeZstd(zlib as unknown as NodeZstd) : addonZstd(loadZstd());
 
 const CODECS: { readonly [name in Compression]: Codec } = Object.freeze({ none, gzip, snappy, lz4, zstd });
 
-/** @throws VarveError INVALID_ARGUMENT for any other name: callers without types can pass one */
+/**
+ * @throws VarveError INVALID_ARGUMENT for any other name: callers without types can pass one; UNSUPPORTED_PLATFORM if the codec's
+ * package does not load
+ */
 export function codecFor(compression: Compression): Codec {
   if (!Object.hasOwn(CODECS, compression)) {
     const names = Object.keys(CODECS).join(', ');
     throw new VarveError('INVALID_ARGUMENT', `compression ${JSON.stringify(compression)}: give one of ${names}`);
   }
+  checkCodecPackage(compression);
   return CODECS[compression];
 }
 
@@ -150,6 +172,6 @@ const COMPRESSED_HERE_BYTES = 4096;
 
 /** What is short, here and now; the rest on another thread. */
 export async function compress(codec: Codec, plain: Buffer): Promise<Buffer> {
-  if (codec.compressSync !== undefined && plain.length <= COMPRESSED_HERE_BYTES) return codec.compressSync(plain);
+  if (plain.length <= COMPRESSED_HERE_BYTES) return codec.compressSync(plain);
   return codec.compress(plain);
 }

@@ -9,12 +9,25 @@
  *   +-------------+--------+  +-----------------------------------+
  *
  * Kafka's types are 0 (abort) to 6; ours start at 1000, so that tools never mistake one for the other.
+ *
+ * In a topic with dense offsets, the record has a stamp: a header "varve.hidden" whose value (i64) is the number of stamped
+ * batches before it (src/journal/hidden-batches.ts).
  */
 import { VarveError } from '../errors.js';
 import { BatchBuilder } from './batch-builder.js';
 import { withNewCrc } from './batch-header.js';
 import { forEachRecord } from './decode.js';
-import { ATTRIBUTES_AT, CONTROL_BIT, isControlAt, stampBatch } from './record-batch.js';
+import {
+  ATTRIBUTES_AT,
+  baseOffsetAt,
+  CONTROL_BIT,
+  hasProducerAt,
+  isControlAt,
+  stampBatch,
+  writeInt64,
+} from './record-batch.js';
+import { readHeaders } from './record-visitor.js';
+import type { Header } from './types.js';
 
 /** Control batch types of ours. */
 export const ControlKind = {
@@ -29,6 +42,8 @@ export type ControlKind = (typeof ControlKind)[keyof typeof ControlKind];
 
 const KEY_BYTES = 4;
 const VERSION = 0;
+const STAMP_KEY = 'varve.hidden';
+const INT64_BYTES = 8;
 
 export interface ControlRecord {
   readonly offset: number;
@@ -36,21 +51,27 @@ export interface ControlRecord {
   /** ControlKind for ours; anything for batches that other programs wrote. */
   readonly type: number;
   readonly value: Buffer;
+  /** Of a hidden batch. */
+  readonly stamp?: number;
+  /** Other than the stamp, if it has any. */
+  readonly headers?: readonly Header[];
 }
 
-/** A whole control batch, stamped. */
+/** A whole control batch with its offset and epoch. @param stamp hides it from clients */
 export function encodeControlBatch(
   type: number,
   value: Uint8Array,
   baseOffset: number,
   epoch: number,
   timestamp: number,
+  stamp?: number,
+  headers: readonly Header[] = [],
 ): Buffer {
   const key = Buffer.alloc(KEY_BYTES);
   key.writeInt16BE(VERSION, 0);
   key.writeInt16BE(type, 2);
   const builder = new BatchBuilder({ initialBytes: 128 + value.length });
-  builder.append(timestamp, key, value);
+  builder.append(timestamp, key, value, stamp === undefined ? headers : [int64Header(STAMP_KEY, stamp), ...headers]);
   const batch = builder.finish();
   batch.writeInt16BE(CONTROL_BIT, ATTRIBUTES_AT);
   stampBatch(batch, 0, baseOffset, epoch);
@@ -63,12 +84,19 @@ export function encodeControlBatch(
  */
 export function decodeControlBatch(buf: Buffer, pos = 0, limit = buf.length): ControlRecord {
   const found: ControlRecord[] = [];
-  forEachRecord(buf, pos, limit, (offset, timestamp, bytes, keyStart, keyLength, valueStart, valueLength) => {
+  forEachRecord(buf, pos, limit, (offset, timestamp, bytes, keyStart, keyLength, valueStart, valueLength, ...at) => {
     if (keyLength < KEY_BYTES || bytes.readInt16BE(keyStart) !== VERSION) {
       throw corrupt(pos, 'its key is not two 16-bit numbers, the first of them 0');
     }
     const value = bytes.subarray(valueStart, valueStart + Math.max(0, valueLength));
-    found.push({ offset, timestamp, type: bytes.readInt16BE(keyStart + 2), value });
+    const headers = readHeaders(bytes, ...at);
+    const stamp = int64Of(headers, STAMP_KEY);
+    const others = headers.filter(({ key }) => key !== STAMP_KEY);
+    found.push({
+      ...{ offset, timestamp, type: bytes.readInt16BE(keyStart + 2), value },
+      ...(stamp !== undefined && { stamp }),
+      ...(others.length > 0 && { headers: others }),
+    });
   });
   if (!isControlAt(buf, pos)) throw corrupt(pos, 'the control bit is not set');
   const [record] = found;
@@ -76,6 +104,45 @@ export function decodeControlBatch(buf: Buffer, pos = 0, limit = buf.length): Co
   return record;
 }
 
+/** The stamp of the batch at `pos`; undefined if it is not a hidden control batch. */
+export function stampAt(buf: Buffer, pos: number): number | undefined {
+  if (!isControlAt(buf, pos) || hasProducerAt(buf, pos)) return undefined;
+  try {
+    return decodeControlBatch(buf, pos).stamp;
+  } catch {
+    // Another program wrote it in its own way.
+    return undefined;
+  }
+}
+
+export function int64Header(key: string, number: number): Header {
+  const value = Buffer.alloc(INT64_BYTES);
+  writeInt64(value, 0, number);
+  return { key, value };
+}
+
+export function int64Of(headers: readonly Header[] | undefined, key: string): number | undefined {
+  const value = headers?.find((header) => header.key === key)?.value;
+  return value?.length === INT64_BYTES ? Number(Buffer.from(value).readBigInt64BE()) : undefined;
+}
+
 function corrupt(pos: number, what: string): VarveError {
   return new VarveError('CORRUPT_BATCH', `control batch at position ${pos}: ${what}`);
+}
+
+/** The log start that the control batch at `position` asks for; undefined if it asks for something else. */
+export function decodeLogStart(bytes: Buffer, position: number): number | undefined {
+  const { type, value } = decodeControlBatch(bytes, position);
+  if (type !== ControlKind.LogStart || value.length !== 8) return undefined;
+  return Number(value.readBigInt64BE());
+}
+
+/** Whether the batch at `pos` moves the log start to its own offset. */
+export function deletesAllBefore(buf: Buffer, pos: number): boolean {
+  try {
+    return isControlAt(buf, pos) && decodeLogStart(buf, pos) === baseOffsetAt(buf, pos);
+  } catch {
+    // Another program wrote it in its own way.
+    return false;
+  }
 }

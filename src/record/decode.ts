@@ -1,8 +1,8 @@
 /**
  * Record batches back into records.
  *
- *   forEachRecord / decodeBatch             synchronous: uncompressed batches, and codecs whose library is synchronous
- *   forEachRecordAsync / decodeBatchAsync   every codec; decompression runs off the event loop
+ *   forEachRecord / decodeBatch             synchronous
+ *   forEachRecordAsync / decodeBatchAsync   decompression runs off the event loop
  *
  * The bytes may come from anybody: every length is checked before it is used, decompression is bounded (limits.ts), and
  * whatever is wrong is CORRUPT_BATCH, UNSUPPORTED_CODEC or BATCH_TOO_LARGE. The CRC is not checked here unless asked
@@ -48,7 +48,6 @@ interface Section {
 /**
  * Visits the records of the batch at `pos`.
  * @returns the position after the batch
- * @throws VarveError INVALID_ARGUMENT when the batch's codec has no synchronous decompression here
  */
 export function forEachRecord(
   bytes: Uint8Array,
@@ -64,7 +63,7 @@ export function forEachRecord(
   return pos + size;
 }
 
-/** As `forEachRecord`, for every codec. */
+/** As `forEachRecord`, but decompresses off the event loop. */
 export async function forEachRecordAsync(
   bytes: Uint8Array,
   pos: number,
@@ -79,10 +78,7 @@ export async function forEachRecordAsync(
   return pos + size;
 }
 
-/**
- * All records of the batch at `pos`.
- * @throws VarveError INVALID_ARGUMENT when the batch's codec has no synchronous decompression here
- */
+/** All records of the batch at `pos`. */
 export function decodeBatch(
   bytes: Uint8Array,
   pos = 0,
@@ -94,7 +90,7 @@ export function decodeBatch(
   return records;
 }
 
-/** As `decodeBatch`, for every codec. */
+/** As `decodeBatch`, but decompresses off the event loop. */
 export async function decodeBatchAsync(
   bytes: Uint8Array,
   pos = 0,
@@ -106,16 +102,10 @@ export async function decodeBatchAsync(
   return records;
 }
 
-/** True when `decodeBatch` can decode the batch at `pos`, where a whole header lies. */
-export function isSyncDecodable(buf: Buffer, pos: number): boolean {
-  const compression = compressionOf(codecAt(buf, pos));
-  return compression === 'none' || (compression !== undefined && codecFor(compression).decompressSync !== undefined);
-}
-
 /** @throws VarveError INVALID_ARGUMENT */
 function given(bytes: Uint8Array): Buffer {
   if (bytes instanceof Uint8Array) return asBuffer(bytes);
-  throw new VarveError('INVALID_ARGUMENT', `bytes ${shown(bytes)}: give a Uint8Array of record batches`);
+  throw new VarveError('INVALID_ARGUMENT', `invalid bytes ${shown(bytes)}: expected a Uint8Array of record batches`);
 }
 
 function collector(records: Record[]): RecordVisitor {
@@ -155,15 +145,8 @@ function checkBatch(buf: Buffer, pos: number, limit: number, options: DecodeOpti
 function sectionSync(buf: Buffer, pos: number, size: number, options: DecodeOptions): Section {
   const compression = compressionOf(codecAt(buf, pos))!;
   if (compression === 'none') return plainSection(buf, pos, size, options);
-  const codec = codecFor(compression);
-  if (codec.decompressSync === undefined) {
-    throw new VarveError(
-      'INVALID_ARGUMENT',
-      `record batch at position ${pos}: ${compression} cannot be decompressed synchronously on this Node.js; use decodeBatchAsync`,
-    );
-  }
   const packed = buf.subarray(pos + BATCH_HEADER_BYTES, pos + size);
-  const bytes = codec.decompressSync(packed, limitsOf(options.limits));
+  const bytes = codecFor(compression).decompressSync(packed, limitsOf(options.limits));
   return { bytes, start: 0, end: bytes.length };
 }
 

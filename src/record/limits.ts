@@ -39,7 +39,10 @@ export function limitsOf(given: Partial<DecompressionLimits> | undefined): Decom
   // Nothing is larger than what is no number.
   const wrong = Object.entries(limits).find(([, value]) => !(value >= 0));
   if (wrong === undefined) return limits;
-  throw new VarveError('INVALID_ARGUMENT', `limits: ${wrong[0]} ${shown(wrong[1])}: give a number from 0`);
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `limits: invalid ${wrong[0]} ${shown(wrong[1])}: expected a non-negative number`,
+  );
 }
 
 /** The largest record batch that readers accept, whoever wrote it (maxBatchBytes may be lower). */
@@ -53,11 +56,11 @@ export function outputBoundBytes(limits: DecompressionLimits, packedBytes: numbe
 export function outputTooLarge(compression: Compression, packedBytes: number, boundBytes: number): VarveError {
   return new VarveError(
     'BATCH_TOO_LARGE',
-    `${compression}: ${packedBytes} bytes of records would decompress to more than the ${boundBytes} allowed; raise the decompression limits if the producer is to be trusted`,
+    `${compression}: ${packedBytes} bytes of records would decompress to more than the ${boundBytes} allowed; raise the decompression limits if the producer is trusted`,
   );
 }
 
 export function undecodable(compression: Compression, what: string, cause?: unknown): VarveError {
   const options = cause === undefined ? undefined : { cause };
-  return new VarveError('UNSUPPORTED_CODEC', `${compression}: the records do not decompress: ${what}`, options);
+  return new VarveError('UNSUPPORTED_CODEC', `${compression}: cannot decompress the records: ${what}`, options);
 }

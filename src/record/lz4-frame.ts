@@ -13,7 +13,7 @@
  * The blocks are framed here, since the library's own frame decoder takes no bound for its output. Its block functions
  * put a u32 in front of a block: the size of the output, which on reading is the most it will write.
  */
-import lz4 from 'lz4-napi';
+import { lz4 } from './codec-packages.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 import { xxhash32 } from './xxhash32.js';
 
@@ -134,7 +134,7 @@ class FrameReader {
   constructor(packed: Buffer, limits: DecompressionLimits) {
     this.#packed = packed;
     this.#boundBytes = outputBoundBytes(limits, packed.length);
-    if (packed.length < 7 || packed.readUInt32LE(0) !== MAGIC) throw undecodable('lz4', 'no LZ4 frame begins here');
+    if (packed.length < 7 || packed.readUInt32LE(0) !== MAGIC) throw undecodable('lz4', 'not an LZ4 frame');
     const flags = packed[4]!;
     const blockDescriptor = packed[5]!;
     const blockBytes = BLOCK_BYTES.get(blockDescriptor >> 4);
@@ -172,7 +172,7 @@ class FrameReader {
     const stored = word >= STORED_BIT;
     const size = stored ? word - STORED_BIT : word;
     if (size > this.#blockBytes)
-      throw undecodable('lz4', `a block of ${size} bytes, the frame says ${this.#blockBytes}`);
+      throw undecodable('lz4', `a block has ${size} bytes, but the frame's limit is ${this.#blockBytes}`);
     const start = this.#pos;
     const end = start + size;
     this.#need(start, size);
@@ -214,7 +214,7 @@ class FrameReader {
   finish(): Buffer {
     const plain = this.#output.length === 1 ? this.#output[0]! : Buffer.concat(this.#output);
     if (this.#contentBytes !== undefined && plain.length !== this.#contentBytes) {
-      throw undecodable('lz4', `${plain.length} bytes, the frame says ${this.#contentBytes}`);
+      throw undecodable('lz4', `${plain.length} bytes, but the frame declares ${this.#contentBytes}`);
     }
     if ((this.#flags & CONTENT_CHECKSUM_BIT) !== 0) {
       this.#need(this.#pos, 4);
@@ -237,11 +237,11 @@ class FrameReader {
 
   #need(pos: number, bytes: number): void {
     if (pos + bytes > this.#packed.length)
-      throw undecodable('lz4', `the frame is cut off after ${this.#packed.length} bytes`);
+      throw undecodable('lz4', `the frame is truncated after ${this.#packed.length} bytes`);
   }
 
   #overflow(cause?: unknown): Error {
     if (this.#contentBytes === undefined) return outputTooLarge('lz4', this.#packed.length, this.#boundBytes);
-    return undecodable('lz4', `more than the ${this.#contentBytes} bytes that the frame says`, cause);
+    return undecodable('lz4', `more than the ${this.#contentBytes} bytes that the frame declares`, cause);
   }
 }

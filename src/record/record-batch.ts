@@ -65,6 +65,7 @@ const TWO_32 = 0x1_0000_0000;
 /** High halves of ±2^53. */
 const HIGH_LIMIT = 0x20_0000;
 
+/** The fields of a record batch's header. */
 export interface BatchHeader {
   readonly baseOffset: number;
   readonly lastOffset: number;
@@ -95,7 +96,7 @@ export function readBatchHeader(buf: Buffer, pos: number): BatchHeader {
   if (pos < 0 || pos + BATCH_HEADER_BYTES > buf.length) {
     throw new VarveError(
       'CORRUPT_BATCH',
-      `record batch at position ${pos}: a header takes ${BATCH_HEADER_BYTES} bytes, ${Math.max(0, buf.length - pos)} are there`,
+      `record batch at position ${pos}: a header needs ${BATCH_HEADER_BYTES} bytes, but only ${Math.max(0, buf.length - pos)} remain`,
     );
   }
   const attributes = attributesAt(buf, pos);

@@ -60,7 +60,7 @@ export function visitRecords(
 ): void {
   const count = recordCountAt(header, headerPos);
   if (count < 0 || count * MIN_RECORD_BYTES > end - start) {
-    throw corrupt(start, `${count} records cannot lie in ${end - start} bytes`);
+    throw corrupt(start, `${count} records cannot fit in ${end - start} bytes`);
   }
   const baseOffset = baseOffsetAt(header, headerPos);
   const lastOffsetDelta = lastOffsetDeltaAt(header, headerPos);
@@ -75,7 +75,7 @@ export function visitRecords(
     const length = reader.next();
     const recordEnd = reader.pos + length;
     if (length < MIN_RECORD_BYTES - 1 || recordEnd > end) {
-      throw corrupt(recordStart, `record ${i} of ${count} is ${length} bytes long, ${end - reader.pos} are there`);
+      throw corrupt(recordStart, `record ${i} of ${count} declares ${length} bytes, but ${end - reader.pos} remain`);
     }
     reader.pos++; // attributes: none are defined
     const timestampDelta = reader.next();
@@ -84,12 +84,12 @@ export function visitRecords(
     if (offsetDelta <= previousDelta || offsetDelta > lastOffsetDelta) {
       throw corrupt(
         recordStart,
-        `record ${i} of ${count} has offset delta ${offsetDelta} after ${previousDelta}; the last is to be ${lastOffsetDelta}`,
+        `record ${i} of ${count} has offset delta ${offsetDelta} after ${previousDelta}; the last offset delta is ${lastOffsetDelta}`,
       );
     }
     previousDelta = offsetDelta;
     if (!Number.isSafeInteger(timestamp))
-      throw corrupt(recordStart, `record ${i} of ${count} has no possible timestamp`);
+      throw corrupt(recordStart, `record ${i} of ${count} has an invalid timestamp`);
 
     const keyLength = reader.next();
     const keyStart = reader.pos;
@@ -113,7 +113,7 @@ export function visitRecords(
     if (reader.pos !== recordEnd) {
       throw corrupt(
         recordStart,
-        `record ${i} of ${count}: its parts end at ${reader.pos}, its length says ${recordEnd}`,
+        `record ${i} of ${count}: its fields end at ${reader.pos}, but its length ends it at ${recordEnd}`,
       );
     }
     const offset = baseOffset + offsetDelta;

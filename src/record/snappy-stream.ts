@@ -9,7 +9,7 @@
  * Some clients send one raw snappy block without the frame; that is read as well. Raw snappy data begins with the size
  * of its output, so everything is known before anything is allocated.
  */
-import { compress, compressSync, uncompress, uncompressSync } from 'snappy';
+import { snappy } from './codec-packages.js';
 import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable } from './limits.js';
 
 const HEADER = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0, 0, 0, 0, 1, 0, 0, 0, 1]);
@@ -23,11 +23,11 @@ const MAX_RATIO = 22;
 const SYNC_BLOCK_BYTES = 4096;
 
 export async function compressSnappyStream(plain: Buffer): Promise<Buffer> {
-  return join(await Promise.all(split(plain).map((block) => compress(block))));
+  return join(await Promise.all(split(plain).map((block) => snappy.compress(block))));
 }
 
 export function compressSnappyStreamSync(plain: Buffer): Buffer {
-  return join(split(plain).map((block) => compressSync(block)));
+  return join(split(plain).map((block) => snappy.compressSync(block)));
 }
 
 /** @throws VarveError UNSUPPORTED_CODEC, BATCH_TOO_LARGE */
@@ -35,7 +35,9 @@ export async function decompressSnappyStream(packed: Buffer, limits: Decompressi
   const plain: Buffer[] = [];
   for (const block of blocksOf(packed, limits)) {
     plain.push(
-      block.length < SYNC_BLOCK_BYTES ? uncompressBlock(block) : ((await uncompress(block).catch(fail)) as Buffer),
+      block.length < SYNC_BLOCK_BYTES
+        ? uncompressBlock(block)
+        : ((await snappy.uncompress(block).catch(fail)) as Buffer),
     );
   }
   return Buffer.concat(plain);
@@ -74,7 +76,7 @@ function blocksOf(packed: Buffer, limits: DecompressionLimits): Buffer[] {
     let pos = HEADER.length;
     while (pos < packed.length) {
       const size = pos + 4 <= packed.length ? packed.readInt32BE(pos) : -1;
-      if (size <= 0 || size > packed.length - pos - 4) throw undecodable('snappy', `the stream is cut off at ${pos}`);
+      if (size <= 0 || size > packed.length - pos - 4) throw undecodable('snappy', `the stream is truncated at ${pos}`);
       blocks.push(packed.subarray(pos + 4, pos + 4 + size));
       pos += 4 + size;
     }
@@ -104,7 +106,7 @@ function plainBytesOf(block: Buffer): number {
 
 function uncompressBlock(block: Buffer): Buffer {
   try {
-    return uncompressSync(block) as Buffer;
+    return snappy.uncompressSync(block) as Buffer;
   } catch (cause) {
     return fail(cause);
   }

@@ -6,7 +6,7 @@
  *   validateStoredBatch     what the leader of the partition sends, or what lies on disk: control batches are fine, and
  *                           so are batches that compaction thinned out or emptied
  *
- * Neither looks into the records: the CRC vouches for the bytes, and the consumer's decoder trusts nobody anyway.
+ * Neither looks into the records: validate-records.ts does that for producers.
  * Every message says what is wrong and at which position of the buffer.
  */
 import { crc32c } from '../disk/addon.js';
@@ -132,13 +132,13 @@ export function checkExtent(buf: Buffer, pos: number, limit: number, maxBatchByt
   if (limit > buf.length) {
     throw new VarveError(
       'CORRUPT_BATCH',
-      `record batch at position ${pos}: it is said to end at ${limit}, the bytes end at ${buf.length}`,
+      `record batch at position ${pos}: the range ends at ${limit}, but the buffer ends at ${buf.length}`,
     );
   }
   if (pos < 0 || pos + BATCH_HEADER_BYTES > limit) {
     throw new VarveError(
       'CORRUPT_BATCH',
-      `record batch at position ${pos}: a header takes ${BATCH_HEADER_BYTES} bytes, ${Math.max(0, limit - pos)} are there`,
+      `record batch at position ${pos}: a header needs ${BATCH_HEADER_BYTES} bytes, but only ${Math.max(0, limit - pos)} remain`,
     );
   }
   // The magic comes first: the layout of everything else depends on it.
@@ -150,7 +150,7 @@ export function checkExtent(buf: Buffer, pos: number, limit: number, maxBatchByt
   }
   const size = batchSizeAt(buf, pos);
   if (size < BATCH_HEADER_BYTES) {
-    throw new VarveError('CORRUPT_BATCH', `record batch at position ${pos}: it says it is ${size} bytes long`);
+    throw new VarveError('CORRUPT_BATCH', `record batch at position ${pos}: invalid length of ${size} bytes`);
   }
   if (size > maxBatchBytes) {
     throw new VarveError(
@@ -161,7 +161,7 @@ export function checkExtent(buf: Buffer, pos: number, limit: number, maxBatchByt
   if (pos + size > limit) {
     throw new VarveError(
       'CORRUPT_BATCH',
-      `record batch at position ${pos}: it says it is ${size} bytes long, ${limit - pos} are there`,
+      `record batch at position ${pos}: it declares ${size} bytes, but only ${limit - pos} remain`,
     );
   }
   return size;

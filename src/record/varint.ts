@@ -92,6 +92,6 @@ export class VarintReader {
   }
 
   #cut(): VarveError {
-    return new VarveError('CORRUPT_BATCH', `records: the varint at position ${this.pos} is cut off at ${this.limit}`);
+    return new VarveError('CORRUPT_BATCH', `records: the varint at position ${this.pos} is truncated at ${this.limit}`);
   }
 }

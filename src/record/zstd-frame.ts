@@ -14,6 +14,8 @@ import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable
 
 const MAGIC = 0xfd2fb528;
 const BLOCK_MAX_BYTES = 128 * 1024;
+/** What level 22 declares for a stream of unknown size, and the most that libzstd decodes by default. */
+const WINDOW_MAX_BYTES = 128 * 1024 * 1024;
 
 /**
  * Walks one frame, which must fill `packed`, and refuses it if it could decompress to more than the limits allow.
@@ -26,9 +28,9 @@ export function checkZstdFrame(packed: Buffer, limits: DecompressionLimits): num
   if (header.contentBytes !== undefined && header.contentBytes > boundBytes) {
     throw outputTooLarge('zstd', packed.length, boundBytes);
   }
-  // Decoders allocate the window, unless the whole content is smaller.
-  if (Math.min(header.windowBytes, header.contentBytes ?? header.windowBytes) > limits.maxBytes) {
-    throw outputTooLarge('zstd', packed.length, limits.maxBytes);
+  // Decoders reserve the window, but touch no more of it than the output needs.
+  if (Math.min(header.windowBytes, header.contentBytes ?? header.windowBytes) > WINDOW_MAX_BYTES) {
+    throw outputTooLarge('zstd', packed.length, WINDOW_MAX_BYTES);
   }
   const blockMaxBytes = Math.min(BLOCK_MAX_BYTES, header.windowBytes);
   let pos = header.end;
@@ -41,8 +43,7 @@ export function checkZstdFrame(packed: Buffer, limits: DecompressionLimits): num
     last = (word & 1) === 1;
     const type = (word >> 1) & 3;
     const size = word >> 3;
-    if (type === 3 || size > blockMaxBytes)
-      throw undecodable('zstd', `no block can begin as the one at ${pos - 3} does`);
+    if (type === 3 || size > blockMaxBytes) throw undecodable('zstd', `invalid block header at ${pos - 3}`);
     const isCompressed = type === 2;
     const isRepeated = type === 1;
     mostBytes += isCompressed ? blockMaxBytes : size;
@@ -68,8 +69,7 @@ interface FrameHeader {
 }
 
 function readHeader(packed: Buffer): FrameHeader {
-  if (packed.length < 6 || packed.readUInt32LE(0) !== MAGIC)
-    throw undecodable('zstd', 'no Zstandard frame begins here');
+  if (packed.length < 6 || packed.readUInt32LE(0) !== MAGIC) throw undecodable('zstd', 'not a Zstandard frame');
   const descriptor = packed[4]!;
   if ((descriptor & 0x08) !== 0) throw undecodable('zstd', 'a reserved bit of the frame descriptor is set');
   const isSingleSegment = (descriptor & 0x20) !== 0;
@@ -113,5 +113,5 @@ function readContentSize(packed: Buffer, pos: number, bytes: number): number | u
 }
 
 function need(packed: Buffer, pos: number, bytes: number): void {
-  if (pos + bytes > packed.length) throw undecodable('zstd', `the frame is cut off after ${packed.length} bytes`);
+  if (pos + bytes > packed.length) throw undecodable('zstd', `the frame is truncated after ${packed.length} bytes`);
 }

@@ -5,7 +5,7 @@
  *   - Frames leave in the order of the calls. All frames of one event-loop turn leave in one gathered write.
  *   - Bodies are written without a copy: the caller must not change them afterwards.
  *   - Memory is bounded: `outgoingMaxBytes` waiting for the kernel, `maxInFlight` requests waiting for a reply, one
- *     incomplete frame coming in (of all clients of a node together: frame-room.ts). `writable` says when to hold back, `hold` stops
+ *     incomplete frame coming in (of all clients of a node together: frame-memory.ts). `writable` says when to hold back, `hold` stops
  *     reading.
  *   - A request fails exactly once or succeeds exactly once. When the connection ends: CONNECTION_LOST if the request
  *     never left, or only reads; OUTCOME_UNKNOWN if it left and may have changed something.
@@ -14,11 +14,9 @@
  * What can go wrong: bytes that are not frames close the connection, after an Error frame (correlation id 0) that says why.
  */
 import { type Environment, systemEnvironment, type Timer } from '../environment.js';
-import { type ErrorCode, VarveError } from '../errors.js';
-import { errorHeader, unpackError } from './error-frame.js';
+import { ERROR_CODES, type ErrorCode, VarveError } from '../errors.js';
 import { encodeFrame, type Frame, FrameDecoder, unpackHeader } from './frame.js';
-import type { FrameMemory } from './frame-memory.js';
-import type { FrameRoom } from './frame-room.js';
+import type { FrameMemory, FrameRoom } from './frame-memory.js';
 import { NO_BYTES, NO_HEADER, PendingRequests, type ReplyCallback } from './pending-requests.js';
 import { FrameType, MAX_FRAME_BYTES } from './protocol.js';
 import type { ByteStream } from './transport.js';
@@ -121,8 +119,12 @@ export class Connection {
   #bytesIn = 0;
   #bytesOut = 0;
 
-  /** Takes over a connected socket. `firstFrameBytes`: the limit until `handshaken` is called. */
-  constructor(socket: ByteStream, options: ConnectionOptions = {}, firstFrameBytes?: number) {
+  /**
+   * Takes over a connected socket.
+   * @param firstFrameBytes the limit until `handshaken` is called
+   * @param dialled the address as it was dialled, for messages
+   */
+  constructor(socket: ByteStream, options: ConnectionOptions = {}, firstFrameBytes?: number, dialled?: string) {
     this.#socket = socket;
     this.#environment = options.environment ?? systemEnvironment;
     this.#scheduler =
@@ -132,7 +134,7 @@ export class Connection {
     this.#outgoingHighBytes = options.outgoingHighBytes ?? 4 * 1024 * 1024;
     this.#outgoingMaxBytes = options.outgoingMaxBytes ?? 64 * 1024 * 1024;
     this.#maxInFlight = options.maxInFlight ?? 1024;
-    this.remote = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? '?'}`;
+    this.remote = dialled ?? `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? '?'}`;
     this.#pending = new PendingRequests(this.#environment, this.remote);
     this.#decoder = new FrameDecoder(
       firstFrameBytes ?? this.#maxFrameBytes,
@@ -157,7 +159,9 @@ export class Connection {
       if (this.#state !== 'closed')
         this.#finish(new VarveError('CONNECTION_LOST', `the connection to ${this.remote} ended`));
     });
-    socket.on('timeout', () => this.close(new VarveError('TIMEOUT', `nothing was said for ${socket.timeout} ms`)));
+    socket.on('timeout', () =>
+      this.close(new VarveError('TIMEOUT', `the connection to ${this.remote} was idle for ${socket.timeout} ms`)),
+    );
     if (options.idleMs !== undefined) socket.setTimeout(options.idleMs);
   }
 
@@ -224,7 +228,10 @@ export class Connection {
     done: ReplyCallback,
   ): void {
     if (this.#pending.size >= this.#maxInFlight) {
-      const error = new VarveError('OVERLOADED', `${this.#maxInFlight} requests to ${this.remote} await a reply`);
+      const error = new VarveError(
+        'OVERLOADED',
+        `too many in-flight requests to ${this.remote} (limit ${this.#maxInFlight})`,
+      );
       queueMicrotask(() => done(error, NO_HEADER, NO_BYTES));
       return;
     }
@@ -352,7 +359,7 @@ export class Connection {
     if (outgoing > 0 && outgoing + bodyBytes > this.#outgoingMaxBytes) {
       return new VarveError(
         'OVERLOADED',
-        `${outgoing} bytes wait to be sent to ${this.remote}; the limit is ${this.#outgoingMaxBytes}`,
+        `${outgoing} bytes are waiting to be sent to ${this.remote}; the limit is ${this.#outgoingMaxBytes}`,
       );
     }
     const first = encodeFrame(type, correlationId, header, bodyBytes, this.#maxFrameBytes, this.#isSealed);
@@ -429,7 +436,7 @@ export class Connection {
     } else if (this.onFrame !== undefined) {
       this.onFrame(frame);
     } else {
-      throw new VarveError('PROTOCOL_ERROR', `a frame of type ${frame.type} was not expected here`);
+      throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type}`);
     }
   }
 
@@ -446,9 +453,9 @@ export class Connection {
   /** The peer closed its side: nobody reads our replies any more. */
   #onEnd(): void {
     if (this.#state === 'open' && !this.#decoder.atBoundary) {
-      this.#finish(new VarveError('CONNECTION_LOST', `${this.remote} ended the connection inside a frame`));
+      this.#finish(new VarveError('CONNECTION_LOST', `${this.remote} closed the connection in the middle of a frame`));
     } else {
-      this.#finish(new VarveError('CONNECTION_LOST', `${this.remote} ended the connection`));
+      this.#finish(new VarveError('CONNECTION_LOST', `${this.remote} closed the connection`));
     }
   }
 
@@ -499,4 +506,28 @@ function mergeSmall(buffers: readonly Buffer[]): readonly Buffer[] {
     merged.push(joined);
   }
   return merged;
+}
+
+/** An Error frame says no more than this. */
+const MAX_MESSAGE_CHARS = 2000;
+
+/**
+ * The Error frame: code and message of a VarveError, as one side tells the other.
+ *
+ * Messages quote what the peer sent: an answer must fit its frame whatever that was.
+ */
+function errorHeader({ code, message }: VarveError): readonly unknown[] {
+  return [code, message.length <= MAX_MESSAGE_CHARS ? message : `${message.slice(0, MAX_MESSAGE_CHARS)} …`];
+}
+
+/** What `remote` said. @throws VarveError PROTOCOL_ERROR when it is no error at all */
+function unpackError(frame: Frame, remote: string): VarveError {
+  const [code, message] = unpackHeader(frame.header);
+  if (typeof code !== 'string' || typeof message !== 'string') {
+    throw new VarveError('PROTOCOL_ERROR', 'an Error frame carries no code and message');
+  }
+  if (!(ERROR_CODES as readonly string[]).includes(code)) {
+    return new VarveError('PROTOCOL_ERROR', `${remote} answered with the unknown error ${code}: ${message}`);
+  }
+  return new VarveError(code as ErrorCode, message);
 }

@@ -8,6 +8,7 @@
  */
 import { systemEnvironment } from '../environment.js';
 import { VarveError } from '../errors.js';
+import { formatAddress } from '../input/address.js';
 import { Connection, type ConnectionOptions } from './connection.js';
 import { type Handshake, type Identity, packHandshake, unpackHandshakeReply } from './handshake.js';
 import { checkNodeCertificate, type PeerCertificate } from './peer-certificate.js';
@@ -44,7 +45,7 @@ export function dial(options: DialOptions): Promise<Dialled> {
   const { host, port, handshake, expectNodeId, signal } = options;
   const timeoutMs = options.timeoutMs ?? 5000;
   const environment = options.connection?.environment ?? systemEnvironment;
-  const address = `${host}:${port}`;
+  const address = formatAddress(options);
   return new Promise((resolve, reject) => {
     let connection: Connection | undefined;
     const transport = options.transport ?? tcpTransport;
@@ -59,20 +60,22 @@ export function dial(options: DialOptions): Promise<Dialled> {
     const timer = environment.after(timeoutMs, () => {
       fail(new VarveError('TIMEOUT', `no connection to ${address} within ${timeoutMs} ms`));
     });
-    const onAbort = (): void => fail(new VarveError('CLOSED', `connecting to ${address} was given up`));
+    const onAbort = (): void => fail(new VarveError('CLOSED', `connecting to ${address} was aborted`));
     if (signal?.aborted) return onAbort();
     signal?.addEventListener('abort', onAbort, { once: true });
 
     const onConnectError = (cause: Error): void => fail(connectFailure(address, cause));
     socket.once('error', onConnectError);
     const onConnect = (certificate: PeerCertificate | undefined): void => {
-      const opened = new Connection(socket, options.connection, MAX_HANDSHAKE_BYTES);
+      const opened = new Connection(socket, options.connection, MAX_HANDSHAKE_BYTES, address);
       connection = opened;
       socket.off('error', onConnectError);
       opened.requestWith(FrameType.Handshake, packHandshake(handshake), undefined, 0, (error, header) => {
         if (error !== undefined) {
           // Before the handshake is through nothing can have happened; the cause says why it was refused.
           const reason = error.cause instanceof VarveError ? error.cause : error;
+          if (reason.code === 'WRONG_CLUSTER') return fail(refusedBy(address, reason));
+          if (reason.code === 'FRAME_TOO_LARGE') return fail(otherProtocol(address, reason));
           return fail(certificate === undefined && opened.bytesIn === 0 ? withoutAnswer(address, reason) : reason);
         }
         try {
@@ -96,11 +99,22 @@ export function dial(options: DialOptions): Promise<Dialled> {
 /** A node that speaks TLS only ends a connection in plain text without a word. */
 function withoutAnswer(address: string, reason: VarveError): VarveError {
   if (reason.code !== 'CONNECTION_LOST') return reason;
-  const message = `${address} ended the connection without an answer. Does it want a certificate (TLS)?`;
+  const message = `${address} closed the connection without a response. Does it require TLS? Is it a Kafka listener, or a port mapping to a node that is down?`;
   return new VarveError(reason.code, message, { cause: reason });
 }
 
-function checkPeer(address: string, peer: Identity, clusterId: string, nodeId: number | undefined): void {
+/** The first bytes of another protocol, such as "AMQP" or "HTTP", read as a huge frame length. */
+function otherProtocol(address: string, reason: VarveError): VarveError {
+  const message = `${address} answered in another protocol (${reason.message}). Is it an AMQP listener or a metrics port?`;
+  return new VarveError(reason.code, message, { cause: reason });
+}
+
+function refusedBy(address: string, reason: VarveError): VarveError {
+  return new VarveError(reason.code, `${address}: ${reason.message}`, { cause: reason });
+}
+
+/** @throws VarveError WRONG_CLUSTER, WRONG_NODE */
+export function checkPeer(address: string, peer: Identity, clusterId: string, nodeId?: number): void {
   if (clusterId !== '' && peer.clusterId !== clusterId) {
     throw new VarveError(
       'WRONG_CLUSTER',

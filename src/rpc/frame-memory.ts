@@ -37,3 +37,72 @@ export function frameMemoryBytes(bytes: number): number {
   while (size < bytes) size *= 2;
   return size;
 }
+
+interface Waiting {
+  readonly bytes: number;
+  readonly onRoom: () => void;
+}
+
+/**
+ * How much memory the unfinished frames of all clients of a node may take together. A frame that spans chunks needs memory for all
+ * of it as soon as it begins; when there is none left, its connection is not read until others have finished theirs, in the
+ * order of asking. What a peer sends never waits for clients: nodes have no part in this.
+ *
+ * What can go wrong: clients that begin large frames and do not go on keep others waiting until they are sent away for it
+ * (`ListenerOptions.frameTimeoutMs`).
+ */
+export class FrameRoom {
+  readonly #maxBytes: number;
+  #takenBytes = 0;
+  /** By whose frame it is: one each. */
+  readonly #taken = new Map<object, number>();
+  readonly #waiting = new Map<object, Waiting>();
+
+  /** @param maxBytes one frame may always be larger than that */
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get takenBytes(): number {
+    return this.#takenBytes;
+  }
+
+  /**
+   * Asks for a frame of `bytes`. Small ones always find room: a connection costs as much without them.
+   * @returns whether there is room now; else `onRoom` is called once the frame has it
+   */
+  take(who: object, bytes: number, onRoom: () => void): boolean {
+    if (bytes <= SMALLEST_BYTES) return true;
+    const wanted = frameMemoryBytes(bytes);
+    if (this.#waiting.size === 0 && this.#hasRoomFor(wanted)) {
+      this.#add(who, wanted);
+      return true;
+    }
+    this.#waiting.set(who, { bytes: wanted, onRoom });
+    return false;
+  }
+
+  /** The frame is finished, or given up. */
+  give(who: object): void {
+    const wasWaiting = this.#waiting.delete(who);
+    const bytes = this.#taken.get(who);
+    if (bytes === undefined && !wasWaiting) return;
+    this.#taken.delete(who);
+    this.#takenBytes -= bytes ?? 0;
+    for (const [next, waiting] of this.#waiting) {
+      if (!this.#hasRoomFor(waiting.bytes)) return;
+      this.#waiting.delete(next);
+      this.#add(next, waiting.bytes);
+      waiting.onRoom();
+    }
+  }
+
+  #hasRoomFor(bytes: number): boolean {
+    return this.#takenBytes === 0 || this.#takenBytes + bytes <= this.#maxBytes;
+  }
+
+  #add(who: object, bytes: number): void {
+    this.#taken.set(who, bytes);
+    this.#takenBytes += bytes;
+  }
+}

@@ -17,8 +17,7 @@
 import { Packr, Unpackr } from 'msgpackr';
 import { crc32c } from '../disk/addon.js';
 import { VarveError } from '../errors.js';
-import type { FrameMemory } from './frame-memory.js';
-import type { FrameRoom } from './frame-room.js';
+import type { FrameMemory, FrameRoom } from './frame-memory.js';
 import { MAX_FRAME_BYTES, MAX_HEADER_BYTES } from './protocol.js';
 
 /** Bytes before the header. */
@@ -269,6 +268,6 @@ export class FrameDecoder {
     const end = at + headerBytes;
     if (headerAt <= end && sealOf(prefix, prefixAt, from, headerAt, end) === from.readUInt32BE(at)) return;
     this.stop();
-    throw new VarveError('PROTOCOL_ERROR', 'a frame has a wrong checksum: bits have turned over on its way');
+    throw new VarveError('PROTOCOL_ERROR', 'frame checksum mismatch: the frame was corrupted in transit');
   }
 }

@@ -6,7 +6,7 @@ import { VarveError } from '../errors.js';
 import { unpackHeader } from './frame.js';
 import { type HandshakeHeader, type HandshakeReplyHeader, PROTOCOL_VERSION } from './protocol.js';
 
-export type Channel = 'control' | 'data' | 'client';
+export type Channel = 'control' | 'data' | 'forward' | 'client';
 
 /** What either side says about itself. */
 export interface Identity {
@@ -44,13 +44,13 @@ export function unpackHandshake(bytes: Buffer): Handshake {
   const [, kind, clusterId, nodeId, directoryId, incarnation, channel, featureLevel] = header;
   if (
     (kind !== 'node' && kind !== 'client') ||
-    (channel !== 'control' && channel !== 'data' && channel !== 'client') ||
+    (channel !== 'control' && channel !== 'data' && channel !== 'forward' && channel !== 'client') ||
     (kind === 'client') !== (channel === 'client')
   ) {
-    throw new VarveError('PROTOCOL_ERROR', 'a handshake names no known kind and channel');
+    throw new VarveError('PROTOCOL_ERROR', 'the handshake has an unknown kind or channel');
   }
   if (kind === 'node' && (directoryId === '' || incarnation === '')) {
-    throw new VarveError('PROTOCOL_ERROR', 'a node has no directory or no incarnation id in its handshake');
+    throw new VarveError('PROTOCOL_ERROR', "the node's handshake has no directory or incarnation id");
   }
   return { kind, channel, ...identity(clusterId, nodeId, directoryId, incarnation, featureLevel) };
 }
@@ -62,11 +62,11 @@ export function unpackHandshakeReply(header: unknown[]): Identity {
 }
 
 function checkVersion(version: unknown): void {
-  if (!Number.isInteger(version)) throw new VarveError('PROTOCOL_ERROR', 'a handshake names no protocol version');
+  if (!Number.isInteger(version)) throw new VarveError('PROTOCOL_ERROR', 'the handshake has no protocol version');
   if (version !== PROTOCOL_VERSION) {
     throw new VarveError(
       'UNSUPPORTED_VERSION',
-      `protocol version ${version} was offered; this side speaks version ${PROTOCOL_VERSION}. Upgrade the older side`,
+      `unsupported protocol version ${version}; this side uses version ${PROTOCOL_VERSION}. Upgrade the older side`,
     );
   }
 }
@@ -85,7 +85,7 @@ function identity(
     typeof directoryId !== 'string' ||
     typeof incarnation !== 'string'
   ) {
-    throw new VarveError('PROTOCOL_ERROR', 'a handshake lacks its cluster, node, directory or incarnation id');
+    throw new VarveError('PROTOCOL_ERROR', 'the handshake lacks its cluster, node, directory or incarnation id');
   }
   const featureLevel = Number.isSafeInteger(level) && (level as number) > 0 ? (level as number) : undefined;
   return { clusterId, nodeId: nodeId as number, directoryId, incarnation, featureLevel };

@@ -5,15 +5,13 @@
  * With TLS, who says to be a node must have that node's certificate. Clients are admitted up to a number; nodes always.
  */
 import { type Environment, systemEnvironment, type Timer } from '../environment.js';
-import { VarveError } from '../errors.js';
+import { type ErrorCode, VarveError } from '../errors.js';
 import { Connection, type ConnectionOptions } from './connection.js';
 import type { Frame } from './frame.js';
-import { Newcomers } from './newcomers.js';
+import { type ByteStream, Newcomers, type StreamServer, tcpTransport, type Transport } from './transport.js';
 import { checkNodeCertificate, type PeerCertificate } from './peer-certificate.js';
 import { type Handshake, type Identity, packHandshakeReply, unpackHandshake } from './handshake.js';
 import { FrameType, MAX_HANDSHAKE_BYTES } from './protocol.js';
-import { Refusals } from './refusals.js';
-import { type ByteStream, type StreamServer, tcpTransport, type Transport } from './transport.js';
 
 export interface ListenerOptions {
   readonly host: string;
@@ -105,7 +103,7 @@ export class Listener {
     this.#environment.cancel(this.#watch);
     const closed = this.#server?.close();
     for (const connection of [...this.#connections]) {
-      connection.close(new VarveError('CLOSED', 'the other side is closing down'));
+      connection.close(new VarveError('CLOSED', 'the remote node is shutting down'));
     }
     await closed;
   }
@@ -119,7 +117,7 @@ export class Listener {
     const timeoutMs = options.handshakeTimeoutMs ?? 5000;
     const environment = this.#environment;
     const timer = environment.after(timeoutMs, () => {
-      connection.close(new VarveError('TIMEOUT', `no handshake came within ${timeoutMs} ms`));
+      connection.close(new VarveError('TIMEOUT', `no handshake within ${timeoutMs} ms`));
     });
     const forget = (reason: VarveError): void => {
       environment.cancel(timer);
@@ -166,7 +164,7 @@ export class Listener {
     if (handshake.kind === 'client') {
       const { maxClients = 4096 } = this.#options;
       if (this.#clients.size >= maxClients)
-        throw new VarveError('OVERLOADED', `${maxClients} clients are connected already`);
+        throw new VarveError('OVERLOADED', `too many client connections (limit ${maxClients})`);
     } else if (certificate !== undefined) {
       checkNodeCertificate(certificate, handshake.nodeId, clusterId);
     }
@@ -180,13 +178,26 @@ const ENDED_BY_ITSELF: ReadonlySet<string> = new Set(['CONNECTION_LOST', 'CLOSED
 function adviceFor(code: string): string {
   switch (code) {
     case 'EADDRINUSE':
-      return 'Another process is using the port: end it, or choose another port';
+      return 'Another process is using the port: stop it, or choose another port';
     case 'EADDRNOTAVAIL':
-      return 'No network interface of this machine has this address: choose one that it has';
+      return 'No network interface of this machine has this address: choose a local address';
     case 'EACCES':
     case 'EPERM':
-      return 'This user may not use the port: choose one from 1024 on';
+      return 'This user may not use the port: choose port 1024 or higher';
     default:
       return 'Choose an address and a port of this machine';
+  }
+}
+
+/** Counts what was refused, by the code of the error. */
+export class Refusals {
+  readonly #counts = new Map<string, number>();
+
+  count(code: ErrorCode): void {
+    this.#counts.set(code, (this.#counts.get(code) ?? 0) + 1);
+  }
+
+  get counts(): ReadonlyMap<string, number> {
+    return this.#counts;
   }
 }

@@ -49,7 +49,7 @@ export function checkNodeCertificate(certificate: PeerCertificate, nodeId: numbe
   if (certificate.isOfNode(nodeId, clusterId)) return;
   throw new VarveError(
     'AUTHENTICATION_FAILED',
-    `who says to be node ${nodeId} of cluster "${clusterId}" shows ${certificate}, which lacks DNS:${nodeName(nodeId, clusterId)}`,
+    `a peer claims to be node ${nodeId} of cluster "${clusterId}", but presents ${certificate}, which lacks DNS:${nodeName(nodeId, clusterId)}`,
   );
 }
 

@@ -28,7 +28,14 @@ const SWEEP_MS = 100;
 const MAX_TIMER_MS = 0x7fff_ffff;
 const MAX_ID = 0xffff_ffff;
 
-const MUTATING: ReadonlySet<number> = new Set<number>([FrameType.Produce, FrameType.DeleteRecords, FrameType.Command]);
+const MUTATING: ReadonlySet<number> = new Set<number>([
+  FrameType.Produce,
+  FrameType.EndTransaction,
+  FrameType.MachineCall,
+  FrameType.ChannelCall,
+  FrameType.DeleteRecords,
+  FrameType.Command,
+]);
 
 export class PendingRequests {
   readonly #environment: Environment;
@@ -107,7 +114,7 @@ export class PendingRequests {
       }
       this.#pending.delete(id);
       const code = MUTATING.has(type) ? 'OUTCOME_UNKNOWN' : 'TIMEOUT';
-      done(new VarveError(code, `no answer from ${this.#remote} within ${timeoutMs} ms`), NO_HEADER, NO_BYTES);
+      done(new VarveError(code, `no response from ${this.#remote} within ${timeoutMs} ms`), NO_HEADER, NO_BYTES);
     }
     if (next < Infinity) this.#sweepBy(next, now);
   }

@@ -14,7 +14,13 @@
  *
  * A connection begins with a handshake in each direction; anything else before it closes the connection. A client uses
  * one connection per node; two nodes use two, one for control (votes, heartbeats, acknowledgements) and one for data,
- * so that bulk never delays a heartbeat. The node with the lower id accepts, the one with the higher id dials.
+ * so that bulk never delays a heartbeat. The node with the lower id accepts, the one with the higher id dials. A node that
+ * forwards calls to a leader dials a third one, on which it sends the requests of a client.
+ */
+import type { ErrorCode } from '../errors.js';
+
+/**
+ * Of the handshake and the frames.
  */
 export const PROTOCOL_VERSION = 2;
 
@@ -28,6 +34,12 @@ export const MAX_HANDSHAKE_BYTES = 4096;
 export const DATA_FRAME_BYTES = 1024 * 1024;
 /** The largest record batch that is accepted anywhere. */
 export const MAX_BATCH_BYTES = 4 * 1024 * 1024;
+/** The feature level of FetchMany, EndTransaction, read-committed, forwarding and in-sync replicas. */
+export const PARTITION_API_LEVEL = 4;
+/** Reads that one FetchMany may add. */
+export const MAX_NEW_READS = 2048;
+/** Requests that a node may have forwarded to another one without a reply. */
+export const FORWARDED_MAX = 65_536;
 
 export const FrameType = {
   Handshake: 1,
@@ -57,7 +69,7 @@ export const FrameType = {
   Founding: 31,
   /** Between nodes, once per heartbeat interval: the sender is there, on behalf of many groups. No reply. */
   Heartbeat: 32,
-  /** Between nodes: partitions that the sender leads and the other one has no replica of. No reply. */
+  /** Between nodes: partitions that the sender leads, and their replicas. No reply. */
   Leaderships: 33,
   /** What one node's replica of a partition says about itself; any node answers. */
   DescribeReplica: 40,
@@ -93,6 +105,26 @@ export const FrameType = {
   ListPositionsReply: 75,
   ForgetPositions: 76,
   ForgetPositionsReply: 77,
+  /** To any node: the consumer groups that brokers keep. Feature level 4. */
+  BrokerGroups: 78,
+  BrokerGroupsReply: 79,
+  FetchMany: 90,
+  FetchManyReply: 91,
+  EndTransaction: 92,
+  EndTransactionReply: 93,
+  /** Forwarded by a node, to the leader of a state machine: cluster/machine/machine-calls.ts. */
+  MachineCall: 104,
+  MachineCallReply: 105,
+  /** To any node: cluster/machine/channels.ts. */
+  ChannelCall: 106,
+  ChannelCallReply: 107,
+  /** For backups. To any node: all logs. To a leader: where its committed log starts and ends, and its batches as stored. */
+  ListLogs: 110,
+  ListLogsReply: 111,
+  LogBounds: 112,
+  LogBoundsReply: 113,
+  ReadLog: 114,
+  ReadLogReply: 115,
 } as const;
 
 export type FrameType = (typeof FrameType)[keyof typeof FrameType];
@@ -108,7 +140,7 @@ export type HandshakeHeader = [
   number,
   string,
   string,
-  'control' | 'data' | 'client',
+  'control' | 'data' | 'forward' | 'client',
   number,
 ];
 /** [protocol version, cluster id, node id, directory id, incarnation id, feature level] */
@@ -120,15 +152,17 @@ export type Outcome = [string, string];
 /**
  * acks: 0, 1 or −1 (all). Each part is a run of whole batches of one partition: all of it is appended or nothing. The
  * body holds the parts' bytes in order. With a topic id only that topic takes them, not a later one of the same name
- * (KIP-516); NOT_LEADER otherwise.
+ * (KIP-516), and with an epoch only the leader of that epoch; NOT_LEADER otherwise.
  */
 export type ProduceHeader = [
   acks: 0 | 1 | -1,
   timeoutMs: number,
-  parts: [topic: string, partition: number, byteLength: number, topicId?: string][],
+  parts: [topic: string, partition: number, byteLength: number, topicId?: string, epoch?: number][],
 ];
 /** Per part: error code, message, base offset of its first record (−1 on error), log start offset. Not sent for acks 0. */
 export type ProduceReplyHeader = [parts: [code: string, message: string, baseOffset: number, logStart: number][]];
+
+type WireIsolation = 'read_uncommitted' | 'read_committed';
 
 /** `topicId` as in a produce request, here and below. */
 export type FetchHeader = [
@@ -139,9 +173,58 @@ export type FetchHeader = [
   minBytes: number,
   maxWaitMs: number,
   topicId?: string,
+  isolation?: WireIsolation,
 ];
-/** The body holds whole batches; the first may begin below the offset asked for. `nextOffset` is where to go on. */
-export type FetchReplyHeader = [highWatermark: number, logStart: number, nextOffset: number];
+/**
+ * The body holds whole batches; the first may begin below the offset asked for. `nextOffset` is where to go on. The last two
+ * fields are there if the request had an isolation.
+ */
+export type FetchReplyHeader = [
+  highWatermark: number,
+  logStart: number,
+  nextOffset: number,
+  lastStableOffset?: number,
+  aborted?: [producerId: number, firstOffset: number][],
+];
+
+/**
+ * Adds reads to those that the connection has open, and waits for `minBytes` of all of them together. Each read is answered once,
+ * in the reply to this or a later request: when it has batches (at most `maxBytes`) or an error, or else after `maxWaitMs`. A
+ * request ends the wait of the one before it.
+ */
+export type FetchManyHeader = [
+  isolation: WireIsolation,
+  maxBytes: number,
+  minBytes: number,
+  maxWaitMs: number,
+  reads: [id: number, topic: string, partition: number, offset: number, topicId?: string][],
+];
+/** The body holds the batches of the answers, in order. */
+export type FetchManyReplyHeader = [
+  answers: (
+    | [id: number, code: '', byteLength: number, read: FetchReplyHeader]
+    | [id: number, code: ErrorCode, message: string]
+  )[],
+];
+
+/** To the leader of `epoch`: appends a transaction marker. See EndTransactionOptions in cluster/partition/types.ts. */
+export type EndTransactionHeader = [
+  topic: string,
+  partition: number,
+  topicId: string,
+  epoch: number,
+  marker: {
+    producerId: number;
+    producerEpoch: number;
+    coordinatorEpoch: number;
+    result: 'commit' | 'abort';
+    timeoutMs?: number;
+  },
+];
+export type EndTransactionReplyHeader = [offset: number, logStart: number];
+
+/** Why a partition has no leader, as far as one of its replicas can tell. */
+export type OfflineReason = 'no-quorum' | 'forgetful' | 'damaged';
 
 export type MetadataHeader = [topics: string[] | null];
 export type MetadataReplyHeader = [
@@ -152,16 +235,26 @@ export type MetadataReplyHeader = [
     name: string,
     topicId: string,
     flush: string,
-    partitions: [leader: number, epoch: number, replicas: number[]][],
+    partitions: [leader: number, epoch: number, replicas: number[], offline?: OfflineReason][],
     /** Older nodes do not say. */
     maxBatchBytes?: number,
   ][],
 ];
 
 /** timestamp: −1 = high watermark (end for consumers), −2 = log start, else the first offset whose timestamp is ≥ it. */
-export type ListOffsetsHeader = [topic: string, partition: number, timestamp: number, topicId?: string];
-/** offset −1: no record that young. */
-export type ListOffsetsReplyHeader = [offset: number, timestamp: number];
+export type ListOffsetsHeader = [
+  topic: string,
+  partition: number,
+  timestamp: number,
+  topicId?: string,
+  isolation?: WireIsolation,
+  withRecordsEnd?: boolean,
+];
+/**
+ * offset −1: no record that young. The leader epoch is there if the request had an isolation. From `recordsEnd` up to the offset
+ * there are no records, and have been none unless compaction removed them; nodes below feature level 4 leave it out.
+ */
+export type ListOffsetsReplyHeader = [offset: number, timestamp: number, epoch?: number, recordsEnd?: number];
 
 /** Advances the log start of a partition to `beforeOffset` (≤ high watermark); answered once committed. */
 export type DeleteRecordsHeader = [topic: string, partition: number, beforeOffset: number, topicId?: string];
@@ -170,7 +263,7 @@ export type DeleteRecordsReplyHeader = [logStart: number];
 /** The request is empty. */
 export type InitProducerIdReplyHeader = [producerId: number];
 
-/** See ControllerCommand in controller/controller-state.ts; cluster/controller-commands.ts says which of them a client may send. */
+/** See ControllerCommand in controller/controller-state.ts; cluster/control/controller-commands.ts says which of them a client may send. */
 export type CommandHeader = [command: unknown];
 /** Null, but for the first id of a block of producer ids. */
 export type CommandReplyHeader = [answer: number | null];
@@ -181,7 +274,14 @@ export type ControllerIndexReplyHeader = [offset: number];
 /** Null: all topics. */
 export type DescribeTopicsHeader = [topics: string[] | null];
 export type DescribeTopicsReplyHeader = [
-  topics: [name: string, topicId: string, partitions: number, settings: object, isConfigured: boolean][],
+  topics: [
+    name: string,
+    topicId: string,
+    partitions: number,
+    settings: object,
+    isConfigured: boolean,
+    properties?: Readonly<Record<string, string>>,
+  ][],
 ];
 
 /** The request is empty. `leader` is that of the controller's log. */
@@ -189,7 +289,16 @@ export type DescribeClusterReplyHeader = [
   clusterId: string,
   leader: number,
   featureLevel: number,
-  nodes: [id: number, directoryId: string, host: string, port: number, rack: string, isUp: boolean][],
+  nodes: [
+    id: number,
+    directoryId: string,
+    host: string,
+    port: number,
+    rack: string,
+    isUp: boolean,
+    /** Advertised addresses by listener name. Older nodes do not send them. */
+    advertised?: Readonly<Record<string, { readonly host: string; readonly port: number }>>,
+  ][],
 ];
 
 export type EndOfEpochHeader = [topic: string, partition: number, epoch: number, topicId?: string];
@@ -219,6 +328,24 @@ export type ListPositionsReplyHeader = [
 /** The reply is empty. */
 export type ForgetPositionsHeader = [name: string];
 
+type OffsetRow = readonly [topic: string, partition: number, offset: number];
+/** A key is a protocol, a space and a group's name. 'list' gives the next keys in order; an empty reply is the last. */
+export type BrokerGroupsHeader =
+  | [operation: 'list' | 'offsets' | 'delete', key: string]
+  | [operation: 'commit', key: string, offsets: OffsetRow[]];
+export type BrokerGroupsReplyHeader = [keys: string[], offsets: OffsetRow[]];
+
+/** Topics and internal logs in order of their names, some at a time. An empty reply is the last. */
+export type ListLogsHeader = [after: string];
+export type ListLogsReplyHeader = [topics: [name: string, topicId: string, partitions: number, isCompacted: boolean][]];
+
+/** The request is [topic, partition, topicId]. Offsets here and in ReadLog are raw: hidden batches count. */
+export type LogBoundsReplyHeader = [start: number, end: number, hiddenBelowStart: number];
+
+/** `previousEpoch` is that of the batch read last, or -1. The body of the reply holds whole batches. */
+export type ReadLogHeader = [topic: string, partition: number, topicId: string, offset: number, previousEpoch: number];
+export type ReadLogReplyHeader = [highWatermark: number];
+
 /** Where the answer before ended; nothing: from the first partition on. */
 export type StatusHeader = [] | [next: StatusPlace];
 export type StatusPlace = [topic: string, partition: number];
@@ -227,7 +354,14 @@ export type StatusReplyHeader = [status: unknown, next: StatusPlace | null];
 
 export type DescribeReplicaHeader = [topic: string, partition: number];
 /** One JSON-like object: see PartitionStatus in cluster/status.ts. Null: the node has no replica of this partition. */
-export type DescribeReplicaReplyHeader = [directoryId: string, status: unknown];
+export type DescribeReplicaReplyHeader = [
+  directoryId: string,
+  status: unknown,
+  /** See Expectation in cluster/control/replica-growth.ts. Older nodes do not send it. */
+  expected?: [replicas: number, isAutomatic: boolean],
+  /** Why the node refuses appends, such as a full disk; empty if it does not. Older nodes do not send it. */
+  shortage?: string,
+];
 
 /**
  * To the leader: these are to be the voters, and nobody else a replica. It takes the next step towards that and answers at once;
@@ -254,7 +388,7 @@ export type AllowUncleanRecoveryReplyHeader = [];
 /** Empty: the sender knows of no founding. */
 export type FoundingHeader = [id: number, directoryId: string][];
 
-/** What it means: cluster/heartbeat-roll.ts. */
+/** What it means: cluster/clock/heartbeat-roll.ts. */
 export type HeartbeatHeader = [
   number: number,
   answered: number,
@@ -262,7 +396,13 @@ export type HeartbeatHeader = [
   left?: [topicId: string, partition: number][],
   refused?: [topicId: string, partition: number, term: number][],
 ];
-export type LeadershipsHeader = [topicId: string, partition: number, term: number, replicas: number[]][];
+export type LeadershipsHeader = [
+  topicId: string,
+  partition: number,
+  term: number,
+  replicas: number[],
+  inSync?: readonly number[],
+][];
 
 /** Asks for those in [offset, end); a batch begins at either. isAny: also in the form in which compaction has left them. */
 export type LostBatchesHeader = [topicId: string, partition: number, offset: number, end: number, isAny: boolean];
@@ -271,5 +411,5 @@ export type LostBatchesReplyHeader = [highWatermark: number, compactedTo: number
 /** The first of them begins at `offset`. */
 export type BadBatchesHeader = [topicId: string, partition: number, offset: number];
 
-/** Messages of many groups. The body holds what travels with each, in order; cluster/raft-codec.ts packs the messages. */
+/** Messages of many groups. The body holds what travels with each, in order; cluster/wire/raft-codec.ts packs the messages. */
 export type RaftHeader = [topicId: string, partition: number, message: unknown[], byteLength: number][];

@@ -5,7 +5,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { VarveError } from '../errors.js';
-import { readSettingsFile } from '../settings-file.js';
+import { readSettingsFile } from '../input/settings-file.js';
 import { PeerCertificate } from './peer-certificate.js';
 
 /** Paths of PEM files. */
@@ -39,9 +39,9 @@ export function readTlsCredentials({ certFile, keyFile, caFile }: TlsOptions, kn
   for (const path of [certFile, keyFile, caFile]) {
     if (typeof path !== 'string') throw invalid('TLS needs three PEM files: certFile, keyFile and caFile');
   }
-  const cert = readSettingsFile(certFile);
-  const key = readSettingsFile(keyFile, { isSecret: true });
-  const ca = readSettingsFile(caFile);
+  const cert = readPem(certFile);
+  const key = readPem(keyFile, { isSecret: true });
+  const ca = readPem(caFile);
   const isKnown = known !== undefined && sameCredentials(known, { cert, key, ca }) && known.expiresAt > Date.now();
   if (isKnown) return known;
   const [certificate] = certificatesIn(cert, certFile);
@@ -54,9 +54,9 @@ export function readTlsCredentials({ certFile, keyFile, caFile }: TlsOptions, kn
     matches = certificate.checkPrivateKey(createPrivateKey(key));
   } catch {
     // The reason may quote what is in the file.
-    throw invalid(`${keyFile} holds no private key in PEM, or one with a passphrase`);
+    throw invalid(`${keyFile} contains no PEM private key, or the key has a passphrase`);
   }
-  if (!matches) throw invalid(`the private key ${keyFile} does not belong to the certificate ${certFile}`);
+  if (!matches) throw invalid(`the private key ${keyFile} does not match the certificate ${certFile}`);
   try {
     createSecureContext({ cert, key, ca });
   } catch (cause) {
@@ -66,14 +66,25 @@ export function readTlsCredentials({ certFile, keyFile, caFile }: TlsOptions, kn
   return { cert, key, ca, shown: PeerCertificate.from(certificate), expiresAt };
 }
 
+/** OpenSSL reads neither UTF-16 nor indented or blank lines, which files pasted from mail or YAML have. */
+function readPem(path: string, options?: { readonly isSecret: boolean }): Buffer {
+  const lines = readSettingsFile(path, options).split('\n');
+  return Buffer.from(
+    `${lines
+      .map((line) => line.trim())
+      .filter(Boolean)
+      .join('\n')}\n`,
+  );
+}
+
 export function sameCredentials(a: PemFiles, b: PemFiles): boolean {
   return a.cert.equals(b.cert) && a.key.equals(b.key) && a.ca.equals(b.ca);
 }
 
 /** All of them: a file may be read while somebody writes it. */
 function certificatesIn(pem: Buffer, path: string): [X509Certificate, ...X509Certificate[]] {
-  // As OpenSSL has it: marks are lines of their own, behind a byte order mark at most.
-  const text = pem.toString('latin1').replace(/^\xef\xbb\xbf/, '');
+  // As OpenSSL has it: marks are lines of their own.
+  const text = pem.toString('latin1');
   const blocks = text.match(/^-----BEGIN ([A-Z0-9 ]*CERTIFICATE)-----[^-]*^-----END \1-----[ \t\r]*$/gm) ?? [];
   const begun = text.match(/^-----BEGIN [A-Z0-9 ]*CERTIFICATE-/gm)?.length ?? 0;
   try {
@@ -82,7 +93,7 @@ function certificatesIn(pem: Buffer, path: string): [X509Certificate, ...X509Cer
   } catch {
     // As one that is cut off.
   }
-  throw invalid(`${path} holds ${begun === 0 ? 'no certificate' : 'a certificate that is cut off, or none,'} in PEM`);
+  throw invalid(`${path} contains ${begun === 0 ? 'no PEM certificate' : 'a truncated or invalid PEM certificate'}`);
 }
 
 function invalid(message: string): VarveError {

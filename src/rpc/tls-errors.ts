@@ -1,12 +1,12 @@
 /** What OpenSSL's codes mean, in sentences that say which file or clock to look at. */
 import { VarveError } from '../errors.js';
 
-const OTHER_AUTHORITY = 'is not signed by the authority of this cluster';
+const OTHER_AUTHORITY = 'is not signed by the CA of this cluster';
 
 const FAULTS: ReadonlyMap<string, string> = new Map([
   ['CERT_HAS_EXPIRED', 'has expired: renew it'],
   ['CERT_NOT_YET_VALID', 'is not valid yet: compare the clocks of the two machines'],
-  ['INVALID_PURPOSE', 'was made for another purpose: its extended key usage must allow both client and server'],
+  ['INVALID_PURPOSE', 'has the wrong purpose: its extended key usage must allow both client and server authentication'],
   ['CERT_SIGNATURE_FAILURE', OTHER_AUTHORITY],
   ['DEPTH_ZERO_SELF_SIGNED_CERT', OTHER_AUTHORITY],
   ['SELF_SIGNED_CERT_IN_CHAIN', OTHER_AUTHORITY],
@@ -25,12 +25,16 @@ export function connectFailure(address: string, cause: Error): VarveError {
   const code = (cause as NodeJS.ErrnoException).code ?? '';
   const fault = certificateFault(code);
   if (fault !== undefined) {
-    return new VarveError('AUTHENTICATION_FAILED', `the certificate that ${address} shows ${fault}`, { cause });
+    return new VarveError('AUTHENTICATION_FAILED', `the certificate presented by ${address} ${fault}`, { cause });
   }
   if (code.startsWith('ERR_SSL_') || code === 'EPROTO') {
-    return new VarveError('AUTHENTICATION_FAILED', `${address} does not speak TLS 1.3: is it without certificates?`, {
-      cause,
-    });
+    return new VarveError(
+      'AUTHENTICATION_FAILED',
+      `${address} does not support TLS 1.3: is it running without certificates?`,
+      {
+        cause,
+      },
+    );
   }
   return new VarveError('CONNECTION_LOST', `cannot connect to ${address}: ${cause.message}`, { cause });
 }

@@ -9,21 +9,21 @@
  */
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import { connect, createServer, type SecureContextOptions, type Server } from 'node:tls';
 import { VarveError } from '../errors.js';
-import { Newcomers } from './newcomers.js';
-import { PeerCertificate } from './peer-certificate.js';
-import { readTlsCredentials, type TlsCredentials, type TlsOptions } from './tls-credentials.js';
-import { certificateFault } from './tls-errors.js';
 import {
   type ByteStream,
   type ListenOptions,
+  Newcomers,
   SocketServer,
   type StreamServer,
   tcpTransport,
   type Transport,
 } from './transport.js';
+import { PeerCertificate } from './peer-certificate.js';
+import { readTlsCredentials, type TlsCredentials, type TlsOptions } from './tls-credentials.js';
+import { certificateFault } from './tls-errors.js';
 
 /** Of the TLS handshake alone. */
 const HANDSHAKE_TIMEOUT_MS = 5000;
@@ -51,6 +51,8 @@ export class TlsTransport implements Transport {
       ...contextOf(this.#credentials),
       host,
       port,
+      // SNI, for proxies that route by name. RFC 6066 §3 allows neither IP addresses nor a trailing dot.
+      ...(isIP(host) === 0 && { servername: host.replace(/\.$/, '') }),
       rejectUnauthorized: true,
       // Whoever asked looks at the name, which is no address.
       checkServerIdentity: () => undefined,
@@ -96,8 +98,8 @@ function contextOf({ cert, key, ca }: TlsCredentials): SecureContextOptions {
 function refusal(certificate: PeerCertificate | undefined, code: string): VarveError {
   const message =
     certificate === undefined
-      ? 'this node takes no connection without a certificate that its authority has signed'
-      : `${certificate} ${certificateFault(code) ?? `is not good (${code})`}`;
+      ? 'this node requires a client certificate signed by its CA'
+      : `${certificate} ${certificateFault(code) ?? `is invalid (${code})`}`;
   return new VarveError('AUTHENTICATION_FAILED', message);
 }
 

@@ -3,6 +3,7 @@
  * before it touches a path.
  *
  *   <topic>-<partition>.<topic id>/         topic id: 32 hex digits
+ *   <200 characters>~-<partition>.<topic id>/  of a topic with a longer name, which is in its file `topic-name`
  *   <topic>-<partition>.<topic id>.deleted/ a log that was deleted; goes at the next opening
  *      <base offset>.log                     base offset: 20 digits
  *      <base offset>.<generation>.log        the same, where a file that a truncation cut off still had the plain name
@@ -17,14 +18,14 @@
  * replayed; that is why a segment may carry a generation, and why it is part of a segment's identity.
  */
 import { invariant, VarveError } from '../errors.js';
+import { MAX_TOPIC_LENGTH, shortenedTopic, TOPIC_PATTERN } from '../topic-name.js';
 
-const TOPIC_PATTERN = /^[a-zA-Z0-9._-]{1,200}$/;
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
-const DIRECTORY_PATTERN = /^([a-zA-Z0-9._-]{1,200})-(\d{1,10})\.([0-9a-f]{32})$/;
+const DIRECTORY_PATTERN = /^([a-zA-Z0-9._-]{1,200}|[a-zA-Z0-9._-]{200}~)-(\d{1,10})\.([0-9a-f]{32})$/;
 const LOG_FILE_PATTERN = /^(\d{20})(?:\.(\d{1,16}))?\.log$/;
 const DERIVED_FILE_PATTERN = /^(\d{20}(?:\.\d{1,16})?)\.(?:index|timeindex|seal)$/;
 const TXN_INDEX_PATTERN = /^(\d{20})\.txnindex$/;
-const SET_ASIDE_PATTERN = /\.truncated$/;
+const SET_ASIDE_PATTERN = /^\d{20}(?:\.\d{1,16})?\.log\.\d+\.truncated$/;
 
 /** Partitions are numbered 0 … 2^31 − 1. */
 const MAX_PARTITION = 0x7fff_ffff;
@@ -63,10 +64,10 @@ export function compactedName({ base, tag }: SegmentName): SegmentName {
 /** @throws VarveError INVALID_TOPIC */
 export function checkTopicName(topic: string): void {
   if (typeof topic !== 'string' || !TOPIC_PATTERN.test(topic) || topic === '.' || topic === '..') {
-    const shown = JSON.stringify(String(topic).slice(0, 220));
+    const shown = JSON.stringify(String(topic).slice(0, MAX_TOPIC_LENGTH + 20));
     throw new VarveError(
       'INVALID_TOPIC',
-      `topic name ${shown}: use 1 to 200 characters out of a-z, A-Z, 0-9, '.', '_' and '-', and neither '.' nor '..'`,
+      `invalid topic name ${shown}: use 1 to ${MAX_TOPIC_LENGTH} characters of a-z, A-Z, 0-9, '.', '_' and '-', other than '.' and '..'`,
     );
   }
 }
@@ -74,21 +75,28 @@ export function checkTopicName(topic: string): void {
 /** @throws VarveError INVALID_ARGUMENT */
 export function checkPartition(partition: number): void {
   if (!Number.isInteger(partition) || partition < 0 || partition > MAX_PARTITION) {
-    throw new VarveError('INVALID_ARGUMENT', `partition ${partition}: give a whole number from 0 to ${MAX_PARTITION}`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid partition ${partition}: expected an integer from 0 to ${MAX_PARTITION}`,
+    );
   }
 }
 
 /** @throws VarveError INVALID_ARGUMENT */
 export function checkTopicId(topicId: string): void {
   if (!TOPIC_ID_PATTERN.test(topicId)) {
-    throw new VarveError('INVALID_ARGUMENT', `topic id ${JSON.stringify(topicId)}: give 32 lower-case hex digits`);
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid topic id ${JSON.stringify(topicId)}: expected 32 lower-case hex digits`,
+    );
   }
 }
 
 export function partitionDirectory(topic: string, partition: number, topicId: string): string {
-  return `${topic}-${partition}.${topicId}`;
+  return `${shortenedTopic(topic)}-${partition}.${topicId}`;
 }
 
+/** A long topic name comes back shortened. */
 export function parsePartitionDirectory(
   name: string,
 ): { readonly topic: string; readonly partition: number; readonly topicId: string } | undefined {

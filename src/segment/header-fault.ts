@@ -21,16 +21,16 @@ const HIGH_LIMIT = 2 ** 21;
  * @param expected offset that the batch must start at; −1: any
  */
 export function headerFault(bytes: Buffer, position: number, limit: number, expected: number): string | undefined {
-  if (position + BATCH_HEADER_BYTES > limit) return 'a batch header is cut short';
+  if (position + BATCH_HEADER_BYTES > limit) return 'a batch header is truncated';
   const size = batchSizeAt(bytes, position);
-  if (size < BATCH_HEADER_BYTES || position + size > limit) return `a batch says that it is ${size} bytes long`;
+  if (size < BATCH_HEADER_BYTES || position + size > limit) return `a batch has an invalid length of ${size} bytes`;
   if (magicAt(bytes, position) !== MAGIC) return `a batch has magic ${magicAt(bytes, position)}`;
   const high = bytes.readUInt32BE(position + BASE_OFFSET_AT);
   const base = high * TWO_32 + bytes.readUInt32BE(position + BASE_OFFSET_AT + 4);
   if (expected >= 0 && base !== expected) return `a batch starts at offset ${base} instead of ${expected}`;
   const delta = lastOffsetDeltaAt(bytes, position);
   if (high >= HIGH_LIMIT || delta < 0 || !Number.isSafeInteger(base + delta + 1)) {
-    return `a batch says that it holds the offsets ${base} to ${base + delta}`;
+    return `a batch has an invalid offset range ${base} to ${base + delta}`;
   }
   return undefined;
 }

@@ -71,10 +71,10 @@ export class MappedSegments {
     this.#paths.delete(path);
   }
 
-  /** After a checkpoint: what had to stay may go now. */
-  trim(): void {
+  /** After a checkpoint: what had to stay may go now. @param max 0 evicts all that can be */
+  trim(max = this.max): void {
     // Each may have to be asked twice: the first time takes its second chance.
-    if (this.#held.size > this.max) this.#evictDownTo(this.max, 2 * this.#held.size);
+    if (this.#held.size > max) this.#evictDownTo(max, 2 * this.#held.size);
   }
 
   #evictDownTo(target: number, steps: number): void {

@@ -56,10 +56,10 @@ export class SegmentIndexes {
   }
 
   /** A batch was stored at `position`. */
-  add(position: number, baseOffset: number, lastOffset: number, maxTimestamp: number): void {
+  add(position: number, lastOffset: number, maxTimestamp: number): void {
     this.addTimestamp(maxTimestamp, lastOffset);
     if (position - this.offsets.lastPosition >= this.#intervalBytes && this.#reaches(lastOffset)) {
-      this.offsets.append(baseOffset, position);
+      this.offsets.append(lastOffset, position);
       this.#addTime();
     }
     this.dirty = true;

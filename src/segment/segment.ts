@@ -8,13 +8,15 @@
  * segment.
  *
  * What can go wrong: a header that does not continue the batch before it is CORRUPT_LOG, and so is any read that touches
- * a range known to be damaged. Once a page could not be read, zeros stand in for it: DISK_FAILED.
+ * a range known to be damaged. Once a page could not be read, zeros stand in for it: DISK_FAILED, or CORRUPT_LOG
+ * in a replicated log. Every fault is also reported to the log, whoever met it.
  *
  * Indexes are never believed: an entry counts only if the batch that it names is what the entry says. If not, the search
  * begins further back, and the indexes are rebuilt before the next asynchronous read.
  */
 import type { SegmentFile } from '../disk/disk.js';
 import { VarveError } from '../errors.js';
+import { entryMatches } from '../index/offset-index.js';
 import {
   BATCH_HEADER_BYTES,
   baseOffsetAt,
@@ -54,6 +56,8 @@ export interface SegmentSource {
   rebuildIndexes(segment: Segment): Promise<SegmentIndexes | undefined>;
   /** Indexes had to be made anew. */
   onRebuilt(segment: Segment): void;
+  /** A read found something wrong with the segment. @returns whether other replicas can repair it */
+  onFault(segment: Segment): boolean;
 }
 
 export interface SegmentParts {
@@ -183,11 +187,11 @@ export class Segment implements SegmentName, Evictable {
     return this.#bytes;
   }
 
-  /** @throws VarveError DISK_FAILED */
+  /** @throws VarveError as `corrupt` says, once a page was lost */
   view(position: number, length: number): Buffer {
     const { file } = this;
     const view = file.view(position, length);
-    checkReadable(file);
+    if (file.poisoned) throw this.corrupt(position, 'a page of the file could not be read');
     return view;
   }
 
@@ -289,7 +293,7 @@ export class Segment implements SegmentName, Evictable {
   positionOf(offset: number): number {
     const bytes = this.bytes;
     let position = this.#startFor(bytes, offset);
-    let expected = -1;
+    let expected = position === 0 ? this.base : -1;
     while (position < this.length) {
       const damage = this.#damageAt(position);
       if (damage?.endOffset !== undefined && offset >= damage.endOffset) {
@@ -306,7 +310,7 @@ export class Segment implements SegmentName, Evictable {
       expected = end;
       position = next;
     }
-    throw this.corrupt(position, `no batch here holds offset ${offset}`);
+    throw this.corrupt(position, `no batch holds offset ${offset}`);
   }
 
   /**
@@ -353,11 +357,18 @@ export class Segment implements SegmentName, Evictable {
     return this.#damageAt(position) !== undefined;
   }
 
+  /** Has the segment checked, if it can be repaired. @returns whether it can */
+  reportFault(): boolean {
+    return this.#source.onFault(this);
+  }
+
+  /** Reports a fault. @returns CORRUPT_LOG; DISK_FAILED for a lost page that no other replica can replace */
   corrupt(position: number, what: string): VarveError {
-    if (this.#file?.poisoned) return unreadable(this.path);
+    const isRepairable = this.reportFault();
+    if (this.isPoisoned && !isRepairable) return unreadable(this.path);
     return new VarveError(
       'CORRUPT_LOG',
-      `${this.path}, position ${position}: ${what}. Nothing was deleted, and offsets outside the damage still read; restore this replica from a peer or a backup`,
+      `${this.path}, position ${position}: ${what}. Nothing was deleted, and other offsets are still readable; restore this replica from a peer or a backup`,
     );
   }
 
@@ -451,7 +462,7 @@ export class Segment implements SegmentName, Evictable {
       if (headerFault(bytes, position, this.length, expected) !== undefined) break;
       const last = lastOffsetAt(bytes, position);
       if (last >= this.end || !hasMaxTimestampAt(bytes, position)) break;
-      indexes.add(position, expected, last, maxTimestampAt(bytes, position));
+      indexes.add(position, last, maxTimestampAt(bytes, position));
       position += batchSizeAt(bytes, position);
       expected = last + 1;
     }
@@ -489,12 +500,12 @@ export function cutDamage(damaged: readonly DamagedRange[], length: number, end:
     .map((range) => ({ ...range, endOffset: Math.min(range.endOffset ?? end, end) }));
 }
 
-/** True when a whole batch that starts at `offset` lies at `position`, as far as its header tells. */
+/** True when a whole batch that an index entry with `offset` names lies at `position`, as far as its header tells. */
 function startsBatch(bytes: Buffer, position: number, length: number, offset: number): boolean {
   if (position + BATCH_HEADER_BYTES > length || magicAt(bytes, position) !== MAGIC) return false;
   const size = batchSizeAt(bytes, position);
   if (size < BATCH_HEADER_BYTES || position + size > length) return false;
-  return bytes.readUInt32BE(position) * 2 ** 32 + bytes.readUInt32BE(position + 4) === offset;
+  return entryMatches(offset, bytes, position);
 }
 
 /**
@@ -508,6 +519,6 @@ export function checkReadable(file: SegmentFile): void {
 function unreadable(path: string): VarveError {
   return new VarveError(
     'DISK_FAILED',
-    `${path}: a page of the file could not be read (the device failed, or somebody shortened the file); check the disk, then open the store again`,
+    `${path}: a page of the file could not be read (the device failed, or the file was truncated); check the disk, then reopen the store`,
   );
 }

@@ -1,9 +1,9 @@
 /** The client against real nodes: three of them in this process, over TCP, on disk. */
 import { afterEach, describe, expect, it } from 'vitest';
-import { Admin } from '../../src/client/admin.js';
-import { Consumer } from '../../src/client/consumer.js';
+import { Admin } from '../../src/client/admin/admin.js';
+import { Consumer } from '../../src/client/consumer/consumer.js';
 import type { ConsumerOptions, ProducerOptions, SendResult } from '../../src/client/options.js';
-import { Producer } from '../../src/client/producer.js';
+import { Producer } from '../../src/client/producer/producer.js';
 import type { NodeOptions } from '../../src/cluster/node-options.js';
 import type { VarveError } from '../../src/errors.js';
 import { COMPRESSIONS, type Record } from '../../src/record/types.js';

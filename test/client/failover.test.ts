@@ -1,6 +1,6 @@
 /** What an idempotent producer promises while real nodes stop under it: nothing is lost, nothing is there twice, no send fails. */
 import { expect, test } from 'vitest';
-import { Producer } from '../../src/client/producer.js';
+import { Producer } from '../../src/client/producer/producer.js';
 import { startCluster, until } from '../cluster/harness.js';
 
 test.each(['none', 'lz4'] as const)(

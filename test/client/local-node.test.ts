@@ -1,9 +1,11 @@
 /** Clients of a node in the same process: the same API, without a socket to it. */
-import { expect, onTestFinished, test } from 'vitest';
+import { Socket } from 'node:net';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Admin, Consumer, Producer } from '../../src/main.js';
 import { startCluster, until } from '../cluster/harness.js';
 
 test('a node alone is produced to and read from without a connection', async () => {
+  const connect = vi.spyOn(Socket.prototype, 'connect');
   const cluster = await startCluster(1);
   const node = cluster.node(1);
   const admin = new Admin({ node });
@@ -18,7 +20,7 @@ test('a node alone is produced to and read from without a connection', async () 
   expect(read).toEqual(values);
   await consumer.commit();
   expect(consumer.position).toBe(sent.at(-1)!.offset + 1);
-  expect(process.getActiveResourcesInfo()).not.toContain('TCPSocketWrap');
+  expect(connect).not.toHaveBeenCalled();
 });
 
 test('of a cluster the other nodes are reached, too, and take over when it stops', async () => {

@@ -32,7 +32,7 @@ describe('resolveProducerOptions', () => {
 
   it.each<[string, object]>([
     ['brokers', { brokers: [] }],
-    ['brokers', { brokers: 'localhost:9000' }],
+    ['brokers', { brokers: 9101 }],
     ['brokers', { brokers: ['localhost'] }],
     ['brokers', { brokers: ['localhost:0'] }],
     ['brokers', { brokers: ['localhost:65536'] }],
@@ -43,7 +43,7 @@ describe('resolveProducerOptions', () => {
     ['deliveryTimeoutMs', { brokers, deliveryTimeoutMs: 0 }],
     ['requestTimeoutMs', { brokers, requestTimeoutMs: 0 }],
     ['acks', { brokers, acks: 2 }],
-    ['acks', { brokers, acks: '1' }],
+    ['acks', { brokers, acks: 'leader' }],
     ['compression', { brokers, compression: 'brotli' }],
     ['lingerMs', { brokers, lingerMs: -1 }],
     ['lingerMs', { brokers, lingerMs: 1.5 }],
@@ -72,7 +72,7 @@ describe('resolveProducerOptions', () => {
 });
 
 describe('resolveConsumerOptions', () => {
-  it.each(['', '.', '..', '../etc', 'a/b', 'a b', 'x'.repeat(201), 7])('refuses the topic name %j', (topic) => {
+  it.each(['', '.', '..', '../etc', 'a/b', 'a b', 'x'.repeat(250), 7])('refuses the topic name %j', (topic) => {
     const options = { brokers, topic, partition: 0 } as ConsumerOptions;
     expect(() => resolveConsumerOptions(options)).toThrow(expect.objectContaining({ code: 'INVALID_TOPIC' }));
   });
@@ -96,4 +96,18 @@ describe('resolveConsumerOptions', () => {
     const options = { brokers, topic: 't', partition: 0, from } as ConsumerOptions;
     expect(() => resolveConsumerOptions(options)).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT' }));
   });
+});
+
+it('brokers and acks are read as on the command line', () => {
+  const brokers = [
+    { host: 'a', port: 1 },
+    { host: '::1', port: 2 },
+  ];
+  for (const given of [['a:1', ' [::1]:2'], ['a:1, [::1]:2'], 'a:1,[::1]:2']) {
+    expect(resolveProducerOptions({ brokers: given as never }).brokers).toEqual(brokers);
+  }
+  const acks = [-1, 'ALL', '1', 0].map(
+    (each) => resolveProducerOptions({ brokers: ['a:1'], acks: each as never }).acks,
+  );
+  expect(acks).toEqual(['all', 'all', 1, 0]);
 });

@@ -1,5 +1,5 @@
 /** A transport whose answers the test gives by hand: what was sent lies in `requests` until it is answered. */
-import type { PartResult, ProducePart, ProduceTransport } from '../../src/client/accumulator.js';
+import type { PartResult, ProducePart, ProduceTransport } from '../../src/client/producer/accumulator.js';
 import type { ErrorCode } from '../../src/errors.js';
 import { VarveError } from '../../src/errors.js';
 import { decodeBatchAsync } from '../../src/record/decode.js';

@@ -1,9 +1,9 @@
 /** What becomes of clients whose topic was deleted, or made anew under the old name. */
 import { expect, onTestFinished, test } from 'vitest';
-import { Accumulator, type PartResult } from '../../src/client/accumulator.js';
+import { Accumulator, type PartResult } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
-import { ProducerState } from '../../src/log/producer-state.js';
+import { ProducerState } from '../../src/log/producers/producer-state.js';
 import { Admin, Consumer, type ConsumerOptions, Producer } from '../../src/main.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { stampBatch } from '../../src/record/record-batch.js';

@@ -57,21 +57,35 @@ describe('rules of access', () => {
   });
 
   test.each([
-    ['', /^access\.yaml:1: a mapping with rules is needed/],
-    ['rules:\n  - who: CN:a\n    may: reed\n', /^access\.yaml:3: "reed" is none of produce, consume, admin/],
-    ['rules:\n  - who: alice\n    may: admin\n', /^access\.yaml:2: "alice" is no name of a certificate/],
+    ['', /^access\.yaml:1: expected a mapping with rules/],
+    [
+      'rules:\n  - who: CN:a\n    may: reed\n',
+      /^access\.yaml:3: "reed" is not an operation: expected one of produce, consume, admin/,
+    ],
+    ['rules:\n  - who: alice\n    may: admin\n', /^access\.yaml:2: "alice" is not a certificate name/],
     [
       'rules:\n  - who: CN:a\n    may: admin\n    topic: b\n',
-      /^access\.yaml:4: there is no key "topic" here; did you mean "topics"/,
+      /^access\.yaml:4: unknown key "topic"; did you mean "topics"/,
     ],
     ['rules:\n  - who: CN:a\n', /^access\.yaml:2: .*needs the keys "who" and "may"/],
     ['rules:\n  - who: CN:a\n    may: []\n', /^access\.yaml:3: an empty list allows nothing/],
-    ['rules:\n  - who: CN:a\n    may: admin\n    topics: ../x\n', /^access\.yaml:4: "\.\.\/x" is no topic name/],
+    ['rules:\n  - who: CN:a\n    may: admin\n    topics: ../x\n', /^access\.yaml:4: "\.\.\/x" is not a topic name/],
     ['rules:\n  - who: CN:a\n    may: admin\n    topics:\n', /^access\.yaml:4: topics has no value/],
     ['rules:\n  - who: CN:a\n    who: CN:b\n    may: admin\n', /^access\.yaml:3: Map keys must be unique/],
-    ['rules: x', /^access\.yaml:1: a list of rules is needed/],
+    ['rules: x', /^access\.yaml:1: expected a list of rules/],
   ])('%j is refused with its line', (text, message) => {
     expect(() => parseAccessRules(text, 'access.yaml')).toThrow(message);
     expect(() => parseAccessRules(text, 'access.yaml')).toThrow(expect.objectContaining({ code: 'INVALID_CONFIG' }));
   });
+});
+
+test.each([
+  ['0042', '42'],
+  ['2024.10', '2024.1'],
+  ['1e3', '1000'],
+  ['True', 'true'],
+])('a rule for topic %s does not grant %s', (typed, converted) => {
+  const allows = parseAccessRules(`rules:\n  - { who: "CN:a", may: consume, topics: [${typed}] }`, 'a.yaml');
+  const may = (topic: string) => allows({ names: ['CN:a'], operation: 'consume', topic });
+  expect([may(typed), may(converted)]).toEqual([true, false]);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { Replica } from '../../src/cluster/replica.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { FrameType, type MetadataReplyHeader } from '../../src/rpc/protocol.js';
 import { batchOf, startCluster, type TestCluster, until } from './harness.js';
@@ -176,7 +176,7 @@ describe('a cluster of three', () => {
     const [follower] = otherThan(leader);
     await until('the follower knows the leader', () => cluster.node(follower!).replica('events', 0).leader === leader);
     const client = await cluster.client(follower!);
-    const refusal = { code: 'NOT_LEADER', message: expect.stringContaining(`node ${leader} leads`) };
+    const refusal = { code: 'NOT_LEADER', message: expect.stringContaining(`the leader is node ${leader}`) };
     await expect(client.produce(batchOf('x'))).rejects.toMatchObject(refusal);
     await expect(client.produce(batchOf('x'), { acks: 1 })).rejects.toMatchObject(refusal);
     await expect(client.fetch(0)).rejects.toMatchObject(refusal);

@@ -7,11 +7,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import { Admin } from '../../src/client/admin.js';
-import { Node } from '../../src/cluster/node.js';
-import type { NodeGround } from '../../src/cluster/node-ground.js';
+import { Admin } from '../../src/client/admin/admin.js';
+import { Node } from '../../src/cluster/node/node.js';
+import type { NodeGround } from '../../src/cluster/node/node-ground.js';
 import type { NodeEvent, NodeOptions, PeerOptions } from '../../src/cluster/node-options.js';
-import type { Replica } from '../../src/cluster/replica.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
 import { VarveError } from '../../src/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeBatch } from '../../src/record/decode.js';
@@ -80,6 +80,19 @@ export async function withNewNode(cluster: TestCluster, id: number): Promise<Adm
   await cluster.startNode(id);
   await admin.addNode(id, address);
   return admin;
+}
+
+/** The committed voters according to the partition's leader, sorted; empty while there is none, or they are changing. */
+export function votersOf(cluster: TestCluster, topic: string, partition = 0): number[] {
+  const replicas = cluster.nodes.flatMap((node) => node.replicas);
+  const leader = replicas.find(({ log, mayRead }) => log.topic === topic && log.partition === partition && mayRead);
+  if (!leader?.membership.committed || leader.membership.configuration.outgoing.length > 0) return [];
+  return leader.membership.configuration.voters.map(({ id }) => id).sort();
+}
+
+export function untilVoters(cluster: TestCluster, ids: number[], topic: string, partition = 0): Promise<void> {
+  const voters = () => votersOf(cluster, topic, partition);
+  return until(`${topic}-${partition} has voters ${ids}`, () => `${voters()}` === `${ids}`, voters);
 }
 
 /** A cluster that is closed when the test has ended. */

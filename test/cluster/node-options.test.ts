@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { checkTopicName, type NodeOptions, resolveNodeOptions } from '../../src/cluster/node-options.js';
-import { staticTopicId } from '../../src/cluster/topic-id.js';
+import { staticTopicId } from '../../src/cluster/control/topic-id.js';
 
 const good: NodeOptions = {
   nodeId: 1,
@@ -29,7 +29,7 @@ describe('node options', () => {
     ['a cluster id with a space', { clusterId: 'a b' }, /cluster id/],
     ['an empty data directory', { dataDirectory: '' }, /data directory/],
     ['a port out of range', { listen: { host: '127.0.0.1', port: 70_000 } }, /port of listen is 70000/],
-    ['peers without this node', { peers: [{ id: 2, host: '127.0.0.1', port: 1 }] }, /lacks node 1/],
+    ['peers without this node', { peers: [{ id: 2, host: '127.0.0.1', port: 1 }] }, /does not include this node \(1\)/],
     [
       'two peers of one id',
       {
@@ -45,11 +45,15 @@ describe('node options', () => {
     ['a partition count of 0', { topics: [{ name: 'a', partitions: 0 }] }, /partitions of topic a is 0/],
     ['elections faster than heartbeats allow', { heartbeatMs: 100, electionMs: 300 }, /at least 5/],
     ['plain text beyond loopback', { listen: { host: '0.0.0.0', port: 9101 } }, /--allow-plaintext/],
-    ['a limit of the store', { store: { asyncMaxMs: 0 } }, /store: asyncMaxMs 0: give a whole number from 1 to 60000/],
+    [
+      'a limit of the store',
+      { store: { asyncMaxMs: 0 } },
+      /store: invalid asyncMaxMs 0: expected an integer from 1 to 60000/,
+    ],
     [
       'a limit of a topic',
       { topics: [{ name: 'a', segmentBytes: 1 }] },
-      /topic a: segmentBytes 1: give .* from 1048576/,
+      /topic a: invalid segmentBytes 1: expected .* from 1048576/,
     ],
     [
       'an unknown setting',
@@ -68,7 +72,7 @@ describe('node options', () => {
     expect(resolveNodeOptions({ ...good, listen, allowPlaintext: true }).listen).toEqual(listen);
   });
 
-  test.each(['', '.', '..', '../x', 'a/b', 'a\\b', 'a b', 'ü', 'x'.repeat(201), 'a\0b'])(
+  test.each(['', '.', '..', '../x', 'a/b', 'a\\b', 'a b', 'ü', 'x'.repeat(250), 'a\0b'])(
     'topic name %j is refused',
     (name) => {
       expect(() => checkTopicName(name)).toThrow(expect.objectContaining({ code: 'INVALID_TOPIC' }));

@@ -146,3 +146,28 @@ test('a node is forgotten only when no partition is on it any more', () => {
   expect(state.apply({ type: 'remove-node', node })).toBeNull();
   expect(state.nodes).toHaveLength(3);
 });
+
+test('replica counts follow every change, and equal those of a restored snapshot', () => {
+  const state = withNodes(1, 2, 3);
+  const place = (partition: number, term: number, node: number): ControllerCommand => {
+    return { type: 'place-replicas', topicId: idOf('a'), partition, term, offset: 0, replicas: [[node, idOf('disk')]] };
+  };
+  create(state, 'a', 'a');
+  create(state, 'b', 'b');
+  const steps: [ControllerCommand, number[]][] = [
+    [place(0, 2, 1), [4, 3, 3]],
+    [place(0, 1, 2), [4, 3, 3]],
+    // Of a partition that is added next.
+    [place(2, 1, 2), [4, 3, 3]],
+    [{ type: 'add-partitions', topicId: idOf('a'), partitions: 4, nodes: everybody }, [5, 5, 4]],
+    [{ type: 'alter-topic', topicId: idOf('a'), settings: { retentionMs: 1 } }, [5, 5, 4]],
+    [{ type: 'delete-topic', topicId: idOf('a') }, [2, 2, 2]],
+  ];
+  for (const [command, counts] of steps) {
+    state.apply(command);
+    const restored = new ControllerState();
+    restored.restore(state.snapshot());
+    expect([1, 2, 3].map((id) => state.replicaCounts().get(id))).toEqual(counts);
+    expect(restored.replicaCounts()).toEqual(state.replicaCounts());
+  }
+});

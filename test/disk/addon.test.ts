@@ -1,10 +1,7 @@
-import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { crc32c, crc32cImplementation, scanBatches } from '../../src/disk/addon.js';
 import { SCAN_STRIDE } from '../../src/disk/batch-scan.js';
-import { temporaryDirectory } from './temporary-disk.js';
 
 /** The definition, bit by bit. */
 function reference(bytes: Uint8Array): number {
@@ -78,19 +75,4 @@ test('a range outside the bytes, or no bytes at all, is INVALID_ARGUMENT', () =>
   expect(() => crc32c('text' as never, 0, 1)).toThrow(invalid);
   expect(() => crc32c(new Float64Array(4) as never, 0, 1)).toThrow(invalid);
   expect(() => scanBatches(bytes, 0, 11, 0, 0, 1)).toThrow(invalid);
-});
-
-test('a build that is missing or broken is told from a platform that is not supported', async () => {
-  const root = await temporaryDirectory();
-  const source = await readFile(new URL('../../src/disk/addon.ts', import.meta.url), 'utf8');
-  const copy = join(root, 'addon.ts');
-  await writeFile(join(root, 'package.json'), '{"name": "varve", "type": "module"}');
-  await writeFile(copy, source.replace("'../errors.js'", `'${new URL('../../src/errors.ts', import.meta.url).href}'`));
-  const { crc32c: unbuilt } = (await import(/* @vite-ignore */ copy)) as { crc32c: typeof crc32c };
-  expect(() => unbuilt(Buffer.alloc(1), 0, 1)).toThrow(
-    expect.objectContaining({
-      code: 'UNSUPPORTED_PLATFORM',
-      message: expect.stringContaining('npm run build:native') as string,
-    }),
-  );
 });

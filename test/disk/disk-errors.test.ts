@@ -17,7 +17,12 @@ test('what the system said stands in the message once', async () => {
 });
 
 test.each<[string, string, string, RegExp]>([
-  ['EACCES', 'open', 'DISK_FAILED', /EACCES: permission denied; the user that runs this must be allowed/],
+  [
+    'EACCES',
+    'open',
+    'DISK_FAILED',
+    /EACCES: permission denied; the user running this process needs read and write permission/,
+  ],
   ['ENOSPC', 'mkdir', 'DISK_FULL', /ENOSPC: permission denied; nothing was changed, free some space/],
   ['ENOSPC', 'write', 'DISK_FAILED', /write of \/d failed: ENOSPC: permission denied$/],
 ])('%s of %s is %s and says what to do', (code, syscall, expected, message) => {

@@ -195,7 +195,9 @@ const END_AT = 4 * 4096;
 test('a file that the end of the one before names is missed: gone, not in use, or without a group that was on disk', async () => {
   const gone = copyOf(several);
   gone.delete(3);
-  await expect(read(gone)).rejects.toThrow(/00003\.wal: no valid group at position 4096, but .*00002\.wal says/);
+  await expect(read(gone)).rejects.toThrow(
+    /00003\.wal: no valid group at position 4096, but the end of .*00002\.wal shows/,
+  );
   const unused = copyOf(several);
   unused.get(3)!.fill(0);
   await expect(read(unused)).rejects.toThrow(corrupt);

@@ -3,7 +3,7 @@
 // Usage: native-child.mjs <scene> <data directory>
 import { mkdirSync, readdirSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 
 const native = createRequire(import.meta.url)(process.env['VARVE_TEST_ADDON'] ?? '../../build/Release/varve.node');
@@ -17,7 +17,7 @@ function openJournal(store, root, progress) {
   mkdirSync(join(root, 'journal'), { recursive: true });
   const id = Buffer.from('00112233445566778899aabbccddeeff', 'hex');
   native.openJournal(store, join(root, 'journal'), id, 1, 0, 0, MIB, MIB, 60_000, MIB, 0, 0, 50, [], progress);
-  return native.registerLog(store, Buffer.alloc(16, 1), 0);
+  return native.registerLog(store, Buffer.alloc(16, 1), 0, 0);
 }
 
 const report = (value) => process.stdout.write(`${JSON.stringify(value)}\n`);
@@ -69,6 +69,25 @@ async function terminateAtWork(scene, root) {
   while (Atomics.load(turns, 0) < 3) await new Promise((resolve) => setImmediate(resolve));
   await worker.terminate();
 }
+
+/** For `worker-calls`: each returns the call to repeat. */
+const CALLS = [
+  () => () => native.crc32c('no bytes'),
+  ({ segment }) =>
+    () =>
+      native.touchSegment(segment, 0, 1),
+  ({ store }) =>
+    () =>
+      native.segmentStats(store),
+  ({ store }, root) =>
+    () =>
+      native.segmentBuffer(native.openSegmentReadOnly(store, join(root, 'called.log')), 0),
+  ({ store }, root) => {
+    openJournal(store, root, () => {
+      for (;;) Atomics.add(workerData.turns, 0, 1);
+    });
+  },
+];
 
 const scenes = {
   /** A view is held over close, deletion and collections; the mapping goes when the view has gone. */
@@ -243,6 +262,26 @@ const scenes = {
     const store = openStore(root);
     for (let i = 0; ; i++) {
       native.closeSegment(native.createSegment(store, join(root, `created-${i}.log`), MIB, 0));
+      Atomics.add(workerData.turns, 0, 1);
+    }
+  },
+
+  /** Worker threads are terminated inside calls that throw, make a promise, a buffer or an object, or run a callback. */
+  async 'terminated-calls'(root) {
+    for (let i = 0; i < 4 * CALLS.length; i++) {
+      mkdirSync(join(root, `${i}`));
+      await terminateAtWork('worker-calls', join(root, `${i}`));
+    }
+    report({ threads: nativeThreads() });
+  },
+
+  'worker-calls'(root) {
+    const call = CALLS[Number(basename(root)) % CALLS.length](storeWithView(root, 'called.log'), root);
+    // Without a call the worker spins in the callback.
+    while (call !== undefined) {
+      try {
+        call();
+      } catch {}
       Atomics.add(workerData.turns, 0, 1);
     }
   },

@@ -79,6 +79,10 @@ test('terminating a worker thread that is making a segment leaves no mapping of 
   expect(await play('terminated-creations')).toEqual({ ...fine, reports: [{ mapped: false }] });
 });
 
+test('terminating a worker thread inside any kind of call does not end the process', async () => {
+  expect(await play('terminated-calls')).toEqual({ ...fine, reports: [{ threads: 0 }] });
+});
+
 test('everything that was reported durable is in the journal after kill -9', async () => {
   const root = await temporaryDirectory();
   const child = start('append-until-killed', root);

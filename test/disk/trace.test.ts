@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace, type TraceEvent, type TraceFault } from '../../src/disk/trace.js';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { temporaryDirectory } from './temporary-disk.js';
 
 const RESERVE = { reserveBytes: 1024 * 1024 };

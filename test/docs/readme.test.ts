@@ -47,6 +47,11 @@ test('the example of docs/MACHINES.md prints what it says, and ends', async () =
   await expectToPrintWhatItSays(example.replace('9301', String(port)));
 });
 
+test('the blocks of docs/QUEUES.md are a program whose consumer is idempotent', async () => {
+  const page = await readFile(join(root, 'docs/QUEUES.md'), 'utf8');
+  await expectToPrintWhatItSays([...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code).join('\n'));
+});
+
 test('the examples of docs/CLIENTS.md compile', async () => {
   const page = await readFile(join(root, 'docs/CLIENTS.md'), 'utf8');
   const blocks = [...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code!);

@@ -1,4 +1,4 @@
-// The scripts of package.json work after `npm ci`, which compiles nothing.
+// No script of package.json runs a stale or missing build.
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
@@ -8,8 +8,10 @@ const { scripts } = JSON.parse(readFileSync(new URL('../../package.json', import
 
 test('every script that runs what the compiler makes compiles first', () => {
   const compiled = Object.keys(scripts).filter((name) => /\bdist\/|tools\/profile/.test(scripts[name]!));
-  expect(compiled).toContain('bench:store');
+  expect(compiled).toContain('measure');
   for (const name of compiled) {
-    expect(scripts[`pre${name}`], `pre${name}`).toMatch(/^npm run build$|^node scripts\/prestart\.mjs$/);
+    expect(scripts[`pre${name}`] ?? scripts[name], name).toMatch(
+      /^npm run --silent build &&|^node scripts\/prepare\.mjs/,
+    );
   }
 });

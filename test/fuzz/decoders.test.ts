@@ -22,9 +22,9 @@ import {
 } from '../../src/journal/journal-records.js';
 import { LogFold } from '../../src/journal/replay.js';
 import { newLogState } from '../../src/journal/log-state.js';
-import { readMeta } from '../../src/log/data-directory.js';
-import { decodeSnapshot, encodeSnapshot } from '../../src/log/producer-snapshot.js';
-import { openStore } from '../../src/log/store.js';
+import { readMeta } from '../../src/store/recovery/data-directory.js';
+import { decodeSnapshot, encodeSnapshot } from '../../src/log/producers/producer-snapshot.js';
+import { openStore } from '../../src/store/store.js';
 import { parsePartitionDirectory } from '../../src/segment/file-names.js';
 import { mutate, mutations, RUNS } from './mutations.js';
 import { referenceCrc } from './reference-scan.js';

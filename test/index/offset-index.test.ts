@@ -28,7 +28,7 @@ describe('the offset index', () => {
       fc.property(base, steps, fc.nat(1_000_000), (baseOffset, deltas, ahead) => {
         const { index, entries } = build(baseOffset, deltas);
         for (const offset of [baseOffset + ahead, ...entries.flatMap((e) => [e.offset - 1, e.offset, e.offset + 1])]) {
-          expect(index.lookup(offset)).toBe(entries.findLast((entry) => entry.offset <= offset)?.position ?? 0);
+          expect(index.rangeOf(offset)[0]).toBe(entries.findLast((entry) => entry.offset <= offset)?.position ?? 0);
         }
       }),
       { numRuns: 100 },
@@ -43,7 +43,7 @@ describe('the offset index', () => {
         expect(bytes).toHaveLength(entries.length * OFFSET_INDEX_ENTRY_BYTES);
         const loaded = OffsetIndex.fromBytes(bytes, limits);
         expect(loaded?.toBytes().equals(bytes)).toBe(true);
-        for (const { offset, position } of entries) expect(loaded?.lookup(offset)).toBe(position);
+        for (const { offset, position } of entries) expect(loaded?.rangeOf(offset)[0]).toBe(position);
       }),
       { numRuns: 100 },
     );

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { inspectDirectory } from '../../src/inspect/inspect-directory.js';
 import type { BatchInspection, DirectoryInspection, InspectOptions } from '../../src/inspect/inspection.js';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { batchSizeAt } from '../../src/record/record-batch.js';
 import { parsePartitionDirectory } from '../../src/segment/file-names.js';
 import { crashImage, powerCutImage, temporaryDirectory } from '../log/crash-image.js';
@@ -204,7 +204,7 @@ test('an index that contradicts the batches is damage; one that is gone or does 
   writeFileSync(fileOf(gone, '.timeindex', 1), 'no index');
   const found = await inspect(gone);
   expect(damageOf(found)).toEqual([]);
-  expect(found.findings.map(({ what }) => what)).toEqual(['there is no such file', 'it does not fit its segment']);
+  expect(found.findings.map(({ what }) => what)).toEqual(['the file is missing', 'it does not match its segment']);
 });
 
 test('rot in the journal: opening would be refused, by file and position', async () => {
@@ -219,14 +219,14 @@ test('rot in the journal: opening would be refused, by file and position', async
   await expect(openStore(directory, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
 });
 
-test('a checkpoint that cannot be read is damage, whether or not the one before stands in for it', async () => {
+test('a checkpoint that cannot be read is damage, whether or not the one before is used instead', async () => {
   const directory = await fill(true);
   flip(join(directory, 'checkpoint'), 40);
   const found = await inspect(directory);
   expect(damageOf(found)[0]).toMatchObject({
     where: 'checkpoint',
     what: expect.stringMatching(/CRC32C[^;]*$/),
-    advice: expect.stringContaining('checkpoint.previous stands in for it'),
+    advice: expect.stringContaining('checkpoint.previous is used instead'),
   });
   expect(found.checkpoint).toBe(undefined);
   rmSync(join(directory, 'checkpoint.previous'));
@@ -238,12 +238,12 @@ test('a checkpoint that cannot be read is damage, whether or not the one before 
 test('half deleted: a partition, a segment or the journal gone is damage, and the rest is shown', async () => {
   const noPartition = await fill(true);
   rmSync(partitionOf(noPartition), { recursive: true });
-  expect(damageOf(await inspect(noPartition))[0]!.what).toMatch(/the partition directory t-0\.\w+ is gone/);
+  expect(damageOf(await inspect(noPartition))[0]!.what).toMatch(/the partition directory t-0\.\w+ is missing/);
 
   const noSegment = await fill(true);
   rmSync(fileOf(noSegment, '.log', 1));
   const found = await inspect(noSegment);
-  expect(damageOf(found)).toMatchObject([{ what: expect.stringContaining('the file is gone') }]);
+  expect(damageOf(found)).toMatchObject([{ what: expect.stringContaining('the file is missing') }]);
   expect(found.partitions[0]!.segments.map(({ damaged }) => damaged.length)).toEqual([0, 1, 0]);
 
   const noJournal = await fill(false);
@@ -273,7 +273,7 @@ test('an offset that the partition does not hold is refused, and which ones it h
   const directory = await fill(true);
   await expect(inspectDirectory(directory, { partition: 't-0', offset: 50 })).rejects.toMatchObject({
     code: 'OFFSET_OUT_OF_RANGE',
-    message: 'there is no offset 50: t-0 holds 0 to 49',
+    message: 'offset 50 is out of range: t-0 holds 0 to 49',
   });
   await expect(inspectDirectory(directory, { partition: 't-0', offset: 49 })).resolves.toMatchObject({ findings: [] });
 });

@@ -2,10 +2,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { COMPRESSIONS, type Record } from '../../src/record/types.js';
-import { asProducer } from '../compaction/batches.js';
+import { asProducer } from '../log/compaction/batches.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 import { sampleRecords } from './samples.js';
 

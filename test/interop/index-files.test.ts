@@ -17,7 +17,7 @@ async function indexedSegment() {
   const epochs = new EpochIndex();
   let position = 0;
   for (const batch of segment.parts) {
-    if (position - offsets.lastPosition >= INTERVAL_BYTES) offsets.append(baseOffsetAt(batch, 0), position);
+    if (position - offsets.lastPosition >= INTERVAL_BYTES) offsets.append(lastOffsetAt(batch, 0), position);
     times.append(maxTimestampAt(batch, 0), lastOffsetAt(batch, 0));
     epochs.append(epochAt(batch, 0), baseOffsetAt(batch, 0));
     position += batch.length;

@@ -27,8 +27,8 @@ offset_entries = [struct.unpack_from(">II", index, at) for at in range(0, len(in
 last_position = 0
 for relative_offset, position in offset_entries:
     batch = by_position.get(position)
-    if batch is None or batch["base"] != base_offset + relative_offset:
-        faults.append("offset index: no batch with offset %d begins at %d" % (base_offset + relative_offset, position))
+    if batch is None or batch["last"] != base_offset + relative_offset:
+        faults.append("offset index: no batch with last offset %d begins at %d" % (base_offset + relative_offset, position))
     if position - last_position < request["indexIntervalBytes"]:
         faults.append("offset index: entries at %d and %d are too close" % (last_position, position))
     last_position = position

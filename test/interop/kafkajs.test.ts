@@ -3,7 +3,7 @@
  * brings gzip itself; the other codecs are plugged in from libraries, by functions that the engine does not use: lz4's
  * own frames, a stream reader of snappy's blocks written out in this file, zstd unbounded.
  */
-import { compress as compressZstd, decompress as decompressZstd } from '@mongodb-js/zstd';
+import zstd from '@toondepauw/node-zstd';
 import Decoder from 'kafkajs/src/protocol/decoder.js';
 import { Codecs } from 'kafkajs/src/protocol/message/compression/index.js';
 import Record from 'kafkajs/src/protocol/recordBatch/record/v0/index.js';
@@ -38,7 +38,10 @@ beforeAll(() => {
   // Its snappy clients send raw blocks without the frame, so this writes them, too.
   Codecs[2] = () => ({ compress: ({ buffer }: Encoder) => compressSnappy(buffer), decompress: unframeSnappy });
   Codecs[3] = () => ({ compress: ({ buffer }: Encoder) => lz4.compressFrame(buffer), decompress: lz4.decompressFrame });
-  Codecs[4] = () => ({ compress: ({ buffer }: Encoder) => compressZstd(buffer), decompress: decompressZstd });
+  Codecs[4] = () => ({
+    compress: ({ buffer }: Encoder) => new zstd.Encoder(3).encode(buffer),
+    decompress: (packed: Buffer) => new zstd.Decoder().decode(packed),
+  });
 });
 
 /** As a fetch answer carries it: size, then the batches. */

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 import { type Produced, producedBatch } from '../../torture/images/produced-batch.js';
 import { runPython, whyNoPython } from './python.js';

@@ -1,6 +1,7 @@
 /** Images of what a crash leaves. */
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { onTestFinished } from 'vitest';
 import {
   DURABLE_MARK_RECORD_TYPE,
   decodeGroup,
@@ -11,8 +12,9 @@ import {
   peekGroupHeader,
   STORED_RECORD_TYPE,
 } from '../../src/disk/journal-format.js';
+import { SharedMemoryFile } from '../../src/disk/volatile-file.js';
 import { CHECKPOINT_FILE, decodeCheckpoint } from '../../src/journal/checkpoint.js';
-import { META_FILE } from '../../src/log/data-directory.js';
+import { META_FILE } from '../../src/store/recovery/data-directory.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, lastOffsetAt } from '../../src/record/record-batch.js';
 import { parseLogFileName, parsePartitionDirectory, sameSegment } from '../../src/segment/file-names.js';
 import { temporaryDirectory } from '../temporary-directory.js';
@@ -27,12 +29,37 @@ const PAGE_BYTES = 4096;
  * new names, and then the copy is made again.
  */
 export function crashImage(directory: string): string {
+  const copy = copyFiles(directory);
+  copyWitness(directory, copy);
+  return copy;
+}
+
+export function copyWitness(directory: string, copy: string): void {
+  const witness = volatileFileOf(directory).read();
+  if (witness === undefined) return;
+  const file = volatileFileOf(copy);
+  // An earlier directory with this inode may have left one.
+  file.remove();
+  file.write(0, witness);
+  file.close();
+  onTestFinished(() => file.remove());
+}
+
+export function volatileFileOf(directory: string): SharedMemoryFile {
+  return new SharedMemoryFile(statSync(directory));
+}
+
+/** As `crashImage`, without the tail witness: what a reboot leaves if the page cache was written back. */
+export function copyFiles(directory: string): string {
   const copy = `${temporaryDirectory()}/image`;
   for (;;) {
     const before = readdirSync(join(directory, 'journal')).join();
     try {
       cpSync(directory, copy, { recursive: true, filter: (source) => !/\/(LOCK|reserve)$/.test(source) });
-      if (readdirSync(join(directory, 'journal')).join() === before) return copy;
+      if (readdirSync(join(directory, 'journal')).join() === before) {
+        volatileFileOf(copy).remove();
+        return copy;
+      }
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
@@ -47,7 +74,7 @@ export function crashImage(directory: string): string {
  * @param durable the durable end of the logs that are flushed directly; of all logs in the directory
  */
 export function powerCutImage(directory: string, survives: () => boolean, durable?: number): string {
-  const copy = crashImage(directory);
+  const copy = copyFiles(directory);
   const journal = durable === undefined ? [] : journalRecords(copy);
   const file = join(copy, CHECKPOINT_FILE);
   const checkpoint = decodeCheckpoint(readFileSync(file), file);

@@ -4,7 +4,7 @@ import type { Disk } from '../../src/disk/disk.js';
 import { openDisk } from '../../src/disk/native-disk.js';
 import { systemEnvironment } from '../../src/environment.js';
 import type { StoreOptions } from '../../src/log/options.js';
-import { Store } from '../../src/log/partition-store.js';
+import { Store } from '../../src/store/partition-store.js';
 
 /** @param before a file is read; reading waits for it */
 export async function openDelayed(

@@ -6,7 +6,7 @@ import { openDisk } from '../../src/disk/native-disk.js';
 import { systemEnvironment } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import type { StoreOptions } from '../../src/log/options.js';
-import { Store } from '../../src/log/partition-store.js';
+import { Store } from '../../src/store/partition-store.js';
 
 /** Of the first argument of a call: a path, or several, or files with their paths. */
 export function pathText(argument: unknown): string {

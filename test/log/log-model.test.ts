@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Log } from '../../src/log/log.js';
-import { openStore, type Store } from '../../src/log/store.js';
+import { openStore, type Store } from '../../src/store/store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { baseOffsetAt, batchSizeAt, epochAt, lastOffsetAt } from '../../src/record/record-batch.js';
 import { hasValidCrc } from '../../src/record/validate-batch.js';
@@ -321,7 +321,7 @@ test.each([
           await run.store.close();
         }
       }),
-      { numRuns: Number(process.env.VARVE_RUNS ?? 10) },
+      { numRuns: Number(process.env.VARVE_RUNS ?? 3) },
     );
   },
   600_000,

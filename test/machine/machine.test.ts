@@ -144,6 +144,25 @@ describe('a replicated state machine', () => {
     expect(second).toBe(first);
   });
 
+  test('runs its timers at half speed while the clock is behind the log, and at full speed afterwards', async () => {
+    const { clock, group, machines, commit } = startGroup(() => new Ledger());
+    const ringsAfter = async (ms: number) => {
+      clock.pass(ms);
+      await commit();
+      return machines[2]!.machine.lines.filter((line) => line.startsWith('ring')).length;
+    };
+    void machines[0]!.submit({ id: 1, ringAfterMs: 1000 });
+    await commit();
+    clock.now -= 60_000;
+    group.elect(1, 0);
+    await commit();
+    expect([await ringsAfter(1999), await ringsAfter(1)]).toEqual([0, 1]);
+    clock.pass(120_000);
+    void machines[1]!.submit({ id: 2, ringAfterMs: 1000 });
+    await commit();
+    expect([await ringsAfter(999), await ringsAfter(1)]).toEqual([1, 2]);
+  });
+
   test('a query sees what was acknowledged before it; a replica that does not lead refuses', async () => {
     const { group, machines, commit } = startGroup(() => new Ledger());
     void machines[0]!.submit({ id: 1 });
@@ -287,7 +306,7 @@ describe('a state machine on an embedded log', () => {
   test('is refused where records are deleted by age, size or key', async () => {
     const store = await openStore(await temporaryDirectory(), options);
     const log = await store.openLog('ledger', 0, { retentionMs: 1000 });
-    expect(() => runMachine(log, new Ledger())).toThrow(/ledger-0 cannot be a state machine's/);
+    expect(() => runMachine(log, new Ledger())).toThrow(/ledger-0 cannot hold a state machine/);
     await store.close();
   });
 });

@@ -10,7 +10,7 @@ import { MachineState } from '../../src/machine/machine-state.js';
 import { RunningMachine } from '../../src/machine/running-machine.js';
 import { forEachRecord } from '../../src/record/decode.js';
 import { isControlAt } from '../../src/record/record-batch.js';
-import { Prng } from '../../torture/prng.js';
+import { Prng } from '../../harness/prng.js';
 import { Ledger } from './ledger.js';
 import { ModelClock, ModelGroup } from './model-group.js';
 

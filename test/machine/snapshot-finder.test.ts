@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { SnapshotFinder } from '../../src/machine/snapshot-finder.js';
+import { SnapshotFinder } from '../../src/machine/snapshot-search.js';
 
 /** Parts as [as of, index], one per offset from 100 on; `!` marks the last part of a snapshot. */
 function found(...parts: (readonly [asOf: number, index: number, mark?: '!'])[]): unknown {

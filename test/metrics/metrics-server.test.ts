@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
-import type { Node } from '../../src/cluster/node.js';
+import type { Node } from '../../src/cluster/node/node.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { MetricsServer } from '../../src/metrics/metrics-server.js';
 import { dial } from '../../src/rpc/dial.js';
@@ -48,10 +48,16 @@ describe('the metrics of a node', () => {
       'varve_partition_leader{topic="events",partition="0"}': 1,
       'varve_partition_high_watermark{topic="events",partition="0"}': highWatermark,
       'varve_partition_log_end_offset{topic="events",partition="0"}': log.end,
+      'varve_partition_size_bytes{topic="events",partition="0"}': Buffer.concat(log.viewsFrom(0, 2 ** 20).views).length,
+      'varve_request_duration_seconds_count{request="produce"}': 1,
+      'varve_request_duration_seconds_bucket{request="produce",le="+Inf"}': 1,
+      'varve_request_duration_seconds_count{request="fetch"}': 1,
     };
     for (const [series, value] of Object.entries(expected)) expect(valueIn(text, series), series).toBe(value);
     for (const series of [
       'varve_disk_free_bytes',
+      'varve_logs_size_bytes',
+      'varve_request_duration_seconds_sum{request="produce"}',
       'varve_journal_appended_bytes_total',
       'process_resident_memory_bytes',
     ]) {
@@ -110,7 +116,8 @@ describe('the metrics of a node', () => {
     expect(status).toBe(503);
     expect(JSON.parse(text)).toEqual({
       ready: false,
-      reasons: [`${partitions} of ${partitions} partitions have no leader that is known here`],
+      reasons: [`${partitions} of ${partitions} partitions have no known leader`],
+      warnings: [expect.stringContaining(`without a leader: ${partitions}`)],
     });
     expect((await get('/healthz')).status).toBe(200);
   });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { CatchUp } from '../../src/raft/catch-up.js';
+import { CatchUp } from '../../src/raft/membership-change.js';
 
 const ELECTION_TICKS = 10;
 

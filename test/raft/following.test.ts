@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { planAppend } from '../../src/raft/following.js';
+import { planAppend } from '../../src/raft/follower.js';
 import type { AppendRequest, BatchSpan } from '../../src/raft/types.js';
 import { member, sender } from './members.js';
 import { MemoryStore } from './memory-store.js';

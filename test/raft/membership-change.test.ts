@@ -127,14 +127,18 @@ describe('a change of membership', () => {
   });
 
   it.each<[string, (leader: Leader) => string | undefined, RegExp]>([
-    ['without voters', (leader) => leader.request([]), /could never decide anything/],
+    ['without voters', (leader) => leader.request([]), /needs at least one voter/],
     ['with a voter twice', (leader) => leader.request([1, 1]), /node 1 appears twice/],
-    ['with a voter that is a learner', (leader) => leader.request([1, 2], [1]), /can't be a voter and a learner/],
-    ['with a voter that was no learner', (leader) => leader.request([1, 2, 7]), /7 \(d7\) can't vote at once/],
+    ['with a voter that is a learner', (leader) => leader.request([1, 2], [1]), /cannot be both a voter and a learner/],
+    [
+      'with a voter that was no learner',
+      (leader) => leader.request([1, 2, 7]),
+      /7 \(d7\) cannot become a voter directly/,
+    ],
     [
       'that names a member by another directory',
       (leader) => leader.change.request({ voters: [member(1), { id: 2, directory: 'new' }], learners: [] }),
-      /2 \(new\) can't vote at once/,
+      /2 \(new\) cannot become a voter directly/,
     ],
     [
       'before a commit in the term',
@@ -142,7 +146,7 @@ describe('a change of membership', () => {
         leader.hasCommitted = false;
         return leader.request([1, 2]);
       },
-      /not committed anything in its term/,
+      /not committed in its term/,
     ],
     [
       'while the configuration in effect is not committed',
@@ -168,7 +172,7 @@ describe('a change of membership', () => {
         leader.request([1, 2, 3, 4]);
         return leader.request([1, 2]);
       },
-      /waits for its learners/,
+      /waiting for its learners/,
     ],
   ])('is refused %s', (_, ask, reason) => {
     expect(ask(new Leader())).toMatch(reason);

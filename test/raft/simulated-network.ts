@@ -3,7 +3,7 @@
  * node off in one direction. What is cut is looked at when a message arrives.
  */
 import type { Message } from '../../src/raft/types.js';
-import type { Prng } from '../../torture/prng.js';
+import type { Prng } from '../../harness/prng.js';
 import type { StoredBatch } from './memory-store.js';
 import type { Weather } from './weather.js';
 

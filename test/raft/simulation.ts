@@ -20,7 +20,7 @@ import type {
 } from '../../src/raft/types.js';
 import type { NodeId } from '../../torture/model/replica.js';
 import { ReplicatedLogModel, type Step } from '../../torture/model/replicated-log.js';
-import { Prng } from '../../torture/prng.js';
+import { Prng } from '../../harness/prng.js';
 import { Referee, same } from './invariants.js';
 import { describeConfiguration, member, votersOf } from './members.js';
 import { MemoryStore, type StoredBatch } from './memory-store.js';

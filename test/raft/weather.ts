@@ -1,5 +1,5 @@
 /** The weather of the core's simulation: what may happen to a cluster, and how often. */
-import type { Prng } from '../../torture/prng.js';
+import type { Prng } from '../../harness/prng.js';
 
 /** What a run does to the cluster; probabilities are per step and node unless said otherwise. */
 export interface Weather {

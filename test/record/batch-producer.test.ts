@@ -63,15 +63,15 @@ test.each<Compression>(['none', 'gzip'])(
 );
 
 test.each<[object, RegExp]>([
-  [{ producerId: -1 }, /producerId -1: give a whole number from 0/],
+  [{ producerId: -1 }, /producerId -1: expected an integer from 0/],
   [{ producerId: 2 ** 53 }, /producerId 9007199254740992/],
   [{ producerId: '5' }, /producerId '5'/],
   [{ producerId: undefined }, /producerId undefined: .*producerId, producerEpoch and baseSequence/],
-  [{ producerEpoch: 32_768 }, /producerEpoch 32768: give a whole number from 0 to 32767/],
+  [{ producerEpoch: 32_768 }, /producerEpoch 32768: expected an integer from 0 to 32767/],
   [{ producerEpoch: 0.5 }, /producerEpoch 0.5/],
   [{ baseSequence: 2 ** 31 }, /baseSequence 2147483648: .* from 0 to 2147483647/],
   [{ baseSequence: undefined }, /baseSequence undefined/],
-  [{ transactional: 1 }, /transactional 1: give true or false/],
+  [{ transactional: 1 }, /transactional 1: expected true or false/],
   [{ sequence: 1 }, /no option "sequence"/],
 ])('%j is refused, and the records stay', async (wrong, message) => {
   const refused = expect.objectContaining({ code: 'INVALID_ARGUMENT', message: expect.stringMatching(message) });

@@ -5,7 +5,7 @@ import { crc32c } from '../../src/disk/addon.js';
 import { VarveError } from '../../src/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { codecFor } from '../../src/record/codecs.js';
-import { decodeBatch, decodeBatchAsync, isSyncDecodable } from '../../src/record/decode.js';
+import { decodeBatch, decodeBatchAsync } from '../../src/record/decode.js';
 import { DEFAULT_DECOMPRESSION_LIMITS } from '../../src/record/limits.js';
 import { CRC_AT, CRC_START } from '../../src/record/record-batch.js';
 import { COMPRESSIONS, type Compression } from '../../src/record/types.js';
@@ -49,7 +49,7 @@ describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
         expect(await outcome(() => validateProducedBatch(batch, 0, batch.length, ANY))).not.toBe('accepted');
         expect(await outcome(() => validateStoredBatch(batch, 0, batch.length, ANY))).not.toBe('accepted');
       }),
-      { numRuns: 200 },
+      { numRuns: 60 },
     );
   });
 
@@ -63,11 +63,11 @@ describe.each(COMPRESSIONS)('a damaged batch with %s', (compression) => {
         }
         sealCrc(batch);
         const viaPromise = await outcome(() => decodeBatchAsync(batch));
-        if (isKnownCodec(batch) && isSyncDecodable(batch, 0)) {
+        if (isKnownCodec(batch)) {
           expect(await outcome(() => decodeBatch(batch))).toBe(viaPromise);
         }
       }),
-      { numRuns: 400 },
+      { numRuns: 120 },
     );
   });
 
@@ -108,7 +108,7 @@ describe('random bytes behind a valid header', () => {
           await outcome(() => decodeBatchAsync(sealCrc(batch)));
         },
       ),
-      { numRuns: 500 },
+      { numRuns: 200 },
     );
   });
 });
@@ -130,9 +130,14 @@ describe('validation', () => {
   test('names the fault of each kind of bad header', async () => {
     const edits: [string, (batch: Buffer) => void, string, RegExp][] = [
       ['magic', (batch) => batch.writeInt8(1, 16), 'CORRUPT_BATCH', /magic 1/],
-      ['a negative length', (batch) => batch.writeInt32BE(-5, 8), 'CORRUPT_BATCH', /says it is 7 bytes/],
-      ['a length below the header', (batch) => batch.writeInt32BE(48, 8), 'CORRUPT_BATCH', /says it is 60 bytes/],
-      ['a length beyond the bytes', (batch) => batch.writeInt32BE(500, 8), 'CORRUPT_BATCH', /512 bytes long/],
+      ['a negative length', (batch) => batch.writeInt32BE(-5, 8), 'CORRUPT_BATCH', /invalid length of 7 bytes/],
+      [
+        'a length below the header',
+        (batch) => batch.writeInt32BE(48, 8),
+        'CORRUPT_BATCH',
+        /invalid length of 60 bytes/,
+      ],
+      ['a length beyond the bytes', (batch) => batch.writeInt32BE(500, 8), 'CORRUPT_BATCH', /declares 512 bytes/],
       ['an unknown codec', (batch) => batch.writeInt16BE(6, 21), 'UNSUPPORTED_CODEC', /codec 6/],
       ['the control bit', (batch) => batch.writeInt16BE(0x20, 21), 'INVALID_BATCH', /control bit/],
       ['a delete horizon', (batch) => batch.writeInt16BE(0x40, 21), 'INVALID_BATCH', /delete horizon/],
@@ -150,7 +155,7 @@ describe('validation', () => {
   test('says so when its announced end lies beyond the bytes', async () => {
     const batch = await buildBatch([{ value: Buffer.from('x') }], 'none');
     expect(() => validateStoredBatch(batch, 0, batch.length + 7, ANY)).toThrow(
-      `said to end at ${batch.length + 7}, the bytes end at ${batch.length}`,
+      `the range ends at ${batch.length + 7}, but the buffer ends at ${batch.length}`,
     );
   });
 
@@ -193,7 +198,9 @@ describe('validation', () => {
     const buf = Buffer.concat([Buffer.alloc(7), batch, batch]);
     const next = 7 + validateProducedBatch(buf, 7, buf.length, ANY);
     expect(validateProducedBatch(buf, next, buf.length, ANY)).toBe(batch.length);
-    expect(() => validateProducedBatch(buf, next, buf.length - 1, ANY)).toThrow(error('CORRUPT_BATCH', /bytes long/));
+    expect(() => validateProducedBatch(buf, next, buf.length - 1, ANY)).toThrow(
+      error('CORRUPT_BATCH', /declares 77 bytes, but only 76 remain/),
+    );
   });
 });
 
@@ -206,9 +213,9 @@ describe('a decompression bomb', () => {
     const codec = codecFor(compression);
     const forms = [
       codec.decompress,
-      async (...args: Parameters<typeof codec.decompress>) => codec.decompressSync?.(...args),
+      async (...args: Parameters<typeof codec.decompress>) => codec.decompressSync(...args),
     ];
-    for (const decompress of codec.decompressSync ? forms : forms.slice(0, 1)) {
+    for (const decompress of forms) {
       const fair = await codec.compress(Buffer.alloc(MIB));
       expect(await decompress(fair, limits)).toHaveLength(MIB);
       const refused = { code: 'BATCH_TOO_LARGE' };

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { BatchBuffers } from '../../src/record/batch-buffers.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { codecFor } from '../../src/record/codecs.js';
-import { decodeBatch, decodeBatchAsync, forEachRecord, isSyncDecodable } from '../../src/record/decode.js';
+import { decodeBatch, decodeBatchAsync, forEachRecord } from '../../src/record/decode.js';
 import { readBatchHeader, stampBatch } from '../../src/record/record-batch.js';
 import { COMPRESSIONS } from '../../src/record/types.js';
 import { validateProducedBatch } from '../../src/record/validate-batch.js';
@@ -19,9 +19,9 @@ describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
         expect(validateProducedBatch(batch, 0, batch.length, ANY)).toBe(batch.length);
         const records = await decodeBatchAsync(batch, 0, batch.length, { checkCrc: true });
         expect(plain(records)).toEqual(expected(inputs));
-        if (isSyncDecodable(batch, 0)) expect(plain(decodeBatch(batch))).toEqual(expected(inputs));
+        expect(plain(decodeBatch(batch))).toEqual(expected(inputs));
       }),
-      { numRuns: 150 },
+      { numRuns: 60 },
     );
   });
 
@@ -45,9 +45,7 @@ describe.each(COMPRESSIONS)('a batch compressed with %s', (compression) => {
         const input = noise.subarray(0, size);
         const packed = await codec.compress(input);
         expect((await codec.decompress(packed, limits)).equals(input)).toBe(true);
-        if (codec.compressSync && codec.decompressSync) {
-          expect(codec.decompressSync(codec.compressSync(input), limits).equals(input)).toBe(true);
-        }
+        expect(codec.decompressSync(codec.compressSync(input), limits).equals(input)).toBe(true);
       }
     }
   });

@@ -5,7 +5,7 @@ import { VarveError } from '../../src/errors.js';
 import type { Connection, ConnectionOptions } from '../../src/rpc/connection.js';
 import { type DialOptions, dial } from '../../src/rpc/dial.js';
 import { encodeFrame, type Frame, FrameDecoder, unpackHeader } from '../../src/rpc/frame.js';
-import { FrameRoom } from '../../src/rpc/frame-room.js';
+import { FrameRoom } from '../../src/rpc/frame-memory.js';
 import type { Handshake } from '../../src/rpc/handshake.js';
 import { Listener, type ListenerOptions } from '../../src/rpc/listener.js';
 import { FrameType, MAX_FRAME_BYTES, PROTOCOL_VERSION } from '../../src/rpc/protocol.js';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FrameRoom } from '../../src/rpc/frame-room.js';
+import { FrameRoom } from '../../src/rpc/frame-memory.js';
 
 const MIB = 1024 * 1024;
 

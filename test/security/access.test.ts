@@ -143,7 +143,7 @@ test('new rules hold for connections that are open; a file with a mistake change
   reload(RULES.replace('may: produce', 'may: everything'));
   expect(cluster.events.at(-1)).toMatchObject({
     event: 'access-rules-refused',
-    details: { message: expect.stringMatching(/access\.yaml:4: "everything" is none of/) },
+    details: { message: expect.stringMatching(/access\.yaml:4: "everything" is not an operation/) },
   });
   await client.produce(batchOf('b'));
   reload(RULES.replace('CN:orders', 'CN:nobody'));
@@ -164,4 +164,21 @@ test('a hook that answers with a promise has not said yes, and without certifica
   await expect(client.produce(batchOf('a'))).rejects.toEqual(NOT_AUTHORIZED);
   await expect(client.produce(batchOf('a'))).rejects.toEqual(NOT_AUTHORIZED);
   expect(asked).toEqual([{ names: [], operation: 'produce', topic: 'events' }]);
+});
+
+test("a state machine's log is read only with admin on the cluster, whatever the rules say of its topic", async () => {
+  const authority = new Authority();
+  const cluster = await startCluster(1, (id) => ({
+    tls: authority.node(id),
+    machines: { idle: () => ({ apply: () => null, snapshot: () => null, restore: () => {} }) },
+    authorize: ({ names, operation }) => operation === 'consume' || names.includes('CN:alice'),
+  }));
+  await cluster.node(1).cluster.createTopic('state', { machine: 'idle' });
+  await cluster.node(1).machine('state', 0).submit('secret');
+  const fetch = async (name: string) => {
+    const { connection } = await cluster.client(1, authority.client(name));
+    return (await answers(connection, 'state')).fetch;
+  };
+  expect(await fetch('reports')).toBe('NOT_AUTHORIZED');
+  expect(await fetch('alice')).toBe('');
 });

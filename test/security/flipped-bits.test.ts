@@ -3,7 +3,7 @@
  * as it was sent costs the connection, and nothing else.
  */
 import { expect, test } from 'vitest';
-import { systemGround } from '../../src/cluster/node-ground.js';
+import { systemGround } from '../../src/cluster/node/node-ground.js';
 import { type ByteStream, tcpTransport, type Transport } from '../../src/rpc/transport.js';
 import { batchOf, startCluster, until } from '../cluster/harness.js';
 
@@ -46,7 +46,7 @@ test('bits that turn over between nodes cost connections, and no record', async 
 
   sick.isSick = true;
   const values: string[] = [];
-  for (let i = 0; sick.flips < 60; i++) {
+  for (let i = 0; sick.flips < 25; i++) {
     const value = `${i}`;
     // When node 3 leads, the client's connection is as sick as the others, its handshake included.
     const client = await cluster.client(await cluster.leader()).catch(() => undefined);

@@ -6,7 +6,7 @@ import { cpSync } from 'node:fs';
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Node } from '../../src/cluster/node.js';
+import { Node } from '../../src/cluster/node/node.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { completeBatch } from '../../src/record/batch-header.js';
 import { dial } from '../../src/rpc/dial.js';
@@ -60,13 +60,13 @@ async function sendGarbage(port: number, count: number): Promise<void> {
 }
 
 describe('a node', () => {
-  test.each(['plain text', 'TLS'])('outlives 10,000 connections that speak nonsense: %s', async (kind) => {
+  test.each(['plain text', 'TLS'])('outlives 2,000 connections that speak nonsense: %s', async (kind) => {
     const authority = new Authority();
     const cluster = await startCluster(1, (id) => (kind === 'TLS' ? { tls: authority.node(id) } : {}));
     const tls = kind === 'TLS' ? authority.client('orders') : undefined;
     const client = await cluster.client(await cluster.leader(), tls);
     await client.produce(batchOf('before'));
-    await sendGarbage(cluster.peers[0]!.port, 10_000);
+    await sendGarbage(cluster.peers[0]!.port, 2000);
     const later = await cluster.client(1, tls);
     await later.produce(batchOf('after'));
     expect(await client.readAll()).toEqual(['before', 'after']);

@@ -1,7 +1,7 @@
 /** Requests that no client of ours sends: a stranger may, and must neither stop a node nor get at what is not his. */
 import { expect, test } from 'vitest';
-import { Admin } from '../../src/client/admin.js';
-import { staticTopicId } from '../../src/cluster/topic-id.js';
+import { Admin } from '../../src/client/admin/admin.js';
+import { staticTopicId } from '../../src/cluster/control/topic-id.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { batchOf, startCluster, type TestCluster, until } from '../cluster/harness.js';
 

@@ -1,8 +1,8 @@
 /** Mutual TLS between nodes and clients: who is let in, who is not, and what they are told. */
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { Producer } from '../../src/client/producer.js';
-import { Node } from '../../src/cluster/node.js';
+import { Producer } from '../../src/client/producer/producer.js';
+import { Node } from '../../src/cluster/node/node.js';
 import { type Dialled, dial } from '../../src/rpc/dial.js';
 import type { Handshake } from '../../src/rpc/handshake.js';
 import { Listener } from '../../src/rpc/listener.js';
@@ -10,6 +10,7 @@ import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport, TlsTransport } from '../../src/rpc/tls-transport.js';
 import type { Transport } from '../../src/rpc/transport.js';
 import { batchOf, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { sharedDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
 const CLIENT: Handshake = {
@@ -54,10 +55,10 @@ test('a cluster with certificates replicates, and serves clients that its author
 });
 
 describe('a node with certificates refuses', () => {
-  const authority = new Authority();
-  const stranger = new Authority();
+  const authority = new Authority(sharedDirectory());
+  const stranger = new Authority(sharedDirectory());
   const refused: [string, () => Transport, Handshake, string, RegExp][] = [
-    ['plain text', () => clientTransport(undefined), CLIENT, 'CONNECTION_LOST', /Does it want a certificate \(TLS\)\?/],
+    ['plain text', () => clientTransport(undefined), CLIENT, 'CONNECTION_LOST', /Does it require TLS\?/],
     [
       'a certificate that has ended',
       () => shameless(authority.issue({ commonName: 'orders', days: -1 })),
@@ -70,7 +71,7 @@ describe('a node with certificates refuses', () => {
       () => shameless({ ...stranger.client('orders'), caFile: authority.caFile }),
       CLIENT,
       'AUTHENTICATION_FAILED',
-      /CN:orders is not signed by the authority of this cluster/,
+      /CN:orders is not signed by the CA of this cluster/,
     ],
     [
       'a node that shows the certificate of another node',
@@ -98,9 +99,9 @@ describe('a node with certificates refuses', () => {
 });
 
 describe('a client refuses', () => {
-  const authority = new Authority();
+  const authority = new Authority(sharedDirectory());
   test.each<[string, () => TlsOptions, RegExp]>([
-    ['a server of another authority', () => new Authority().node(1), /is not signed by the authority/],
+    ['a server of another authority', () => new Authority().node(1), /is not signed by the CA/],
     ['one whose certificate has ended', () => authority.issue({ names: ['DNS:node-1.test'], days: -1 }), /has expired/],
     ['another client that says to be a node', () => authority.client('node-1.test'), /lacks DNS:node-1\.test/],
     ['a node of another cluster', () => authority.issue({ names: ['DNS:node-1.other'] }), /lacks DNS:node-1\.test/],
@@ -126,24 +127,28 @@ describe('a client refuses', () => {
     const cluster = await startCluster(1);
     await expect(dialFirst(cluster, clientTransport(authority.client('orders')))).rejects.toMatchObject({
       code: 'AUTHENTICATION_FAILED',
-      message: expect.stringContaining('does not speak TLS 1.3'),
+      message: expect.stringContaining('does not support TLS 1.3'),
     });
   });
 });
 
 describe('a node does not start with', () => {
-  const authority = new Authority();
+  const authority = new Authority(sharedDirectory());
   const withFile = (key: keyof TlsOptions, text: string): TlsOptions => {
     const tls = authority.node(1);
     writeFileSync(tls[key], text);
     return tls;
   };
   test.each<[string, () => TlsOptions, RegExp]>([
-    ["another node's certificate", () => authority.node(2), /must have DNS:node-1\.test/],
+    ["another node's certificate", () => authority.node(2), /must include DNS:node-1\.test/],
     ['one that has ended', () => authority.issue({ names: ['DNS:node-1.test'], days: -1 }), /has expired/],
-    ['the key of another', () => ({ ...authority.node(1), keyFile: authority.node(1).keyFile }), /does not belong to/],
-    ['a key that is none', () => withFile('keyFile', 'secret'), /^(?!.*secret).*holds no private key/],
-    ['a certificate that is none', () => withFile('certFile', 'x'), /holds no certificate/],
+    [
+      'the key of another',
+      () => ({ ...authority.node(1), keyFile: authority.node(1).keyFile }),
+      /does not match the certificate/,
+    ],
+    ['a key that is none', () => withFile('keyFile', 'secret'), /^(?!.*secret).*contains no PEM private key/],
+    ['a certificate that is none', () => withFile('certFile', 'x'), /contains no PEM certificate/],
     ['a file that is missing', () => ({ ...authority.node(1), caFile: '/nowhere' }), /cannot read \/nowhere/],
     [
       'a key that others can read',
@@ -214,6 +219,8 @@ test('files that cannot be right change nothing, and are spoken of once', async 
   copyFileSync(authority.node(1).certFile, tls.certFile);
   for (let i = 0; i < 3; i++) cluster.node(1).reload();
   const said = cluster.events.filter(({ event }) => event.startsWith('certificates-'));
-  expect(said).toMatchObject([{ level: 'warn', details: { message: expect.stringContaining('does not belong to') } }]);
+  expect(said).toMatchObject([
+    { level: 'warn', details: { message: expect.stringContaining('does not match the certificate') } },
+  ]);
   await cluster.client(1, authority.client('orders'));
 });

@@ -57,7 +57,7 @@ test('partition directories are read back, dashes and dots in topics included', 
 test('whatever comes from outside is checked', () => {
   fc.assert(
     fc.property(fc.string(), (topic) => {
-      const fine = /^[a-zA-Z0-9._-]{1,200}$/.test(topic) && topic !== '.' && topic !== '..';
+      const fine = /^[a-zA-Z0-9._-]{1,249}$/.test(topic) && topic !== '.' && topic !== '..';
       if (fine) checkTopicName(topic);
       else expect(() => checkTopicName(topic)).toThrow(expect.objectContaining({ code: 'INVALID_TOPIC' }));
     }),

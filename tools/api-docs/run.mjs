@@ -14,7 +14,13 @@ if (!existsSync(path('node_modules'))) {
 const { Application, ReflectionKind } = await import('typedoc');
 const app = await Application.bootstrap({
   name: 'Varve',
-  entryPoints: [path('../../src/main.ts'), path('../../torture/main.ts')],
+  entryPoints: [
+    path('../../src/main.ts'),
+    path('../../src/brokers/amqp/main.ts'),
+    path('../../src/brokers/kafka/main.ts'),
+    path('../../src/queue/main.ts'),
+    path('../../torture/main.ts'),
+  ],
   tsconfig: path('../../tsconfig.json'),
   readme: 'none',
   excludeExternals: true,
@@ -29,9 +35,8 @@ const app = await Application.bootstrap({
     'OPERATIONS',
     'TRACE_KINDS',
     'ClusterNetwork',
-    'FAILURE_KINDS',
     'Prng',
-    'src/checker/settings.ts:FlushMode',
+    'torture/checker/settings.ts:FlushMode',
     'ThinDevice',
   ],
   validation: { notExported: true, invalidLink: true, notDocumented: false },

@@ -76,12 +76,12 @@ function startNode(command, args, env) {
 }
 
 async function putUnderLoad(options, brokers) {
-  const { planFrom } = await import('../../dist/bench/options.js');
+  const { planFrom } = await import('../../dist/bench/plan/options.js');
   const { loadEvents, makeTemplates, RecordSource, runIdentity } = await import(
     '../../dist/bench/payload/record-source.js'
   );
-  const { bufferBytesFor, CellProducer, producerOptions } = await import('../../dist/bench/cell-producer.js');
-  const { Load } = await import('../../dist/bench/load.js');
+  const { bufferBytesFor, CellProducer, producerOptions } = await import('../../dist/bench/clients/cell-producer.js');
+  const { Load } = await import('../../dist/bench/load/load.js');
   const plan = planFrom({
     acks: options.acks,
     flush: options.flush,
@@ -109,8 +109,8 @@ async function main() {
   const options = settings();
   if (!existsSync(join(root, 'dist', 'src', 'cli', 'main.js'))) fail('compile the package first, with "npm run build"');
   installClinic();
-  const { Admin } = await import('../../dist/src/client/admin.js');
-  const { freePorts } = await import('../../dist/bench/free-ports.js');
+  const { Admin } = await import('../../dist/src/client/admin/admin.js');
+  const { freePorts } = await import('../../dist/harness/free-ports.js');
   const folder = mkdtempSync(join(tmpdir(), 'varve-profile-'));
   const ports = await freePorts(3);
   const brokers = ports.map((port) => `127.0.0.1:${port}`);

@@ -1,0 +1,119 @@
+/**
+ * What a run leaves behind if nobody takes it away: processes and folders. Everything that is started or made is
+ * registered here, and is ended or removed when the run is over, when it fails, and when it is interrupted.
+ */
+import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+/** 128 + the signal's number, as shells have it. */
+const EXIT_CODES = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
+const REMOVE_MS = 10_000;
+const REMOVE_AGAIN_MS = 20;
+
+export class Cleanup {
+  readonly #processes = new Set<ChildProcess>();
+  readonly #groups = new Set<ChildProcess>();
+  readonly #folders = new Set<string>();
+  readonly #undo: (() => void)[] = [];
+  readonly #onExit = () => this.now();
+  readonly #onSignal = (signal: (typeof SIGNALS)[number]) => {
+    this.now();
+    process.stderr.write(`\nvarve: ended by ${signal}: the run under way was broken off, and has no result\n`);
+    process.exit(EXIT_CODES[signal]);
+  };
+  /** Leaves folders where they are. */
+  keepFolders = false;
+
+  constructor() {
+    process.on('exit', this.#onExit);
+    for (const signal of SIGNALS) process.on(signal, this.#onSignal);
+  }
+
+  /** A new folder, under `parent` (default: the system's folder for temporary files). */
+  folder(parent: string = tmpdir()): string {
+    const folder = mkdtempSync(join(parent, 'varve-bench-'));
+    this.#folders.add(folder);
+    return folder;
+  }
+
+  /** With `detached` the process leads a group, and whatever it started in that group ends with it. */
+  spawn(command: string, args: readonly string[], options: SpawnOptions): ChildProcess {
+    const child = spawn(command, args, options);
+    if (options.detached === true && child.pid !== undefined) {
+      this.#groups.add(child);
+      child.once('exit', () => {
+        endGroup(child);
+        this.#groups.delete(child);
+      });
+    }
+    return this.track(child);
+  }
+
+  track(child: ChildProcess): ChildProcess {
+    // What could not be started does not end either.
+    if (child.pid === undefined) return child;
+    this.#processes.add(child);
+    child.once('exit', () => this.#processes.delete(child));
+    return child;
+  }
+
+  /** Done once the processes are ended, before folders are removed: what else would be left, such as a mount. Must not throw. */
+  atEnd(undo: () => void): void {
+    this.#undo.push(undo);
+  }
+
+  /** Ends what still runs, removes what is left, and takes no more interest in signals. */
+  async finish(): Promise<void> {
+    const ended = [...this.#processes].map((child) => new Promise((resolve) => child.once('exit', resolve)));
+    this.#killAll();
+    await Promise.all(ended);
+    this.#removeFolders();
+    process.off('exit', this.#onExit);
+    for (const signal of SIGNALS) process.off(signal, this.#onSignal);
+  }
+
+  /** The same without waiting, for a process that is about to end. */
+  now(): void {
+    this.#killAll();
+    this.#removeFolders();
+  }
+
+  #killAll(): void {
+    for (const child of this.#groups) endGroup(child);
+    for (const child of this.#processes) child.kill('SIGKILL');
+  }
+
+  #removeFolders(): void {
+    for (const undo of this.#undo.splice(0)) undo();
+    if (this.keepFolders) return;
+    for (const folder of this.#folders) removeFolder(folder);
+    this.#folders.clear();
+  }
+}
+
+/** Killed processes may still be writing for a moment: what they make while it is removed is removed after them. */
+function removeFolder(folder: string): void {
+  const deadline = performance.now() + REMOVE_MS;
+  for (;;) {
+    try {
+      rmSync(folder, { recursive: true, force: true });
+      return;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOTEMPTY' || performance.now() > deadline) throw error;
+    }
+    // Without the event loop, which a process that is about to end does not come back to.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, REMOVE_AGAIN_MS);
+  }
+}
+
+/** The group may outlive the process that led it, or be gone. */
+function endGroup(leader: ChildProcess): void {
+  try {
+    process.kill(-(leader.pid as number), 'SIGKILL');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
+  }
+}

@@ -1,0 +1,89 @@
+/**
+ * A program with one bug planted on purpose, to show that the kill test and the benchmark find it. The bug is in a copy of the compiled
+ * package in a temporary folder: the program that ships has no switch for it.
+ */
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { VarveError } from '../src/errors.js';
+import { compiled, packageRoot } from './package-root.js';
+
+interface Mutant {
+  readonly about: string;
+  readonly file: string;
+  readonly right: string;
+  readonly wrong: string;
+}
+
+export const MUTANTS = {
+  'leader-alone': {
+    about: 'the leader alone counts as a majority',
+    file: 'src/raft/quorum.js',
+    right: 'return cursors[majority(cursors.length) - 1] ?? 0;',
+    wrong: 'return cursors[0] ?? 0;',
+  },
+  'before-sync': {
+    about: 'flush=sync acknowledges what no disk has yet: only a power cut tells',
+    file: 'src/cluster/replica/partitions.js',
+    right: '{ ...options, topicId, replicated: true, usesReserve }',
+    wrong: "{ ...options, ...(!name.startsWith('__') && { flush: 'none' }), topicId, replicated: true, usesReserve }",
+  },
+  'shut-partition': {
+    about: 'after some changes of leader one topic takes no records any more',
+    file: 'src/cluster/replica/partition-leader.js',
+    right: 'const before = log.end;',
+    wrong:
+      "if (log.topic === 'compacted' && replica.term > 3) throw new VarveError('DISK_FULL', 'planted'); const before = log.end;",
+  },
+  'kafka-shows-aborted': {
+    about: "the Kafka listener's fetch responses do not list aborted transactions",
+    file: 'src/brokers/kafka/data/fetched-partitions.js',
+    right: '? read.abortedTransactions',
+    wrong: '? []',
+  },
+  'slow-append': {
+    about: 'no bug, but every append keeps the event loop 0.4 ms longer: for the comparison of two builds to find',
+    file: 'src/log/partition/log-appender.js',
+    right: 'this.#cursors.extend(endOffset);',
+    wrong: 'this.#cursors.extend(endOffset); for (const until = performance.now() + 0.4; performance.now() < until; );',
+  },
+} as const satisfies Readonly<Record<string, Mutant>>;
+
+export type MutantName = keyof typeof MUTANTS;
+
+export function isMutant(name: string): name is MutantName {
+  return Object.hasOwn(MUTANTS, name);
+}
+
+/** Copies the package into `folder` with the bug in it; returns the copy's command-line program. */
+export function plantMutant(name: string, folder: string): string {
+  if (!isMutant(name)) {
+    throw new VarveError(
+      'INVALID_CONFIG',
+      `--mutant: there is no "${name}"; there are ${Object.keys(MUTANTS).join(', ')}`,
+    );
+  }
+  const mutant = MUTANTS[name];
+  const root = packageRoot();
+  mkdirSync(folder, { recursive: true });
+  cpSync(dirname(dirname(dirname(compiled('src/cli/main.js')))), join(folder, 'dist'), { recursive: true });
+  cpSync(join(root, 'package.json'), join(folder, 'package.json'));
+  for (const part of ['build', 'prebuilds', 'bench']) symlinkSync(join(root, part), join(folder, part));
+  symlinkSync(dependencies(), join(folder, 'node_modules'));
+  const file = join(folder, 'dist', mutant.file);
+  const code = readFileSync(file, 'utf8');
+  if (code.split(mutant.right).length !== 2) {
+    throw new VarveError(
+      'INVARIANT_BROKEN',
+      `the mutant "${name}" expects "${mutant.right}" once in ${mutant.file}: the code has changed, and harness/mutant.ts must follow`,
+    );
+  }
+  writeFileSync(file, code.replace(mutant.right, mutant.wrong));
+  return join(folder, 'dist', 'src', 'cli', 'main.js');
+}
+
+/** The node_modules that this package's dependencies lie in: its own, or the one it was installed into. */
+function dependencies(): string {
+  const commander = createRequire(import.meta.url).resolve('commander');
+  return commander.slice(0, commander.lastIndexOf('node_modules') + 'node_modules'.length);
+}

@@ -1,0 +1,76 @@
+/**
+ * Follows a store's trace and knows which byte ranges no completed fsync covers: what a power cut may take.
+ *
+ * It keeps ranges and no bytes, so it keeps up with a node under load. The crash image that it makes is one of those that
+ * torture/images/disk-model.ts allows: every change of names and sizes is kept, and every unsynced write is lost. A lost write
+ * reads as zeros. That is exact for newly allocated space; in a recycled journal file a real disk would show stale groups,
+ * which recovery rejects as it does zeros.
+ */
+import { closeSync, fstatSync, openSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TraceEvent } from '../../src/disk/trace.js';
+
+interface Write {
+  /** Position in the trace. */
+  readonly order: number;
+  readonly position: number;
+  readonly length: number;
+}
+
+interface TracedFile {
+  path: string;
+  writes: Write[];
+}
+
+export class UnsyncedWrites {
+  /** By the trace's file number, which survives renames. */
+  readonly #files = new Map<number, TracedFile>();
+  /** Position in the trace at which each running fsync began. */
+  readonly #syncs = new Map<number, number>();
+  #order = 0;
+
+  apply({ kind, file, path, position, length, bytes, sync, error, text }: TraceEvent): void {
+    const order = this.#order++;
+    const known = this.#files.get(file);
+    // Writes of zeros have no bytes, and losing them changes nothing here.
+    if ((kind === 'write' || kind === 'store') && bytes !== undefined) {
+      if (known === undefined) this.#files.set(file, { path, writes: [{ order, position, length }] });
+      else known.writes.push({ order, position, length });
+    } else if (kind === 'sync-begin') {
+      this.#syncs.set(sync, order);
+    } else if (kind === 'sync-end') {
+      const began = this.#syncs.get(sync) ?? -1;
+      this.#syncs.delete(sync);
+      if (known !== undefined && error === undefined) known.writes = known.writes.filter((one) => one.order > began);
+    } else if (kind === 'rename') {
+      for (const [number, replaced] of this.#files) if (replaced.path === text) this.#files.delete(number);
+      if (known !== undefined) known.path = text;
+    } else if (kind === 'unlink') {
+      this.#files.delete(file);
+    }
+  }
+
+  /** Erases the unsynced writes from the data directory `root`. */
+  erase(root: string): void {
+    for (const { path, writes } of this.#files.values()) {
+      const fd = writes.length === 0 ? undefined : openIfPresent(join(root, path));
+      if (fd === undefined) continue;
+      const { size } = fstatSync(fd);
+      for (const { position, length } of writes) {
+        const inFile = Math.min(length, size - position);
+        if (inFile > 0) writeSync(fd, Buffer.alloc(inFile), 0, inFile, position);
+      }
+      closeSync(fd);
+    }
+  }
+}
+
+/** A deletion may have happened and not be in the trace yet. */
+function openIfPresent(path: string): number | undefined {
+  try {
+    return openSync(path, 'r+');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    throw error;
+  }
+}

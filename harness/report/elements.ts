@@ -1,0 +1,73 @@
+/** Pieces that all sections of the page are made of. */
+
+/** Text that goes into a page. */
+export function escapeHtml(text: string): string {
+  return text.replace(/[&<>"']/g, (c) => `&#${c.charCodeAt(0)};`);
+}
+
+/** What a colour stands for ('one': acks=1); the style sheet has one of each for light and dark. */
+export type Tone = 'one' | 'sync' | 'async' | 'none' | 'floor' | 'bad' | 'good' | 'risky';
+
+/** A part of the page under a title of its own. Without a body there is nothing to show, and it is left out. */
+export interface Section {
+  readonly title: string;
+  readonly note?: string;
+  readonly body: string;
+}
+
+export function sectionHtml({ title, note, body }: Section): string {
+  const about = note === undefined ? '' : `<p class="note">${escapeHtml(note)}</p>`;
+  return `<section id="${anchorOf(title)}"><h2>${escapeHtml(title)}</h2>${about}${body}</section>`;
+}
+
+/** Links to the sections. */
+export function contents(sections: readonly Section[]): string {
+  const links = sections.map(({ title }) => `<a href="#${anchorOf(title)}">${escapeHtml(title)}</a>`);
+  return `<nav aria-label="sections">${links.join(' ')}</nav>`;
+}
+
+function anchorOf(title: string): string {
+  return title
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, '-')
+    .replace(/^-|-$/g, '');
+}
+
+export function legend(entries: readonly (readonly [Tone, string])[]): string {
+  return `<p class="legend">${entries.map(([tone, text]) => `<span><i class="${tone}"></i>${escapeHtml(text)}</span>`).join('')}</p>`;
+}
+
+export type DataCell = string | { readonly bad: string };
+
+/** Wider than a phone, so it scrolls by itself, also by keyboard. */
+export function table(
+  name: string,
+  head: readonly string[],
+  rows: readonly (readonly DataCell[])[],
+  leftColumns: number,
+): string {
+  const aligned = (i: number) => (i < leftColumns ? 'l' : '');
+  const headCells = head.map((text, i) => `<th scope="col" class="${aligned(i)}">${escapeHtml(text)}</th>`).join('');
+  const body = rows
+    .map((cells) => `<tr>${cells.map((cell, i) => dataCell(cell, aligned(i))).join('')}</tr>`)
+    .join('\n');
+  return (
+    `<div class="scroll" tabindex="0" role="region" aria-label="${escapeHtml(name)}"><table><thead><tr>${headCells}</tr></thead>` +
+    `<tbody>\n${body}\n</tbody></table></div>`
+  );
+}
+
+function dataCell(cell: DataCell, align: string): string {
+  if (typeof cell === 'string') return `<td class="${align}">${escapeHtml(cell)}</td>`;
+  return `<td class="${align} bad">${escapeHtml(cell.bad)}</td>`;
+}
+
+/** What a drawing shows, as figures: for those who can't point at it, or want to copy them. */
+export function figures(
+  name: string,
+  head: readonly string[],
+  rows: readonly (readonly DataCell[])[],
+  leftColumns: number,
+): string {
+  return `<details><summary>Show as a table</summary>${table(name, head, rows, leftColumns)}</details>`;
+}

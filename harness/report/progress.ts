@@ -1,0 +1,75 @@
+/** Progress of a run of known steps, with the time left: one live line on a terminal, else a plain line per step. */
+import { ProgressLine, type ProgressOutput } from '../../src/cli/reports/progress-line.js';
+import { duration } from './format.js';
+
+const BAR_WIDTH = 24;
+
+/** Steps of one kind take about the same time. */
+export interface StepKind {
+  readonly count: number;
+  /** Until one of them was seen. */
+  readonly expectedSeconds: number;
+}
+
+export type StepKinds = Readonly<Record<string, StepKind>>;
+
+export class Progress {
+  readonly #output: ProgressOutput;
+  readonly #line: ProgressLine;
+  readonly #kinds: StepKinds;
+  readonly #seen = new Map<string, { count: number; seconds: number }>();
+  #beganMs = performance.now();
+
+  constructor(output: ProgressOutput, kinds: StepKinds) {
+    this.#output = output;
+    this.#line = new ProgressLine(output);
+    this.#kinds = kinds;
+  }
+
+  get secondsLeft(): number {
+    return Object.entries(this.#kinds).reduce((sum, [kind, { count, expectedSeconds }]) => {
+      const seen = this.#seen.get(kind);
+      const each = seen === undefined ? expectedSeconds : seen.seconds / seen.count;
+      return sum + Math.max(0, count - (seen?.count ?? 0)) * each;
+    }, 0);
+  }
+
+  /** A line that stays. */
+  say(text: string): void {
+    this.#line.end();
+    this.#output.write(`${text}\n`);
+  }
+
+  /** A step begins. */
+  begin(what: string): void {
+    this.#beganMs = performance.now();
+    if (!this.#output.isTTY) return;
+    const filled = Math.round((BAR_WIDTH * this.#done) / this.#total);
+    const bar = '█'.repeat(filled) + '░'.repeat(BAR_WIDTH - filled);
+    this.#line.end();
+    this.#line.show(`${bar} ${this.#done}/${this.#total}  ${duration(this.secondsLeft)} left  ${what}`);
+  }
+
+  /** The step is over, with what came of it. */
+  end(kind: string, what: string, outcome: string): void {
+    const seen = this.#seen.get(kind) ?? { count: 0, seconds: 0 };
+    seen.count += 1;
+    seen.seconds += (performance.now() - this.#beganMs) / 1000;
+    this.#seen.set(kind, seen);
+    if (this.#output.isTTY) return;
+    this.#output.write(`[${this.#done}/${this.#total}, ${duration(this.secondsLeft)} left] ${what}: ${outcome}\n`);
+  }
+
+  /** Takes the live line away. */
+  close(): void {
+    this.#line.end();
+  }
+
+  get #done(): number {
+    return [...this.#seen.values()].reduce((sum, { count }) => sum + count, 0);
+  }
+
+  get #total(): number {
+    return Object.values(this.#kinds).reduce((sum, { count }) => sum + count, 0);
+  }
+}

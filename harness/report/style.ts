@@ -1,0 +1,53 @@
+/** The page's one style sheet: light and dark from the system's preference, one column, readable on a phone. */
+export const STYLE = `
+:root { color-scheme: light dark; --paper: #fdfcf9; --ink: #1d2125; --soft: #5c656d; --line: #d9d6cc; --panel: #f3f1ea;
+  --sync: #1f5fa8; --async: #1b8494; --none: #b0731a; --one: #7d4aa3; --floor: #8b8f94; --bad: #b3261e; --good: #2b7a4b;
+  --risky: #d99a2b; }
+@media (prefers-color-scheme: dark) { :root { --paper: #15181b; --ink: #e8e6e1; --soft: #a0a8af; --line: #343a40; --panel: #1e2226;
+  --sync: #6ea8ee; --async: #55c2d1; --none: #e0a54a; --one: #c195e6; --floor: #7c838a; --bad: #f2786d; --good: #6fcf97;
+  --risky: #d9a441; } }
+* { box-sizing: border-box; }
+html { scroll-behavior: smooth; scroll-padding-top: 1rem; }
+body { margin: 0 auto; padding: 1.2rem 1rem 4rem; max-width: 72rem; background: var(--paper); color: var(--ink);
+  font: 16px/1.5 system-ui, sans-serif; }
+h1 { font-size: 1.7rem; line-height: 1.2; margin: 0 0 .3rem; }
+h2 { font-size: 1.2rem; margin: 2.6rem 0 .2rem; }
+h3 { font-size: .95rem; margin: 1.2rem 0 .3rem; }
+p, li { max-width: 46rem; }
+a { color: var(--sync); }
+:focus-visible { outline: 2px solid var(--sync); outline-offset: 3px; border-radius: 4px; }
+.soft, .note { color: var(--soft); font-size: .9rem; }
+nav { display: flex; flex-wrap: wrap; gap: .2rem 1.1rem; margin-top: 1.6rem; padding: .6rem 0; border-block: 1px solid var(--line);
+  font-size: .85rem; }
+nav a { text-decoration: none; padding: .15rem 0; }
+nav a:hover { text-decoration: underline; }
+.status { border-left: 4px solid var(--floor); background: var(--panel); padding: .6rem .9rem; margin: 1rem 0; }
+.status.bad { border-color: var(--bad); } .status.good { border-color: var(--good); }
+.status ul { margin: .2rem 0 0; padding-left: 1.2rem; }
+.lead { display: grid; gap: 1.2rem 2.6rem; margin: 1.2rem 0; }
+.lead > * { margin: 0; min-width: 0; } .lead h2 { margin: 0; } .lead .status p { margin: .2rem 0; }
+.advice ul { margin: .3rem 0 0; padding-left: 1.1rem; font-size: .9rem; } .advice li { margin-bottom: .35rem; }
+@media (min-width: 60rem) { .lead:has(figure) { grid-template-columns: 30rem 1fr; } .lead .status { grid-column: 1 / -1; }
+  .lead .status p { max-width: none; font-size: 1.05rem; } }
+.legend { display: flex; flex-wrap: wrap; gap: .3rem 1.1rem; font-size: .85rem; color: var(--soft); margin: .6rem 0 0; }
+.legend i { display: inline-block; width: .8rem; height: .8rem; border-radius: 2px; margin-right: .35rem; vertical-align: -1px; }
+.panels { display: grid; grid-template-columns: repeat(auto-fill, minmax(min(100%, 26rem), 1fr)); gap: 0 2.4rem; }
+.panels > div { min-width: 0; }
+svg.chart { font-size: 12px; width: 100%; max-width: 30rem; margin: .5rem 0; --plot-background: var(--paper); }
+i.one { background: var(--one); } i.sync { background: var(--sync); } i.async { background: var(--async); } i.none { background: var(--none); }
+i.risky { background: var(--risky); } i.bad { background: var(--bad); } i.good { background: var(--good); }
+details { margin: .6rem 0; font-size: .9rem; } summary { cursor: pointer; color: var(--soft); padding: .2rem 0; }
+.scroll { overflow-x: auto; border: 1px solid var(--line); border-radius: 6px; }
+table { border-collapse: collapse; width: 100%; font-size: .85rem; font-variant-numeric: tabular-nums; }
+th, td { padding: .3rem .55rem; text-align: right; white-space: nowrap; border-bottom: 1px solid var(--line); }
+th { color: var(--soft); font-weight: 500; background: var(--panel); }
+th.l, td.l { text-align: left; } td.bad { color: var(--bad); font-weight: 600; } tr:last-child td { border-bottom: 0; }
+tbody tr:hover td { background: var(--panel); }
+pre { font: .85rem/1.45 ui-monospace, monospace; background: var(--panel); border-radius: 4px; padding: .7rem .9rem; white-space: pre-wrap;
+  overflow-wrap: anywhere; }
+dl { display: grid; grid-template-columns: max-content 1fr; gap: .15rem 1rem; font-size: .9rem; }
+dt { color: var(--soft); } dd { margin: 0; overflow-wrap: anywhere; }
+@media (max-width: 34rem) { dl { grid-template-columns: 1fr; } dd { margin-bottom: .4rem; } }
+@media (prefers-reduced-motion: reduce) { html { scroll-behavior: auto; } }
+@media print { table, svg { break-inside: avoid; } nav { display: none; } }
+`;

@@ -1,0 +1,79 @@
+// crc32c, scanBatches and walkRecords for JavaScript.
+#include "node/node_call.h"
+#include "record/batch_scan.h"
+#include "record/crc32c.h"
+#include "record/record_walk.h"
+
+namespace varve {
+namespace {
+
+constexpr size_t kScanStride = 6;  // SCAN_STRIDE in src/disk/batch-scan.ts
+
+// crc32c(bytes, start, end, seed)
+Napi::Value crc32c_call(Call& call) {
+  const auto bytes = call.bytes("bytes");
+  const uint64_t start = call.natural("start");
+  const uint64_t end = call.natural("end");
+  const uint32_t seed = call.u32("seed");
+  if (call.failed()) return {};
+  if (start > end || end > bytes.size()) return call.invalid("crc32c: [start, end) is out of bounds");
+  return call.result(crc32c(bytes.data() + start, end - start, seed));
+}
+
+Napi::Value make_batches(Napi::Env env, const std::vector<ScannedBatch>& batches) {
+  auto array = Napi::Float64Array::New(env, batches.size() * kScanStride);
+  if (array.IsEmpty()) return {};
+  double* next = array.Data();
+  for (const ScannedBatch& batch : batches) {
+    *next++ = static_cast<double>(batch.position);
+    *next++ = static_cast<double>(batch.length);
+    *next++ = static_cast<double>(batch.base_offset);
+    *next++ = static_cast<double>(batch.last_offset);
+    *next++ = static_cast<double>(batch.epoch);
+    *next++ = static_cast<double>(batch.max_timestamp);
+  }
+  return array;
+}
+
+// scanBatches(bytes, start, limit, expectedOffset, minEpoch, maxBatches) → { end: number, validEnd, batches }
+Napi::Value scan_batches_call(Call& call) {
+  const auto bytes = call.bytes("bytes");
+  const uint64_t start = call.natural("start");
+  const uint64_t limit = call.natural("limit");
+  const int64_t expected_offset = call.integer("expectedOffset");
+  const int64_t min_epoch = call.integer("minEpoch");
+  const uint64_t max_batches = call.natural("maxBatches");
+  if (call.failed()) return {};
+  if (start > limit || limit > bytes.size()) return call.invalid("scanBatches: [start, limit) is out of bounds");
+  const ScanResult scanned = scan_batches(bytes.data(), start, limit, expected_offset, min_epoch, max_batches);
+  const auto result = Napi::Object::New(call.env);
+  result.Set("end", static_cast<double>(scanned.end));
+  result.Set("validEnd", scanned.valid_end);
+  result.Set("batches", make_batches(call.env, scanned.batches));
+  return result;
+}
+
+// walkRecords(bytes, start, end, count, baseTimestamp, needsKeys) → the max timestamp, or undefined
+Napi::Value walk_records_call(Call& call) {
+  const auto bytes = call.bytes("bytes");
+  const uint64_t start = call.natural("start");
+  const uint64_t end = call.natural("end");
+  const uint32_t count = call.u32("count");
+  const int64_t base_timestamp = call.integer("baseTimestamp");
+  const bool needs_keys = call.integer("needsKeys", 0, 1) == 1;
+  if (call.failed()) return {};
+  if (start > end || end > bytes.size()) return call.invalid("walkRecords: [start, end) is out of bounds");
+  const auto max_timestamp = walk_records(bytes.subspan(start, end - start), count, base_timestamp, needs_keys);
+  return max_timestamp ? call.result(static_cast<double>(*max_timestamp)) : call.env.Undefined();
+}
+
+}  // namespace
+
+void export_checksum(Napi::Object exports) {
+  export_functions(exports, {{"crc32c", crc32c_call},
+                             {"scanBatches", scan_batches_call},
+                             {"walkRecords", walk_records_call}});
+  exports.Set("crc32cImplementation", crc32c_implementation_name());
+}
+
+}  // namespace varve

@@ -1,0 +1,239 @@
+#include "node/node_segment.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace varve {
+
+SegmentHandle* open_segment_argument(Call& call) {
+  auto* handle = call.handle<SegmentHandle>("segment");
+  if (handle != nullptr && !handle->segment) call.fail({FailureCode::closed, handle->path + " is closed"});
+  return handle;
+}
+
+namespace {
+
+// Calls `open(ground, segment)` and returns a handle of the segment.
+template <typename Open>
+Napi::Value open_in(Call& call, const StoreHandle* handle, Open open) {
+  if (call.failed()) return {};
+  if (handle->store->closed()) return call.fail(handle->store->closed_failure());
+  SegmentRef segment;
+  if (auto failure = open(handle->store->segments(), segment)) return call.fail(*failure);
+  return call.external(new SegmentHandle(std::move(segment), handle->store));
+}
+
+// createSegment(store, path, reserveBytes, writer) → segment
+Napi::Value create_segment(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string path = call.string("path");
+  const uint64_t reserve_bytes = call.natural("reserveBytes");
+  const SegmentWriter writer = call.enumerator("writer", SegmentWriter::cheaper);
+  return open_in(call, handle, [&](const auto& ground, SegmentRef& segment) {
+    return MappedSegment::create(std::move(path), reserve_bytes, ground, segment, writer);
+  });
+}
+
+// openSegment(store, path, reserveBytes, size, writer): writable, trimmed to `size` → segment
+Napi::Value open_segment(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string path = call.string("path");
+  const uint64_t reserve_bytes = call.natural("reserveBytes");
+  const uint64_t size = call.natural("size");
+  const SegmentWriter writer = call.enumerator("writer", SegmentWriter::cheaper);
+  const auto tail = call.natural("keepTail") == 0 ? MappedSegment::Tail::cut : MappedSegment::Tail::keep;
+  return open_in(call, handle, [&](const auto& ground, SegmentRef& segment) {
+    return MappedSegment::open_writable(std::move(path), reserve_bytes, size, ground, segment, writer, tail);
+  });
+}
+
+// openSegmentReadOnly(store, path) → segment
+Napi::Value open_segment_read_only(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string path = call.string("path");
+  return open_in(call, handle, [&](const auto& ground, SegmentRef& segment) {
+    return MappedSegment::open_read_only(std::move(path), ground, segment);
+  });
+}
+
+// appendSegment(segment, source, start, end) → position
+Napi::Value append_segment(Call& call) {
+  auto* handle = open_segment_argument(call);
+  const auto source = call.bytes("source");
+  const uint64_t start = call.natural("start");
+  const uint64_t end = call.natural("end");
+  if (call.failed()) return {};
+  if (start > end || end > source.size()) return call.invalid("append: [start, end) is out of bounds");
+  uint64_t position = 0;
+  if (auto failure = handle->segment->append(source.data() + start, end - start, position)) return call.fail(*failure);
+  return call.result(position);
+}
+
+Napi::Value segment_size(Call& call) {
+  auto* handle = open_segment_argument(call);
+  if (call.failed()) return {};
+  return call.result(handle->segment->size());
+}
+
+Napi::Value segment_poisoned(Call& call) {
+  auto* handle = call.handle<SegmentHandle>("segment");
+  if (call.failed()) return {};
+  return call.result(handle->mark->load(std::memory_order_acquire));
+}
+
+// Every ArrayBuffer counts with its length as memory that a garbage collection could free, and V8 collects at once when many
+// megabytes come at a time: for each of a thousand small partitions, if theirs were as long as a segment may become.
+constexpr int64_t kHeadBytes = int64_t{1} << 20;
+constexpr uint64_t kTurnBytes = 8;
+
+// segmentBuffer(segment, turn) → an ArrayBuffer over the reservation. Turn 0: its first MiB at most; 1, 2 …: all of it, behind
+// some zeros, 8 bytes fewer each time, so that all have different addresses. At most once each: V8 dies if two backing stores
+// share one.
+Napi::Value segment_buffer(Call& call) {
+  auto* handle = open_segment_argument(call);
+  const uint64_t turn = call.natural("turn");
+  const bool whole = turn > 0;
+  if (call.failed()) return {};
+  const auto reserved = static_cast<int64_t>(handle->segment->reserve_bytes());
+  if (reserved == 0) return Napi::ArrayBuffer::New(call.env, 0);
+  const uint8_t* base = nullptr;
+  if (auto failure = handle->segment->view(base)) return call.fail(*failure);
+  const uint64_t less = whole ? (turn - 1) * kTurnBytes : 0;
+  if (less >= MappedSegment::kFrontBytes) {
+    return call.fail({FailureCode::invariant_broken, handle->path + ": its buffer was detached too many times"});
+  }
+  const auto front = whole ? static_cast<int64_t>(MappedSegment::kFrontBytes - less) : 0;
+  const int64_t bytes = whole ? front + reserved : std::min(kHeadBytes, reserved);
+  auto* held = new ViewRef(handle->segment);
+  const auto finalize = [](Napi::Env, void*, ViewRef* view) { delete view; };
+  // Node-API knows no read-only buffers: the pages themselves refuse to be written.
+  const auto buffer =
+      Napi::ArrayBuffer::New(call.env, const_cast<uint8_t*>(base) - front, static_cast<size_t>(bytes), finalize, held);
+  if (buffer.IsEmpty()) {
+    delete held;
+    if (call.env.IsExceptionPending()) call.env.GetAndClearPendingException();
+    return call.fail({FailureCode::invariant_broken, "this Node.js does not support external ArrayBuffers"});
+  }
+  return buffer;
+}
+
+// isWritable(bytes) → boolean
+Napi::Value is_writable_call(Call& call) {
+  const auto bytes = call.bytes("bytes");
+  if (call.failed()) return {};
+  return call.result(is_writable(bytes.data()));
+}
+
+// prepareSegment(segment, bytes)
+Napi::Value prepare_segment(Call& call) {
+  auto* handle = call.handle<SegmentHandle>("segment");
+  const uint64_t bytes = call.natural("bytes");
+  if (call.failed() || !handle->segment) return {};
+  const SegmentRef& segment = handle->segment;
+  if (segment->request_prepare(bytes)) {
+    handle->store->prepare([held = segment, from = segment->size()] { held->prepare(from); });
+  }
+  return {};
+}
+
+// releaseSegmentTail(segment) → promise
+Napi::Value release_segment_tail(Call& call) {
+  auto* handle = open_segment_argument(call);
+  if (call.failed()) return {};
+  const SegmentRef& segment = handle->segment;
+  segment->end();
+  return handle->store->run([held = segment, stored = segment->size()]() -> std::optional<Failure> {
+    held->release_tail(stored);
+    return std::nullopt;
+  });
+}
+
+// touchSegment(segment, position, length) → promise
+Napi::Value touch_segment(Call& call) {
+  auto* handle = open_segment_argument(call);
+  const uint64_t position = call.natural("position");
+  const uint64_t length = call.natural("length");
+  if (call.failed()) return {};
+  const uint8_t* base = nullptr;
+  if (auto failure = handle->segment->view(base)) return call.fail(*failure);
+  Store& store = *handle->store;
+  return store.run_read([&store, held = handle->segment, position, length]() -> std::optional<Failure> {
+    held->touch(position, length, [&store] { return store.ends_reads(); });
+    return std::nullopt;
+  });
+}
+
+// syncSegment(segment) → promise
+Napi::Value sync_segment(Call& call) {
+  auto* handle = open_segment_argument(call);
+  if (call.failed()) return {};
+  const SegmentRef& segment = handle->segment;
+  Background& thread = handle->store->background();
+  return handle->store->run([&thread, held = segment, stored = segment->size()] {
+    return held->sync(stored, [&thread](std::chrono::nanoseconds time) { thread.pause(time); });
+  });
+}
+
+// closeSegment(segment): idempotent
+Napi::Value close_segment(Call& call) {
+  auto* handle = call.handle<SegmentHandle>("segment");
+  if (call.failed()) return {};
+  handle->close();
+  return {};
+}
+
+// segmentStats(store) → SegmentStats
+Napi::Value segment_stats(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  if (call.failed()) return {};
+  const SegmentStats stats = handle->store->segments()->stats();
+  const auto result = Napi::Object::New(call.env);
+  result.Set("mappedSegments", stats.mapped_segments);
+  result.Set("mappedBytes", stats.mapped_bytes);
+  result.Set("openFiles", stats.open_files);
+  result.Set("heldMappings", stats.held_mappings);
+  result.Set("pinnedDeletedBytes", stats.pinned_deleted_bytes);
+  return result;
+}
+
+// segmentFileRenamed(store, from, to)
+Napi::Value segment_file_renamed(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  const std::string from = call.string("from");
+  const std::string to = call.string("to");
+  if (!call.failed()) handle->store->segments()->file_renamed(from, to);
+  return {};
+}
+
+// segmentFileRemoved(store, path)
+Napi::Value segment_file_removed(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  const std::string path = call.string("path");
+  if (!call.failed()) handle->store->segments()->file_removed(path);
+  return {};
+}
+
+}  // namespace
+
+void export_segment(Napi::Object exports) {
+  export_functions(exports, {
+      {"createSegment", create_segment},
+      {"openSegment", open_segment},
+      {"openSegmentReadOnly", open_segment_read_only},
+      {"appendSegment", append_segment},
+      {"segmentSize", segment_size},
+      {"segmentPoisoned", segment_poisoned},
+      {"segmentBuffer", segment_buffer},
+      {"isWritable", is_writable_call},
+      {"prepareSegment", prepare_segment},
+      {"releaseSegmentTail", release_segment_tail},
+      {"touchSegment", touch_segment},
+      {"syncSegment", sync_segment},
+      {"closeSegment", close_segment},
+      {"segmentStats", segment_stats},
+      {"segmentFileRenamed", segment_file_renamed},
+      {"segmentFileRemoved", segment_file_removed},
+  });
+}
+
+}  // namespace varve

@@ -1,0 +1,311 @@
+#include "node/node_store.h"
+
+#include <fcntl.h>
+
+#include <utility>
+
+#include "system/posix_file.h"
+
+namespace varve {
+
+Store::Store(Napi::Env env, std::string root, StoreConfig config)
+    : env_(env),
+      root_(std::move(root)),
+      health_(std::make_shared<Health>(std::move(config.trace))),
+      segments_(std::make_shared<SegmentGround>(health_, config.max_open_files)) {}
+
+std::optional<Failure> Store::open(Napi::Env env, std::string root, StoreConfig config, std::shared_ptr<Store>& out) {
+  std::shared_ptr<Store> store(new Store(env, std::move(root), std::move(config)));
+  if (auto failure = store->lock_.acquire(store->root_)) return failure;
+  if (Trace* const attached = store->health_->trace(); attached != nullptr && !attached->attach(store->root_)) {
+    return Failure{FailureCode::invalid_argument, "trace is already attached to another store; create a new Trace"};
+  }
+  Store* raw = store.get();
+  store->settled_wakeup_ = Wakeup::create(env, "varve.store", [raw] { raw->settle(); });
+  store->journal_wakeup_ = Wakeup::create(env, "varve.journal", [raw] { raw->report_progress(); });
+  store->health_->listen([raw] { raw->journal_wakeup_->wake(); });
+  store->self_ = store;
+  // Hooks run in reverse order: added after the functions were made, this one joins the threads that call them before
+  // the environment takes them away.
+  store->cleanup_hook_ = env.AddCleanupHook(&tear_down, raw);
+  out = std::move(store);
+  return std::nullopt;
+}
+
+void Store::tear_down(Store* store) {
+  const auto self = std::move(store->self_);
+  store->closing_ = true;
+  store->ends_reads_ = true;
+  store->background_.request_stop();
+  store->journal_filer_.request_stop();
+  if (store->journal_) store->journal_->stop(false);
+  store->stop_threads();
+  store->journal_.reset();
+  store->progress_.Reset();
+  store->health_->listen(nullptr);
+  store->settled_wakeup_->abandon();
+  store->journal_wakeup_->abandon();
+  store->lock_.release();
+}
+
+// ---- promises ----
+
+namespace {
+
+// Not Napi::Promise::Deferred: in a worker thread that is being terminated it leaves its members uninitialized.
+Napi::Value create_promise(Napi::Env env, napi_deferred& deferred) {
+  napi_value promise = nullptr;
+  napi_create_promise(env, &deferred, &promise);
+  return {env, promise};
+}
+
+}  // namespace
+
+Napi::Value Store::promise(Work work, bool closes, const std::function<void(Background::Job)>& post) {
+  napi_deferred deferred = nullptr;
+  const Napi::Value result = create_promise(env_, deferred);
+  promises_++;
+  settled_wakeup_->hold(true);
+  post([this, deferred, closes, work = std::move(work)] {
+    auto failure = work();
+    {
+      const std::lock_guard lock(mutex_);
+      settled_.push_back({deferred, std::move(failure), closes});
+    }
+    settled_wakeup_->wake();
+  });
+  return result;
+}
+
+Napi::Value Store::run_on(Background& thread, Work work) {
+  if (!closing_) {
+    return promise(std::move(work), false, [&thread](Background::Job job) { thread.post(std::move(job)); });
+  }
+  napi_deferred deferred = nullptr;
+  const Napi::Value result = create_promise(env_, deferred);
+  napi_reject_deferred(env_, deferred, make_error(env_, closed_failure()));
+  return result;
+}
+
+Napi::Value Store::run_recovery(Work work) {
+  return run_on(recoverers_[next_recoverer_++ % kRecoverers], std::move(work));
+}
+
+Napi::Value Store::run_read(Work work) {
+  return run_on(reader_, [this, work = std::move(work)]() -> std::optional<Failure> {
+    if (ends_reads()) return closed_failure();
+    return work();
+  });
+}
+
+// The threads are stopped once their jobs have run, because each of these has a promise to settle.
+Napi::Value Store::close() {
+  closing_ = true;
+  ends_reads_ = true;
+  const auto after_both = [this](Background::Job job) {
+    reader_.post([this, job = std::move(job)] { background_.post(job); });
+  };
+  return promise([]() -> std::optional<Failure> { return std::nullopt; }, true, after_both);
+}
+
+void Store::stop_threads() {
+  preparer_.stop();
+  reader_.stop();
+  journal_filer_.stop();
+  background_.stop();
+  for (Background& recoverer : recoverers_) recoverer.stop();
+}
+
+void Store::settle() {
+  const auto self = shared_from_this();
+  std::vector<Settled> batch;
+  {
+    const std::lock_guard lock(mutex_);
+    batch.swap(settled_);
+  }
+  promises_ -= batch.size();
+  if (promises_ == 0) settled_wakeup_->hold(false);
+  for (Settled& settled : batch) {
+    if (settled.closes) finish_close();
+    if (settled.failure) {
+      napi_reject_deferred(env_, settled.deferred, make_error(env_, *settled.failure));
+    } else {
+      napi_resolve_deferred(env_, settled.deferred, env_.Undefined());
+    }
+  }
+}
+
+void Store::finish_close() {
+  cleanup_hook_.Remove(env_);
+  if (journal_) journal_->stop(false);
+  stop_threads();
+  journal_.reset();
+  progress_.Reset();
+  // Views that outlive the store keep their segments, and those the health.
+  health_->listen(nullptr);
+  settled_wakeup_->release();
+  journal_wakeup_->release();
+  lock_.release();
+  self_.reset();
+}
+
+// ---- journal ----
+
+std::optional<Failure> Store::open_journal(JournalConfig config, Napi::Function progress) {
+  if (closing_) return closed_failure();
+  if (journal_) return Failure{FailureCode::invariant_broken, "the journal of " + root_ + " is open already"};
+  auto journal =
+      std::make_unique<Journal>(std::move(config), journal_filer_, health_, [wakeup = journal_wakeup_] { wakeup->wake(); });
+  // It makes the journal's files, and waits for space: never on the journal's thread.
+  if (const int error = journal_filer_.start(); error != 0) {
+    return system_failure("pthread_create", "the journal file thread", error);
+  }
+  if (auto failure = journal->start()) return failure;
+  progress_.Reset(progress, 1);
+  journal_ = std::move(journal);
+  // Somebody may be waiting for its first file.
+  journal_wakeup_->hold(true);
+  return std::nullopt;
+}
+
+void Store::await_ticket(uint64_t ticket) {
+  if (journal_ended_ || ticket <= awaited_ticket_) return;
+  awaited_ticket_ = ticket;
+  if (ticket > reported_ticket_) journal_wakeup_->hold(true);
+}
+
+void Store::fail(std::string message) { health_->fail({FailureCode::disk_failed, std::move(message)}); }
+
+void Store::stop_journal() {
+  if (journal_ended_) return;
+  awaits_stop_ = true;
+  journal_wakeup_->hold(true);
+  journal_->request_stop();
+}
+
+void Store::report_progress() {
+  if (!journal_ || journal_ended_) return;
+  const auto self = shared_from_this();
+  const JournalProgress progress = journal_->progress();
+  reported_ticket_ = progress.durable_ticket;
+  if (progress.stopped) {
+    journal_->stop(true);
+    journal_ended_ = true;
+  }
+  if (journal_ended_ || (progress.started && !awaits_stop_ && reported_ticket_ >= awaited_ticket_)) journal_wakeup_->hold(false);
+
+  // A sync that failed beside the journal's own ends it as well, which its thread finds out with its next group.
+  const auto failure = !progress.failure && health_->failed() ? health_->failure() : progress.failure;
+  const auto value = [this](auto native) { return Napi::Value::From(env_, native); };
+  progress_.Value().Call({value(progress.durable_ticket), failure ? make_error(env_, *failure) : env_.Undefined(),
+                          value(progress.stopped), value(progress.direct_bytes),
+                          value(static_cast<int>(progress.space)), value(progress.started)});
+  // Nobody up the stack can catch it: it is an uncaught exception like one of a timer's callback.
+  if (env_.IsExceptionPending()) napi_fatal_exception(env_, env_.GetAndClearPendingException().Value());
+}
+
+// ---- exports ----
+
+namespace {
+
+// openStore(root, maxOpenFiles, trace | undefined) → store
+Napi::Value open_store(Call& call) {
+  std::string root = call.string("root");
+  StoreConfig config;
+  config.max_open_files = call.natural("maxOpenFiles");
+  if (!call.next_is_undefined()) {
+    if (auto* handle = call.handle<TraceHandle>("trace")) config.trace = handle->trace;
+    if (!kTraceable) call.invalid("trace is not supported: this addon was built without tracing");
+  }
+  if (call.failed()) return {};
+  std::shared_ptr<Store> store;
+  if (auto failure = Store::open(call.env, std::move(root), std::move(config), store)) return call.fail(*failure);
+  return call.external(new StoreHandle(std::move(store)));
+}
+
+// closeStore(store) → promise
+Napi::Value close_store(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  if (call.failed()) return {};
+  if (handle->store->closed()) return call.fail(handle->store->closed_failure());
+  return handle->store->close();
+}
+
+// storeFailed(store) → the error that latched it, or undefined
+Napi::Value store_failed(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  if (call.failed()) return {};
+  const Health& health = handle->store->health();
+  return health.may_sync() ? call.env.Undefined() : make_error(call.env, health.failure());
+}
+
+// failStore(store, message): a write or sync outside the addon failed; nothing is synced any more
+Napi::Value fail_store(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string message = call.string("message");
+  if (call.failed()) return {};
+  handle->store->fail(std::move(message));
+  return {};
+}
+
+// A file whose content means nothing: it keeps space, and no trace records it. One that is longer keeps what is asked for.
+std::optional<Failure> allocate_file(const std::string& path, uint64_t bytes) {
+  FileDescriptor file;
+  if (const int error = open_file(path, O_RDWR | O_CREAT, nullptr, file); error != 0) {
+    return system_failure("open", path, error);
+  }
+  uint64_t present = 0;
+  int error = file_size(file, present);
+  if (error == 0 && present > bytes) error = truncate_file(file, bytes);
+  // Also what seems to be there: a copy of a data directory may have holes.
+  if (error == 0) error = allocate(file, 0, bytes);
+  if (error == 0) return std::nullopt;
+  (void)unlink_file(path, nullptr);
+  return system_failure("fallocate", path, error);
+}
+
+// allocateFile(store, path, bytes) → promise
+Napi::Value allocate_file_of(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string path = call.string("path");
+  const uint64_t bytes = call.natural("bytes");
+  if (call.failed()) return {};
+  return handle->store->run([path = std::move(path), bytes] { return allocate_file(path, bytes); });
+}
+
+// writeAnew(store, path, position, bytes) → promise
+Napi::Value write_anew_of(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  std::string path = call.string("path");
+  const uint64_t position = call.natural("position");
+  const auto bytes = call.bytes("bytes");
+  if (call.failed()) return {};
+  constexpr size_t kBlock = AlignedBuffer::kAlignment;
+  // A copy: the memory of the environment may move on, and is aligned to nothing.
+  auto blocks = std::make_shared<AlignedBuffer>();
+  std::copy_n(bytes.data(), bytes.size(), blocks->reserve(bytes.size() + 2 * kBlock) + position % kBlock);
+  return handle->store->run_recovery(
+      [path = std::move(path), blocks, length = bytes.size(), position]() -> std::optional<Failure> {
+        FileDescriptor file;
+        if (const int error = open_file(path, O_RDWR, nullptr, file); error != 0) {
+          return system_failure("open", path, error);
+        }
+        const int error = write_anew(file, *blocks, length, position);
+        return error == 0 ? std::nullopt : std::optional(system_failure("write", path, error));
+      });
+}
+
+}  // namespace
+
+void export_store(Napi::Object exports) {
+  export_functions(exports, {
+      {"openStore", open_store},
+      {"closeStore", close_store},
+      {"storeFailed", store_failed},
+      {"failStore", fail_store},
+      {"allocateFile", allocate_file_of},
+      {"writeAnew", write_anew_of},
+  });
+}
+
+}  // namespace varve

@@ -1,0 +1,50 @@
+// One ThreadSafeFunction per source of events, with at most one call pending however often native threads call `wake`.
+// It keeps the process alive only while somebody holds it (`hold`).
+#pragma once
+
+#include <napi.h>
+
+#include <atomic>
+#include <functional>
+#include <utility>
+
+namespace varve {
+
+class Wakeup {
+ public:
+  // `handler` runs on the environment's thread. Owned by the environment: `release` it, never delete it.
+  static Wakeup* create(Napi::Env env, const char* name, std::function<void()> handler) {
+    return new Wakeup(env, name, std::move(handler));
+  }
+
+  // Any thread. The call fails only while the environment is going down, when nobody listens any more.
+  void wake() {
+    if (!pending_.exchange(true, std::memory_order_acq_rel)) function_.NonBlockingCall();
+  }
+
+  // Environment's thread only.
+  void hold(bool held) {
+    if (std::exchange(held_, held) != held) held ? function_.Ref(env_) : function_.Unref(env_);
+  }
+  // No handler runs afterwards. No native thread may call `wake` any more.
+  void release() {
+    handler_ = nullptr;
+    function_.Release();
+  }
+  // The same while the environment is going down, which frees the function by itself.
+  void abandon() { handler_ = nullptr; }
+
+ private:
+  Wakeup(Napi::Env env, const char* name, std::function<void()> handler);
+  // Not inline: under -fsanitize=undefined GCC rejects an inline function as the template argument below.
+  static void call(Napi::Env env, Napi::Function, Wakeup* wakeup, void*);
+  using Function = Napi::TypedThreadSafeFunction<Wakeup, void, call>;
+
+  const Napi::Env env_;
+  const Function function_;
+  std::function<void()> handler_;
+  std::atomic<bool> pending_{false};
+  bool held_ = false;
+};
+
+}  // namespace varve

@@ -1,0 +1,80 @@
+// What the segments of one store stand on: the store's health, their open descriptors, and who of them is still mapped.
+//
+// A mapping outlives the engine's use of its segment while views of it are held, and even its file; the ground is told when
+// a file is renamed or removed, so that it can say what that costs.
+#pragma once
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <unordered_map>
+#include <unordered_set>
+#include <vector>
+
+#include "segment/open_files.h"
+#include "system/background.h"
+#include "system/health.h"
+
+namespace varve {
+
+class MappedSegment;
+
+struct SegmentStats {
+  uint64_t mapped_segments = 0;  // those that only views hold included
+  uint64_t mapped_bytes = 0;     // of their files
+  uint64_t open_files = 0;
+  uint64_t held_mappings = 0;         // the engine is done with them, views are not
+  uint64_t pinned_deleted_bytes = 0;  // of removed files that are still mapped
+};
+
+class SegmentGround {
+ public:
+  static constexpr size_t kDefaultMaxOpenFiles = 1024;
+
+  explicit SegmentGround(std::shared_ptr<Health> health, size_t max_open_files = kDefaultMaxOpenFiles)
+      : health_(std::move(health)), files_(max_open_files, health_->trace()) {}
+  SegmentGround(const SegmentGround&) = delete;
+  SegmentGround& operator=(const SegmentGround&) = delete;
+  ~SegmentGround();
+
+  Health& health() { return *health_; }
+  OpenFiles& files() { return files_; }
+
+  // Any thread.
+  void mapped(MappedSegment& segment, const std::string& path);
+  void grown(uint64_t bytes) { mapped_bytes_.fetch_add(bytes, std::memory_order_relaxed); }
+  void left_by_engine() { held_.fetch_add(1, std::memory_order_relaxed); }
+  void unmapped(MappedSegment& segment);
+  // Gives back one of its mappings, while it is known here. Whoever lets go of a removed file last frees its blocks, which takes
+  // some disks most of a second for a large one: never the event loop, which closes segments and finalizes buffers.
+  void unmap(MappedSegment& segment, uint8_t* base, uint64_t length);
+
+  // The names of files that may be mapped, or (renamed) of a directory that holds some.
+  void file_renamed(const std::string& from, const std::string& to);
+  void file_removed(const std::string& path);
+
+  SegmentStats stats() const;
+
+ private:
+  // A file can be mapped twice: one mapping is held by views, and it was opened again since. In order, so that those of one
+  // directory lie together.
+  using ByPath = std::multimap<std::string, MappedSegment*>;
+
+  const std::shared_ptr<Health> health_;
+  OpenFiles files_;
+  std::atomic<uint64_t> mapped_bytes_{0};
+  std::atomic<uint64_t> held_{0};
+
+  mutable std::mutex mutex_;
+  ByPath by_path_;
+  std::unordered_map<MappedSegment*, const std::string*> names_;  // keys of by_path_; null once the file is removed
+  std::unordered_set<MappedSegment*> removed_;
+  std::vector<std::pair<uint8_t*, uint64_t>> left_mappings_;  // of removed files
+  Background unmapper_{"varve-unmap"};
+};
+
+}  // namespace varve

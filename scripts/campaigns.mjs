@@ -1,0 +1,120 @@
+/**
+ * `npm run test:long`: the checks that CI runs small, at full size. Together they take most of a day on two cores.
+ *
+ *   npm run test:long                              all campaigns
+ *   npm run test:long -- sim,images                some of them
+ *   npm run test:long -- mutants --only NAME       one, with arguments for its last command
+ *
+ * A command that exits with 3 cannot run on this machine and has said why: its campaign counts as skipped.
+ */
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
+
+const torture = 'node dist/src/cli/main.js torture';
+const vitest = 'npx vitest run';
+const randomSeed = Math.floor(Math.random() * 2 ** 31);
+
+const CAMPAIGNS = {
+  properties: {
+    about: 'property tests and models with a new seed and more cases',
+    commands: [
+      `PROPERTY_SEED=${randomSeed} VARVE_RUNS=100 COMPACTION_RUNS=500 IDEMPOTENCE_RUNS=10000 MACHINE_SEEDS=1000 ${vitest} test/{index,record,disk,log,machine,client}/`,
+      `CHECKER_RUNS=100000 ${vitest} test/torture/checker/oracle`,
+      `COMPACTION_RECORDS=1000000 ${vitest} test/log/compaction/compaction-crash`,
+    ],
+  },
+  raft: { about: '10,000 simulations of the Raft core', commands: [`RAFT_SEEDS=10000 ${vitest} test/raft/simulation`] },
+  sim: { about: '2,000 simulated clusters, with the coverage check', commands: [`${torture} sim --seeds 1..2000`] },
+  queues: {
+    about: 'the queue engine against its model: 1,000 command sequences and 200 simulated clusters',
+    commands: [
+      `QUEUE_SEEDS=1000 ${vitest} test/queue/shard`,
+      `QUEUE_SEEDS=200 QUEUE_MS=60000 ${vitest} test/torture/queue/`,
+    ],
+  },
+  twin: {
+    about: 'the simulated disk against the native one, and stores on it',
+    commands: [
+      `TWIN_CUTS=1000 REPAIR_CUTS=100 COMPACTED_RUNS=200 ${vitest} test/store/simulated/`,
+      `TWIN_SEQUENCES=10000 ${vitest} test/torture/twin/twin-differential`,
+    ],
+  },
+  images: {
+    about: '1,600 crash images of each operation',
+    commands: [`IMAGES=1600 ${vitest} test/torture/images/images`],
+  },
+  calls: {
+    about: 'an error at every file system call of every workload',
+    commands: [`CALLS_STRIDE=1 ${vitest} test/torture/images/calls`],
+  },
+  corruption: {
+    about: '50 cases of each kind of file and damage; then each kind of file on a three-node cluster',
+    commands: [
+      `ROTTEN=1 ${vitest} test/cli/rotten-node`,
+      `CORRUPTION_CASES=50 ${vitest} test/torture/images/corruption.test`,
+    ],
+  },
+  fuzz: {
+    about: 'the JavaScript decoders, then 10 minutes of libFuzzer for each native one',
+    commands: [
+      `PROPERTY_SEED=${randomSeed} VARVE_FUZZ_RUNS=100000 ${vitest} test/fuzz/`,
+      'node scripts/fuzz.mjs --seconds 600',
+    ],
+  },
+  spec: {
+    about: 'model checking of every claim and control (--big: larger bounds)',
+    commands: ['node scripts/spec.mjs'],
+  },
+  mutants: { about: 'every planted bug must fail its test', commands: ['node scripts/mutants.mjs'] },
+  processes: {
+    about: 'operator procedures and planted bugs on real processes',
+    commands: [`PROCESSES=1 ${vitest} --maxWorkers=1 test/torture/processes/ test/bench/{bench-command,broken-engine}`],
+  },
+  soak: {
+    about: 'real processes under faults, with new seeds for three hours (needs root)',
+    commands: [
+      ...['kill', 'net', 'net --packets', 'disk', 'power --nodes 1'],
+      ...['ext4', 'xfs', 'btrfs'].map((name) => `power --fs ${name}`),
+    ].map((level) => `${torture} ${level} --strikes 30 --patience 15m --budget 20m`),
+  },
+  upgrade: {
+    about: 'a rolling upgrade from the last release under load',
+    commands: [`UPGRADE=1 ${vitest} test/compatibility/rolling-upgrade`],
+  },
+  package: { about: 'every way to install the package', commands: [`PACKAGE=1 ${vitest} test/package`] },
+  clients: {
+    about: 'every Kafka client, against Kafka and against Varve',
+    commands: ['--all --reference', '--all'].map((flags) => `node test/clients/run.mjs kafka ${flags}`),
+  },
+  peers: { about: 'the benchmark drivers of other systems', commands: [`PEERS=1 ${vitest} test/bench/peers/drivers`] },
+};
+
+const list = Object.entries(CAMPAIGNS).map(([name, { about }]) => `  ${name.padEnd(11)} ${about}`);
+const program = new Command('npm run test:long --')
+  .argument('[campaigns]', 'comma-separated (default: all)')
+  .argument('[arguments...]', "for the campaign's last command")
+  .passThroughOptions()
+  .addHelpText('after', `\nCampaigns:\n${list.join('\n')}`)
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
+  .parse();
+const [chosen, ...extra] = program.args;
+const names = chosen?.split(',') ?? Object.keys(CAMPAIGNS);
+const unknown = names.find((name) => !Object.hasOwn(CAMPAIGNS, name));
+if (unknown !== undefined) program.error(`unknown campaign "${unknown}"; expected one of\n${list.join('\n')}`);
+if (extra.length > 0 && names.length > 1) program.error('arguments need a single campaign');
+
+function run({ commands }) {
+  const cwd = fileURLToPath(new URL('..', import.meta.url));
+  for (const [i, command] of commands.entries()) {
+    const args = i === commands.length - 1 ? extra : [];
+    console.log(`\n$ ${[command, ...args].join(' ')}`);
+    const { status } = spawnSync('bash', ['-c', `${command} "$@"`, 'bash', ...args], { cwd, stdio: 'inherit' });
+    if (status !== 0) return status === 3 ? 'skipped' : 'FAILED';
+  }
+  return 'ok';
+}
+
+const results = names.map((name) => run(CAMPAIGNS[name]));
+console.log(`\n${names.map((name, i) => `${results[i].padEnd(8)} ${name}`).join('\n')}`);
+process.exitCode = results.includes('FAILED') ? 1 : 0;

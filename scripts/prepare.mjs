@@ -1,0 +1,62 @@
+// Makes a clone runnable: installs its dependencies if needed, and compiles. Needs only Node and npm.
+//
+// As npm's `prepare` script it serves installs from a git URL or a folder, and npm builds the addon in a step of its own. Before
+// `npm start` and the first `npx varve` it is run with --addon and builds that too. Before `npm pack`, which runs `prepare` next,
+// --clean removes dist/ instead of compiling: tsc never deletes the output of a source file that is gone.
+import { spawnSync } from 'node:child_process';
+import { cpSync, existsSync, realpathSync, rmSync, statSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+
+const { env } = process;
+const root = realpathSync(fileURLToPath(new URL('..', import.meta.url)));
+const [mode] = process.argv.slice(2);
+const TSC = 'node_modules/typescript/bin/tsc';
+const ADDON = 'build/Release/varve.node';
+process.chdir(root);
+
+function run(step, command, args, options = {}) {
+  const { status, error } = spawnSync(command, args, { stdio: 'inherit', ...options });
+  if (status === 0) return;
+  console.error(`varve: ${step} failed in ${root}${error ? `: ${error.message}` : '; see the lines above'}`);
+  process.exit(status ?? 1);
+}
+
+function installDependencies() {
+  // The flags undo what the environment may carry over from an outer `npm install --global --omit=dev`.
+  const args = [
+    'ci',
+    '--ignore-scripts',
+    '--include=dev',
+    '--include=optional',
+    '--global=false',
+    '--location=project',
+  ];
+  if (env['npm_execpath']?.endsWith('npm-cli.js')) run('npm ci', process.execPath, [env['npm_execpath'], ...args]);
+  else run('npm ci', 'npm', args, { shell: process.platform === 'win32' });
+}
+
+function hasDependencies() {
+  const installed = statSync('node_modules/.package-lock.json', { throwIfNoEntry: false });
+  return existsSync(TSC) && installed?.mtimeMs >= statSync('package-lock.json').mtimeMs;
+}
+
+function main() {
+  // An installed package has no sources.
+  if (!existsSync('tsconfig.json')) return;
+  // npx runs this, with its output hidden, at every `npx varve` in a clone. varve.mjs builds when that is needed.
+  if (mode === undefined && env['npm_command'] === 'exec') return;
+  // `npm install` or `npm ci` in this folder has just installed what the user asked for.
+  const isOwnInstall = mode === undefined && realpathSync(env['npm_config_local_prefix'] ?? '/') === root;
+  if (!isOwnInstall && !hasDependencies()) installDependencies();
+  if (!existsSync(TSC)) return console.error('varve: not compiled, because dev dependencies are not installed');
+  if (mode === '--addon') run('building the addon', process.execPath, ['scripts/install.mjs']);
+  if (mode === '--clean') return rmSync('dist', { recursive: true, force: true });
+  run('tsc', process.execPath, [TSC, '-p', 'tsconfig.json']);
+  // For a git URL npm builds in a temporary clone, where it sets this variable, and then packs it. Packed as a prebuild, the
+  // addon is not compiled a second time, and is there even if the project denies install scripts.
+  if (env['_PACOTE_NO_PREPARE_'] !== undefined && existsSync(ADDON)) {
+    cpSync(ADDON, `prebuilds/${process.platform}-${process.arch}/varve.node`);
+  }
+}
+
+main();

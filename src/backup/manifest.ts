@@ -1,0 +1,89 @@
+/**
+ * A backup is a directory:
+ *
+ *   <topic id>-<partition>.batches   the record batches of one partition as its leader stores them, control batches included
+ *   manifest.json                    {"sha256": of the next member as compact JSON, "backup": Manifest}
+ *
+ * The manifest is written last, after every other file is durable. A directory without it is an incomplete backup.
+ */
+import { createHash } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { VarveError } from '../errors.js';
+import { onFiles, replaceFile } from './files.js';
+
+const MANIFEST_FILE = 'manifest.json';
+const FORMAT_VERSION = 1;
+
+/** One partition in a backup. Offsets are those of the stored batches, in which hidden control batches count. */
+export interface BackupLog {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  /** The log start offset. The first batch may begin below it. */
+  readonly start: number;
+  readonly end: number;
+  /** For dense offsets: hidden batches below `start`. */
+  readonly hiddenBelow: number;
+  /** Size and checksum of its file. */
+  readonly bytes: number;
+  readonly sha256: string;
+}
+
+/** What a complete backup holds. */
+export interface BackupManifest {
+  readonly clusterId: string;
+  /** ISO 8601. The backup has everything that was committed before this time. */
+  readonly startedAt: string;
+  readonly finishedAt: string;
+  /** The internal logs included. */
+  readonly logs: readonly BackupLog[];
+}
+
+export function fileOf({ topicId, partition }: Pick<BackupLog, 'topicId' | 'partition'>): string {
+  return `${topicId}-${partition}.batches`;
+}
+
+export async function writeManifest(directory: string, manifest: BackupManifest): Promise<void> {
+  const backup = { formatVersion: FORMAT_VERSION, ...manifest };
+  await replaceFile(directory, MANIFEST_FILE, `${JSON.stringify({ sha256: checksum(backup), backup }, null, 1)}\n`);
+}
+
+/** @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
+export async function readManifest(directory: string): Promise<BackupManifest> {
+  const names = await onFiles(directory, () => readdir(directory), 'INVALID_BACKUP');
+  if (!names.includes(MANIFEST_FILE)) {
+    const problem = names.some((name) => name.endsWith('.batches'))
+      ? 'is an incomplete backup: it was interrupted, or is still being written or copied'
+      : 'is not a backup';
+    throw new VarveError('INVALID_BACKUP', `${directory} ${problem} (it has no ${MANIFEST_FILE})`);
+  }
+  const path = join(directory, MANIFEST_FILE);
+  const backup = parse(await onFiles(path, () => readFile(path, 'utf8'), 'INVALID_BACKUP'));
+  if (backup === undefined) throw new VarveError('INVALID_BACKUP', `${path} is corrupted: use another backup`);
+  const { formatVersion, ...manifest } = backup;
+  if (formatVersion !== FORMAT_VERSION) {
+    throw new VarveError(
+      'UNSUPPORTED_VERSION',
+      `${path} has format version ${formatVersion}, and this build reads ${FORMAT_VERSION}: upgrade Varve`,
+    );
+  }
+  if (!Array.isArray(manifest.logs) || !manifest.logs.every((log) => /^[0-9a-f]{32}-\d+\.batches$/.test(fileOf(log)))) {
+    throw new VarveError('INVALID_BACKUP', `${path} has an invalid list of logs`);
+  }
+  return manifest;
+}
+
+/** Undefined if the checksum does not match. */
+function parse(text: string): (BackupManifest & { readonly formatVersion: number }) | undefined {
+  try {
+    const { sha256, backup } = JSON.parse(text.replace(/^\uFEFF/, ''));
+    return sha256 === checksum(backup) ? backup : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function checksum(backup: object): string {
+  return createHash('sha256').update(JSON.stringify(backup)).digest('hex');
+}

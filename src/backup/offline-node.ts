@@ -1,0 +1,135 @@
+/**
+ * Rewrites the data directory of a stopped node so that it is a cluster of one: the steps that a restore and continuing from a
+ * survivor share. They bypass Raft, so no other node may know these logs afterwards. A node refuses to start on a directory whose
+ * rewrite has begun and not finished.
+ */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { staticTopicId } from '../cluster/control/topic-id.js';
+import type { ResolvedTopic } from '../cluster/node-options.js';
+import { encodeConfiguration } from '../cluster/wire/control-batches.js';
+import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/founding.js';
+import type { TopicSettings } from '../controller/controller-state.js';
+import { VarveError } from '../errors.js';
+import { ControlKind, type Log } from '../log/log.js';
+import { visitStep } from '../machine/committed-records.js';
+import { runMachine } from '../machine/embedded-machine.js';
+import type { CommittedLog } from '../machine/machine-log.js';
+import { MachineState } from '../machine/machine-state.js';
+import { SnapshotSearch } from '../machine/snapshot-search.js';
+import type { StateMachine } from '../machine/state-machine.js';
+import { systemEnvironment } from '../environment.js';
+import type { Member } from '../raft/types.js';
+import { type LogName, openStore, type Store } from '../store/store.js';
+import { onFiles, syncDirectory } from './files.js';
+
+/**
+ * The new leader epoch is this far above the last one known here. The old cluster may have used the epochs in between, and a
+ * consumer detects that the records it has read are gone only if their epoch is never used again.
+ */
+const EPOCH_GAP = 100_000;
+
+/** Needs little space, whatever the node's own settings are, and fails on a full disk instead of waiting. */
+export async function openOffline(directory: string, format?: { clusterId: string; nodeId: number }): Promise<Store> {
+  const sizes = {
+    journalFileBytes: 8 * 2 ** 20,
+    journalMaxBytes: 128 * 2 ** 20,
+    reserveBytes: 0,
+    maxMappedSegments: 4,
+  };
+  const store = await openStore(directory, { ...sizes, ...format, create: format !== undefined });
+  store.stopWaiting();
+  return store;
+}
+
+export class OfflineNode {
+  readonly self: Member;
+  readonly #store: Store;
+  readonly #directory: string;
+
+  constructor(store: Store, directory: string) {
+    this.self = { id: store.nodeId, directory: store.directoryId };
+    this.#store = store;
+    this.#directory = directory;
+  }
+
+  /** No node starts on the directory from now until `finish`. */
+  async begin(): Promise<void> {
+    await this.#store.sideFiles.replace(UNFINISHED_FILE, Buffer.from('{}\n'));
+  }
+
+  /** Closes the store. */
+  async finish(): Promise<void> {
+    await this.#store.sideFiles.replace(FOUNDING_FILE, encodeFounding([this.self]));
+    await this.#store.close();
+    await onFiles(this.#directory, () => rm(join(this.#directory, UNFINISHED_FILE)));
+    await syncDirectory(this.#directory);
+  }
+
+  nameOf({ name }: ResolvedTopic): LogName {
+    return { topic: name, topicId: staticTopicId(this.#store.clusterId, name), partition: 0 };
+  }
+
+  /** Opens a log, or creates it, without retention or compaction. */
+  async withLog<T>(name: LogName, settings: TopicSettings, work: (log: Log) => Promise<T>): Promise<T> {
+    const layout = Object.entries(settings).filter(([key]) => key === 'segmentBytes' || key === 'indexIntervalBytes');
+    const options = { ...Object.fromEntries(layout), topicId: name.topicId, replicated: true };
+    const log = await this.#store.openLog(name.topic, name.partition, options);
+    const result = await work(log);
+    await log.close();
+    return result;
+  }
+
+  /** Makes this node the only voter of a log, and commits everything in it. */
+  async claim(log: Log, settings: TopicSettings): Promise<void> {
+    const term = Math.max(log.hardState.term, log.lastEpoch) + EPOCH_GAP;
+    log.saveHardState({ term, vote: this.self.id }, () => {});
+    const isHidden = settings['offsets'] === 'dense';
+    const configuration = encodeConfiguration({ voters: [this.self], outgoing: [], learners: [] });
+    log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), term, isHidden);
+    log.appendControl(ControlKind.Configuration, configuration, term, isHidden);
+    await log.flush();
+    log.advanceHighWatermark(log.end);
+  }
+
+  /** Replaces the history of a claimed internal log by a snapshot of its changed state. */
+  async rewrite<Machine extends StateMachine>(
+    internal: ResolvedTopic,
+    machine: Machine,
+    change: (machine: Machine) => void,
+  ): Promise<void> {
+    const { topic, topicId } = this.nameOf(internal);
+    const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
+    const running = runMachine(log, machine);
+    await running.whenLeading();
+    await running.upgrade();
+    change(machine);
+    const start = running.next;
+    await running.snapshot();
+    running.close();
+    await log.deleteBefore(start);
+    await log.close();
+  }
+}
+
+/** Applies a whole log, committed or not, without writing to it. @throws VarveError CORRUPT_LOG, UNSUPPORTED_VERSION */
+export async function replay<Machine extends StateMachine>(log: Log, machine: Machine): Promise<Machine> {
+  const name = `${log.topic}-${log.partition}`;
+  const whole: CommittedLog = {
+    start: log.start,
+    highWatermark: log.end,
+    warm: () => undefined,
+    suspect: () => {},
+    viewsFrom: (offset, maxBytes) => log.viewsFrom(offset, maxBytes, 'end'),
+  };
+  const ignore = (): void => {};
+  const state = new MachineState(name, machine, ignore, ignore);
+  const search = new SnapshotSearch(whole, systemEnvironment);
+  const snapshot = await search.newest();
+  if (snapshot !== undefined) await state.restore(snapshot.asOf, search.read(snapshot));
+  if (state.next < log.start) {
+    throw new VarveError('CORRUPT_LOG', `${name} starts at offset ${log.start}, but has no complete snapshot`);
+  }
+  while (state.next < log.end) state.next = visitStep(whole, state.next, (...record) => void state.apply(...record));
+  return machine;
+}

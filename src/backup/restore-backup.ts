@@ -1,0 +1,149 @@
+/**
+ * Restores a backup into the data directory of the first node of a new cluster.
+ *
+ * The cluster id differs, so every handshake with the original cluster or its clients fails. The controller's history is replaced
+ * by a snapshot without the original's nodes, so their addresses are never dialled either. Topics keep their ids, except those
+ * of the node configuration, whose ids derive from the cluster id.
+ */
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { staticTopicId } from '../cluster/control/topic-id.js';
+import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedTopic } from '../cluster/node-options.js';
+import { ControllerState, type TopicRecord, type TopicSettings } from '../controller/controller-state.js';
+import { PositionState } from '../controller/position-state.js';
+import { reduceToOneNode } from '../controller/single-node.js';
+import { VarveError } from '../errors.js';
+import type { Log } from '../log/log.js';
+import { checkOptionNames } from '../option-names.js';
+import { readOwner, type Store } from '../store/store.js';
+import { type BackupLog, type BackupManifest, fileOf, readManifest } from './manifest.js';
+import { OfflineNode, openOffline, replay } from './offline-node.js';
+import { readBatches } from './verify-backup.js';
+
+/** Of `restoreBackup`. */
+export interface RestoreOptions {
+  /** The backup. */
+  readonly directory: string;
+  /** Must be missing or empty. */
+  readonly dataDirectory: string;
+  /** Of the new cluster. It must differ from that of the backup. */
+  readonly clusterId: string;
+  /** Default 1. */
+  readonly nodeId?: number;
+  /** Removes `retentionMs` and `retentionBytes` from all topics, so that the records of an old backup do not expire. Default false. */
+  readonly clearRetention?: boolean;
+  /** Called when a partition has been restored. */
+  readonly onProgress?: (log: BackupLog) => void;
+}
+
+const OPTION_NAMES = ['directory', 'dataDirectory', 'clusterId', 'nodeId', 'clearRetention', 'onProgress'];
+const MAX_EPOCH = 2 ** 31 - 1;
+
+/**
+ * Verifies a backup and restores it: docs/OPERATIONS.md. After a failure the data directory is empty again.
+ * @throws VarveError INVALID_BACKUP, INVALID_ARGUMENT, DIRECTORY_MISMATCH if the data directory is in use; DISK_FULL, DISK_FAILED
+ */
+export async function restoreBackup(options: RestoreOptions): Promise<BackupManifest> {
+  checkOptionNames(options, OPTION_NAMES);
+  const { directory, dataDirectory, clusterId, nodeId = 1 } = options;
+  const manifest = await readManifest(directory);
+  if (clusterId === undefined || clusterId === manifest.clusterId) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `the restored cluster needs an id other than "${manifest.clusterId}", so that it is never mistaken for the original`,
+    );
+  }
+  const owner = await readOwner(dataDirectory);
+  if (owner !== undefined) {
+    throw new VarveError(
+      'DIRECTORY_MISMATCH',
+      `${dataDirectory} holds node ${owner.nodeId} of cluster "${owner.clusterId}": restore into an empty directory`,
+    );
+  }
+  const foreign = await readdir(dataDirectory).catch((): string[] => []);
+  const store = await openOffline(dataDirectory, { clusterId, nodeId });
+  try {
+    await restoreInto(store, manifest, options);
+    return manifest;
+  } catch (error) {
+    await store.close().catch(() => {});
+    // What cannot be removed stays marked as unfinished.
+    await removeAllBut(dataDirectory, foreign).catch(() => {});
+    throw error;
+  }
+}
+
+async function removeAllBut(directory: string, kept: readonly string[]): Promise<void> {
+  // The JSON files go last: they mark the directory as unfinished.
+  const names = (await readdir(directory)).sort((a, b) => Number(a.endsWith('.json')) - Number(b.endsWith('.json')));
+  for (const name of names) if (!kept.includes(name)) await rm(join(directory, name), { recursive: true });
+}
+
+async function restoreInto(store: Store, manifest: BackupManifest, options: RestoreOptions): Promise<void> {
+  const { directory, dataDirectory, clusterId, clearRetention = false, onProgress } = options;
+  const node = new OfflineNode(store, dataDirectory);
+  await node.begin();
+  const saved = new Map(manifest.logs.map((log) => [fileOf(log), log]));
+
+  /** A partition that was created during the backup is empty. */
+  const fill = async (log: Log, oldTopicId: string, settings: TopicSettings): Promise<void> => {
+    const source = saved.get(fileOf({ topicId: oldTopicId, partition: log.partition }));
+    if (source !== undefined) await copyInto(log, directory, source);
+    await node.claim(log, settings);
+    if (source !== undefined) onProgress?.(source);
+  };
+  const fillInternal = <T>(internal: ResolvedTopic, read: (log: Log) => Promise<T>): Promise<T> =>
+    node.withLog(node.nameOf(internal), internal.log, async (log) => {
+      await fill(log, staticTopicId(manifest.clusterId, internal.name), {});
+      return read(log);
+    });
+
+  const { topics } = await fillInternal(CONTROLLER_LOG, (log) => replay(log, new ControllerState()));
+  await fillInternal(POSITIONS_LOG, (log) => replay(log, new PositionState()));
+  const newIds = new Map<string, string>();
+  for (const { name, topicId, isConfigured, partitions, settings } of topics.values()) {
+    const newId = isConfigured ? staticTopicId(clusterId, name) : topicId;
+    newIds.set(topicId, newId);
+    for (const partition of partitions.keys()) {
+      await node.withLog({ topic: name, topicId: newId, partition }, settings, (log) => fill(log, topicId, settings));
+    }
+  }
+
+  await node.rewrite(POSITIONS_LOG, new PositionState(), (state) => state.replaceTopicIds(newIds));
+  await node.rewrite(CONTROLLER_LOG, new ControllerState(), (state) => {
+    const snapshot = reduceToOneNode(state.snapshot(), node.self);
+    const hasMachines = snapshot.topics.some(({ settings }) => settings.machine !== undefined);
+    const restored = snapshot.topics.map((topic) => {
+      const topicId = newIds.get(topic.topicId)!;
+      const isRecorded = hasMachines && topicId !== topic.topicId;
+      return { ...(clearRetention ? withoutRetention(topic) : topic), ...(isRecorded && withFormerId(topic)), topicId };
+    });
+    state.restore({ ...snapshot, topics: restored, members: [] });
+  });
+  await node.finish();
+}
+
+async function copyInto(log: Log, directory: string, source: BackupLog): Promise<void> {
+  if (source.start > 0) log.reset(source.start, -1, undefined, source.hiddenBelow);
+  await readBatches(directory, source, async (batches) => {
+    await log.whenWritable();
+    log.appendReplicated(batches, 0, batches.length, MAX_EPOCH);
+  });
+  if (log.end === source.end) return;
+  throw new VarveError(
+    'INVALID_BACKUP',
+    `${source.topic}-${source.partition} ends at offset ${log.end} in the backup, but its manifest says ${source.end}`,
+  );
+}
+
+/** The states of machines cannot be rewritten here, and may refer to the topic by its id: docs/BROKERS.md. */
+function withFormerId({ topicId, properties = {} }: TopicRecord): Pick<TopicRecord, 'properties'> {
+  const formerIds = [properties['formerIds'], topicId].filter((ids) => ids !== undefined).join(' ');
+  return { properties: { ...properties, formerIds } };
+}
+
+/** Marked as altered, or the node configuration would set the retention again. */
+function withoutRetention(topic: TopicRecord): TopicRecord {
+  const { retentionMs, retentionBytes, ...settings } = topic.settings;
+  return retentionMs === undefined && retentionBytes === undefined ? topic : { ...topic, settings, isAltered: true };
+}

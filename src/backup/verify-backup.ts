@@ -1,0 +1,73 @@
+/** Reads the files of a backup and checks them against its manifest. */
+import { createHash } from 'node:crypto';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { VarveError } from '../errors.js';
+import { findRot } from '../log/repair/rot.js';
+import { BATCH_HEADER_BYTES, batchSizeAt } from '../record/record-batch.js';
+import { MAX_BATCH_BYTES } from '../rpc/protocol.js';
+import { onFiles } from './files.js';
+import { type BackupLog, type BackupManifest, fileOf, readManifest } from './manifest.js';
+
+/**
+ * Checks that a backup is complete and that every checksum matches. Needs no cluster.
+ * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION
+ */
+export async function verifyBackup(directory: string): Promise<BackupManifest> {
+  const manifest = await readManifest(directory);
+  for (const log of manifest.logs) await readBatches(directory, log, async () => {});
+  return manifest;
+}
+
+/**
+ * Calls `take` with consecutive runs of whole batches whose CRCs match. The file's checksum is known only at the end.
+ * @throws VarveError INVALID_BACKUP
+ */
+export async function readBatches(
+  directory: string,
+  log: BackupLog,
+  take: (batches: Buffer) => Promise<void>,
+): Promise<void> {
+  const path = join(directory, fileOf(log));
+  const name = `${path} (${log.topic}-${log.partition})`;
+  const corrupted = (why: string): VarveError =>
+    new VarveError('INVALID_BACKUP', `${name} is corrupted: ${why}. Use another backup`);
+  await onFiles(
+    name,
+    async () => {
+      const file = await open(path, 'r');
+      try {
+        const { size } = await file.stat();
+        if (size !== log.bytes) throw corrupted(`it has ${size} bytes instead of ${log.bytes}`);
+        const hash = createHash('sha256');
+        for (let position = 0; position < size; ) {
+          const buffer = Buffer.allocUnsafe(Math.min(size - position, MAX_BATCH_BYTES));
+          const { bytesRead } = await file.read(buffer, 0, buffer.length, position);
+          const batches = wholeBatches(buffer.subarray(0, bytesRead));
+          if (batches.length === 0) throw corrupted(`the batch at byte ${position} has an invalid length`);
+          const rot = findRot([batches], log.start);
+          if (rot !== undefined) throw corrupted(`the batch at offset ${rot.offset}: ${rot.fault}`);
+          hash.update(batches);
+          position += batches.length;
+          await take(batches).catch((error: unknown) => {
+            throw error instanceof VarveError && error.code === 'CORRUPT_BATCH' ? corrupted(error.message) : error;
+          });
+        }
+        if (hash.digest('hex') !== log.sha256) throw corrupted('its SHA-256 does not match the manifest');
+      } finally {
+        await file.close();
+      }
+    },
+    'INVALID_BACKUP',
+  );
+}
+
+function wholeBatches(bytes: Buffer): Buffer {
+  let length = 0;
+  while (length + BATCH_HEADER_BYTES <= bytes.length) {
+    const size = batchSizeAt(bytes, length);
+    if (size < BATCH_HEADER_BYTES || length + size > bytes.length) break;
+    length += size;
+  }
+  return bytes.subarray(0, length);
+}

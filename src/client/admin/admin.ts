@@ -1,0 +1,388 @@
+/** The administrative client. */
+import type { NodeStatus, UncleanRecovery } from '../../cluster/status.js';
+import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
+import { VarveError } from '../../errors.js';
+import { checkOptionNames } from '../../option-names.js';
+import { type DeleteRecordsHeader, FrameType, type TransferLeadershipHeader } from '../../rpc/protocol.js';
+import { ClusterClient } from '../cluster-client.js';
+import { addNode, drainNode, removeNode } from './cluster-nodes.js';
+import {
+  deleteGroup,
+  describeGroups,
+  type GroupDescription,
+  type GroupOptions,
+  type OffsetReset,
+  resetGroup,
+  type ResetGroupOptions,
+} from './groups.js';
+import { forgetGroup } from './group-offsets.js';
+import { offsetOfLast } from './last-records.js';
+import { listNames, listPositions } from '../committed-positions.js';
+import { EARLIEST, type FoundOffset, LATEST, listOffset } from '../list-offset.js';
+import type { ClusterMetadata } from '../metadata-cache.js';
+import type { ClientOptions, ConsumerPosition, TopicPartition } from '../options.js';
+import { wholeStatus } from '../node-status.js';
+import { describePartition, type PartitionDescription } from './partition-description.js';
+import {
+  type ManyMovesOptions,
+  type MoveOptions,
+  moveReplicas,
+  type ReplacedPartition,
+  replaceNode,
+} from './replica-moves.js';
+import {
+  type BrokerAddress,
+  checkConsumerName,
+  checkNode,
+  checkOffset,
+  checkPartition,
+  checkTopic,
+  type ResolvedClientOptions,
+  resolveClientOptions,
+} from '../resolved-options.js';
+import {
+  addPartitions,
+  alterTopic,
+  type ClusterDescription,
+  createTopic,
+  type CreateTopicOptions,
+  deleteTopic,
+  describeCluster,
+  describeTopics,
+  listTopics,
+  type TopicChanges,
+  type TopicDescription,
+  type TopicSummary,
+} from './topics.js';
+import { type RecoveryResult, recoverPartitions, recoverUnclean } from './unclean-recovery.js';
+
+export interface ReplaceOptions extends ManyMovesOptions {
+  /** The node that takes the place. Default: the same one, with its new data directory. */
+  readonly by?: number;
+}
+
+/** Of `Admin.recoverUnclean`. */
+export interface RecoverOptions {
+  /** What may lead: has to be said. */
+  readonly allow: 'longest-log';
+  /** Ids of nodes that will not come back: what only they had is lost, too. Default: none. */
+  readonly without?: readonly number[];
+}
+
+/** Of `Admin.recoverPartitions`. */
+export interface RecoverPartitionsOptions extends Partial<RecoverOptions> {
+  /** Default: all topics. */
+  readonly topic?: string;
+}
+
+/** Questions and orders to a cluster that concern no single record: who leads what, where a log begins and ends. */
+export class Admin {
+  /** As given, checked, with the defaults filled in; frozen. */
+  readonly options: ResolvedClientOptions;
+  readonly #cluster: ClusterClient;
+
+  /**
+   * Connects on first use.
+   * @throws VarveError INVALID_ARGUMENT
+   */
+  constructor(options: ClientOptions) {
+    this.options = resolveClientOptions(options);
+    this.#cluster = new ClusterClient(this.options);
+  }
+
+  /**
+   * Nodes, topics, leaders, as the first node that answers knows them.
+   * @throws VarveError CONNECTION_LOST, WRONG_CLUSTER, CLOSED
+   */
+  metadata(): Promise<ClusterMetadata> {
+    return this.#cluster.fetchMetadata();
+  }
+
+  /**
+   * Makes a topic; resolves when that is committed. Its partitions have leaders a moment later: producers and consumers wait for
+   * that by themselves.
+   * @throws VarveError TOPIC_EXISTS, INVALID_TOPIC, NOT_ENOUGH_NODES, INVALID_ARGUMENT; TIMEOUT when the controller has no
+   *   leader, CLOSED
+   */
+  createTopic(name: string, options: CreateTopicOptions = {}): Promise<void> {
+    return createTopic(this.#cluster, checkTopic(name), options);
+  }
+
+  /**
+   * Deletes a topic and all its records, for good, on all nodes; resolves when that is committed. Nodes that are down do it when
+   * they are back.
+   * @throws VarveError UNKNOWN_TOPIC, TIMEOUT, CLOSED
+   */
+  deleteTopic(name: string): Promise<void> {
+    return deleteTopic(this.#cluster, checkTopic(name));
+  }
+
+  /**
+   * Changes settings of a topic; resolves when that is committed. Only `flush`, `segmentBytes` and `indexIntervalBytes` make
+   * the nodes hand over the topic's leaderships and reopen its logs.
+   * @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  alterTopic(name: string, changes: TopicChanges): Promise<void> {
+    return alterTopic(this.#cluster, checkTopic(name), changes);
+  }
+
+  /**
+   * Gives a topic more partitions. Within some seconds producers spread keys over all of them, so records of one key may lie in two
+   * partitions.
+   * @param partitions how many there are to be in all
+   * @throws VarveError INVALID_ARGUMENT for less than there are; UNKNOWN_TOPIC, NOT_ENOUGH_NODES, TIMEOUT, CLOSED
+   */
+  addPartitions(name: string, partitions: number): Promise<void> {
+    return addPartitions(this.#cluster, checkTopic(name), partitions);
+  }
+
+  /** All topics, by name, those included that anybody made before this call. @throws VarveError TIMEOUT, CLOSED */
+  listTopics(): Promise<TopicSummary[]> {
+    return listTopics(this.#cluster);
+  }
+
+  /** Topics, with who has and leads their partitions. @throws VarveError UNKNOWN_TOPIC, TIMEOUT, CLOSED */
+  describeTopics(names: readonly string[]): Promise<TopicDescription[]> {
+    return describeTopics(this.#cluster, names.map(checkTopic));
+  }
+
+  /** The nodes that have said who they are, and who leads the controller's log. @throws VarveError TIMEOUT, CLOSED */
+  describeCluster(): Promise<ClusterDescription> {
+    return describeCluster(this.#cluster);
+  }
+
+  /**
+   * First offset ('earliest'), end of the committed records ('latest'), or the first record whose timestamp is at or
+   * after the given one (offset −1: there is none).
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
+   */
+  listOffsets(topic: string, partition: number, at: 'earliest' | 'latest' | number): Promise<FoundOffset> {
+    const timestamp = at === 'earliest' ? EARLIEST : at === 'latest' ? LATEST : checkOffset('timestamp', at);
+    return listOffset(this.#cluster, checkTopic(topic), checkPartition(partition), timestamp);
+  }
+
+  /**
+   * The offset from which a consumer reads the last `count` records of a partition; the log start if there are fewer. Reads those
+   * records. Records of aborted transactions count.
+   * @throws VarveError INVALID_ARGUMENT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
+   */
+  async offsetOfLast(topic: string, partition: number, count: number): Promise<number> {
+    const place = { topic: checkTopic(topic), partition: checkPartition(partition) };
+    return offsetOfLast(this.#cluster, place, checkOffset('count', count));
+  }
+
+  /**
+   * Moves the start of a partition's log up to `beforeOffset`, on all replicas; what lies below is deleted.
+   * @returns the new log start
+   * @throws VarveError OFFSET_OUT_OF_RANGE above the high watermark; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT, CLOSED
+   */
+  async deleteRecords(topic: string, partition: number, beforeOffset: number): Promise<number> {
+    const [index, before] = [checkPartition(partition), checkOffset('beforeOffset', beforeOffset)];
+    const meant = await this.#cluster.currentTopicId(checkTopic(topic));
+    const request = (topicId: string): DeleteRecordsHeader => {
+      if (topicId === meant) return [topic, index, before, topicId];
+      throw new VarveError(
+        'UNKNOWN_TOPIC',
+        `topic "${topic}" was deleted and created again; no records of the new topic were deleted`,
+      );
+    };
+    const { header } = await this.#cluster.requestLeader(topic, partition, FrameType.DeleteRecords, request);
+    const [logStart] = header;
+    if (!Number.isSafeInteger(logStart)) {
+      throw new VarveError(
+        'PROTOCOL_ERROR',
+        `${topic}-${partition}: the delete-records response has no log start offset`,
+      );
+    }
+    return logStart as number;
+  }
+
+  /** What a node says about itself. @throws VarveError INVALID_ARGUMENT for an unknown node; TIMEOUT, CLOSED */
+  async status(node: number): Promise<NodeStatus> {
+    return wholeStatus((header) => this.#cluster.requestNode(node, FrameType.Status, header));
+  }
+
+  /**
+   * Resolves with the id of the node that leads the partition, once it answers as a leader: its epoch has a committed
+   * batch.
+   * @throws VarveError TIMEOUT after requestTimeoutMs; UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED
+   */
+  async waitForLeader(topic: string, partition: number): Promise<number> {
+    await listOffset(this.#cluster, checkTopic(topic), checkPartition(partition), LATEST);
+    return this.#cluster.leaderOf(topic, partition);
+  }
+
+  /**
+   * A partition as all nodes together know it: its replicas, how far behind each one is, and what to do if something is wrong.
+   * Works without a leader.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, CONNECTION_LOST when no node answers, CLOSED
+   */
+  describePartition(topic: string, partition: number): Promise<PartitionDescription> {
+    return describePartition(this.#cluster, checkTopic(topic), checkPartition(partition));
+  }
+
+  /**
+   * Makes these nodes, with the data directories that they have now, the replicas of a partition, and nobody else. Who is new
+   * gets the whole log first and counts from then on; records are taken and acknowledged all the time. Resolves when that is
+   * committed, which takes as long as the copy. After a failure or an abort, call it again: it goes on.
+   * @param nodes ids; a majority of them has to be up from then on
+   * @throws VarveError CHANGE_FAILED with what to do (a new node is not there, or slower than the load); INVALID_ARGUMENT,
+   *   TIMEOUT when there is no leader, UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED; the signal's reason
+   */
+  moveReplicas(topic: string, partition: number, nodes: readonly number[], options?: MoveOptions): Promise<void> {
+    const ids = nodes.map((node) => checkNode(node));
+    return moveReplicas(this.#cluster, checkTopic(topic), checkPartition(partition), ids, options);
+  }
+
+  /**
+   * Puts one node in the place of another in every partition, or, with `by` left out, the data directory that the node has now
+   * in the place of the one it had: after the loss of a disk. The old one counts for nothing from then on, should it come
+   * back. May be repeated; what is done already is passed over.
+   * @returns the partitions that the node had a replica of; of those that failed, why
+   * @throws VarveError CONNECTION_LOST when no node answers, INVALID_ARGUMENT, CLOSED; the signal's reason
+   */
+  replaceNode(node: number, options: ReplaceOptions = {}): Promise<ReplacedPartition[]> {
+    const { by = node, ...rest } = options;
+    return replaceNode(this.#cluster, checkNode(node), checkNode(by), rest);
+  }
+
+  /**
+   * Makes a node known to all others, which connect to it; resolves when that is committed. It may be started before or after,
+   * with a list of peers that names it and some of the others.
+   * @param address on which it listens
+   * @throws VarveError UNSUPPORTED_VERSION while nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  addNode(node: number, address: BrokerAddress): Promise<void> {
+    return addNode(this.#cluster, checkNode(node), address);
+  }
+
+  /**
+   * Moves all replicas of a node to other nodes: to racks that have none, then to those that have fewest. New partitions may still
+   * come to it.
+   * @returns the partitions that it had a replica of; of those that failed, why
+   * @throws VarveError TIMEOUT, CLOSED; the signal's reason
+   */
+  drainNode(node: number, options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
+    return drainNode(this.#cluster, checkNode(node), options);
+  }
+
+  /**
+   * As `drainNode`; then, if none has failed, nobody knows the node any more, and it may be stopped.
+   * @throws VarveError as `drainNode`, and as `addNode`
+   */
+  removeNode(node: number, options?: ManyMovesOptions): Promise<ReplacedPartition[]> {
+    return removeNode(this.#cluster, checkNode(node), options);
+  }
+
+  /**
+   * Hands the leadership of a partition to another of its voters, without the gap of an election.
+   * @returns the node that leads now: the one asked for, unless somebody else was elected at the same moment
+   * @throws VarveError INVALID_ARGUMENT for a node that is no voter, CHANGE_FAILED when it did not take over in time;
+   *   TIMEOUT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED
+   */
+  async transferLeadership(topic: string, partition: number, node: number): Promise<number> {
+    const request: TransferLeadershipHeader = [checkTopic(topic), checkPartition(partition), checkNode(node)];
+    await this.#cluster.requestLeader(topic, partition, FrameType.TransferLeadership, request);
+    return this.waitForLeader(topic, partition);
+  }
+
+  /**
+   * The last resort for a partition of which a majority forgot acknowledged records (a relaxed flush mode, and a power cut
+   * of them all): the longest log of those that are there leads. What had been acknowledged and is not in it is lost.
+   * @returns from which offset on, and who leads
+   * @throws VarveError CHANGE_FAILED when there is a leader, or when a replica is away that may know more and is not among
+   *   `without`; TIMEOUT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, CLOSED
+   */
+  async recoverUnclean(
+    topic: string,
+    partition: number,
+    options: RecoverOptions,
+  ): Promise<UncleanRecovery & { readonly leader: number }> {
+    const { allow, without = [] } = options;
+    checkAllow(allow);
+    const { requestTimeoutMs } = this.options;
+    return recoverUnclean(this.#cluster, checkTopic(topic), checkPartition(partition), without, requestTimeoutMs);
+  }
+
+  /**
+   * As `recoverUnclean`, for every offline partition of a topic or of the cluster. Without `allow` it is a dry run.
+   * @returns one result for each offline partition
+   * @throws VarveError INVALID_ARGUMENT, UNKNOWN_TOPIC, CONNECTION_LOST, CLOSED
+   */
+  async recoverPartitions(options: RecoverPartitionsOptions = {}): Promise<RecoveryResult[]> {
+    checkOptionNames(options, ['topic', 'allow', 'without']);
+    const { topic, allow, without = [] } = options;
+    if (allow !== undefined) checkAllow(allow);
+    const topics =
+      topic === undefined ? (await this.metadata()).topics : [await this.#cluster.topic(checkTopic(topic))];
+    const all = topics.flatMap(({ name, partitions }) =>
+      partitions.map((_, partition) => ({ topic: name, partition })),
+    );
+    const timeoutMs = this.options.requestTimeoutMs;
+    return recoverPartitions(this.#cluster, all, { without, dryRun: allow === undefined, timeoutMs });
+  }
+
+  /**
+   * Names under which consumers have begun to read; positions may be committed for them.
+   * @throws VarveError TIMEOUT, CLOSED
+   */
+  async consumerNames(): Promise<string[]> {
+    return listNames(this.#cluster);
+  }
+
+  /**
+   * How far the consumers of a name have come: what they committed last, for each partition that they have committed for. For their
+   * lag, see `describeGroups`.
+   * @throws VarveError INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  async committedPositions(name: string): Promise<(TopicPartition & ConsumerPosition)[]> {
+    return listPositions(this.#cluster, checkConsumerName(name));
+  }
+
+  /**
+   * Forgets all positions of a name: its next consumer begins as if there had been none. One that is at work goes on, and commits
+   * anew.
+   * @throws VarveError INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  async forgetPositions(name: string): Promise<void> {
+    await forgetGroup(this.#cluster, { name, protocol: NATIVE_PROTOCOL });
+  }
+
+  /**
+   * Consumer groups, native ones and those of brokers, with their committed offsets and lag. A partition without a leader is reported
+   * after requestTimeoutMs, with an `error`.
+   * @param names default: all groups, by name
+   * @throws VarveError UNKNOWN_GROUP, INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  async describeGroups(names?: readonly string[], options: GroupOptions = {}): Promise<GroupDescription[]> {
+    return describeGroups(this.#cluster, names, options);
+  }
+
+  /**
+   * Sets the committed offsets of a group. A `Consumer` that still runs fails at its next commit, with CONSUMER_FENCED. After a
+   * TIMEOUT some offsets may have changed: call it again.
+   * @throws VarveError OFFSET_OUT_OF_RANGE, UNKNOWN_GROUP, UNKNOWN_TOPIC, UNKNOWN_PARTITION, INVALID_ARGUMENT, all before any
+   *   change; GROUP_IN_USE if a broker's group has members; CONSUMER_FENCED if a consumer starts meanwhile, TIMEOUT, CLOSED
+   */
+  async resetGroup(name: string, options: ResetGroupOptions): Promise<OffsetReset[]> {
+    return resetGroup(this.#cluster, name, options);
+  }
+
+  /**
+   * As `forgetPositions`, for a group of any protocol, which must exist.
+   * @throws VarveError UNKNOWN_GROUP, GROUP_IN_USE, INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  async deleteGroup(name: string, options: GroupOptions = {}): Promise<void> {
+    await deleteGroup(this.#cluster, name, options);
+  }
+
+  /** Disconnects. */
+  async close(): Promise<void> {
+    this.#cluster.close();
+  }
+}
+
+function checkAllow(allow: unknown): void {
+  if (allow === 'longest-log') return;
+  throw new VarveError('INVALID_ARGUMENT', `invalid allow ${String(allow)}: expected 'longest-log'`);
+}

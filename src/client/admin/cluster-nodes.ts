@@ -1,0 +1,121 @@
+/**
+ * Nodes that come and go while the cluster runs. One that was added is connected to all others, gets the controller's log, and
+ * is asked for replicas of new partitions; what there is already goes to it by moves. One that is to go gives its replicas to those
+ * that have fewest, then nobody knows it any more.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { INTERNAL_LOGS, isInternalTopic } from '../../cluster/node-options.js';
+import { VarveError } from '../../errors.js';
+import { FrameType } from '../../rpc/protocol.js';
+import type { ClusterClient } from '../cluster-client.js';
+import {
+  type Configuration,
+  inAllPartitions,
+  type ManyMovesOptions,
+  moveReplicas,
+  type ReplacedPartition,
+} from './replica-moves.js';
+import type { BrokerAddress } from '../resolved-options.js';
+import { describeCluster, listTopics, type NodeDescription } from './topics.js';
+
+export async function addNode(cluster: ClusterClient, node: number, { host, port }: BrokerAddress): Promise<void> {
+  await cluster.requestAny('the controller', FrameType.Command, [{ type: 'add-node', node, host, port }]);
+}
+
+/** Moves all replicas of a node to others. @param shrinkable topics that lose the replica if no other node can take it */
+export async function drainNode(
+  cluster: ClusterClient,
+  node: number,
+  options: ManyMovesOptions = {},
+  shrinkable: ReadonlySet<string> = new Set(),
+): Promise<ReplacedPartition[]> {
+  const { nodes } = await describeCluster(cluster);
+  const others = nodes.filter(({ id }) => id !== node);
+  const load = new Map<number, number>();
+  const count = (id: number): unknown => load.set(id, (load.get(id) ?? 0) + 1);
+  for (const { partitions } of (await cluster.fetchMetadata()).topics) {
+    for (const { replicas } of partitions) replicas.forEach(count);
+  }
+  return inAllPartitions(cluster, options, async (topic, partition, { voters, learners }, each) => {
+    if (voters.every(({ id }) => id !== node)) {
+      // A learner is what an interrupted move has left; of the cluster's own logs every node is one.
+      if (isInternalTopic(topic) || learners.every(({ id }) => id !== node)) return false;
+      const present = voters.map(({ id }) => id);
+      await moveReplicas(cluster, topic, partition, present, each);
+      return true;
+    }
+    const heir = heirOf(voters, others, load);
+    const rest = voters.map(({ id }) => id).filter((id) => id !== node);
+    if (heir === undefined && shrinkable.has(topic) && rest.length > 0 && others.every(({ id }) => rest.includes(id))) {
+      await moveReplicas(cluster, topic, partition, rest, each);
+      return true;
+    }
+    if (heir === undefined) {
+      const advice = 'every other live node already has a replica. Add a node, or start one that is down';
+      throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${advice}`);
+    }
+    count(heir);
+    const wanted = voters.map(({ id }) => (id === node ? heir : id));
+    await moveReplicas(cluster, topic, partition, wanted, each);
+    return true;
+  });
+}
+
+/** Moves its replicas away; then, if that has worked for all of them, nobody knows the node any more. */
+export async function removeNode(
+  cluster: ClusterClient,
+  node: number,
+  options: ManyMovesOptions = {},
+): Promise<ReplacedPartition[]> {
+  const all: ReplacedPartition[] = [];
+  for (let deadlineMs = performance.now() + REFUSED_MAX_MS; ; await sleep(REFUSED_PAUSE_MS)) {
+    const moved = await drainNode(cluster, node, options, await shrinkableTopics(cluster, node));
+    all.push(...moved);
+    if (moved.some(({ error }) => error !== undefined)) return all;
+    if (moved.length > 0) deadlineMs = performance.now() + REFUSED_MAX_MS;
+    try {
+      await cluster.requestAny('the controller', FrameType.Command, [{ type: 'remove-node', node }]);
+      return all;
+    } catch (error) {
+      // A partition was made on it meanwhile; or the controller has yet to hear of the last one that moved.
+      const mayPass = error instanceof VarveError && error.code === 'CHANGE_FAILED';
+      if (!mayPass || performance.now() > deadlineMs) throw error;
+    }
+  }
+}
+
+/**
+ * The cluster's and the brokers' internal topics grew with the cluster, and shrink with it. None does while another topic has
+ * a replica on every node, since the removal fails then.
+ */
+async function shrinkableTopics(cluster: ClusterClient, node: number): Promise<Set<string>> {
+  const growing = (await listTopics(cluster)).filter(
+    ({ name, settings }) => name.startsWith('__') && settings.targetReplicas,
+  );
+  const names = new Set([...INTERNAL_LOGS, ...growing].map(({ name }) => name));
+  const { nodes, topics } = await cluster.fetchMetadata();
+  const isStuck = topics.some(({ name, partitions }) => {
+    return (
+      !names.has(name) && partitions.some(({ replicas }) => replicas.includes(node) && replicas.length >= nodes.length)
+    );
+  });
+  return isStuck ? new Set() : names;
+}
+
+const REFUSED_MAX_MS = 10_000;
+const REFUSED_PAUSE_MS = 100;
+
+/** Of those that are up: in a rack without a replica, if there is one; then where there is least. Who is down keeps its rack. */
+function heirOf(
+  voters: Configuration['voters'],
+  nodes: readonly NodeDescription[],
+  load: ReadonlyMap<number, number>,
+): number | undefined {
+  const racks = new Set(nodes.filter(({ id }) => voters.some((voter) => voter.id === id)).map(({ rack }) => rack));
+  const candidates = nodes.filter(({ id, isUp }) => isUp && voters.every((voter) => voter.id !== id));
+  const isShared = ({ rack }: NodeDescription): number => (rack !== '' && racks.has(rack) ? 1 : 0);
+  const [best] = candidates.sort(
+    (a, b) => isShared(a) - isShared(b) || (load.get(a.id) ?? 0) - (load.get(b.id) ?? 0) || a.id - b.id,
+  );
+  return best?.id;
+}

@@ -1,0 +1,67 @@
+/** The offsets of consumer groups, wherever they are kept: in the cluster's own log, or by a broker (cluster/group-store.ts). */
+import type { GroupOffset } from '../../cluster/group-store.js';
+import { NATIVE_PROTOCOL, POSITIONS_TOPIC } from '../../controller/position-state.js';
+import { type BrokerGroupsHeader, type BrokerGroupsReplyHeader, FrameType } from '../../rpc/protocol.js';
+import type { ClusterClient } from '../cluster-client.js';
+import { CommittedPositions, listNames, listPositions } from '../committed-positions.js';
+import { checkConsumerName } from '../resolved-options.js';
+import { describeCluster, type TopicSummary } from './topics.js';
+
+/** Groups of different protocols may have the same name. */
+export interface GroupName {
+  readonly name: string;
+  readonly protocol: string;
+}
+
+/** Older nodes run no brokers, and close the connection on a request for their groups. */
+const BROKERS_LEVEL = 4;
+/** In one request: more might not fit the header of a frame. */
+const OFFSETS_MAX = 2000;
+
+/** By name, then by protocol. */
+export async function listGroups(cluster: ClusterClient): Promise<GroupName[]> {
+  const groups = (await listNames(cluster)).map((name) => ({ name, protocol: NATIVE_PROTOCOL as string }));
+  if ((await describeCluster(cluster)).featureLevel < BROKERS_LEVEL) return groups;
+  for (let after: string | undefined = ''; after !== undefined; ) {
+    const [keys]: BrokerGroupsReplyHeader = await askBroker(cluster, ['list', after]);
+    for (const key of keys) groups.push({ name: key.slice(key.indexOf(' ') + 1), protocol: key.split(' ', 1)[0]! });
+    after = keys.at(-1);
+  }
+  return groups.sort((a, b) => ((a.name === b.name ? a.protocol < b.protocol : a.name < b.name) ? -1 : 1));
+}
+
+export async function offsetsOf(cluster: ClusterClient, { name, protocol }: GroupName): Promise<GroupOffset[]> {
+  if (protocol === NATIVE_PROTOCOL) return listPositions(cluster, checkConsumerName(name));
+  const [, rows] = await askBroker(cluster, ['offsets', `${protocol} ${name}`]);
+  return rows.map(([topic, partition, offset]) => ({ topic, partition, offset }));
+}
+
+/** @param topics those that the offsets were looked up in */
+export async function commitOffsets(
+  cluster: ClusterClient,
+  { name, protocol }: GroupName,
+  offsets: readonly GroupOffset[],
+  topics: readonly TopicSummary[],
+): Promise<void> {
+  if (protocol === NATIVE_PROTOCOL) {
+    const ids = new Map(topics.map((each) => [each.name, each.topicId]));
+    const positions = offsets.map((each) => ({ ...each, topicId: ids.get(each.topic), epoch: -1 }));
+    return new CommittedPositions(cluster, name).commit(positions);
+  }
+  for (let at = 0; at < offsets.length; at += OFFSETS_MAX) {
+    const rows = offsets
+      .slice(at, at + OFFSETS_MAX)
+      .map(({ topic, partition, offset }) => [topic, partition, offset] as const);
+    await askBroker(cluster, ['commit', `${protocol} ${name}`, rows]);
+  }
+}
+
+export async function forgetGroup(cluster: ClusterClient, { name, protocol }: GroupName): Promise<void> {
+  if (protocol !== NATIVE_PROTOCOL) await askBroker(cluster, ['delete', `${protocol} ${name}`]);
+  else await cluster.requestLeader(POSITIONS_TOPIC, 0, FrameType.ForgetPositions, [checkConsumerName(name)]);
+}
+
+async function askBroker(cluster: ClusterClient, request: BrokerGroupsHeader): Promise<BrokerGroupsReplyHeader> {
+  const { header } = await cluster.requestAny("the brokers' consumer groups", FrameType.BrokerGroups, request);
+  return header as BrokerGroupsReplyHeader;
+}

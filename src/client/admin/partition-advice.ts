@@ -1,0 +1,117 @@
+/** What is wrong with a partition, and what an operator does about it. Pure. */
+import { CONTROLLER_LOG, isInternalTopic } from '../../cluster/node-options.js';
+import { describeLoss } from '../../cluster/replica/unclean-recovery.js';
+import type { PartitionDescription, ReplicaDescription } from './partition-description.js';
+
+/** Sentences; none: all is well. */
+export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): string[] {
+  const { replicas, leader } = partition;
+  const advice = leader === 0 ? [whyOffline(partition)] : [];
+  const isLost = whyLost(partition) !== undefined;
+  for (const { node, state, role, problem } of replicas) {
+    if (state === 'unreachable' && leader !== 0) advice.push(`node ${node} is unreachable (${problem}): start it`);
+    if (state === 'unconfigured') {
+      advice.push(
+        `node ${node} does not know this partition yet (${problem}): if this persists, see "varve partition describe ${CONTROLLER_LOG.name}-0"`,
+      );
+    }
+    if ((state === 'leading' || state === 'following') && problem !== '') {
+      advice.push(`node ${node} refuses writes: ${problem}. It resumes by itself once the shortage ends`);
+    }
+    if (state === 'stopped') advice.push(`the replica on node ${node} is stopped: ${problem}`);
+    if (state === 'replaced' && !isLost) {
+      advice.push(
+        `node ${node} restarted with a different data directory, which is not a member: run "varve node replace ${node}" to add it`,
+      );
+    }
+    if (state === 'damaged') advice.push(`node ${node} has a corrupted log and is repairing it from other replicas`);
+    // Every node follows the controller's log.
+    const isFollower = role === 'learner' && partition.topic === CONTROLLER_LOG.name;
+    if (role !== 'voter' && state !== 'replaced' && !isFollower) {
+      advice.push(
+        `a reassignment is in progress (node ${node} is ${role}): if its command was interrupted, run it again`,
+      );
+    }
+  }
+  const modes = new Set(replicas.flatMap(({ flush }) => flush ?? []));
+  if (modes.size > 1) {
+    const who = [...modes].map((mode) => `${mode} on ${nodes(replicas.filter(({ flush }) => flush === mode))}`);
+    advice.push(
+      `the nodes have different flush modes (${who.join(', ')}), so durability depends on which one leads: restart them with the same mode`,
+    );
+  }
+  return advice;
+}
+
+/** @param expected according to the leader: see Expectation in cluster/control/replica-growth.ts */
+export function growthAdvice(
+  { topic, replicas }: Pick<PartitionDescription, 'topic' | 'replicas'>,
+  [wanted, isAutomatic]: readonly [replicas: number, isAutomatic: boolean] = [0, false],
+): string[] {
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  if (voters.length >= wanted) return [];
+  const has = `only ${nodes(voters)} ${voters.length === 1 ? 'has' : 'have'} a voting replica`;
+  if (isAutomatic) return [`${has}: the cluster grows it to ${wanted} by itself once ${wanted} nodes are connected`];
+  if (isInternalTopic(topic)) return [`${has}: the cluster adds more once all nodes run at feature level 4`];
+  return [
+    `${has}, because the cluster had one node when it was created: run "varve topic alter ${topic}:targetReplicas=3", or set 1 to keep it so`,
+  ];
+}
+
+/** Why no command brings a partition back: a majority of those who vote have other data directories now. Undefined: it is not so. */
+export function whyLost({ leader, replicas }: Pick<PartitionDescription, 'leader' | 'replicas'>): string | undefined {
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  const replaced = voters.filter(({ state }) => state === 'replaced');
+  if (leader !== 0 || voters.length === 0 || voters.length - replaced.length >= majorityOf(voters)) return undefined;
+  return `${nodes(replaced)} restarted with a different data directory, and the other replicas are not a majority: only the old directories can restore the partition. Stop the nodes and put them back; if they are gone, see "varve cluster recover --help"`;
+}
+
+export function majorityOf(voters: readonly unknown[]): number {
+  return Math.floor(voters.length / 2) + 1;
+}
+
+function whyOffline(description: Omit<PartitionDescription, 'advice'>): string {
+  const { topic, partition, replicas } = description;
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  if (voters.length === 0) return 'OFFLINE: all nodes must be up for the first start of a cluster';
+  const lost = whyLost(description);
+  if (lost !== undefined) return `OFFLINE: ${lost}`;
+  const needed = majorityOf(voters);
+  const up = voters.filter(({ state }) => ['leading', 'following', 'damaged', 'forgetful'].includes(state));
+  // A node with another data directory runs, and can't help.
+  const away = voters.filter((voter) => !up.includes(voter) && voter.state !== 'replaced');
+  if (up.length < needed) {
+    return `OFFLINE: ${needed} of ${voters.length} replicas must be up, and ${up.length} are: start ${nodes(away)}`;
+  }
+  const forgetful = up.filter(({ state }) => state === 'forgetful');
+  const recover = `"varve partition recover ${topic}-${partition} --allow longest-log"`;
+  if (up.length - forgetful.length >= needed) {
+    if (up.some(({ state }) => state === 'following')) {
+      return 'no leader yet: an election takes one to two election timeouts';
+    }
+    return `OFFLINE: the log is corrupted on ${nodes(up)}, and no replica has an intact copy. ${recover} elects a leader anyway; reads of the corrupted range will fail`;
+  }
+  const best = longestLog(replicas);
+  const others = away.length === 0 ? '' : ` If ${nodes(away)} can be started, do that first.`;
+  const learners = replicas.filter((replica) => replica.role === 'learner' && isLonger(replica, best));
+  const more = learners.map(
+    ({ node, logEnd }) => `; node ${node} has a longer log, up to offset ${logEnd}, but a learner cannot lead`,
+  );
+  return `OFFLINE: ${nodes(forgetful)} may have lost unflushed data in a crash (flush=async or none), and the other replicas are not a majority.${others} ${recover} continues with the log of node ${best.node}: ${describeLoss({ lostFrom: best.logEnd })}${more.join('')}`;
+}
+
+function isLonger(log: ReplicaDescription, other: ReplicaDescription): boolean {
+  return log.lastEpoch > other.lastEpoch || (log.lastEpoch === other.lastEpoch && log.logEnd > other.logEnd);
+}
+
+/** Of the voters that answer. */
+export function longestLog(replicas: readonly ReplicaDescription[]): ReplicaDescription {
+  return replicas
+    .filter(({ role, state }) => role !== 'learner' && state !== 'stopped')
+    .reduce((best, next) => (isLonger(next, best) ? next : best));
+}
+
+export function nodes(replicas: readonly Pick<ReplicaDescription, 'node'>[]): string {
+  const ids = replicas.map(({ node }) => node);
+  return ids.length === 1 ? `node ${ids[0]}` : `nodes ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
+}

@@ -1,0 +1,209 @@
+/**
+ * A partition as all nodes together know it: each node of the cluster is asked for its replica, and what they say is put beside
+ * the configuration of whoever knows the latest one. Works without a leader; that is when it is needed most.
+ */
+import type { PartitionStatus, UncleanRecovery } from '../../cluster/status.js';
+import type { FlushMode } from '../../disk/disk.js';
+import { VarveError } from '../../errors.js';
+import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.js';
+import type { ClusterClient } from '../cluster-client.js';
+import { adviceFor, growthAdvice } from './partition-advice.js';
+
+/** What asking every node for its replica takes of a cluster's client. */
+export type NodesOfCluster = Pick<ClusterClient, 'nodes' | 'refresh' | 'requirePartition' | 'lookFor' | 'link'>;
+
+/**
+ * 'leading', 'following'; 'damaged': a part of its log does not read back right, and it does not lead until a peer has helped;
+ * 'forgetful': it lost acknowledged records in a power cut, and counts for nothing until it has a leader's log again;
+ * 'stopped': it takes part in nothing any more (`problem` says why); 'replaced': the node has another data directory now, so
+ * this replica is gone; 'unconfigured': the node runs, and has not heard of the topic or partition yet;
+ * 'unreachable': the node does not answer (`problem` says why).
+ */
+export type ReplicaState =
+  | 'leading'
+  | 'following'
+  | 'damaged'
+  | 'forgetful'
+  | 'stopped'
+  | 'replaced'
+  | 'unconfigured'
+  | 'unreachable';
+
+/** One replica of a partition, and how it is. */
+export interface ReplicaDescription {
+  readonly node: number;
+  /** Hex. A replica is a node and the data directory that it remembers with. */
+  readonly directory: string;
+  /** Learners get everything and count for nothing yet; 'leaving': a voter until a change that is under way is committed. */
+  readonly role: 'voter' | 'learner' | 'leaving';
+  readonly state: ReplicaState;
+  /** What the node was started with for the topic, which should be the same everywhere; undefined: not known. */
+  readonly flush: FlushMode | undefined;
+  /** Offset after its last record; −1: not known. */
+  readonly logEnd: number;
+  /** Leader epoch of its last record; −1: not known, or none. */
+  readonly lastEpoch: number;
+  /** Records that the leader has and this replica has not; −1: not known. */
+  readonly behind: number;
+  /** Why it is stopped or unreachable, or what its node lacks, such as disk space. Empty: none. */
+  readonly problem: string;
+}
+
+/** A partition as all nodes together know it. */
+export interface PartitionDescription {
+  readonly topic: string;
+  readonly partition: number;
+  /** Node id; 0: nobody leads at present. */
+  readonly leader: number;
+  /** Leader epoch, 0 without a leader. */
+  readonly epoch: number;
+  readonly logStart: number;
+  /** End of what is committed, as far as anybody who answers knows. */
+  readonly highWatermark: number;
+  /** Of the leader; −1 without one. */
+  readonly logEnd: number;
+  /** By node id. */
+  readonly replicas: readonly ReplicaDescription[];
+  /** The present leadership began with an unclean recovery. */
+  readonly uncleanRecovery: UncleanRecovery | null;
+  /** What is not as it should be, and what to do about it, a sentence each. Empty: all is well. */
+  readonly advice: readonly string[];
+}
+
+const ANSWER_TIMEOUT_MS = 2000;
+
+/** What a node answered, or why it did not. Null: it has no replica. */
+type Answer =
+  | {
+      readonly directory: string;
+      readonly status: PartitionStatus | null;
+      readonly expected?: DescribeReplicaReplyHeader[2];
+      readonly shortage?: string | undefined;
+    }
+  | VarveError;
+
+/** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION, CONNECTION_LOST when no node answers */
+export async function describePartition(
+  cluster: NodesOfCluster,
+  topic: string,
+  partition: number,
+): Promise<PartitionDescription> {
+  // Who the nodes are. Whether there is such a partition is for them to say: some may not have been told of it yet.
+  await cluster.refresh(topic);
+  const ask = async (node: number): Promise<[number, Answer]> => [
+    node,
+    await askReplica(cluster, node, topic, partition),
+  ];
+  const answers = new Map(await Promise.all(Array.from(cluster.nodes.keys(), ask)));
+  return combine(topic, partition, answers);
+}
+
+/** One attempt. */
+export async function askReplica(
+  cluster: NodesOfCluster,
+  node: number,
+  topic: string,
+  partition: number,
+): Promise<Answer> {
+  try {
+    await cluster.lookFor(node);
+    const link = cluster.link(node);
+    const { header } = await link.request(FrameType.DescribeReplica, [topic, partition], ANSWER_TIMEOUT_MS);
+    const [directory, status, expected, shortage] = header as DescribeReplicaReplyHeader;
+    return { directory, status: status as PartitionStatus | null, expected, shortage };
+  } catch (error) {
+    if (error instanceof VarveError) return error;
+    throw error;
+  }
+}
+
+function combine(topic: string, partition: number, answers: ReadonlyMap<number, Answer>): PartitionDescription {
+  const statuses = [...answers.values()].flatMap((answer) =>
+    answer instanceof VarveError ? [] : (answer.status ?? []),
+  );
+  if (statuses.length === 0) throw whyUnknown(topic, partition, answers);
+  const leader = latest(
+    statuses.filter(({ role }) => role === 'leader'),
+    ({ term }) => term,
+  );
+  const { configuration } = (leader ?? latest(statuses, knownSince)!).membership;
+  const roles = [
+    ...configuration.voters.map((member) => ({ ...member, role: 'voter' as const })),
+    ...configuration.learners.map((member) => ({ ...member, role: 'learner' as const })),
+    ...configuration.outgoing
+      .filter(({ id, directory }) => !configuration.voters.some((it) => it.id === id && it.directory === directory))
+      .map((member) => ({ ...member, role: 'leaving' as const })),
+  ];
+  const replicas = roles
+    .sort((a, b) => a.id - b.id)
+    .map(({ id, directory, role }): ReplicaDescription => {
+      return { node: id, directory, role, ...stateOf(directory, answers.get(id), leader) };
+    });
+  const description = {
+    topic,
+    partition,
+    leader: leader?.leader ?? 0,
+    epoch: leader?.term ?? 0,
+    logStart: Math.max(...statuses.map(({ logStart }) => logStart)),
+    highWatermark: Math.max(...statuses.map(({ highWatermark }) => highWatermark)),
+    logEnd: leader?.logEnd ?? -1,
+    replicas,
+    uncleanRecovery: leader?.uncleanRecovery?.epoch === leader?.term ? (leader?.uncleanRecovery ?? null) : null,
+  };
+  const ofLeader = answers.get(description.leader);
+  const expected = ofLeader instanceof VarveError ? undefined : ofLeader?.expected;
+  return { ...description, advice: [...growthAdvice(description, expected), ...adviceFor(description)] };
+}
+
+function whyUnknown(topic: string, partition: number, answers: ReadonlyMap<number, Answer>): VarveError {
+  const errors = [...answers.values()].filter((answer) => answer instanceof VarveError);
+  const why = errors.find(isUnconfigured) ?? errors[0];
+  if (why !== undefined) return why;
+  const message = `${topic}-${partition}: no reachable node has a replica: the partition was just created, or its nodes are down`;
+  return new VarveError('NOT_LEADER', message);
+}
+
+/** A new data directory knows nobody, and founders are known before the first offset: both say −1. */
+function knownSince({ membership: { configuration, offset } }: PartitionStatus): number {
+  return configuration.voters.length === 0 ? Number.NEGATIVE_INFINITY : offset;
+}
+
+type StateFields = Omit<ReplicaDescription, 'node' | 'directory' | 'role'>;
+
+function stateOf(directory: string, answer: Answer | undefined, leader: PartitionStatus | undefined): StateFields {
+  const unknown = { flush: undefined, logEnd: -1, lastEpoch: -1, behind: -1 };
+  if (answer === undefined) return { ...unknown, state: 'unreachable', problem: 'no node lists it as a peer' };
+  if (answer instanceof VarveError) {
+    return { ...unknown, state: isUnconfigured(answer) ? 'unconfigured' : 'unreachable', problem: answer.message };
+  }
+  if (answer.directory !== directory) {
+    return { ...unknown, state: 'replaced', problem: `the node now has data directory ${answer.directory}` };
+  }
+  if (answer.status === null) return { ...unknown, state: 'unconfigured', problem: 'the replica is not open' };
+  const { flush, logEnd, lastEpoch, stopped } = answer.status;
+  return {
+    flush,
+    logEnd,
+    lastEpoch,
+    behind: leader === undefined ? -1 : Math.max(0, leader.logEnd - logEnd),
+    state: stateIn(answer.status, leader),
+    problem: stopped || (answer.shortage ?? ''),
+  };
+}
+
+function isUnconfigured({ code }: VarveError): boolean {
+  return code === 'UNKNOWN_TOPIC' || code === 'UNKNOWN_PARTITION';
+}
+
+function stateIn(status: PartitionStatus, leader: PartitionStatus | undefined): ReplicaState {
+  if (status.stopped !== '') return 'stopped';
+  if (status.forgetful) return 'forgetful';
+  if (status.health === 'damaged') return 'damaged';
+  return status === leader ? 'leading' : 'following';
+}
+
+function latest<T>(values: readonly T[], by: (value: T) => number): T | undefined {
+  return values.reduce<T | undefined>((best, value) => {
+    return best === undefined || by(value) > by(best) ? value : best;
+  }, undefined);
+}

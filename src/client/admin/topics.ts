@@ -1,0 +1,130 @@
+/** Topics, as an administrator makes and changes them. Any node takes the order; the controller carries it out. */
+import { randomUUID } from 'node:crypto';
+import type { Address } from '../../cluster/node-options.js';
+import {
+  alterCommand,
+  createCommand,
+  type CreateTopicOptions,
+  type TopicChanges,
+  type TopicSettings,
+} from '../../cluster/topic-commands.js';
+import { VarveError } from '../../errors.js';
+import { type DescribeClusterReplyHeader, type DescribeTopicsReplyHeader, FrameType } from '../../rpc/protocol.js';
+import type { ClusterClient } from '../cluster-client.js';
+import type { PartitionMetadata } from '../metadata-cache.js';
+
+export type { CreateTopicOptions, TopicChanges, TopicSettings };
+
+/** A topic, and how it is set. */
+export interface TopicSummary {
+  readonly name: string;
+  /** A topic that is made again under the same name has another one. */
+  readonly topicId: string;
+  /** How many. */
+  readonly partitions: number;
+  /** Those that are not the defaults. */
+  readonly settings: TopicSettings;
+  /** The configuration of the nodes names it. */
+  readonly isConfigured: boolean;
+  /** What brokers have stored with it. */
+  readonly properties: Readonly<Record<string, string>>;
+}
+
+/** A topic, and who has its partitions. */
+export interface TopicDescription extends Omit<TopicSummary, 'partitions'> {
+  /** Who leads and has each of them, as the node that was asked knows it. */
+  readonly partitions: readonly PartitionMetadata[];
+}
+
+/** A node as the controller knows it. */
+export interface NodeDescription {
+  readonly id: number;
+  /** Of its data directory. */
+  readonly directory: string;
+  readonly host: string;
+  readonly port: number;
+  /** Empty: not known. */
+  readonly rack: string;
+  /** The node that was asked is connected to it. */
+  readonly isUp: boolean;
+  /** The addresses that it advertises to clients, by listener name. */
+  readonly advertised: Readonly<Record<string, Address>>;
+}
+
+/** The nodes of a cluster, and who leads its controller. */
+export interface ClusterDescription {
+  readonly clusterId: string;
+  /** Node that leads the controller's log; 0: nobody at present. */
+  readonly controller: number;
+  /** Of the rules that all nodes follow. */
+  readonly featureLevel: number;
+  readonly nodes: readonly NodeDescription[];
+}
+
+export async function createTopic(cluster: ClusterClient, name: string, options: CreateTopicOptions): Promise<void> {
+  await command(cluster, createCommand(name, randomUUID().replaceAll('-', ''), options));
+}
+
+export async function deleteTopic(cluster: ClusterClient, name: string): Promise<void> {
+  await command(cluster, { type: 'delete-topic', topicId: await idOf(cluster, name) });
+}
+
+export async function alterTopic(cluster: ClusterClient, name: string, changes: TopicChanges): Promise<void> {
+  await command(cluster, alterCommand(await idOf(cluster, name), changes));
+}
+
+export async function addPartitions(cluster: ClusterClient, name: string, partitions: number): Promise<void> {
+  await command(cluster, { type: 'add-partitions', topicId: await idOf(cluster, name), partitions });
+}
+
+/** @param names undefined: all; @returns by name; those that do not exist are left out */
+export async function listTopics(cluster: ClusterClient, names?: readonly string[]): Promise<TopicSummary[]> {
+  const { header } = await cluster.requestAny('the list of topics', FrameType.DescribeTopics, [names ?? null]);
+  const [rows] = header as DescribeTopicsReplyHeader;
+  const topics = rows.map(([name, topicId, partitions, settings, isConfigured, properties = {}]): TopicSummary => {
+    return { name, topicId, partitions, settings, isConfigured, properties };
+  });
+  return topics.sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** @throws VarveError UNKNOWN_TOPIC */
+export async function describeTopics(cluster: ClusterClient, names: readonly string[]): Promise<TopicDescription[]> {
+  const topics = await listTopics(cluster, names);
+  const missing = names.find((name) => !topics.some((topic) => topic.name === name));
+  if (missing !== undefined) throw unknownTopic(missing);
+  const known = new Map((await cluster.fetchMetadata()).topics.map((topic) => [topic.topicId, topic.partitions]));
+  return topics.map(({ partitions: count, ...topic }) => {
+    // The node may not have heard of it yet.
+    const partitions = Array.from({ length: count }, (_, partition) => known.get(topic.topicId)?.[partition] ?? NOBODY);
+    return { ...topic, partitions };
+  });
+}
+
+const NOBODY: PartitionMetadata = Object.freeze({ leader: 0, epoch: 0, replicas: Object.freeze([]) });
+
+export async function describeCluster(cluster: ClusterClient): Promise<ClusterDescription> {
+  const { header } = await cluster.requestAny('the nodes of the cluster', FrameType.DescribeCluster, []);
+  const [clusterId, controller, featureLevel, nodes] = header as DescribeClusterReplyHeader;
+  return {
+    clusterId,
+    controller,
+    featureLevel,
+    nodes: nodes.map(([id, directory, host, port, rack, isUp, advertised = {}]) => {
+      return { id, directory, host, port, rack, isUp, advertised };
+    }),
+  };
+}
+
+async function command(cluster: ClusterClient, what: object): Promise<void> {
+  await cluster.requestAny('the controller', FrameType.Command, [what]);
+}
+
+async function idOf(cluster: ClusterClient, name: string): Promise<string> {
+  const [topic] = await listTopics(cluster, [name]);
+  if (topic === undefined) throw unknownTopic(name);
+  return topic.topicId;
+}
+
+export function unknownTopic(name: string): VarveError {
+  return new VarveError('UNKNOWN_TOPIC', `topic "${name}" does not exist`);
+}

@@ -1,0 +1,158 @@
+/**
+ * An operator's last resort for one partition: a majority of its replicas forgot acknowledged records, and nobody is left who
+ * knows them. Everybody who votes is told which log is the longest, and that it may lead; then it says what that has lost.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { UncleanRecovery } from '../../cluster/status.js';
+import { VarveError } from '../../errors.js';
+import { type AllowUncleanRecoveryHeader, FrameType } from '../../rpc/protocol.js';
+import type { TopicPartition } from '../options.js';
+import { longestLog, majorityOf, nodes, whyLost } from './partition-advice.js';
+import {
+  describePartition,
+  type NodesOfCluster,
+  type PartitionDescription,
+  type ReplicaDescription,
+  type ReplicaState,
+} from './partition-description.js';
+
+const PAUSE_MS = 200;
+const ANSWER_MS = 1000;
+/** Each recovery waits for an election. */
+const PARALLEL_RECOVERIES = 256;
+
+/** What unclean recovery did, or would do, with one offline partition. */
+export type RecoveryResult = TopicPartition &
+  (
+    | {
+        /** 'planned': a dry run; nothing was changed. */
+        readonly outcome: 'recovered' | 'planned';
+        readonly leader: number;
+        /** Acknowledged records from this offset on are lost, if there were any. */
+        readonly lostFrom: number;
+      }
+    | { readonly outcome: 'failed'; readonly reason: string }
+  );
+
+/**
+ * Recovers those of the partitions that are offline. A failure of one does not stop the others.
+ * @returns one result for each offline partition, in the order given
+ */
+export async function recoverPartitions(
+  cluster: NodesOfCluster,
+  partitions: readonly TopicPartition[],
+  {
+    without,
+    dryRun,
+    timeoutMs,
+  }: { readonly without: readonly number[]; readonly dryRun: boolean; readonly timeoutMs: number },
+): Promise<RecoveryResult[]> {
+  const recover = async ({ topic, partition }: TopicPartition): Promise<RecoveryResult | undefined> => {
+    const description = await describePartition(cluster, topic, partition);
+    if (description.leader !== 0 || canElect(description)) return undefined;
+    const reason = whyNot(description, without);
+    if (reason !== undefined) return { topic, partition, outcome: 'failed', reason };
+    if (dryRun) {
+      const { node, logEnd } = longestLog(description.replicas);
+      return { topic, partition, outcome: 'planned', leader: node, lostFrom: logEnd };
+    }
+    const { leader, lostFrom } = await recoverUnclean(cluster, topic, partition, without, timeoutMs);
+    return { topic, partition, outcome: 'recovered', leader, lostFrom };
+  };
+  const orFailure = (each: TopicPartition): Promise<RecoveryResult | undefined> =>
+    recover(each).catch((error: unknown) => {
+      if (!(error instanceof VarveError)) throw error;
+      return { ...each, outcome: 'failed', reason: error.message };
+    });
+  const results: (RecoveryResult | undefined)[] = [];
+  for (let from = 0; from < partitions.length; from += PARALLEL_RECOVERIES) {
+    results.push(...(await Promise.all(partitions.slice(from, from + PARALLEL_RECOVERIES).map(orFailure))));
+  }
+  return results.filter((result) => result !== undefined);
+}
+
+/** A majority has lost nothing and one of them can lead, so an ordinary election is under way. */
+function canElect({ replicas }: PartitionDescription): boolean {
+  const voters = replicas.filter(({ role }) => role === 'voter');
+  const voting = voters.filter(({ state }) => state === 'following' || state === 'damaged');
+  return voting.length >= majorityOf(voters) && voting.some(({ state }) => state === 'following');
+}
+
+/**
+ * @param without nodes that are not waited for: what only they have is lost, too
+ * @throws VarveError CHANGE_FAILED when it is not needed, or not possible yet; TIMEOUT
+ */
+export async function recoverUnclean(
+  cluster: NodesOfCluster,
+  topic: string,
+  partition: number,
+  without: readonly number[],
+  timeoutMs: number,
+): Promise<UncleanRecovery & { readonly leader: number }> {
+  const deadline = performance.now() + timeoutMs;
+  let description = await describePartition(cluster, topic, partition);
+  const refusal = whyNot(description, without);
+  if (refusal !== undefined) throw new VarveError('CHANGE_FAILED', `${topic}-${partition}: ${refusal}`);
+  while (description.leader === 0) {
+    if (performance.now() > deadline) {
+      throw new VarveError(
+        'TIMEOUT',
+        `${topic}-${partition}: no leader within ${timeoutMs} ms: ${description.advice.join('; ')}`,
+      );
+    }
+    // Again and again: a node that was started anew does not know. Not while one is away: its log may be the longest.
+    if (awayOf(description, without).length === 0) {
+      const { lastEpoch, logEnd } = longestLog(description.replicas);
+      const word: AllowUncleanRecoveryHeader = [topic, partition, lastEpoch, logEnd];
+      await Promise.all(description.replicas.map(({ node }) => allow(cluster, node, word)));
+    }
+    await sleep(PAUSE_MS);
+    description = await describePartition(cluster, topic, partition);
+  }
+  const { uncleanRecovery, leader } = description;
+  if (uncleanRecovery !== null) return { ...uncleanRecovery, leader };
+  throw new VarveError(
+    'CHANGE_FAILED',
+    `${topic}-${partition}: node ${leader} was elected without unclean recovery; nothing was lost`,
+  );
+}
+
+function whyNot(description: PartitionDescription, without: readonly number[]): string | undefined {
+  const { leader, replicas } = description;
+  if (leader !== 0) return `node ${leader} is the leader: there is nothing to recover`;
+  const lost = whyLost(description);
+  if (lost !== undefined) return lost;
+  const voters = votersOf(replicas);
+  const away = awayOf({ replicas }, without);
+  if (away.length > 0) {
+    const ids = away.map(({ node }) => node).join(',');
+    return `${nodes(away)} may have records that the other replicas lost: start ${nodes(away)}, or accept losing them (--without ${ids})`;
+  }
+  if (!voters.some(({ state }) => state === 'forgetful' || state === 'damaged')) {
+    return 'no replica has lost data: the partition needs a majority of its replicas, not unclean recovery';
+  }
+  return undefined;
+}
+
+function votersOf(replicas: readonly ReplicaDescription[]): ReplicaDescription[] {
+  return replicas.filter(({ role }) => role !== 'learner');
+}
+
+const AWAY: ReadonlySet<ReplicaState> = new Set(['unreachable', 'unconfigured', 'stopped']);
+
+/** Voters that nobody has given up and that do not take part: what they hold is not known, or cannot lead now. */
+function awayOf(
+  { replicas }: Pick<PartitionDescription, 'replicas'>,
+  without: readonly number[],
+): ReplicaDescription[] {
+  return votersOf(replicas).filter(({ state, node }) => AWAY.has(state) && !without.includes(node));
+}
+
+async function allow(cluster: NodesOfCluster, node: number, word: AllowUncleanRecoveryHeader): Promise<void> {
+  try {
+    await cluster.link(node).request(FrameType.AllowUncleanRecovery, word, ANSWER_MS);
+  } catch (error) {
+    // Down, or on its way: asked again.
+    if (!(error instanceof VarveError)) throw error;
+  }
+}

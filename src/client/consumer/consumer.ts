@@ -1,0 +1,395 @@
+/**
+ * The consumer: what it promises stands at the class. Each partition has a reader (partition-reader.ts), and the readers of
+ * one node share a fetch (node-fetches.ts). What a group commits is decided in group-offsets.ts.
+ */
+import { VarveError } from '../../errors.js';
+import { ClusterClient } from '../cluster-client.js';
+import { CommittedPositions } from '../committed-positions.js';
+import { type FetchedBatches, recordsOf } from './fetched-batches.js';
+import { GroupOffsets, type Origin } from './group-offsets.js';
+import type {
+  ConsumerOptions,
+  ConsumerPosition,
+  ConsumerRecord,
+  RunOptions,
+  SeekTarget,
+  TopicPartition,
+} from '../options.js';
+import { type Fetched, PartitionReader } from './partition-reader.js';
+import {
+  checkAssignment,
+  checkSeekTarget,
+  type ResolvedConsumerOptions,
+  resolveConsumerOptions,
+} from '../resolved-options.js';
+
+/** How often a consumer of a whole topic asks whether partitions were added. */
+const LOOK_AGAIN_MS = 5000;
+
+interface Answer {
+  readonly reader: PartitionReader;
+  readonly fetched: Fetched;
+}
+
+interface DecodedAnswer extends Answer {
+  readonly records: ConsumerRecord[];
+}
+
+/**
+ * Reads one partition, some, or all of a topic: committed records only, of each partition in order and without gaps.
+ *
+ * Promises.
+ *   - A record that was given is never given again unless `seek` asks for it, and none is left out: an offset that is
+ *     gone (OFFSET_OUT_OF_RANGE), a log that lost what was read already (LOG_TRUNCATED) and bytes that do not match
+ *     their checksum (CORRUPT_BATCH) are errors. The position stays where it is; `seek` decides where to go on.
+ *   - With a `name` the cluster keeps the positions that are committed, and the next consumer of that name goes on there, also
+ *     in another process. What was given and not committed is given again then.
+ *   - Of two consumers with one name and the same partition the later one has it; the other's next commit is CONSUMER_FENCED.
+ *   - A change of leader is a delay, not an error, as long as requestTimeoutMs allows (then TIMEOUT; polling again goes
+ *     on).
+ *   - Memory is bounded: what the caller was given last, and for each partition one answer fetched ahead.
+ */
+export class Consumer implements AsyncIterable<ConsumerRecord> {
+  /** As given, checked, with the defaults filled in; frozen. */
+  readonly options: ResolvedConsumerOptions;
+  readonly #cluster: ClusterClient;
+  readonly #group: GroupOffsets | undefined;
+  /** Undefined until it is known how many partitions the topic has. */
+  #readers: readonly PartitionReader[] | undefined;
+  /** All partitions of the topic are read, also those that are added. */
+  #isWholeTopic: boolean;
+  #lookAgainAtMs = 0;
+  /** Where partitions begin that nobody sought in, and nobody committed for. */
+  #from: SeekTarget;
+  /** By `seek`, before it was known how many partitions there are: goes before what was committed. */
+  #sought: SeekTarget | undefined;
+  /** Which reader comes first when several have something. */
+  #turn = 0;
+  #wake: (() => void) | undefined;
+  /** Raised when a poll that waits has to give up. */
+  #interruptions = 0;
+  #isPolling = false;
+  #isClosed = false;
+
+  /**
+   * Connects on first use.
+   * @throws VarveError INVALID_ARGUMENT, INVALID_TOPIC
+   */
+  constructor(options: ConsumerOptions) {
+    this.options = resolveConsumerOptions(options);
+    this.#cluster = new ClusterClient(this.options);
+    const { name, topic, partition, from } = this.options;
+    this.#isWholeTopic = topic !== undefined && partition === undefined;
+    if (name !== undefined) this.#group = new GroupOffsets(new CommittedPositions(this.#cluster, name));
+    this.#from = from;
+    if (topic === undefined) this.#setReaders([]);
+    else if (partition !== undefined) this.#setReaders([this.#newReader({ topic, partition }, 'named')]);
+  }
+
+  /** What is read; empty until it is known how many partitions the topic has. */
+  get assignment(): readonly TopicPartition[] {
+    return (this.#readers ?? []).map(({ topic, partition }) => ({ topic, partition }));
+  }
+
+  /**
+   * Of each partition the position behind the last record that was given; those are left out where reading has not begun. What
+   * one keeps oneself, together with the results, say, can be given back to `seek`.
+   */
+  get positions(): readonly (TopicPartition & ConsumerPosition)[] {
+    return (this.#readers ?? []).flatMap(({ topic, partition, position }) =>
+      position === undefined ? [] : [{ topic, partition, ...position }],
+    );
+  }
+
+  /** Offset of the next record of the first partition, for consumers that have but one; undefined until it was looked up. */
+  get position(): number | undefined {
+    return this.#readers?.[0]?.position?.offset;
+  }
+
+  /**
+   * Reads these partitions from now on, and no others. Those that were read already go on where they are. A poll that is running
+   * returns nothing more.
+   * @throws VarveError INVALID_ARGUMENT, INVALID_TOPIC
+   */
+  assign(partitions: readonly TopicPartition[]): void {
+    const before = this.#readers ?? [];
+    const readers = checkAssignment(partitions).map(
+      (place) => before.find((reader) => isSame(reader, place)) ?? this.#newReader(place, 'named'),
+    );
+    for (const reader of before) if (!readers.includes(reader)) reader.rewind();
+    this.#setReaders(readers);
+    this.#isWholeTopic = false;
+    this.#interrupt();
+  }
+
+  /**
+   * Goes on elsewhere with the next poll, in one partition or in all that are assigned. A poll that is running returns nothing
+   * more.
+   * @throws VarveError INVALID_ARGUMENT, also for a partition that is not assigned
+   */
+  seek(target: SeekTarget, only?: TopicPartition): void {
+    checkSeekTarget('target', target);
+    const readers = only === undefined ? this.#readers : this.#readers?.filter((reader) => isSame(reader, only));
+    if (only !== undefined && !readers?.length) {
+      throw new VarveError('INVALID_ARGUMENT', `${only.topic}-${only.partition} is not assigned to this consumer`);
+    }
+    if (readers === undefined) this.#from = this.#sought = target;
+    else for (const reader of readers) reader.seek(target);
+    this.#interrupt();
+  }
+
+  /**
+   * The next records, all of one partition: waits up to maxWaitMs for some; an empty array when there were none.
+   * @throws VarveError OFFSET_OUT_OF_RANGE, LOG_TRUNCATED, CORRUPT_BATCH, UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT,
+   *   CLOSED; INVALID_ARGUMENT while another poll is running
+   */
+  async poll(): Promise<ConsumerRecord[]> {
+    const answer = await this.#nextRecords();
+    if (!answer?.reader.isCurrent(answer.fetched)) return [];
+    answer.reader.giveAll(answer.fetched, answer.records);
+    return answer.records;
+  }
+
+  /**
+   * As `poll`, but whole batches as they are stored, for tools and proxies that decode (or don't) by themselves.
+   * Checksums are verified. The first batch may begin below the position; control batches are included, and so
+   * are the batches of `abortedTransactions`.
+   */
+  fetchBatches(): Promise<TopicPartition & FetchedBatches> {
+    return this.#exclusively(async () => {
+      for (;;) {
+        const answer = await this.#next();
+        if (answer === undefined) continue;
+        const { reader, fetched } = answer;
+        reader.giveAll(fetched);
+        const { topic, partition } = reader;
+        const { from: _, generation: __, ...batches } = fetched;
+        return { topic, partition, ...batches };
+      }
+    });
+  }
+
+  /**
+   * Records one by one, for as long as the consumer is open; errors are thrown as `poll` throws them. Whoever leaves the loop
+   * and comes back later goes on behind the record that was given last.
+   */
+  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void, undefined> {
+    while (!this.#isClosed) {
+      const answer = await this.#unlessClosed(() => this.#nextRecords());
+      if (answer === undefined) continue;
+      const { reader, fetched, records } = answer;
+      let isWhole = false;
+      try {
+        for (const record of records) {
+          if (!reader.isCurrent(fetched)) break;
+          isWhole = record === records.at(-1);
+          if (isWhole) reader.giveAll(fetched, records);
+          else reader.give(record.offset + 1, record.epoch);
+          yield record;
+        }
+      } finally {
+        if (!isWhole && reader.isCurrent(fetched)) reader.rewind();
+      }
+    }
+  }
+
+  /**
+   * Calls `eachBatch` with the records of one partition after the other, each time when it has done with those before, until the
+   * consumer is closed or the signal aborted. With a `name` the position is committed after each batch.
+   * @throws what `eachBatch` threw: these records are given again when reading goes on; VarveError as `poll` and `commit`
+   */
+  async run({ eachBatch, signal }: RunOptions): Promise<void> {
+    const onAbort = (): void => this.#interrupt();
+    signal?.addEventListener('abort', onAbort);
+    try {
+      while (!this.#isClosed && !signal?.aborted) {
+        const answer = await this.#unlessClosed(() => this.#nextRecords());
+        if (answer === undefined) {
+          if (this.#group?.hasMoved && !signal?.aborted) await this.#unlessClosed(() => this.commit());
+          continue;
+        }
+        const { reader, fetched, records } = answer;
+        // Who took the next records meanwhile would have these passed over if they fail.
+        this.#isPolling = true;
+        try {
+          await eachBatch({ topic: reader.topic, partition: reader.partition, records });
+        } catch (error) {
+          if (reader.isCurrent(fetched)) reader.rewind();
+          throw error;
+        } finally {
+          this.#isPolling = false;
+        }
+        if (reader.isCurrent(fetched)) reader.giveAll(fetched, records);
+        if (this.#group !== undefined) await this.#unlessClosed(() => this.commit());
+      }
+    } finally {
+      signal?.removeEventListener('abort', onAbort);
+    }
+  }
+
+  /**
+   * Has the cluster keep, under the consumer's name, how far it has come: `positions`, unless others are given. Resolves when a
+   * majority of the nodes has them on disk. Commit what you have done with: the next consumer of this name begins there.
+   * After a `seek`, its target is looked up and committed.
+   * @throws VarveError CONSUMER_FENCED when a later consumer of this name has a partition, TIMEOUT, CLOSED; INVALID_ARGUMENT for
+   *   a consumer without a name
+   */
+  async commit(positions?: readonly (TopicPartition & ConsumerPosition)[]): Promise<void> {
+    if (this.#group === undefined) {
+      throw new VarveError('INVALID_ARGUMENT', "committing offsets needs a consumer group: set the consumer's name");
+    }
+    if (positions !== undefined) return this.#group.commit(positions);
+    const isSoughtEarly = this.#readers === undefined && this.#sought !== undefined;
+    return this.#group.commitPositions(isSoughtEarly ? this.#assigned() : undefined);
+  }
+
+  /** Disconnects, and commits nothing. A poll that is running fails with CLOSED; iteration and `run` end. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cluster.close();
+    this.#interrupt();
+  }
+
+  #newReader(place: TopicPartition, origin: Origin): PartitionReader {
+    const group = this.#group;
+    const from = this.#from;
+    const begin = group ? () => group.begin(reader, from, origin) : origin === 'added' ? 'earliest' : from;
+    const reader: PartitionReader = new PartitionReader(this.#cluster, place, begin, this.options, {
+      onReady: () => this.#wake?.(),
+      onMove: (moved) => group?.onMove(moved),
+    });
+    return reader;
+  }
+
+  #setReaders(readers: readonly PartitionReader[]): void {
+    this.#readers = readers;
+    this.#group?.assign(readers);
+  }
+
+  #interrupt(): void {
+    this.#interruptions++;
+    this.#wake?.();
+  }
+
+  /** The next answer with records; undefined: there were none up to maxWaitMs, or reading was interrupted. */
+  #nextRecords(): Promise<DecodedAnswer | undefined> {
+    return this.#exclusively(async () => {
+      for (;;) {
+        const answer = await this.#next();
+        if (answer === undefined) return undefined;
+        const { reader, fetched } = answer;
+        let records: ConsumerRecord[];
+        try {
+          records = recordsOf(reader, fetched);
+        } catch (error) {
+          if (reader.isCurrent(fetched)) reader.rewind();
+          throw error;
+        }
+        if (!reader.isCurrent(fetched)) return undefined;
+        if (records.length > 0) return { reader, fetched, records };
+        // Nothing but control batches is not an answer: it goes on behind them.
+        reader.giveAll(fetched, records);
+        this.#group?.followControlBatches(reader);
+        if (fetched.nextOffset === fetched.from.offset) return undefined;
+      }
+    });
+  }
+
+  /** The next answer, an empty one when every partition had nothing up to maxWaitMs; undefined: reading was interrupted. */
+  async #next(): Promise<Answer | undefined> {
+    const interruptions = this.#interruptions;
+    const readers = await this.#assigned();
+    const idle = new Set<PartitionReader>();
+    while (interruptions === this.#interruptions) {
+      for (const reader of readers) reader.read();
+      const reader = this.#nextReady(readers);
+      if (reader === undefined) {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+        continue;
+      }
+      const fetched = reader.take();
+      const isEmpty = fetched.nextOffset === fetched.from.offset;
+      if (!isEmpty || idle.add(reader).size === readers.length) return { reader, fetched };
+      this.#group?.followControlBatches(reader);
+    }
+    if (this.#isClosed) throw new VarveError('CLOSED', 'the consumer was closed');
+    return undefined;
+  }
+
+  /** In turn: a busy partition does not keep the others waiting. */
+  #nextReady(readers: readonly PartitionReader[]): PartitionReader | undefined {
+    for (let i = 0; i < readers.length; i++) {
+      const at = (this.#turn + i) % readers.length;
+      if (!readers[at]!.isReady) continue;
+      this.#turn = at + 1;
+      return readers[at];
+    }
+    return undefined;
+  }
+
+  async #assigned(): Promise<readonly PartitionReader[]> {
+    if (this.#readers === undefined) {
+      const topic = this.options.topic!;
+      const { partitions } = await this.#cluster.topic(topic);
+      // Somebody may have assigned others meanwhile.
+      if (this.#readers === undefined) {
+        const readers = partitions.map((_, partition) => this.#newReader({ topic, partition }, 'topic'));
+        this.#setReaders(readers);
+        if (this.#sought !== undefined) for (const reader of readers) reader.seek(this.#sought);
+      }
+      this.#lookAgainAtMs = performance.now() + LOOK_AGAIN_MS;
+    } else if (this.#isWholeTopic && performance.now() >= this.#lookAgainAtMs) {
+      this.#lookAgainAtMs = performance.now() + LOOK_AGAIN_MS;
+      // If nobody answers, reading will say so.
+      this.#addPartitions().catch(() => {});
+    }
+    if (this.#readers?.length) return this.#readers;
+    throw new VarveError('INVALID_ARGUMENT', 'this consumer has no partitions: set a topic, or call `assign`');
+  }
+
+  /** Of partitions that were added meanwhile everything is new. */
+  async #addPartitions(): Promise<void> {
+    const topic = this.options.topic!;
+    await this.#cluster.refresh(topic);
+    const { partitions } = await this.#cluster.topic(topic);
+    if (!this.#isWholeTopic) return;
+    // There are fewer when the topic was deleted, and made anew.
+    const readers = this.#readers!.slice(0, partitions.length);
+    while (readers.length < partitions.length) {
+      readers.push(this.#newReader({ topic, partition: readers.length }, 'added'));
+    }
+    this.#setReaders(readers);
+  }
+
+  async #exclusively<T>(action: () => Promise<T>): Promise<T> {
+    if (this.#isClosed) throw new VarveError('CLOSED', 'the consumer is closed');
+    if (this.#isPolling) {
+      throw new VarveError('INVALID_ARGUMENT', 'a poll is already in progress; await it before polling again');
+    }
+    this.#isPolling = true;
+    try {
+      return await action();
+    } catch (error) {
+      if (this.#isClosed) throw new VarveError('CLOSED', 'the consumer was closed', { cause: error });
+      throw error;
+    } finally {
+      this.#isPolling = false;
+    }
+  }
+
+  /** Being closed ends a loop, and is no failure of it. */
+  async #unlessClosed<T>(action: () => Promise<T>): Promise<T | undefined> {
+    try {
+      return await action();
+    } catch (error) {
+      if (this.#isClosed) return undefined;
+      throw error;
+    }
+  }
+}
+
+function isSame(a: TopicPartition, b: TopicPartition): boolean {
+  return a.topic === b.topic && a.partition === b.partition;
+}

@@ -1,0 +1,124 @@
+/**
+ * What a fetch brought, checked before anybody sees it: whole batches, each with a good CRC, that join on to each other
+ * and to the position asked for, and a next offset that leaves nothing out. A leader that answers anything else is
+ * wrong, and saying so beats skipping records in silence.
+ */
+import { VarveError } from '../../errors.js';
+import { type AbortedRange, AbortedRecords } from '../../record/aborted-records.js';
+import { baseOffsetAt, epochAt, isControlAt, lastOffsetAt } from '../../record/record-batch.js';
+import { validateStoredBatch } from '../../record/validate-batch.js';
+import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { decodeBatch } from '../../record/decode.js';
+import type { ConsumerRecord, TopicPartition } from '../options.js';
+import type { Fetched } from './partition-reader.js';
+
+/** One answer of a partition: whole record batches, as they are stored. */
+export interface FetchedBatches {
+  /** Record batches (magic 2), oldest first, control batches among them; the first may begin below the position. */
+  readonly batches: readonly Buffer[];
+  /** Where to go on; above the last record also when the last batches are control batches. */
+  readonly nextOffset: number;
+  /** End of the committed records when the leader answered. */
+  readonly highWatermark: number;
+  /** The first offset that the partition still has. */
+  readonly logStart: number;
+  /** Where the first open transaction begins, or else the high watermark. Missing if the leader is below feature level 4. */
+  readonly lastStableOffset?: number;
+  /** With 'read_committed', if there are any: the transactions whose records have to be skipped, by first offset. */
+  readonly abortedTransactions?: readonly AbortedRange[];
+}
+
+/**
+ * @param name of the partition, for messages
+ * @throws VarveError CORRUPT_BATCH, PROTOCOL_ERROR, UNSUPPORTED_CODEC
+ */
+export function checkFetched(name: string, position: number, header: readonly unknown[], body: Buffer): FetchedBatches {
+  const [highWatermark, logStart, nextOffset, ...transactions] = header;
+  if (!isOffset(highWatermark) || !isOffset(logStart) || !isOffset(nextOffset)) {
+    throw new VarveError(
+      'PROTOCOL_ERROR',
+      `${name}: the fetch response lacks its high watermark, log start or next offset`,
+    );
+  }
+  const batches: Buffer[] = [];
+  let expected = -1;
+  for (let at = 0; at < body.length; ) {
+    const size = validateAt(name, position, body, at);
+    const first = baseOffsetAt(body, at);
+    const last = lastOffsetAt(body, at);
+    const joins = expected === -1 ? first <= position && last >= position : first === expected;
+    if (!joins) {
+      const wanted = expected === -1 ? position : expected;
+      throw new VarveError(
+        'PROTOCOL_ERROR',
+        `${name}: expected offset ${wanted}, but the fetched batch holds ${first} to ${last}`,
+      );
+    }
+    batches.push(body.subarray(at, at + size));
+    expected = last + 1;
+    at += size;
+  }
+  if (nextOffset !== (expected === -1 ? position : expected)) {
+    throw new VarveError(
+      'PROTOCOL_ERROR',
+      `${name}: the fetch from offset ${position} reports next offset ${nextOffset}, but its batches end at ${expected}`,
+    );
+  }
+  return { batches, nextOffset, highWatermark, logStart, ...transactionsOf(name, transactions) };
+}
+
+function transactionsOf(
+  name: string,
+  [lastStableOffset, aborted]: readonly unknown[],
+): Pick<FetchedBatches, 'lastStableOffset' | 'abortedTransactions'> {
+  if (lastStableOffset === undefined) return {};
+  const isRange = (range: unknown): boolean => Array.isArray(range) && isOffset(range[0]) && isOffset(range[1]);
+  if (!isOffset(lastStableOffset) || !Array.isArray(aborted) || !aborted.every(isRange)) {
+    throw new VarveError('PROTOCOL_ERROR', `${name}: the fetch response has malformed transactions`);
+  }
+  if (aborted.length === 0) return { lastStableOffset };
+  return {
+    lastStableOffset,
+    abortedTransactions: aborted.map(([producerId, firstOffset]) => ({ producerId, firstOffset })),
+  };
+}
+
+/** True for batches that carry the log's own records, not a producer's. */
+export function isControlBatch(batch: Buffer): boolean {
+  return isControlAt(batch, 0);
+}
+
+function validateAt(name: string, position: number, body: Buffer, at: number): number {
+  try {
+    return validateStoredBatch(body, at, body.length, MAX_BATCH_BYTES);
+  } catch (cause) {
+    if (!(cause instanceof VarveError)) throw cause;
+    throw new VarveError(cause.code, `${name}, fetched from offset ${position}: ${cause.message}`, { cause });
+  }
+}
+
+function isOffset(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}
+
+/**
+ * The records of an answer, as a consumer gives them: from the position on, without control batches and aborted transactions.
+ *
+ * The batches' own checks have been made. @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC
+ */
+export function recordsOf(
+  { topic, partition }: TopicPartition,
+  { from, batches, abortedTransactions }: Fetched,
+): ConsumerRecord[] {
+  const records: ConsumerRecord[] = [];
+  const aborted = abortedTransactions && new AbortedRecords(abortedTransactions);
+  for (const batch of batches) {
+    if (aborted?.skips(batch, 0) || isControlBatch(batch)) continue;
+    const epoch = epochAt(batch, 0);
+    for (const record of decodeBatch(batch)) {
+      const { offset, timestamp, key, value, headers } = record;
+      if (offset >= from.offset) records.push({ topic, partition, offset, epoch, timestamp, key, value, headers });
+    }
+  }
+  return records;
+}

@@ -1,0 +1,147 @@
+/**
+ * One fetch for all partitions that a consumer reads from one node (FetchMany in protocol.ts). Reads that are added in one turn of
+ * the event loop travel together, and one request is kept waiting for as long as any read has no answer.
+ *
+ * A node below feature level 4 gets one Fetch for each read instead, and cannot serve read-committed.
+ */
+import { ERROR_CODES, type ErrorCode, VarveError } from '../../errors.js';
+import type { Connection, Reply } from '../../rpc/connection.js';
+import {
+  type FetchHeader,
+  type FetchManyHeader,
+  type FetchManyReplyHeader,
+  FrameType,
+  MAX_NEW_READS,
+  PARTITION_API_LEVEL,
+} from '../../rpc/protocol.js';
+import type { NodeLink } from '../node-link.js';
+import type { ResolvedConsumerOptions } from '../resolved-options.js';
+
+export type FetchOptions = Pick<
+  ResolvedConsumerOptions,
+  'maxBytes' | 'minBytes' | 'maxWaitMs' | 'isolation' | 'requestTimeoutMs'
+>;
+
+export type Read = readonly [topic: string, partition: number, offset: number, topicId: string];
+
+interface Waiter {
+  readonly resolve: (reply: Reply) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** After a reply of this size the node probably has more, and is asked before this one is processed. */
+const PIPELINE_BYTES = 256 * 1024;
+
+/** Each consumer has its own connections. */
+const byConnection = new WeakMap<Connection, NodeFetches>();
+
+/** @returns the answer, as the reply to a Fetch has it; @throws VarveError as `NodeLink.request` */
+export function fetchFrom(link: NodeLink, read: Read, options: FetchOptions, timeoutMs: number): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    link.use((error, connection) => {
+      if (connection === undefined) return reject(error);
+      if (link.featureLevel < PARTITION_API_LEVEL) return resolve(fetchOne(link, read, options, timeoutMs));
+      let fetches = byConnection.get(connection);
+      if (fetches === undefined) {
+        fetches = new NodeFetches(connection, options);
+        byConnection.set(connection, fetches);
+      }
+      fetches.add(read, timeoutMs, { resolve, reject });
+    });
+  });
+}
+
+async function fetchOne(link: NodeLink, read: Read, options: FetchOptions, timeoutMs: number): Promise<Reply> {
+  const [topic, partition, offset, topicId] = read;
+  const { maxBytes, minBytes, maxWaitMs, isolation } = options;
+  if (isolation === 'read_committed') {
+    const message = `read_committed needs feature level ${PARTITION_API_LEVEL}: upgrade the node at ${link.address}`;
+    throw new VarveError('UNSUPPORTED_VERSION', message);
+  }
+  const header: FetchHeader = [topic, partition, offset, maxBytes, minBytes, maxWaitMs, topicId];
+  return link.request(FrameType.Fetch, header, timeoutMs);
+}
+
+class NodeFetches {
+  readonly #connection: Connection;
+  readonly #options: FetchOptions;
+  readonly #waiters = new Map<number, Waiter>();
+  #unsent: FetchManyHeader[4] = [];
+  #lastId = 0;
+  #requests = 0;
+  #isScheduled = false;
+  /** Of the next request: the longest that one of its new reads allows. */
+  #timeoutMs = 0;
+
+  constructor(connection: Connection, options: FetchOptions) {
+    this.#connection = connection;
+    this.#options = options;
+  }
+
+  add(read: Read, timeoutMs: number, waiter: Waiter): void {
+    this.#waiters.set(++this.#lastId, waiter);
+    this.#unsent.push([this.#lastId, ...read]);
+    this.#timeoutMs = Math.max(this.#timeoutMs, timeoutMs);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#send();
+    });
+  }
+
+  #send(): void {
+    const { isolation, maxBytes, minBytes, maxWaitMs, requestTimeoutMs } = this.#options;
+    const timeoutMs = this.#timeoutMs || requestTimeoutMs + maxWaitMs;
+    this.#timeoutMs = 0;
+    while (this.#unsent.length > 0 || (this.#requests === 0 && this.#waiters.size > 0)) {
+      const header: FetchManyHeader = [isolation, maxBytes, minBytes, maxWaitMs, this.#unsent.splice(0, MAX_NEW_READS)];
+      this.#requests++;
+      this.#connection.requestWith(FrameType.FetchMany, header, undefined, timeoutMs, (...reply) =>
+        this.#onReply(...reply),
+      );
+    }
+    this.#connection.flush();
+  }
+
+  #onReply(error: VarveError | undefined, header: unknown[], body: Buffer): void {
+    this.#requests--;
+    try {
+      if (error !== undefined) throw error;
+      this.#answer(header as FetchManyReplyHeader, body);
+    } catch (cause) {
+      // Any read may have been answered in what was lost.
+      const failure = cause instanceof VarveError ? cause : malformed(cause);
+      for (const { reject } of this.#waiters.values()) reject(failure);
+      this.#waiters.clear();
+      this.#unsent = [];
+    }
+    if (body.length >= PIPELINE_BYTES) this.#send();
+    else if (this.#waiters.size > 0) this.#schedule();
+  }
+
+  #answer([answers]: FetchManyReplyHeader, body: Buffer): void {
+    let position = 0;
+    for (const [id, code, lengthOrMessage, header] of answers) {
+      const waiter = this.#waiters.get(id);
+      if (code === '') {
+        const end = position + lengthOrMessage;
+        if (!(end >= position && end <= body.length) || !Array.isArray(header)) throw malformed();
+        waiter?.resolve({ header, body: body.subarray(position, end) });
+        position = end;
+      } else {
+        if (!ERROR_CODES.includes(code)) throw malformed();
+        waiter?.reject(new VarveError(code as ErrorCode, String(lengthOrMessage)));
+      }
+      this.#waiters.delete(id);
+    }
+  }
+}
+
+function malformed(cause?: unknown): VarveError {
+  return new VarveError('PROTOCOL_ERROR', 'malformed fetch response', { cause });
+}

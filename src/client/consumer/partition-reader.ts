@@ -1,0 +1,332 @@
+/**
+ * One partition as a consumer reads it: one answer at a time is asked for, ahead of the consumer, and waits here until it is
+ * taken. So memory is bounded, and the next records are on their way while the caller works on the last ones.
+ *
+ * Nothing is passed over. Offsets alone cannot show that: a log that was cut and has grown again holds other records at the same
+ * offsets. So the epoch of the last record that was given is kept, and when the next one has another epoch, the leader is asked
+ * where the old one ended (KIP-320). After a change of leader that costs one request.
+ */
+import { VarveError } from '../../errors.js';
+import { epochAt } from '../../record/record-batch.js';
+import type { ClusterClient } from '../cluster-client.js';
+import { checkFetched, type FetchedBatches } from './fetched-batches.js';
+import { EARLIEST, endOfEpoch, LATEST, listOffset, listStart } from '../list-offset.js';
+import type { ConsumerPosition, SeekTarget, TopicPartition } from '../options.js';
+import { type FetchOptions, fetchFrom } from './node-fetches.js';
+
+/** An answer, and where it was asked for. */
+export interface Fetched extends FetchedBatches {
+  readonly from: ConsumerPosition;
+  readonly generation: number;
+}
+
+type Settled = { readonly fetched: Fetched } | { readonly error: unknown };
+
+/** Where to begin, or who knows. */
+type Start = SeekTarget | (() => Promise<SeekTarget>);
+
+interface Located {
+  readonly target: SeekTarget;
+  readonly from: ConsumerPosition;
+}
+
+export interface ReaderEvents {
+  /** An answer, or a failure, can be taken. */
+  onReady(): void;
+  /** The position has changed. */
+  onMove(reader: PartitionReader): void;
+}
+
+/** Epoch of a record that nobody knows. */
+const UNKNOWN = -1;
+
+export class PartitionReader {
+  readonly topic: string;
+  readonly partition: number;
+  readonly name: string;
+  readonly #cluster: ClusterClient;
+  readonly #options: FetchOptions;
+  readonly #events: ReaderEvents;
+  /** Behind the last record that was given. Undefined until it was looked up. */
+  #position: ConsumerPosition | undefined;
+  /** Where the next answer is to begin. */
+  #next: Start;
+  /** The lookup of `#next` in flight. A fetch and a commit share it, so that they agree on where 'latest' is. */
+  #locating: Promise<Located> | undefined;
+  #isSought = false;
+  #recordsEnd = 0;
+  /** Of the topic that is read. Another one may have its name by now. */
+  #topicId: string | undefined;
+  /** Records were given up to here: a log that ends below it was truncated. */
+  #givenTo = 0;
+  /** Raised by `seek`: an answer that was asked for before it is dropped. */
+  #generation = 0;
+  #isReading = false;
+  #ready: Settled | undefined;
+
+  constructor(
+    cluster: ClusterClient,
+    { topic, partition }: TopicPartition,
+    from: Start,
+    options: FetchOptions,
+    events: ReaderEvents,
+  ) {
+    this.topic = topic;
+    this.partition = partition;
+    this.name = `${topic}-${partition}`;
+    this.#cluster = cluster;
+    this.#next = from;
+    this.#options = options;
+    this.#events = events;
+  }
+
+  get position(): ConsumerPosition | undefined {
+    return this.#position;
+  }
+
+  /** Of the topic that the position is in; undefined: nothing was read since the last `seek`. */
+  get topicId(): string | undefined {
+    return this.#topicId;
+  }
+
+  /** From here up to the position there are no records for this consumer, only control batches and aborted transactions. */
+  get recordsEnd(): number {
+    return this.#recordsEnd;
+  }
+
+  get isSought(): boolean {
+    return this.#isSought;
+  }
+
+  get isReady(): boolean {
+    return this.#ready !== undefined;
+  }
+
+  /** Asks for the next answer, unless one is on its way or waits to be taken. */
+  read(): void {
+    if (this.#isReading || this.#ready !== undefined) return;
+    this.#isReading = true;
+    const generation = this.#generation;
+    const settle = (ready: Settled): void => {
+      if (generation !== this.#generation) return;
+      this.#isReading = false;
+      this.#ready = ready;
+      this.#events.onReady();
+    };
+    this.#fetchNext(generation).then(
+      (fetched) => settle({ fetched }),
+      (error: unknown) => settle({ error }),
+    );
+  }
+
+  /** What came. If there is more, it is asked for at once. @throws what went wrong; reading again goes on at the same place */
+  take(): Fetched {
+    const ready = this.#ready!;
+    this.#ready = undefined;
+    if ('error' in ready) throw ready.error;
+    const { fetched } = ready;
+    const { nextOffset, highWatermark, lastStableOffset = highWatermark } = fetched;
+    this.#next = { offset: nextOffset, epoch: epochBehind(fetched) };
+    if (nextOffset < (this.#options.isolation === 'read_committed' ? lastStableOffset : highWatermark)) this.read();
+    return fetched;
+  }
+
+  /** The caller has the records up to here, the last of which has this epoch. */
+  give(offset: number, epoch: number, recordsEnd = offset): void {
+    const hasMoved = offset !== this.#position?.offset;
+    this.#position = { offset, epoch };
+    this.#givenTo = offset;
+    this.#recordsEnd = recordsEnd;
+    if (hasMoved) this.#events.onMove(this);
+  }
+
+  /** As `give`, for all of an answer. @param records its records, if it was decoded */
+  giveAll(fetched: Fetched, records?: readonly { readonly offset: number }[]): void {
+    const last = records?.at(-1);
+    const recordsEnd = records && (last === undefined ? this.#recordsEnd : last.offset + 1);
+    this.give(fetched.nextOffset, epochBehind(fetched), recordsEnd);
+  }
+
+  seek(target: SeekTarget): void {
+    this.#position = typeof target === 'number' ? { offset: target, epoch: UNKNOWN } : undefined;
+    this.#givenTo = 0;
+    this.#topicId = undefined;
+    this.#isSought = true;
+    this.#restart(target);
+    if (this.#position !== undefined) this.#recordsEnd = this.#position.offset;
+    this.#events.onMove(this);
+  }
+
+  /** Looks up the target of a `seek` that has no position yet; undefined: there was no seek. */
+  async sought(): Promise<ConsumerPosition | undefined> {
+    return this.#isSought ? (await this.#locate()).from : undefined;
+  }
+
+  /** What was taken and not given will be given after all. */
+  rewind(): void {
+    this.#restart(this.#position ?? this.#next);
+  }
+
+  /** Nobody has moved the position since this was taken. */
+  isCurrent({ generation }: Fetched): boolean {
+    return generation === this.#generation;
+  }
+
+  #restart(target: Start): void {
+    this.#next = target;
+    this.#locating = undefined;
+    this.#generation++;
+    this.#isReading = false;
+    this.#ready = undefined;
+  }
+
+  #locate(): Promise<Located> {
+    const generation = this.#generation;
+    this.#locating ??= this.#resolve(this.#next, generation).finally(() => {
+      if (generation === this.#generation) this.#locating = undefined;
+    });
+    return this.#locating;
+  }
+
+  async #resolve(start: Start, generation: number): Promise<Located> {
+    const target = typeof start === 'function' ? await start() : start;
+    const from = await this.lookUp(target);
+    if (generation !== this.#generation) return { target, from };
+    this.#next = from;
+    // Given to an earlier consumer of the same name.
+    if (from.epoch !== UNKNOWN) this.#givenTo = Math.max(this.#givenTo, from.offset);
+    if (this.#position === undefined) {
+      this.#position = from;
+      this.#recordsEnd = from.offset;
+      this.#events.onMove(this);
+    }
+    return { target, from };
+  }
+
+  async #fetchNext(generation: number): Promise<Fetched> {
+    const { target, from } = await this.#locate();
+    let fetched: FetchedBatches;
+    try {
+      fetched = await this.#fetch(from.offset);
+    } catch (error) {
+      // What is the first one has changed meanwhile: it is looked up again.
+      if (target !== 'earliest' || !isOutOfRange(error) || generation !== this.#generation) throw error;
+      this.#next = target;
+      this.#position = undefined;
+      return this.#fetchNext(generation);
+    }
+    await this.#checkHistory(from, fetched);
+    return { ...fetched, from, generation };
+  }
+
+  async lookUp(target: SeekTarget): Promise<ConsumerPosition> {
+    if (typeof target === 'number') return { offset: target, epoch: UNKNOWN };
+    if (target === 'earliest') return this.#edge(EARLIEST);
+    const { isolation } = this.#options;
+    if (target === 'latest') return this.#edge(LATEST, isolation);
+    if ('offset' in target) return target;
+    if ('epoch' in target) {
+      const { end } = await endOfEpoch(this.#cluster, this.topic, this.partition, target.epoch - 1);
+      return { offset: end, epoch: UNKNOWN };
+    }
+    // First the end: what is appended between the two questions must not be passed over.
+    const end = await this.#edge(LATEST, isolation);
+    const { offset } = await listOffset(this.#cluster, this.topic, this.partition, target.time, isolation);
+    return offset < 0 ? end : { offset, epoch: UNKNOWN };
+  }
+
+  async #edge(
+    which: typeof EARLIEST | typeof LATEST,
+    isolation?: FetchOptions['isolation'],
+  ): Promise<ConsumerPosition> {
+    const { offset } = await listOffset(this.#cluster, this.topic, this.partition, which, isolation);
+    return { offset, epoch: UNKNOWN };
+  }
+
+  async #fetch(offset: number): Promise<FetchedBatches> {
+    try {
+      return await this.#ask(offset);
+    } catch (error) {
+      if (!isOutOfRange(error)) throw error;
+    }
+    // It may have been a leader that has been replaced and does not know. The present one decides.
+    await this.#cluster.recover(this.topic, this.partition, 0);
+    for (;;) {
+      try {
+        return await this.#ask(offset);
+      } catch (error) {
+        if (!isOutOfRange(error)) throw error;
+        const skipped = await this.#outOfRange(offset, error);
+        if (skipped !== undefined) return skipped;
+      }
+    }
+  }
+
+  async #ask(offset: number): Promise<FetchedBatches> {
+    const { topic, partition } = this;
+    const options = this.#options;
+    let others = 0;
+    const timeoutMs = options.requestTimeoutMs + options.maxWaitMs;
+    const reply = await this.#cluster.withLeader(topic, partition, timeoutMs, (link, topicId, leftMs) => {
+      this.#topicId ??= topicId;
+      if (topicId === this.#topicId) return fetchFrom(link, [topic, partition, offset, topicId], options, leftMs);
+      const message = `topic "${topic}" was deleted and created again; call seek() to read the new topic`;
+      // It may be the other way round, and the node that said so is behind: each attempt asks another one.
+      if (others++ < this.#cluster.nodes.size) throw new VarveError('NOT_LEADER', message);
+      throw new VarveError('UNKNOWN_TOPIC', message);
+    });
+    return checkFetched(this.name, offset, reply.header, reply.body);
+  }
+
+  /**
+   * Below the start: retention took it. Above the end: never there, or there once and lost.
+   * @returns an answer that leads to the start, if no record was deleted from the position on; undefined: ask again
+   * @throws VarveError OFFSET_OUT_OF_RANGE, LOG_TRUNCATED
+   */
+  async #outOfRange(position: number, cause: VarveError): Promise<FetchedBatches | undefined> {
+    const { offset: end } = await this.#edge(LATEST);
+    if (position > end && position <= this.#givenTo) {
+      throw this.#truncated(`ends at offset ${end}, but this consumer has read up to ${position}`, cause);
+    }
+    const { offset: start, recordsEnd } = await listStart(this.#cluster, this.topic, this.partition);
+    // Whoever said so was replaced after all: only the end is told by a leader that has asked the others.
+    if (position >= start && position <= end) return undefined;
+    if (position >= recordsEnd && position < start) {
+      return { batches: [], nextOffset: start, highWatermark: Math.max(start, end), logStart: start };
+    }
+    throw new VarveError(
+      'OFFSET_OUT_OF_RANGE',
+      `offset ${position} is out of range for ${this.name}, which holds ${start} to ${end}. Seek to an offset in that range, "earliest" or "latest"`,
+      { cause },
+    );
+  }
+
+  async #checkHistory({ offset, epoch }: ConsumerPosition, { batches }: FetchedBatches): Promise<void> {
+    const next = batches[0];
+    if (epoch === UNKNOWN || next === undefined || epochAt(next, 0) === epoch) return;
+    const held = await endOfEpoch(this.#cluster, this.topic, this.partition, epoch);
+    // A log that begins here knows nothing of what was before.
+    if (held.end >= offset && (held.epoch === epoch || held.epoch === UNKNOWN)) return;
+    const parted = Math.min(held.end, offset);
+    throw this.#truncated(`diverges at offset ${parted} from the records that this consumer has read up to ${offset}`);
+  }
+
+  #truncated(what: string, cause?: VarveError): VarveError {
+    return new VarveError(
+      'LOG_TRUNCATED',
+      `${this.name} ${what}: the cluster lost committed records (unclean recovery, or a flush mode that allows it). Seek to continue`,
+      cause === undefined ? {} : { cause },
+    );
+  }
+}
+
+/** Epoch of the last record below `nextOffset`. */
+function epochBehind({ batches, from, nextOffset }: Fetched): number {
+  const last = batches.at(-1);
+  if (last !== undefined) return epochAt(last, 0);
+  return nextOffset === from.offset ? from.epoch : UNKNOWN;
+}
+
+function isOutOfRange(error: unknown): error is VarveError {
+  return error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE';
+}

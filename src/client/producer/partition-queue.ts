@@ -1,0 +1,363 @@
+/**
+ * What a producer holds for one partition, oldest first:
+ *
+ *   sent parts (in flight, or refused and waiting for the rest)  →  closed batches  →  the open batch
+ *
+ * Order is the contract. Several parts of one partition may be in flight, and a leader that steps down and comes back
+ * may refuse one and take the next. So a refused part is sent again only once every part sent with it has been
+ * answered, and only if nothing sent after it may have been appended; otherwise it fails with the error it met, which
+ * says that it had no effect. A part whose outcome is unknown is never sent again.
+ *
+ * With numbered batches (batch-numbers.ts) a part is one batch, the log itself keeps the order and tells what it has, and so
+ * every part without a final answer is sent again, in order, until its time runs out.
+ *
+ * No batch is made larger than the topic takes, as far as that is known. One that is too large all the same, because the topic
+ * was altered meanwhile, is sent again in smaller ones.
+ */
+import { invariant, VarveError } from '../../errors.js';
+import type { BatchBuffers } from '../../record/batch-buffers.js';
+import { BatchBuilder } from '../../record/batch-builder.js';
+import { decodeBatchAsync } from '../../record/decode.js';
+import { BATCH_HEADER_BYTES } from '../../record/record-batch.js';
+import type { Compression, RecordInput } from '../../record/types.js';
+import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { divideRecords, ProducerBatch } from './producer-batch.js';
+import { BatchNumbers, type ProducerIdentity } from './batch-numbers.js';
+import type { SendCallback } from '../options.js';
+import { recordBytesMax } from './record-size.js';
+
+/** One partition's share of a request: consecutive batches that are appended together or not at all. */
+export interface SentPart {
+  readonly queue: PartitionQueue;
+  readonly topicId: string | undefined;
+  readonly batches: readonly ProducerBatch[];
+  /** Grows with every part sent to the partition. */
+  readonly sequence: number;
+  /** Set while the part waits, refused without effect, for the answers to the parts sent after it. */
+  refusal: VarveError | undefined;
+}
+
+/** Ends a batch's life: its callbacks run and its buffer is free again. Called once per batch. */
+export type FinishBatch = (batch: ProducerBatch, error: VarveError | undefined, baseOffset: number) => void;
+
+/** How a queue makes its batches. */
+export interface BatchSettings {
+  readonly batchBytes: number;
+  readonly batchRecords: number;
+  readonly compression: Compression;
+  readonly buffers: BatchBuffers;
+  /** Of an idempotent producer: its batches are numbered. */
+  readonly producer: ProducerIdentity | undefined;
+  /** The largest batch that the topic takes; infinite: not known. */
+  readonly maxBatchBytesOf: (topic: string) => number;
+}
+
+/** Buffers start at a power of two from here up to the size of the batch before. */
+const INITIAL_BYTES_MIN = 1024;
+/** The builder keeps room for more than a record needs; without this a full batch would double its buffer. */
+const BUILDER_SLACK_BYTES = 256;
+
+/** Codes after which the same bytes may be sent again: the request had no effect, and another try may succeed. */
+const SENT_AGAIN: ReadonlySet<string> = new Set(['NOT_LEADER', 'CONNECTION_LOST', 'OVERLOADED', 'NOT_ENOUGH_NODES']);
+
+/** Besides these, what a numbered batch may meet because of the fate of others, or of its own first request. */
+const SENT_AGAIN_IF_NUMBERED: ReadonlySet<string> = new Set([
+  ...SENT_AGAIN,
+  'OUTCOME_UNKNOWN',
+  'OUT_OF_ORDER_SEQUENCE',
+]);
+
+export class PartitionQueue {
+  open: ProducerBatch | undefined;
+  /** Closed and not sent, oldest first. */
+  readonly closed: ProducerBatch[] = [];
+  /** Waiting for metadata or for answers; nothing is sent meanwhile. */
+  paused = false;
+  /** Listed in the accumulator's list of partitions with something to send. */
+  listed = false;
+  /** The accumulator waits for the transport to say that trying again makes sense. */
+  recovering = false;
+  /** Attempts since the last success. */
+  attempts = 0;
+  /** Set while the partition has no known leader. */
+  whyNoLeader: string | undefined;
+  /** Why the last attempt had no effect; the cause of a TIMEOUT. */
+  lastRefusal: VarveError | undefined;
+
+  #topicId: string | undefined;
+  /** At which the open batch is closed. */
+  #batchBytes: number;
+  readonly #settings: BatchSettings;
+  readonly #finish: FinishBatch;
+  readonly #numbers: BatchNumbers | undefined;
+  #builder: BatchBuilder;
+  #builderInitialBytes = INITIAL_BYTES_MIN;
+  #sent: SentPart[] = [];
+  #nextSequence = 0;
+  /** Highest sequence of a part that was, or may have been, appended. */
+  #landedSequence = -1;
+
+  constructor(
+    readonly topic: string,
+    readonly partition: number,
+    settings: BatchSettings,
+    finish: FinishBatch,
+  ) {
+    this.#settings = settings;
+    this.#batchBytes = settings.batchBytes;
+    this.#finish = finish;
+    this.#numbers = settings.producer && new BatchNumbers(settings.producer);
+    this.#builder = this.#newBuilder();
+  }
+
+  get inFlight(): number {
+    return this.#sent.length;
+  }
+
+  /** Batches go one by one, each with its own answer. */
+  get isNumbered(): boolean {
+    return this.#numbers !== undefined;
+  }
+
+  /** Nothing more may be sent before an answer comes. */
+  get isFull(): boolean {
+    const oldest = this.#sent[0]?.batches[0];
+    if (this.#numbers === undefined || oldest === undefined) return false;
+    const next = this.closed[0]?.producer === undefined ? this.#numbers.nextOrdinal : this.closed[0].ordinal;
+    // Those between them that were answered count, too: for them the log would forget the oldest.
+    return next - oldest.ordinal >= this.#numbers.window;
+  }
+
+  get hasUnsent(): boolean {
+    return this.open !== undefined || this.closed.length > 0;
+  }
+
+  /** Whether the record would go into a batch that is open already. */
+  hasRoomFor(record: RecordInput): boolean {
+    return this.open !== undefined && this.#builder.sizeBytes + recordBytesMax(record) <= this.#batchBytes;
+  }
+
+  /**
+   * Encodes a record into the open batch, and closes the batches that this fills.
+   * @returns bytes it takes
+   * @throws VarveError BATCH_TOO_LARGE, INVALID_ARGUMENT: the record was not taken
+   */
+  append(record: RecordInput, callback: SendCallback, sinceMs?: number): number {
+    const { batchBytes, batchRecords, maxBatchBytesOf } = this.#settings;
+    const builder = this.#builder;
+    const bytesMax = recordBytesMax(record);
+    if (bytesMax + BATCH_HEADER_BYTES > MAX_BATCH_BYTES) throw this.#tooLarge(bytesMax);
+    if (this.open !== undefined && builder.sizeBytes + bytesMax > this.#batchBytes) this.closeOpenBatch();
+    if (this.open === undefined) this.#batchBytes = Math.min(batchBytes, maxBatchBytesOf(this.topic));
+    const before = this.#builder.sizeBytes;
+    this.#builder.append(record.timestamp ?? Date.now(), record.key, record.value, record.headers);
+    this.open ??= new ProducerBatch(this.partition, sinceMs ?? performance.now());
+    const batch = this.open;
+    const after = this.#builder.sizeBytes;
+    batch.add(callback);
+    batch.bytes = after;
+    batch.recordBytes += after - before;
+    if (after >= this.#batchBytes || batch.records >= batchRecords) this.closeOpenBatch();
+    return after - before;
+  }
+
+  closeOpenBatch(): void {
+    const batch = this.open;
+    if (batch === undefined) return;
+    const { compression } = this.#settings;
+    invariant(batch.records === this.#builder.count, `a batch of ${this.topic}-${this.partition} lost count`);
+    batch.isOversized = batch.bytes > this.#batchBytes;
+    batch.seal(compression === 'none' ? this.#builder.finish() : this.#builder.finishCompressed(compression));
+    this.open = undefined;
+    this.closed.push(batch);
+    this.#expectBytes(batch.bytes);
+  }
+
+  /**
+   * From now on batches go to the topic with this id. What another one of the same name may have stored, before it was deleted, is
+   * not sent again: it would come back in this one.
+   */
+  sendTo(topicId: string | undefined): void {
+    const before = this.#topicId;
+    if (topicId === before) return;
+    this.#topicId = topicId;
+    if (before === undefined) return;
+    this.#numbers?.unknown();
+    this.#failLanded(new VarveError('UNKNOWN_TOPIC', `topic "${this.topic}" was deleted and created again`));
+  }
+
+  markSent(batches: readonly ProducerBatch[]): SentPart {
+    for (const batch of batches) this.#numbers?.number(batch);
+    const part: SentPart = {
+      queue: this,
+      topicId: this.#topicId,
+      batches,
+      sequence: this.#nextSequence++,
+      refusal: undefined,
+    };
+    this.#sent.push(part);
+    return part;
+  }
+
+  /** Takes the answer to a part. Returns true when the queue now waits to be told that sending may go on (`resume`). */
+  settle(part: SentPart, error: VarveError | undefined, baseOffset: number): boolean {
+    invariant(this.#sent.includes(part), `an answer for ${this.topic}-${this.partition} came twice`);
+    if (error?.code === 'OUTCOME_UNKNOWN') for (const batch of part.batches) batch.mayHaveLanded = true;
+    if (error === undefined && part.topicId === this.#topicId) this.#numbers?.answered();
+    if (error !== undefined && this.#isSentAgain(part, error)) {
+      part.refusal = error;
+      this.lastRefusal = error;
+      if (error.code === 'BATCH_TOO_LARGE') for (const batch of part.batches) batch.isTooLarge = true;
+      this.paused = true;
+      return this.#requeueRefused();
+    }
+    this.#sent.splice(this.#sent.indexOf(part), 1);
+    if (!this.isNumbered && (error === undefined || error.code === 'OUTCOME_UNKNOWN')) this.#land(part);
+    let offset = baseOffset;
+    for (const batch of part.batches) {
+      // The record count is read first: a finished batch may be reused at once.
+      const { records } = batch;
+      if (error === undefined) this.#finish(batch, undefined, offset);
+      else this.#fail(batch, error);
+      if (offset >= 0) offset += records;
+    }
+    return this.#requeueRefused();
+  }
+
+  /** Divides what the log takes no more for its size. Nothing is sent meanwhile. */
+  async divideTooLarge(): Promise<void> {
+    const refused = this.closed.filter(({ isTooLarge }) => isTooLarge);
+    if (refused.length === 0) return;
+    const refusedBytes = Math.max(...refused.map(({ encodedBytes }) => encodedBytes));
+    const known = this.#settings.maxBatchBytesOf(this.topic);
+    // Metadata that are behind still name the limit of before.
+    const bytesMax = known < refusedBytes ? known : Math.floor(refusedBytes / 2);
+    for (const batch of [...this.closed]) {
+      batch.isTooLarge = false;
+      if (batch.encodedBytes <= bytesMax) continue;
+      if (batch.records === 1) batch.isOversized = true;
+      else await this.#divide(batch, bytesMax);
+    }
+  }
+
+  /** Sending may go on, unless refused parts still wait for the answers to others: then `settle` tells later. */
+  resume(): void {
+    this.paused = this.#sent.some((part) => part.refusal !== undefined);
+  }
+
+  /** Fails every batch that is not in flight. */
+  failUnsent(error: VarveError): void {
+    this.closeOpenBatch();
+    for (const batch of this.closed.splice(0)) this.#fail(batch, error);
+  }
+
+  /** Fails the batches that are not in flight and were begun before `createdBeforeMs`. */
+  expire(createdBeforeMs: number, deliveryTimeoutMs: number, lastError?: VarveError): void {
+    const cause = this.lastRefusal ?? lastError;
+    if (this.open !== undefined && this.open.createdAtMs <= createdBeforeMs) this.closeOpenBatch();
+    while (this.closed.length > 0 && this.closed[0]!.createdAtMs <= createdBeforeMs) {
+      const error = new VarveError(
+        'TIMEOUT',
+        `no leader of ${this.topic}-${this.partition} accepted these records within ${deliveryTimeoutMs} ms (deliveryTimeoutMs); ` +
+          `they were not appended${cause === undefined ? '' : `; last error: ${cause.message}`}` +
+          (this.whyNoLeader === undefined ? '' : `. ${this.whyNoLeader}`),
+        { cause },
+      );
+      this.#fail(this.closed.shift()!, error);
+    }
+  }
+
+  /** Every batch that is not finished. */
+  *unfinished(): Generator<ProducerBatch> {
+    for (const part of this.#sent) yield* part.batches;
+    yield* this.closed;
+    if (this.open !== undefined) yield this.open;
+  }
+
+  #isSentAgain(part: SentPart, { code }: VarveError): boolean {
+    // What a deleted topic may have does not go to the next one of its name.
+    if (part.topicId !== this.#topicId && part.batches.some((batch) => batch.mayHaveLanded)) return false;
+    if (!this.isNumbered && part.sequence <= this.#landedSequence) return false;
+    // One record that is too large stays so.
+    if (code === 'BATCH_TOO_LARGE') return part.batches.length > 1 || part.batches[0]!.records > 1;
+    return (this.isNumbered ? SENT_AGAIN_IF_NUMBERED : SENT_AGAIN).has(code);
+  }
+
+  async #divide(batch: ProducerBatch, bytesMax: number): Promise<void> {
+    // Taken out of it, they are not used again while they are read.
+    const records = await decodeBatchAsync(batch.takeEncoded()!);
+    const at = this.closed.indexOf(batch);
+    // Its time ran out meanwhile, or the producer was closed.
+    if (at === -1) return;
+    const parts = batch.divide(divideRecords(records, bytesMax, this.#newBuilder(), this.#settings.compression));
+    this.#numbers?.renumber(batch, parts, this.closed.slice(at + 1));
+    this.closed.splice(at, 1, ...parts);
+  }
+
+  /** Ends a batch that will not be sent again. What an earlier request made of it may be unknown all the same. */
+  #fail(batch: ProducerBatch, error: VarveError): void {
+    let reason = error;
+    if (batch.mayHaveLanded && error.code !== 'OUTCOME_UNKNOWN') {
+      const message = `a request with these records got no response; they may or may not be in the log. Last error: ${error.message}`;
+      reason = new VarveError('OUTCOME_UNKNOWN', message, { cause: error });
+    }
+    this.#finish(batch, reason, -1);
+  }
+
+  #newBuilder(): BatchBuilder {
+    return new BatchBuilder({ initialBytes: this.#builderInitialBytes, buffers: this.#settings.buffers });
+  }
+
+  /** Batches of a partition tend to be alike: the next one starts with a buffer that holds one like the last. */
+  #expectBytes(bytes: number): void {
+    const likely = 2 ** Math.ceil(Math.log2(Math.min(bytes, this.#batchBytes)));
+    const initialBytes = Math.max(INITIAL_BYTES_MIN, likely + BUILDER_SLACK_BYTES);
+    if (initialBytes === this.#builderInitialBytes) return;
+    this.#builderInitialBytes = initialBytes;
+    this.#builder = this.#newBuilder();
+  }
+
+  #tooLarge(bytes: number): VarveError {
+    return new VarveError(
+      'BATCH_TOO_LARGE',
+      `a record for ${this.topic}-${this.partition} needs up to ${bytes} bytes; the batch size limit is ${MAX_BATCH_BYTES}`,
+    );
+  }
+
+  /** The part is in the log, or may be: what was refused before it can no longer be sent without overtaking it. */
+  #land(part: SentPart): void {
+    this.lastRefusal = undefined;
+    if (part.sequence > this.#landedSequence) this.#landedSequence = part.sequence;
+    const overtaken = this.#sent.filter((other) => other.refusal !== undefined && other.sequence < part.sequence);
+    if (overtaken.length === 0) return;
+    this.#sent = this.#sent.filter((other) => !overtaken.includes(other));
+    for (const { batches, refusal } of overtaken) {
+      for (const batch of batches) this.#finish(batch, refusal, -1);
+    }
+  }
+
+  /** Once nothing but refused parts is left, their batches go back to the head of the queue. */
+  #requeueRefused(): boolean {
+    if (!this.paused || this.#sent.some((part) => part.refusal === undefined)) return false;
+    const [oldest] = this.#sent;
+    const isOutOfOrder = oldest?.refusal?.code === 'OUT_OF_ORDER_SEQUENCE';
+    this.closed.unshift(...this.#sent.flatMap((part) => part.batches));
+    this.#sent = [];
+    if (isOutOfOrder) this.#numberAnew(oldest.refusal!);
+    return true;
+  }
+
+  /** The log has none of what was sent: see batch-numbers.ts. */
+  #numberAnew(refusal: VarveError): void {
+    this.#numbers!.restart();
+    for (const batch of this.closed) batch.producer = undefined;
+    this.#failLanded(refusal);
+  }
+
+  /** Fails the batches that a log may have. What their callbacks send comes behind those that stay. */
+  #failLanded(error: VarveError): void {
+    const all = this.closed.splice(0);
+    this.closed.push(...all.filter(({ mayHaveLanded }) => !mayHaveLanded));
+    for (const batch of all) if (batch.mayHaveLanded) this.#fail(batch, error);
+  }
+}

@@ -1,0 +1,194 @@
+/**
+ * One batch of a producer on its way: the callbacks of its records and, once it is closed, its bytes. The records
+ * themselves are not kept: they were encoded as they came.
+ */
+import { invariant, VarveError } from '../../errors.js';
+import { stampProducer } from '../../record/batch-header.js';
+import type { BatchProducer } from '../../record/batch-producer.js';
+import { hasProducerAt } from '../../record/record-batch.js';
+import type { SendCallback } from '../options.js';
+import type { BatchBuilder } from '../../record/batch-builder.js';
+import type { Compression, Record } from '../../record/types.js';
+import { recordBytesMax } from './record-size.js';
+
+export class ProducerBatch {
+  readonly partition: number;
+  /** performance.now() time of its first record. */
+  readonly createdAtMs: number;
+  /** Bytes of the batch before compression; final once it is closed. */
+  bytes = 0;
+  /** Bytes of its records, as counted against bufferBytes. */
+  recordBytes = 0;
+  /** One record larger than batchBytes: it travels alone, so that its refusal for size touches no other record. */
+  isOversized = false;
+  /** Its place among the batches of its partition that were numbered (batch-numbers.ts). */
+  ordinal = -1;
+  /** The log has refused a request with it for its size: it is divided before it is sent again. */
+  isTooLarge = false;
+  /** A request that held it got no answer: the log may have it, and a socket may still hold its bytes. */
+  mayHaveLanded = false;
+  /** Why it could not be encoded (its compression failed). */
+  sealError: VarveError | undefined;
+
+  readonly #callbacks: SendCallback[] = [];
+  #encoded: Buffer | undefined;
+  #sealing: Promise<void> | undefined;
+  #whenFinished: (() => void)[] | undefined;
+  #producer: BatchProducer | undefined;
+  #isStamped = true;
+
+  constructor(partition: number, createdAtMs: number) {
+    this.partition = partition;
+    this.createdAtMs = createdAtMs;
+  }
+
+  get records(): number {
+    return this.#callbacks.length;
+  }
+
+  /** The batch as it goes over the wire. */
+  get encoded(): Buffer {
+    invariant(this.#encoded !== undefined, 'a batch is sent after it was sealed');
+    return this.#encoded;
+  }
+
+  /** Of the batch as it goes over the wire; 0: that is not known yet. */
+  get encodedBytes(): number {
+    return this.#encoded?.length ?? 0;
+  }
+
+  /** What makes the log store it once. */
+  get producer(): BatchProducer | undefined {
+    return this.#producer;
+  }
+
+  /** Numbers it; undefined: anew when it is sent next. */
+  set producer(producer: BatchProducer | undefined) {
+    this.#producer = producer;
+    this.#isStamped = false;
+  }
+
+  /** Writes its number into its bytes, once these are there. */
+  stamp(): void {
+    if (this.#isStamped || this.#producer === undefined) return;
+    // What was sent with another number may still lie in a socket.
+    const bytes = hasProducerAt(this.encoded, 0) ? Buffer.from(this.encoded) : this.encoded;
+    this.#encoded = stampProducer(bytes, this.#producer);
+    this.#isStamped = true;
+  }
+
+  /** Resolves when the bytes (or `sealError`) are there; undefined: they are. Never rejects. */
+  get sealing(): Promise<void> | undefined {
+    return this.#sealing;
+  }
+
+  add(callback: SendCallback): void {
+    this.#callbacks.push(callback);
+  }
+
+  /** Takes the bytes: a Buffer at once, or a promise of one while they are being compressed. */
+  seal(bytes: Buffer | Promise<Buffer>): void {
+    if (Buffer.isBuffer(bytes)) {
+      this.#encoded = bytes;
+      return;
+    }
+    this.#sealing = bytes.then(
+      (encoded) => {
+        this.#encoded = encoded;
+        this.#sealing = undefined;
+      },
+      (cause: unknown) => {
+        this.sealError =
+          cause instanceof VarveError
+            ? cause
+            : new VarveError('INVALID_BATCH', `the batch could not be compressed: ${String(cause)}`, { cause });
+        this.#sealing = undefined;
+      },
+    );
+  }
+
+  /** The bytes, given up for reuse; undefined when they were never made or are still being made. */
+  takeEncoded(): Buffer | undefined {
+    const encoded = this.#encoded;
+    this.#encoded = undefined;
+    return encoded;
+  }
+
+  /** The pieces of it take its place: whoever waits for it waits for all of them. */
+  divide(pieces: readonly BatchPiece[]): ProducerBatch[] {
+    let first = 0;
+    let recordBytes = this.recordBytes;
+    let unfinished = pieces.length;
+    return pieces.map(({ records, bytes, encoded }) => {
+      const part = new ProducerBatch(this.partition, this.createdAtMs);
+      part.bytes = bytes;
+      part.mayHaveLanded = this.mayHaveLanded;
+      part.seal(encoded);
+      for (const callback of this.#callbacks.slice(first, first + records)) part.add(callback);
+      first += records;
+      // The last one has the rest: all that was counted is given back.
+      part.recordBytes = first === this.records ? recordBytes : Math.min(bytes, recordBytes);
+      recordBytes -= part.recordBytes;
+      part.onFinished(() => {
+        if (--unfinished === 0) for (const done of this.#whenFinished ?? []) done();
+      });
+      return part;
+    });
+  }
+
+  onFinished(callback: () => void): void {
+    this.#whenFinished ??= [];
+    this.#whenFinished.push(callback);
+  }
+
+  /** Runs the callbacks in order. One that throws does not keep the others from running: its error is thrown later. */
+  finish(error: VarveError | undefined, baseOffset: number): void {
+    const { partition } = this;
+    const callbacks = this.#callbacks;
+    for (let i = 0; i < callbacks.length; i++) {
+      try {
+        if (error === undefined) callbacks[i]!(null, baseOffset < 0 ? -1 : baseOffset + i, partition);
+        else callbacks[i]!(error, -1, partition);
+      } catch (thrown) {
+        process.nextTick(() => {
+          throw thrown;
+        });
+      }
+    }
+    for (const done of this.#whenFinished ?? []) done();
+  }
+}
+
+/** The next so many records, as a batch. */
+interface BatchPiece {
+  readonly records: number;
+  /** Before compression. */
+  readonly bytes: number;
+  readonly encoded: Buffer | Promise<Buffer>;
+}
+
+/**
+ * Smaller batches out of the records of one that the topic takes no more (KIP-126): its `maxBatchBytes` was lowered after the batch
+ * was built.
+ *
+ * @returns batches of at most `bytesMax` bytes, but for single records that are larger
+ */
+export function divideRecords(
+  records: readonly Record[],
+  bytesMax: number,
+  builder: BatchBuilder,
+  compression: Compression,
+): BatchPiece[] {
+  const pieces: BatchPiece[] = [];
+  const finish = (): void => {
+    const { count, sizeBytes } = builder;
+    const encoded = compression === 'none' ? builder.finish() : builder.finishCompressed(compression);
+    pieces.push({ records: count, bytes: sizeBytes, encoded });
+  };
+  for (const record of records) {
+    if (builder.count > 0 && builder.sizeBytes + recordBytesMax(record) > bytesMax) finish();
+    builder.append(record.timestamp, record.key, record.value, record.headers);
+  }
+  finish();
+  return pieces;
+}

@@ -1,0 +1,406 @@
+/** The producer: what it promises stands at the class. Batching is in accumulator.ts, sending in produce-transport.ts. */
+import { VarveError } from '../../errors.js';
+import { didYouMean } from '../../suggestion.js';
+import { Accumulator } from './accumulator.js';
+import { ClusterClient } from '../cluster-client.js';
+import type { TopicMetadata } from '../metadata-cache.js';
+import type { ProducerInterceptor, ProducerOptions, ProducerRecord, SendCallback, SendResult } from '../options.js';
+import type { PartitionQueue } from './partition-queue.js';
+import { partitionOfKey } from './partitioner.js';
+import { ClusterProduceTransport } from './produce-transport.js';
+import { recordBytesMax } from './record-size.js';
+import {
+  checkPartition,
+  checkTopic,
+  type ResolvedProducerOptions,
+  resolveProducerOptions,
+} from '../resolved-options.js';
+
+/** How often a producer asks whether partitions were added to its topics. */
+const LOOK_AGAIN_MS = 5000;
+
+/** A record that is not in a batch yet; its time has begun. */
+interface WaitingRecord {
+  readonly record: ProducerRecord;
+  readonly callback: SendCallback;
+  readonly sinceMs: number;
+  readonly reservedBytes: number;
+  onPlaced?: () => void;
+}
+
+/** What the producer knows of a topic. */
+interface TopicState {
+  /** One per partition; empty until the metadata came. */
+  queues: readonly PartitionQueue[];
+  /** Records that came before the metadata, or before what these say of their partition, in order. */
+  waiting: WaitingRecord[];
+  /** Settled once `waiting` has been placed or failed; never rejects. */
+  loading: Promise<void> | undefined;
+  /** Where the last record without a key went. */
+  lastPartition: number;
+}
+
+/**
+ * Writes records to a replicated topic.
+ *
+ * Promises.
+ *   - A send that succeeded is as safe as `acks` and the topic's flush mode say (docs/DURABILITY.md).
+ *   - The records of one partition that are acknowledged lie in the order in which they were sent, also across a change
+ *     of leader. Only records whose outcome is unknown may turn up later than their place.
+ *   - With `idempotence` (the default under acks 'all') a record is stored once, also when its request got no answer (the node
+ *     died, say): it is sent again, to the next leader, and the log tells whether it has it (KIP-98, KIP-360).
+ *   - OUTCOME_UNKNOWN says that a request with the record had left, no answer came, and it was not sent again: because time ran
+ *     out, or without idempotence. It may or may not be in the log, and sending it again can duplicate it. Every other error
+ *     says that the record was not appended.
+ *   - What a leader did not take (it had lost its role, or could not be reached) is sent to the next leader by itself,
+ *     for as long as deliveryTimeoutMs allows; after that it fails with TIMEOUT.
+ *   - Memory is bounded by bufferBytes (and one record more): beyond it `send` waits and `enqueue` returns false.
+ */
+export class Producer {
+  /** As given, checked, with the defaults filled in; frozen. */
+  readonly options: ResolvedProducerOptions;
+  readonly #cluster: ClusterClient;
+  readonly #accumulator: Accumulator;
+  readonly #topics = new Map<string, TopicState>();
+  readonly #interceptors: readonly ProducerInterceptor[];
+  /** Sends that wait for room, in order. */
+  #blocked: WaitingRecord[] = [];
+  #expiry: NodeJS.Timeout | undefined;
+  #unblocking: Promise<void> | undefined;
+  #watch: NodeJS.Timeout | undefined;
+  #closing: Promise<void> | undefined;
+
+  /**
+   * Connects on first use.
+   * @throws VarveError INVALID_ARGUMENT
+   */
+  constructor(options: ProducerOptions) {
+    this.options = resolveProducerOptions(options);
+    this.#cluster = new ClusterClient(this.options);
+    const { acks, idempotence, interceptors } = this.options;
+    this.#interceptors = interceptors;
+    this.#accumulator = new Accumulator(this.options, new ClusterProduceTransport(this.#cluster, acks, idempotence));
+  }
+
+  /** Bytes of records that are buffered or in flight. */
+  get bufferedBytes(): number {
+    return this.#accumulator.bufferedBytes;
+  }
+
+  /**
+   * Sends one record and resolves when it is acknowledged. Waits first while the buffer is full.
+   * @throws VarveError CLOSED, INVALID_ARGUMENT, INVALID_TOPIC, UNKNOWN_TOPIC, UNKNOWN_PARTITION, BATCH_TOO_LARGE,
+   * TIMEOUT,
+   *   OUTCOME_UNKNOWN, DISK_FULL … (see the class)
+   */
+  send(record: ProducerRecord): Promise<SendResult> {
+    return new Promise((resolve, reject) => {
+      this.#checkRecord(record);
+      const sent = this.#intercepted(record);
+      const { topic } = sent;
+      const callback = this.#reporting(sent, (error, offset, partition) => {
+        if (error === null) resolve({ topic, partition, offset });
+        else reject(error);
+      });
+      if (this.#writable) {
+        this.#takeOrTell(sent, callback);
+      } else {
+        this.#blocked.push({ record: sent, callback, sinceMs: performance.now(), reservedBytes: 0 });
+        this.#expireLater(this.options.deliveryTimeoutMs);
+        this.#unblocking ??= this.#unblock();
+      }
+    });
+  }
+
+  /**
+   * As `send`, without a promise per record: the callback is called once, later, with an error or the offset (−1 under
+   * acks 0). Key, value and headers must not change until then.
+   * @returns false when the buffer is full: the record was not taken, the callback will not be called; see
+   * `whenWritable`
+   * @throws VarveError CLOSED, INVALID_ARGUMENT, INVALID_TOPIC, BATCH_TOO_LARGE: the record was not taken
+   */
+  enqueue(record: ProducerRecord, callback: SendCallback): boolean {
+    this.#checkRecord(record);
+    if (!this.#writable) return false;
+    const sent = this.#intercepted(record);
+    this.#takeOrTell(sent, this.#reporting(sent, callback));
+    return true;
+  }
+
+  /** Resolves when `enqueue` may take records again. */
+  async whenWritable(): Promise<void> {
+    while (!this.#writable && this.#closing === undefined) {
+      await (this.#unblocking ?? this.#accumulator.whenWritable());
+    }
+  }
+
+  /**
+   * Sends what is buffered at once, whatever lingerMs says; resolves when all records sent so far are acknowledged or
+   * failed.
+   */
+  async flush(): Promise<void> {
+    await this.#allPlaced();
+    await this.#accumulator.flush();
+  }
+
+  /** Flushes, then disconnects. Takes at most about deliveryTimeoutMs: what cannot be sent until then has failed. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    await this.flush();
+    clearInterval(this.#watch);
+    clearTimeout(this.#expiry);
+    this.#accumulator.close();
+    this.#cluster.close();
+  }
+
+  get #writable(): boolean {
+    return this.#accumulator.writable && this.#blocked.length === 0;
+  }
+
+  #checkRecord(record: ProducerRecord): void {
+    if (this.#closing !== undefined) throw new VarveError('CLOSED', 'the producer is closed');
+    if (typeof record !== 'object' || record === null) {
+      throw new VarveError('INVALID_ARGUMENT', 'invalid record: expected an object { topic, value, … }');
+    }
+    if (record.value === undefined) checkFields(record);
+  }
+
+  #intercepted(record: ProducerRecord): ProducerRecord {
+    let sent = record;
+    for (const { onSend } of this.#interceptors) {
+      if (onSend === undefined) continue;
+      sent = onSend(sent);
+      this.#checkRecord(sent);
+    }
+    return sent;
+  }
+
+  #reporting(record: ProducerRecord, callback: SendCallback): SendCallback {
+    if (this.#interceptors.length === 0) return callback;
+    return (error, offset, partition) => {
+      for (const { onAcknowledged } of this.#interceptors) onAcknowledged?.(record, error, offset, partition);
+      callback(error, offset, partition);
+    };
+  }
+
+  /** Interceptors saw the record: they are also told that it was refused. */
+  #takeOrTell(record: ProducerRecord, callback: SendCallback): void {
+    try {
+      this.#take(record, callback);
+    } catch (error) {
+      const partition = record.partition ?? -1;
+      for (const { onAcknowledged } of this.#interceptors) onAcknowledged?.(record, error as Error, -1, partition);
+      throw error;
+    }
+  }
+
+  /** The record enters the buffer: the accumulator's, or the list of those whose topic is being asked for. */
+  #take(record: ProducerRecord, callback: SendCallback, sinceMs?: number): void {
+    const topic = this.#topics.get(record.topic) ?? this.#newTopic(record.topic);
+    if (topic.queues.length > 0 && !this.#mayBeNew(topic, record)) {
+      this.#place(topic, record, callback, sinceMs);
+      return;
+    }
+    if (record.partition !== undefined) checkPartition(record.partition);
+    const reservedBytes = recordBytesMax(record);
+    this.#accumulator.reserve(reservedBytes);
+    topic.waiting.push({ record, callback, sinceMs: sinceMs ?? performance.now(), reservedBytes });
+    this.#expireLater(this.options.deliveryTimeoutMs);
+    topic.loading ??= this.#load(record.topic, topic);
+  }
+
+  /** It names a partition that nobody has told of, or that others wait for: it must not overtake them. */
+  #mayBeNew({ queues, loading }: TopicState, { topic, partition = 0 }: ProducerRecord): boolean {
+    return partition >= queues.length && (loading !== undefined || !this.#cluster.hasPartition(topic, partition));
+  }
+
+  #place(topic: TopicState, record: ProducerRecord, callback: SendCallback, sinceMs?: number): void {
+    const partition = this.#partitionFor(topic, record);
+    let queue = topic.queues[partition];
+    if (queue === undefined) {
+      checkPartition(partition);
+      this.#cluster.requirePartition(record.topic, partition);
+      // It was added, and somebody else has heard of that first.
+      queue = this.#accumulator.queue(record.topic, partition);
+    }
+    this.#accumulator.append(queue, record, callback, sinceMs);
+  }
+
+  #partitionFor(topic: TopicState, record: ProducerRecord): number {
+    const { partition, key } = record;
+    if (partition !== undefined) return partition;
+    const { partitioner } = this.options;
+    const { queues, lastPartition } = topic;
+    if (typeof partitioner === 'function') return partitioner(record, queues.length);
+    if (key !== undefined && key !== null) return partitionOfKey(key, queues.length);
+    if (partitioner === 'sticky' && queues[lastPartition]?.hasRoomFor(record)) return lastPartition;
+    topic.lastPartition = this.#nextPartition(record.topic, queues.length, lastPartition);
+    return topic.lastPartition;
+  }
+
+  /** One without a leader is passed over, as long as there are others. */
+  #nextPartition(topic: string, count: number, last: number): number {
+    for (let i = 1; i <= count; i++) {
+      const next = (last + i) % count;
+      if (this.#cluster.leaderOf(topic, next) !== 0) return next;
+    }
+    return (last + 1) % count;
+  }
+
+  #newTopic(name: string): TopicState {
+    const state: TopicState = { queues: [], waiting: [], loading: undefined, lastPartition: -1 };
+    this.#topics.set(checkTopic(name), state);
+    return state;
+  }
+
+  /** Finds out how many partitions the topic has, then places what waited for that. */
+  async #load(name: string, topic: TopicState): Promise<void> {
+    let failure: Error | undefined;
+    try {
+      const { partitions } = await this.#metadataFor(name, topic);
+      topic.queues = partitions.map((_, partition) => this.#accumulator.queue(name, partition));
+      this.#watch ??= setInterval(() => void this.#addPartitions(), LOOK_AGAIN_MS).unref();
+    } catch (error) {
+      failure = error as Error;
+      this.#topics.delete(name);
+    }
+    topic.loading = undefined;
+    const waiting = topic.waiting;
+    topic.waiting = [];
+    for (const { record, callback, sinceMs, reservedBytes, onPlaced } of waiting) {
+      this.#accumulator.unreserve(reservedBytes);
+      if (failure === undefined) this.#placeLate(topic, record, callback, sinceMs);
+      else failLater(callback, failure);
+      onPlaced?.();
+    }
+  }
+
+  /** With the partitions that were added and that records wait for, if there are any such: placing the records finds out. */
+  async #metadataFor(name: string, topic: TopicState): Promise<TopicMetadata> {
+    // What one of the first records names by mistake holds up nobody.
+    if (topic.queues.length === 0) return this.#cluster.topic(name);
+    for (;;) {
+      const last = topic.waiting.reduce((max, { record }) => Math.max(max, record.partition ?? 0), 0);
+      try {
+        const found = await this.#cluster.topic(name, last);
+        if (topic.waiting.every(({ record }) => (record.partition ?? 0) < found.partitions.length)) return found;
+      } catch (error) {
+        if (!(error instanceof VarveError) || error.code !== 'UNKNOWN_PARTITION') throw error;
+        return this.#cluster.topic(name);
+      }
+    }
+  }
+
+  /** From then on keys are spread over all of them, as by any Kafka client: some go to another partition than before. */
+  async #addPartitions(): Promise<void> {
+    const look = async ([name, topic]: [string, TopicState]): Promise<void> => {
+      if (topic.queues.length === 0) return;
+      try {
+        await this.#cluster.refresh(name);
+        const { partitions } = await this.#cluster.topic(name);
+        // Fewer: it was deleted, and made anew. Records that wait for a new one come first.
+        if (partitions.length === topic.queues.length || topic.loading !== undefined) return;
+        topic.queues = partitions.map((_, partition) => this.#accumulator.queue(name, partition));
+      } catch (error) {
+        // Whoever sends to it will be told, and looks for it then.
+        const isGone = error instanceof VarveError && error.code === 'UNKNOWN_TOPIC';
+        if (isGone && this.#topics.get(name) === topic) this.#topics.delete(name);
+      }
+    };
+    // At once: one answer tells of all topics.
+    await Promise.all(Array.from(this.#topics, look));
+  }
+
+  /** For records whose caller is no longer on the stack: what would be thrown goes to the callback. */
+  #placeLate(topic: TopicState | undefined, record: ProducerRecord, callback: SendCallback, sinceMs: number): void {
+    try {
+      if (topic === undefined) this.#take(record, callback, sinceMs);
+      else this.#place(topic, record, callback, sinceMs);
+    } catch (error) {
+      failLater(callback, error as Error);
+    }
+  }
+
+  #expireLater(waitMs: number): void {
+    this.#expiry ??= setTimeout(() => {
+      this.#expiry = undefined;
+      this.#expire();
+    }, waitMs);
+  }
+
+  /** Time passes also for records that wait for room, or for their topic's metadata. */
+  #expire(): void {
+    const { deliveryTimeoutMs } = this.options;
+    const overMs = performance.now() - deliveryTimeoutMs;
+    let oldestMs = Number.POSITIVE_INFINITY;
+    const stays = ({ callback, sinceMs, reservedBytes, onPlaced }: WaitingRecord): boolean => {
+      if (sinceMs > overMs) {
+        oldestMs = Math.min(oldestMs, sinceMs);
+        return true;
+      }
+      this.#accumulator.unreserve(reservedBytes);
+      const message = `this record was not sent within ${deliveryTimeoutMs} ms (deliveryTimeoutMs); it was not appended`;
+      failLater(callback, new VarveError('TIMEOUT', message));
+      onPlaced?.();
+      return false;
+    };
+    for (const topic of this.#topics.values()) topic.waiting = topic.waiting.filter(stays);
+    this.#blocked = this.#blocked.filter(stays);
+    if (oldestMs < Number.POSITIVE_INFINITY) this.#expireLater(Math.max(1, oldestMs - overMs));
+  }
+
+  /** Lets blocked sends in, in order, as room appears. */
+  async #unblock(): Promise<void> {
+    while (this.#blocked.length > 0) {
+      await this.#accumulator.whenWritable();
+      let taken = 0;
+      while (taken < this.#blocked.length && this.#accumulator.writable) {
+        const { record, callback, sinceMs, onPlaced } = this.#blocked[taken++]!;
+        this.#placeLate(undefined, record, callback, sinceMs);
+        onPlaced?.();
+      }
+      this.#blocked.splice(0, taken);
+    }
+    this.#unblocking = undefined;
+  }
+
+  /** Resolves when every record taken so far lies in the accumulator, or has failed. */
+  async #allPlaced(): Promise<void> {
+    await lastPlaced(this.#blocked);
+    // Not until the topics are known: nobody may ever tell, and the records run out of time before that.
+    await Promise.all([...this.#topics.values()].map(({ waiting }) => lastPlaced(waiting)));
+  }
+}
+
+function lastPlaced(records: readonly WaitingRecord[]): Promise<void> | undefined {
+  const last = records.at(-1);
+  return (
+    last &&
+    new Promise((resolve) => {
+      const before = last.onPlaced;
+      last.onPlaced = () => {
+        before?.();
+        resolve();
+      };
+    })
+  );
+}
+
+/** Callbacks are never called from inside the producer's own loops: they may send more. */
+function failLater(callback: SendCallback, error: Error): void {
+  queueMicrotask(() => callback(error, -1, -1));
+}
+
+const RECORD_FIELDS = ['topic', 'partition', 'key', 'value', 'headers', 'timestamp'];
+
+/** A misspelled value would be stored as null, which deletes the key in a compacted topic. Who means that may say null. */
+function checkFields(record: ProducerRecord): void {
+  const other = Object.keys(record).find((name) => !RECORD_FIELDS.includes(name));
+  if (other === undefined) return;
+  const meant = didYouMean(other, RECORD_FIELDS);
+  throw new VarveError('INVALID_ARGUMENT', `invalid record: no value, and an unknown field "${other}"${meant}`);
+}

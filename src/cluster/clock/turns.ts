@@ -1,0 +1,91 @@
+/**
+ * The turns of one node. What arrives in a turn of the event loop is stepped or appended at once; at its end (in the check phase,
+ * after the sockets were drained) every replica that something happened to gets one `pass`, then each peer gets its frames, then
+ * each connection writes once. So the cost of a message shrinks as the load grows.
+ *
+ * Time. An expired timer first lets one poll phase drain the sockets, and only then ticks: heartbeats that already wait
+ * in a socket count before an election does. A late tick counts once.
+ */
+import type { Environment, Timer } from '../../environment.js';
+import { WriteScheduler } from '../../rpc/write-scheduler.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import type { Replica } from '../replica/replica.js';
+
+export interface TurnsParts {
+  readonly environment: Environment;
+  readonly tickMs: number;
+  readonly links: ReadonlyMap<unknown, PeerLink>;
+  /** @param now of a clock that never goes back, in milliseconds */
+  readonly onTick: (now: number) => void;
+}
+
+export class Turns {
+  /** For the connections of this node. */
+  readonly scheduler = new WriteScheduler(() => this.schedulePass());
+  readonly #parts: TurnsParts;
+  #dirty: Replica[] = [];
+  #passScheduled = false;
+  /** A pass or tick is under way: it sends what it makes. */
+  #inTurn = false;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(parts: TurnsParts) {
+    this.#parts = parts;
+  }
+
+  /** Time begins. */
+  start(): void {
+    const { environment, tickMs } = this.#parts;
+    this.#timer = environment.after(tickMs, () => environment.nextTurn(() => this.#tick()));
+  }
+
+  /** Time ends. Passes go on: what the end answers still goes out. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#parts.environment.cancel(this.#timer);
+  }
+
+  /** The replica gets a pass at the end of this turn. */
+  schedule(replica: Replica): void {
+    if (replica.scheduled) return;
+    replica.scheduled = true;
+    this.#dirty.push(replica);
+    this.schedulePass();
+  }
+
+  /** There is something to send. */
+  schedulePass(): void {
+    if (this.#passScheduled || this.#inTurn) return;
+    this.#passScheduled = true;
+    this.#parts.environment.nextTurn(() => this.#pass());
+  }
+
+  #tick(): void {
+    if (this.#isStopped) return;
+    this.start();
+    this.#inTurn = true;
+    this.#parts.onTick(this.#parts.environment.monotonic());
+    this.#endTurn();
+  }
+
+  #pass(): void {
+    this.#passScheduled = false;
+    this.#inTurn = true;
+    const dirty = this.#dirty;
+    this.#dirty = [];
+    for (const replica of dirty) {
+      replica.scheduled = false;
+      replica.pass();
+    }
+    this.#endTurn();
+  }
+
+  /** Sends what this turn has made. Whatever that sets going is the next turn's. */
+  #endTurn(): void {
+    for (const link of this.#parts.links.values()) link.flush();
+    this.scheduler.flush();
+    this.#inTurn = false;
+    if (this.#dirty.length > 0 || this.scheduler.isPending) this.schedulePass();
+  }
+}

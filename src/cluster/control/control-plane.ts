@@ -1,0 +1,346 @@
+/**
+ * What a node knows of its cluster, put together: the controller and its state, the topics and partitions that follow from it, who
+ * leads what, the producer ids. The node hands on what concerns these.
+ */
+import { ControllerState } from '../../controller/controller-state.js';
+import { PositionState } from '../../controller/position-state.js';
+import type { Environment } from '../../environment.js';
+import type { Store } from '../../store/store.js';
+import { RunningMachine } from '../../machine/running-machine.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import type { Connection } from '../../rpc/connection.js';
+import type { Frame } from '../../rpc/frame.js';
+import { FrameType, type MetadataReplyHeader, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import { Controller } from './controller.js';
+import { ControllerDuties } from './controller-duties.js';
+import { Leaderships } from './leaderships.js';
+import { ConfiguredTopics } from './configured-topics.js';
+import { type KnownTopic, KnownTopics } from './known-topics.js';
+import { describeCluster, leadershipOf, type PartitionState } from './metadata.js';
+import {
+  type Address,
+  CONTROLLER_LOG,
+  isInternalTopic,
+  NATIVE_LISTENER,
+  type NodeEvent,
+  type PeerOptions,
+  POSITIONS_LOG,
+  type ResolvedNodeOptions,
+  type ResolvedTopic,
+} from '../node-options.js';
+import { NodeAddresses } from './node-addresses.js';
+import { NodeTopics } from './node-topics.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { PeerChannel, PeerLink } from '../wire/peer-link.js';
+import { ProducerIds } from './producer-ids.js';
+import type { Replica } from '../replica/replica.js';
+import { handOver } from '../replica/leadership-handover.js';
+import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
+import { ReassignmentDriver } from './reassignment-driver.js';
+import { ReplicaGrowth } from './replica-growth.js';
+import { staticTopicId } from './topic-id.js';
+
+const LEAVE_PAUSE_MAX_MS = 60_000;
+
+export interface ControlPlaneParts {
+  readonly environment: Environment;
+  readonly options: ResolvedNodeOptions;
+  readonly self: Member;
+  /** Of the controller's rules that this code knows. */
+  readonly featureLevel: number;
+  readonly store: Store;
+  readonly partitions: Partitions;
+  readonly links: ReadonlyMap<NodeId, PeerLink>;
+  /** The one that this node listens on. */
+  port(): number;
+  /** Of the cluster; undefined: not known yet. */
+  founders(): readonly Member[] | undefined;
+  /** A partition's leader, replicas or in-sync replicas may have changed. */
+  onPartition(topicId: string, partition: number): void;
+  /** Nodes may have been added or removed, or have other addresses; or topics have changed. */
+  onNodes(): void;
+  /** A partition was opened while the node runs. */
+  onOpened(replica: Replica): void;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+  onFatal(error: unknown): void;
+}
+
+export class ControlPlane {
+  readonly controller: Controller;
+  readonly producerIds: ProducerIds;
+  readonly addresses: NodeAddresses;
+  readonly growth: ReplicaGrowth;
+  /** How far consumers have come. */
+  readonly positions: RunningMachine<PositionState>;
+  readonly positionsReplica: Replica;
+  readonly #parts: ControlPlaneParts;
+  readonly #known: KnownTopics;
+  readonly #topics: NodeTopics;
+  readonly #duties: ControllerDuties;
+  readonly #reassignments: ReassignmentDriver;
+  readonly #leaderships: Leaderships;
+  /** Led here, and changed since the peers were told. */
+  readonly #untold = new Set<Replica>();
+  /** The controller's machine has ended here. */
+  #isBlind = false;
+
+  private constructor(parts: ControlPlaneParts, replica: Replica, positionsReplica: Replica) {
+    this.#parts = parts;
+    const isDeleted = (topicId: string): boolean => this.controller.state.isDeleted(topicId);
+    this.#leaderships = new Leaderships(parts.self.id, isDeleted);
+    this.positionsReplica = positionsReplica;
+    const positionsLog = new ReplicaMachineLog(positionsReplica);
+    this.positions = new RunningMachine(positionsLog, new PositionState(), {}, parts.environment);
+    const state = new ControllerState((topicId) => {
+      this.#known.changed(topicId);
+      this.#topics.changed(topicId);
+      parts.onNodes();
+      this.#duties.look();
+      this.growth.look(topicId === undefined ? undefined : parts.partitions.ofTopic(topicId));
+      this.#reassignments.look();
+    }, parts.featureLevel);
+    const configured = new ConfiguredTopics(parts.options);
+    this.#known = new KnownTopics(state, configured);
+    const machine = new RunningMachine(new ReplicaMachineLog(replica), state, {}, parts.environment);
+    const self = parts.self.id;
+    this.controller = new Controller({ ...parts, self, replica, machine, configured });
+    this.producerIds = new ProducerIds(this.controller);
+    this.addresses = new NodeAddresses(state, parts.options, parts.port);
+    const { controller, addresses } = this;
+    this.growth = new ReplicaGrowth({ ...parts, controller });
+    this.#reassignments = new ReassignmentDriver({ ...parts, controller }, this.growth);
+    this.#duties = new ControllerDuties({
+      ...parts,
+      controller,
+      addresses,
+      configured,
+      onCurrent: () => this.#tellStrays(),
+    });
+    this.#topics = new NodeTopics({
+      ...parts,
+      state,
+      saveState: () => replica.log.saveHighWatermark(),
+      known: this.#known,
+      isElsewhere: (left) => this.isElsewhere(left),
+      isUpgraded: () => controller.nodesBelow(PARTITION_API_LEVEL).length === 0,
+      onTopics: (topicIds) => {
+        this.#leaderships.forgetDeleted(topicIds);
+        parts.partitions.watchers.forgetDeleted(isDeleted, topicIds);
+      },
+    });
+    this.watchMachine(machine, replica);
+    this.watchMachine(this.positions, positionsReplica);
+  }
+
+  /** Opens the controller's log, and every partition that this node has by what it says. @throws VarveError as `Store.openLog` */
+  static async open(parts: ControlPlaneParts): Promise<ControlPlane> {
+    const positions = await openInternal(parts, POSITIONS_LOG);
+    const plane = new ControlPlane(parts, await openInternal(parts, CONTROLLER_LOG), positions);
+    await plane.controller.machine.caughtUp();
+    await plane.#topics.start();
+    return plane;
+  }
+
+  /** The node listens. */
+  start(): void {
+    this.#duties.start();
+    this.growth.start();
+    this.#reassignments.start();
+  }
+
+  /** Begins and asks for nothing more. */
+  stop(): void {
+    this.#duties.stop();
+    this.growth.stop();
+    this.#reassignments.stop();
+  }
+
+  /** Resolves when nothing is being opened or deleted any more. */
+  idle(): Promise<void> {
+    return this.#topics.stop();
+  }
+
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER: other nodes have it */
+  replica(topic: string, partition: number): Replica {
+    const internal = this.#internal.find(({ log }) => log.topic === topic && log.partition === partition);
+    return internal ?? this.#topics.replica(topic, partition);
+  }
+
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  topicIdOf(topic: string, partition: number): string {
+    return isInternalTopic(topic)
+      ? this.replica(topic, partition).log.topicId
+      : this.#topics.topicIdOf(topic, partition);
+  }
+
+  /** By name, without the internal logs. */
+  get topics(): ReadonlyMap<string, KnownTopic> {
+    return this.#topics.known;
+  }
+
+  topicOf(topicId: string): KnownTopic | undefined {
+    return this.#known.byId(topicId);
+  }
+
+  stateOf(topic: string, topicId: string, partition: number): PartitionState {
+    const known = this.topics.get(topic);
+    const founders = (known?.topicId === topicId && known.founders[partition]) || [];
+    const ground = { partitions: this.#parts.partitions, leaderships: this.#leaderships };
+    const { leader, term: epoch, replicas, inSync } = leadershipOf(ground, topicId, partition, founders);
+    const state = { leader, epoch, replicas: [...new Set(replicas)], inSyncReplicas: inSync };
+    return this.isUp(leader) ? state : { ...state, leader: 0, inSyncReplicas: [] };
+  }
+
+  /** It is this node, or connected to it. */
+  isUp(node: NodeId): boolean {
+    return node === this.#parts.self.id || this.#parts.links.get(node)?.isUp('control') === true;
+  }
+
+  /** @param names null: all topics; @throws VarveError UNKNOWN_TOPIC; NOT_LEADER: this node cannot tell yet */
+  metadata(names: readonly string[] | null): MetadataReplyHeader {
+    const { options, partitions } = this.#parts;
+    const nodes = this.nodes.map((node) => ({ id: node.id, ...this.addresses.listenersOf(node)[NATIVE_LISTENER]! }));
+    const topics = this.#topics.known;
+    const leaderships = this.#leaderships;
+    const internal = this.#internal;
+    const areAllKnown = this.controller.wasCurrent;
+    const ground = { options, nodes, partitions, topics, areAllKnown, leaderships, internal, links: this.#parts.links };
+    return describeCluster(ground, names);
+  }
+
+  /** The partition is led by another node, which says that this one is no replica of it. */
+  isElsewhere({ log, term, leader }: Replica): boolean {
+    const told = this.#leaderships.of(log.topicId, log.partition);
+    return leader === 0 && told !== undefined && !told.isMember && told.term >= term;
+  }
+
+  /** @see ReplicaHost.hasItsSettings */
+  hasItsSettings(replica: Replica): boolean {
+    // Who follows topics no more goes on with what it knows.
+    return this.#isBlind || (this.#duties.isCurrent && this.#topics.hasItsSettings(replica));
+  }
+
+  /** Of the cluster, this one included. */
+  get nodes(): readonly PeerOptions[] {
+    return this.addresses.nodes;
+  }
+
+  /** @see Node.advertise */
+  advertise(listener: string, address: Address): void {
+    this.addresses.advertise(listener, address);
+    this.#parts.onNodes();
+    this.#duties.look();
+  }
+
+  get #internal(): readonly Replica[] {
+    return [this.controller.replica, this.positionsReplica];
+  }
+
+  /** Directories of partitions whose topic nobody knows. */
+  get strays(): readonly string[] {
+    return this.#topics.strays;
+  }
+
+  /** The founders of the cluster are known. */
+  founded(): void {
+    this.#duties.look();
+  }
+
+  peerUp(link: PeerLink, channel: PeerChannel): void {
+    if (channel === 'control') this.#leaderships.tell(this.#parts.partitions.replicas, [link]);
+    this.#duties.look();
+    this.growth.look();
+  }
+
+  /** Who leads the partition has changed, or who its replicas are. */
+  groupChanged(replica: Replica): void {
+    if (replica === this.controller.replica) this.#duties.look();
+    this.#duties.groupChanged(replica);
+    this.#topics.groupChanged(replica);
+    this.growth.look([replica]);
+    this.announce(replica);
+  }
+
+  /** What `stateOf` says of the partition has changed. Peers are told once per turn, of all partitions together. */
+  announce(replica: Replica): void {
+    const { environment, links, onPartition } = this.#parts;
+    onPartition(replica.log.topicId, replica.log.partition);
+    if (!replica.isLeader) return;
+    if (this.#untold.size === 0) {
+      environment.nextTurn(() => {
+        this.#leaderships.tell([...this.#untold], links.values());
+        this.#untold.clear();
+      });
+    }
+    this.#untold.add(replica);
+  }
+
+  /** A message came for a partition that is not here. */
+  invited(topicId: string, partition: number): void {
+    this.#topics.invited(topicId, partition);
+  }
+
+  /** @returns false for a frame of a peer that is not about this */
+  onFrame(link: PeerLink, frame: Frame, connection: Connection): boolean {
+    if (frame.type !== FrameType.Leaderships) return this.controller.onFrame(frame, connection);
+    this.#leaderships.heard(link.id, frame.header, (topicId, partition) => {
+      this.#parts.onPartition(topicId, partition);
+      // The leader may have said that this node is no replica.
+      const replica = this.#parts.partitions.find(topicId, partition);
+      if (replica !== undefined) this.#topics.groupChanged(replica);
+    });
+    return true;
+  }
+
+  /** Whoever leads the log of a state machine must be able to apply it. `isReplaced`: another one takes over after this end. */
+  watchMachine(
+    machine: Pick<RunningMachine<never>, 'stopped' | 'onSnapshotError'>,
+    replica: Replica,
+    isReplaced = (_code: string): boolean => false,
+  ): void {
+    machine.onSnapshotError = ({ message }) =>
+      this.#parts.event('error', 'snapshot-refused', { partition: replica.name, message });
+    if (!isInternalTopic(replica.log.topic)) this.#duties.machineStarted(replica.log.topicId);
+    void machine.stopped.then(({ code, message }) => {
+      if (replica.stopped !== undefined || isReplaced(code)) return;
+      if (replica === this.controller.replica) this.#isBlind = true;
+      const isMeant = code === 'CLOSED';
+      this.#parts.event(isMeant ? 'info' : 'error', 'machine-ended', { partition: replica.name, code, message });
+      this.#leaveLead(replica);
+    });
+  }
+
+  /** It may be elected again at any time. */
+  #leaveLead(replica: Replica, pauseMs = this.#parts.options.electionMs, attempt = 0): void {
+    if (replica.stopped !== undefined) return;
+    // The machines of all nodes may have ended: then the lead must not go round and round.
+    const nextMs = replica.isLeader ? Math.min(2 * pauseMs, LEAVE_PAUSE_MAX_MS) : pauseMs;
+    // Two nodes without a machine must not keep choosing each other.
+    const nextAttempt = replica.isLeader ? attempt + 1 : attempt;
+    void handOver([replica], attempt);
+    this.#parts.environment.after(pauseMs, () => this.#leaveLead(replica, nextMs, nextAttempt)).unref();
+  }
+
+  /** Of a topic with this id. */
+  hasPartition(topic: string, topicId: string, partition: number): boolean {
+    // Who follows topics no more cannot say that there is none.
+    if (this.#isBlind) return true;
+    const internal = this.#internal.find(({ log }) => log.topic === topic);
+    if (internal !== undefined) return internal.log.topicId === topicId && partition === internal.log.partition;
+    const known = this.#topics.known.get(topic);
+    return known !== undefined && known.topicId === topicId && partition < known.partitions;
+  }
+
+  #tellStrays(): void {
+    const { strays } = this;
+    if (strays.length === 0) return;
+    const message = `${strays.length} stored partitions belong to no topic of the cluster: they are kept, but not served`;
+    this.#parts.event('warn', 'unknown-topics', { message, directories: strays });
+  }
+}
+
+/** A log that every node has. */
+function openInternal({ partitions, options }: ControlPlaneParts, { name, log }: ResolvedTopic): Promise<Replica> {
+  const topicId = staticTopicId(options.clusterId, name);
+  return partitions.open({ name, topicId, partition: 0, log, founders: undefined });
+}

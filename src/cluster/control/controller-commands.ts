@@ -1,0 +1,226 @@
+/**
+ * Commands for the controller, as they come from a socket: checked field by field before one gets into the log, since what
+ * is in the log is applied on every node.
+ */
+import { type ControllerCommand, MAX_PROPERTIES, type TopicChanges } from '../../controller/controller-state.js';
+import { VarveError } from '../../errors.js';
+import type { LogOptions } from '../../log/options.js';
+import { DEFAULT_LOG_OPTIONS, resolveLogOptions } from '../../log/resolved-options.js';
+import { shown } from '../../shown.js';
+import { didYouMean } from '../../suggestion.js';
+import { checkTopicName, isInternalTopic, MAX_PARTITIONS } from '../node-options.js';
+import { checkPartitionSettings, MAX_REPLICAS, PARTITION_SETTING_NAMES, splitSettings } from '../partition-settings.js';
+
+type Type = ControllerCommand['type'];
+type Check = (value: unknown) => void;
+
+const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
+  'create-topic',
+  'delete-topic',
+  'alter-topic',
+  'add-partitions',
+  'add-node',
+  'remove-node',
+]);
+
+const MAX_TEXT = 255;
+const MAX_SETTINGS = 100;
+const MAX_PROPERTY_LENGTH = 4096;
+const SETTING_NAMES = [...Object.keys(DEFAULT_LOG_OPTIONS), ...PARTITION_SETTING_NAMES];
+
+const text: Check = (value) => must(typeof value === 'string' && value.length <= MAX_TEXT);
+const id: Check = (value) => must(typeof value === 'string' && /^[0-9a-f]{32}$/.test(value));
+const address: Check = (value) => must(typeof value === 'string' && value !== '' && value.length <= MAX_TEXT);
+const node = integer(1, 2 ** 31 - 1);
+
+const members: Check = (value) => {
+  must(Array.isArray(value) && value.length > 0);
+  for (const member of value) {
+    must(Array.isArray(member) && member.length === 2);
+    node(member[0]);
+    id(member[1]);
+  }
+};
+
+/** What each command consists of, besides its type. */
+const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
+  'allocate-producer-ids': {},
+  'register-node': {
+    node: (value) => checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text }),
+  },
+  'add-node': { node, host: address, port: integer(1, 65_535, 'port') },
+  'remove-node': { node },
+  advertise: { node, listeners },
+  'suspend-growth': { topicId: id },
+  'protect-machine': { topicId: id },
+  reassign: {
+    topicId: id,
+    partition: integer(0, MAX_PARTITIONS - 1),
+    from: checkReplicas,
+    to: (value) => value === null || checkReplicas(value),
+  },
+  'end-reassignment': { topicId: id, partition: integer(0, MAX_PARTITIONS - 1), to: checkReplicas },
+  'place-replicas': {
+    topicId: id,
+    partition: integer(0, MAX_PARTITIONS - 1),
+    term: integer(1, Number.MAX_SAFE_INTEGER),
+    offset: integer(0, Number.MAX_SAFE_INTEGER),
+    replicas: members,
+  },
+  'create-topic': {
+    name: topicName,
+    topicId: id,
+    partitions: integer(1, MAX_PARTITIONS, 'partitions'),
+    replicas: integer(0, MAX_REPLICAS, 'replicas'),
+    settings: (value) => topicSettings(value, ['partitions', 'replicas', 'properties']),
+    properties: (value) => properties(value, false),
+    assignments,
+  },
+  'adopt-topic': {
+    name: topicName,
+    topicId: id,
+    partitions: integer(1, MAX_PARTITIONS),
+    founders: members,
+    settings: (value) => topicSettings(value),
+  },
+  'delete-topic': { topicId: id },
+  'alter-topic': {
+    topicId: id,
+    settings: (value) => topicSettings(withoutNulls(value)),
+    properties: (value) => properties(value, true),
+  },
+  'add-partitions': { topicId: id, partitions: integer(1, MAX_PARTITIONS, 'partitions'), assignments },
+};
+
+/**
+ * @param from who sent it: a client changes topics, a node whatever is its own matter
+ * @throws VarveError PROTOCOL_ERROR; INVALID_TOPIC, INVALID_ARGUMENT for what might be meant and cannot be
+ */
+export function readCommand(value: unknown, from: 'client' | 'node'): ControllerCommand {
+  must(typeof value === 'object' && value !== null);
+  const { type, ...fields } = value as { readonly type?: unknown };
+  must(typeof type === 'string' && Object.hasOwn(FIELDS, type) && (from === 'node' || FOR_CLIENTS.has(type)));
+  checkFields(fields, FIELDS[type as Type]);
+  return value as ControllerCommand;
+}
+
+/** A command that a program in this process has made: what is wrong with it is the caller's argument. @throws VarveError */
+export function checkOwnCommand(command: ControllerCommand): ControllerCommand {
+  try {
+    return readCommand(command, 'client');
+  } catch (cause) {
+    if (!(cause instanceof VarveError) || cause.code !== 'PROTOCOL_ERROR') throw cause;
+    const expected = 'a topic name is a string, counts are integers, and settings are strings or numbers';
+    throw new VarveError('INVALID_ARGUMENT', `invalid arguments for ${command.type}: ${expected}`, { cause });
+  }
+}
+
+function checkFields(value: unknown, checks: Readonly<Record<string, Check>>): void {
+  must(typeof value === 'object' && value !== null);
+  const names = Object.keys(checks);
+  must(Object.keys(value).every((name) => names.includes(name)));
+  for (const name of names) checks[name]!((value as Record<string, unknown>)[name]);
+}
+
+/** @param name of what might be meant and is out of range; without one nobody has typed it */
+function integer(min: number, max: number, name?: string): Check {
+  return (value) => {
+    must(Number.isSafeInteger(value));
+    if ((value as number) >= min && (value as number) <= max) return;
+    must(name !== undefined);
+    throw new VarveError('INVALID_ARGUMENT', `${name} is ${String(value)}; it must be from ${min} to ${max}`);
+  };
+}
+
+/** @throws VarveError INVALID_ARGUMENT */
+export function checkReplicas(value: unknown): void {
+  const isValid =
+    Array.isArray(value) &&
+    value.length >= 1 &&
+    value.length <= MAX_REPLICAS &&
+    new Set(value).size === value.length &&
+    Array.from(value).every((each) => Number.isSafeInteger(each) && each >= 1);
+  if (isValid) return;
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid replicas ${shown(value)}: expected 1 to ${MAX_REPLICAS} different node ids`,
+  );
+}
+
+function assignments(value: unknown): void {
+  if (value === undefined) return;
+  must(Array.isArray(value) && value.length >= 1 && value.length <= MAX_PARTITIONS);
+  for (const replicas of value) checkReplicas(replicas);
+}
+
+function listeners(value: unknown): void {
+  mustBePlain(value);
+  for (const each of Object.values(value)) checkFields(each, { host: address, port: integer(1, 65_535) });
+}
+
+function topicName(value: unknown): void {
+  must(typeof value === 'string');
+  checkTopicName(value);
+  if (!isInternalTopic(value)) return;
+  throw new VarveError('INVALID_TOPIC', `"${value}" is reserved for an internal topic`);
+}
+
+/** @param besides what else may have been meant by a name that is wrong */
+function topicSettings(value: unknown, besides: readonly string[] = []): void {
+  mustBePlain(value);
+  must(Object.values(value).every((setting) => typeof setting === 'string' || typeof setting === 'number'));
+  const other = Object.keys(value).find((name) => !SETTING_NAMES.includes(name));
+  if (other !== undefined) {
+    const meant = didYouMean(other, [...besides, ...SETTING_NAMES]);
+    throw new VarveError('INVALID_ARGUMENT', `unknown topic setting "${other}"${meant}`);
+  }
+  const { log, partition } = splitSettings(value);
+  resolveLogOptions(log);
+  checkPartitionSettings(partition, log);
+}
+
+function properties(value: unknown, mayRemove: boolean): void {
+  if (value === undefined) return;
+  const isPlain = typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype;
+  if (!isPlain || Object.keys(value).length > MAX_PROPERTIES) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid properties: expected an object with at most ${MAX_PROPERTIES} strings`,
+    );
+  }
+  for (const [name, text] of Object.entries(value)) {
+    // The encoding of commands renames "__proto__".
+    if (name === '' || name.length > MAX_TEXT || name === '__proto__' || name === '__proto_') {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `invalid property name ${shown(name)}: expected 1 to ${MAX_TEXT} characters, and not "__proto__"`,
+      );
+    }
+    if (typeof text === 'string' ? text.length <= MAX_PROPERTY_LENGTH : text === null && mayRemove) continue;
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid property ${shown(name)}: expected a string of at most ${MAX_PROPERTY_LENGTH} characters`,
+    );
+  }
+}
+
+function withoutNulls(value: unknown): unknown {
+  mustBePlain(value);
+  return Object.fromEntries(Object.entries(value).filter(([, setting]) => setting !== null));
+}
+
+/** As a log takes them. Null is the default. */
+export function logOptionsOf(settings: TopicChanges): Partial<LogOptions> {
+  return splitSettings(settings).log as Partial<LogOptions>;
+}
+
+/** A set, say, would come out of the log as another kind of thing. */
+function mustBePlain(value: unknown): asserts value is object {
+  must(typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype);
+  const names = Object.keys(value);
+  must(names.length <= MAX_SETTINGS && names.every((name) => name.length <= MAX_TEXT));
+}
+
+function must(condition: unknown): asserts condition {
+  if (!condition) throw new VarveError('PROTOCOL_ERROR', 'malformed controller command');
+}

@@ -1,0 +1,233 @@
+/**
+ * What a node does for the controller without being asked. Each compares what the state says with what it knows itself, and sends
+ * what is missing: who it is and where, the topics that its configuration names or that it runs state machines on, and who has
+ * the partitions that it leads. The leader of the controller's log also sees to it that everybody who is connected gets that log: who is no voter becomes a
+ * learner. Who was removed is none any more.
+ *
+ * Whatever changes, it looks again at all that is not settled. What failed is tried again after a while.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { ControllerCommand, Founder } from '../../controller/controller-state.js';
+import { isLater } from '../../controller/placements.js';
+import type { Environment, Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { isJoint, isMember, membersOf, sameMembers } from '../../raft/membership.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import { PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
+import type { Controller } from './controller.js';
+import type { NodeAddresses } from './node-addresses.js';
+import { isInternalTopic, type ResolvedNodeOptions } from '../node-options.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import type { Replica } from '../replica/replica.js';
+
+const RETRY_MS = 1000;
+
+export interface ControllerDutiesParts {
+  readonly environment: Environment;
+  readonly options: ResolvedNodeOptions;
+  readonly self: Member;
+  readonly controller: Controller;
+  readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly addresses: NodeAddresses;
+  readonly configured: ConfiguredTopics;
+  /** Undefined: not known yet. */
+  readonly founders: () => readonly Member[] | undefined;
+  /** Called once: the state is what the others have. */
+  readonly onCurrent: () => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class ControllerDuties {
+  readonly #parts: ControllerDutiesParts;
+  #mustLook = false;
+  #isWorking = false;
+  #isOn = false;
+  #isCurrent = false;
+  #timer: Timer | undefined;
+  /** Topics, with settings that were once those of this node's configuration. Whoever is started later may have newer ones. */
+  readonly #told = new Set<string>();
+  /** Configured topics of which there may still be something to say. */
+  readonly #unsettled: Set<ConfiguredTopic>;
+  /** Led here, and perhaps placed otherwise than the state says. */
+  readonly #led = new Set<Replica>();
+  /** Ids of topics with a state machine here, which the state may not know of. */
+  readonly #machines = new Set<string>();
+
+  constructor(parts: ControllerDutiesParts) {
+    this.#parts = parts;
+    this.#unsettled = new Set(parts.configured.all);
+  }
+
+  /** Since this node was started its state has held everything that the others had then. */
+  get isCurrent(): boolean {
+    return this.#isCurrent;
+  }
+
+  /** The node listens, and says who it is. */
+  start(): void {
+    this.#isOn = true;
+    this.look();
+  }
+
+  /** Something has changed. Does nothing before it returns. */
+  look(): void {
+    this.#mustLook = true;
+    if (this.#isWorking || !this.#isOn) return;
+    this.#isWorking = true;
+    void Promise.resolve().then(() => this.#work());
+  }
+
+  /** Who leads the partition has changed, or who its replicas are. */
+  groupChanged(replica: Replica): void {
+    if (!replica.isLeader || isInternalTopic(replica.log.topic)) return;
+    this.#led.add(replica);
+    this.look();
+  }
+
+  /** A state machine has begun on a partition of this topic. */
+  machineStarted(topicId: string): void {
+    this.#machines.add(topicId);
+    this.look();
+  }
+
+  stop(): void {
+    this.#isOn = false;
+    this.#parts.environment.cancel(this.#timer);
+  }
+
+  async #work(): Promise<void> {
+    while (this.#mustLook && this.#isOn) {
+      this.#mustLook = false;
+      try {
+        this.#teach();
+        if (!this.#isCurrent) await this.#becomeCurrent();
+        // What this node was answered itself may still be missing here: a partition would seem to be where it was at first.
+        if (this.#led.size > 0) await this.#parts.controller.query(() => undefined);
+        for (const command of this.#missing()) {
+          await this.#parts.controller.submit(command);
+          if (command.type === 'adopt-topic') this.#told.add(toldKey(command));
+        }
+        // Last, because it is refused until all nodes support feature level 4.
+        const advertise = this.#parts.addresses.advertiseCommand();
+        if (advertise !== undefined) await this.#parts.controller.submit(advertise);
+      } catch (error) {
+        if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#parts.onFatal(error);
+        this.#lookLater();
+      }
+    }
+    this.#isWorking = false;
+  }
+
+  async #becomeCurrent(): Promise<void> {
+    await this.#parts.controller.query(() => undefined);
+    this.#isCurrent = true;
+    this.#parts.onCurrent();
+  }
+
+  #lookLater(): void {
+    const { environment } = this.#parts;
+    environment.cancel(this.#timer);
+    if (this.#isOn) this.#timer = environment.after(RETRY_MS, () => this.look());
+  }
+
+  /** On the leader: who is connected and has another data directory than any replica becomes a learner. */
+  #teach(): void {
+    const { controller, links } = this.#parts;
+    const { replica } = controller;
+    const { configuration, committed } = replica.membership;
+    // Nobody says when a new leader has committed something.
+    if (replica.isLeader && !replica.mayRead) this.#lookLater();
+    if (!replica.mayRead || !committed || isJoint(configuration)) return;
+    const present = [...links.values()].flatMap(({ id, connectedDirectory: directory }) => {
+      return directory === undefined ? [] : [{ id, directory }];
+    });
+    const strangers = present.filter((member) => !isMember(configuration, member));
+    const { voters } = configuration;
+    const learners = configuration.learners.filter(({ id }) => {
+      return (id === this.#parts.self.id || links.has(id)) && !strangers.some((stranger) => stranger.id === id);
+    });
+    if (strangers.length === 0 && learners.length === configuration.learners.length) return;
+    replica.changeMembership({ voters, learners: [...learners, ...strangers] }).then(
+      () => this.look(),
+      // Somebody else changes it at present, or leads.
+      () => this.#lookLater(),
+    );
+  }
+
+  #missing(): ControllerCommand[] {
+    const { controller, options, self, addresses, founders } = this.#parts;
+    const { state } = controller;
+    const commands: ControllerCommand[] = [];
+    const move = addresses.moveCommand();
+    if (move !== undefined) commands.push(move);
+    const node = { ...self, ...addresses.own, rack: options.rack };
+    const known = state.nodes.find(({ id }) => id === self.id);
+    if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
+    const members = founders();
+    if (members === undefined) return commands;
+    for (const configured of this.#unsettled) {
+      const { name, topicId, partitions, log, partitionSettings } = configured;
+      const isSupported = partitionSettings !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0;
+      const settings = isSupported ? { ...log, ...partitionSettings } : log;
+      const topic = state.topics.get(name);
+      const key = toldKey({ topicId, settings });
+      const isKnown = [settings, { ...log, ...partitionSettings }].some((each) =>
+        isDeepStrictEqual(topic?.settings, each),
+      );
+      if (isKnown) this.#told.add(key);
+      const lacksMachine = partitionSettings?.machine !== undefined && topic?.settings['machine'] === undefined;
+      const isTold = !lacksMachine && (topic?.isAltered === true || this.#told.has(key));
+      const isThere =
+        topic?.topicId === topicId && topic.isConfigured && topic.partitions.length >= partitions && isTold;
+      const isOther = topic !== undefined && topic.topicId !== topicId;
+      const isFinal = isSupported || partitionSettings === undefined;
+      if ((isThere && isFinal) || state.isDeleted(topicId)) this.#unsettled.delete(configured);
+      if (isThere || isOther || state.isDeleted(topicId)) continue;
+      const all = members.map(({ id, directory }): [number, string] => [id, directory]);
+      commands.push({ type: 'adopt-topic', name, topicId, partitions, founders: all, settings });
+    }
+    for (const topicId of this.#machines) {
+      if (state.topicOf(topicId)?.holdsMachine || state.isDeleted(topicId)) this.#machines.delete(topicId);
+      else if (state.topicOf(topicId) !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0)
+        commands.push({ type: 'protect-machine', topicId });
+    }
+    for (const replica of this.#led) {
+      const { topicId } = replica.log;
+      // The state has yet to hear of the topic: there may be something to say then.
+      if (replica.isLeader && state.topicOf(topicId) === undefined && !state.isDeleted(topicId)) continue;
+      const placement = this.#placementOf(replica);
+      if (placement === undefined) this.#led.delete(replica);
+      else commands.push(placement);
+    }
+    return commands;
+  }
+
+  /** Undefined: there is nothing to say. */
+  #placementOf({ log, term, isLeader, membership }: Replica): ControllerCommand | undefined {
+    const { topicId, partition } = log;
+    const { offset, configuration, committed } = membership;
+    const { state } = this.#parts.controller;
+    const topic = state.topicOf(topicId);
+    if (!isLeader || !committed || isJoint(configuration) || offset < 0 || topic === undefined) return undefined;
+    const replicas = membersOf(configuration);
+    const known = state.placementOf(topicId, partition);
+    if (known !== undefined) {
+      const isSame = known.offset === offset && sameMembers(known.replicas.map(memberOf), replicas);
+      if (isSame || !isLater({ term, offset }, known)) return undefined;
+    } else {
+      const founders = topic.partitions[partition]?.map(memberOf);
+      if (founders === undefined || sameMembers(founders, replicas)) return undefined;
+    }
+    const rows = replicas.map(({ id, directory }) => [id, directory] as const);
+    return { type: 'place-replicas', topicId, partition, term, offset, replicas: rows };
+  }
+}
+
+function toldKey({ topicId, settings }: { readonly topicId: string; readonly settings: object }): string {
+  return `${topicId} ${JSON.stringify(settings)}`;
+}
+
+function memberOf([id, directory]: Founder): Member {
+  return { id, directory };
+}

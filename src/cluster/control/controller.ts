@@ -1,0 +1,324 @@
+/**
+ * The controller as one node has it. Every node follows its log and has its state; the leader of that log takes commands, and
+ * any other node hands them on to it, over the connection that the two have anyway. Questions are answered here, once the state
+ * holds what the leader says was there before.
+ *
+ * What is asked may be asked again: commands name what they mean by ids, and change nothing a second time.
+ */
+import {
+  type ControllerCommand,
+  type ControllerState,
+  type KnownNodes,
+  levelOf,
+} from '../../controller/controller-state.js';
+import { VarveError } from '../../errors.js';
+import { resolveLogOptions } from '../../log/resolved-options.js';
+import type { RunningMachine } from '../../machine/running-machine.js';
+import { includes } from '../../raft/membership.js';
+import { majority } from '../../raft/quorum.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import type { Connection } from '../../rpc/connection.js';
+import { type Frame, unpackHeader } from '../../rpc/frame.js';
+import {
+  type CommandReplyHeader,
+  type ControllerIndexReplyHeader,
+  FrameType,
+  PARTITION_API_LEVEL,
+} from '../../rpc/protocol.js';
+import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
+import { logOptionsOf, readCommand } from './controller-commands.js';
+import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import type { Replica } from '../replica/replica.js';
+import { staticTopicId } from './topic-id.js';
+
+const ANSWER_TIMEOUT_MS = 5000;
+
+export interface ControllerParts {
+  readonly self: NodeId;
+  /** Of the rules that this node knows. */
+  readonly featureLevel: number;
+  readonly options: Pick<ResolvedNodeOptions, 'clusterId'>;
+  readonly configured: ConfiguredTopics;
+  readonly replica: Replica;
+  readonly machine: RunningMachine<ControllerState>;
+  readonly links: ReadonlyMap<NodeId, PeerLink>;
+  readonly onFatal: (error: unknown) => void;
+}
+
+export class Controller {
+  readonly machine: RunningMachine<ControllerState>;
+  readonly replica: Replica;
+  readonly #parts: ControllerParts;
+  /** Changes of settings, one after the other: each is judged with those before it. */
+  #altering: Promise<unknown> = Promise.resolve();
+  #wasCurrent = false;
+  /** Configured topics whose ids the state did not know when it was last looked at. */
+  #unadopted: readonly ConfiguredTopic[];
+
+  constructor(parts: ControllerParts) {
+    this.#parts = parts;
+    this.machine = parts.machine;
+    this.replica = parts.replica;
+    this.#unadopted = parts.configured.all;
+  }
+
+  /** As this node has it: what others were answered may still be missing. */
+  get state(): ControllerState {
+    return this.machine.machine;
+  }
+
+  /** The state has once held everything that anybody was answered before: what is missing since then is a moment old. */
+  get wasCurrent(): boolean {
+    return this.#wasCurrent;
+  }
+
+  /** Nodes that have not told this process that they support a feature level, whether or not they are connected. */
+  nodesBelow(level: number): NodeId[] {
+    const { self, featureLevel, links } = this.#parts;
+    return [{ id: self, featureLevel }, ...links.values()]
+      .filter((node) => node.featureLevel < level)
+      .map(({ id }) => id);
+  }
+
+  /**
+   * Puts a command into the log, by way of its leader.
+   * @throws VarveError what was refused (TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES, INVALID_ARGUMENT); NOT_LEADER,
+   *   CONNECTION_LOST, TIMEOUT, OUTCOME_UNKNOWN …: ask again
+   */
+  async submit(command: ControllerCommand): Promise<number | null> {
+    if (this.#leads) return this.#take(command);
+    const link = this.#leader;
+    if (link.featureLevel < levelOf(command)) throw tooOld(levelOf(command), [link.id]);
+    const [answer] = await link.ask(FrameType.Command, [command], ANSWER_TIMEOUT_MS);
+    return answer as CommandReplyHeader[0];
+  }
+
+  /** Reads the state when it holds everything that anybody was answered before. @throws VarveError NOT_LEADER … as `submit` */
+  async query<T>(read: (state: ControllerState) => T): Promise<T> {
+    const readCurrent = (): T => {
+      this.#wasCurrent = true;
+      return read(this.state);
+    };
+    if (this.#leads) return askMachine(this.machine, () => this.machine.query(readCurrent));
+    const answer = await this.#leader.ask(FrameType.ControllerIndex, [], ANSWER_TIMEOUT_MS);
+    const [offset] = answer as ControllerIndexReplyHeader;
+    await this.machine.applied(offset);
+    return readCurrent();
+  }
+
+  /** Topics, when all are there that the configuration names. @throws VarveError NOT_LEADER … as `submit` */
+  queryTopics<T>(read: (topics: ControllerState['topics']) => T): Promise<T> {
+    return this.query(({ topics }) => {
+      const [missing] = this.#unregistered;
+      if (missing === undefined) return read(topics);
+      throw new VarveError('NOT_LEADER', `topic "${missing.name}" is not registered with the controller yet: retry`);
+    });
+  }
+
+  /** Answers another node. @returns false for a frame that is not about this */
+  onFrame(frame: Frame, connection: Connection): boolean {
+    const { type, correlationId } = frame;
+    if (type === FrameType.Command) {
+      const command = unpackHeader(frame.header)[0];
+      this.#answer(FrameType.CommandReply, correlationId, connection, async () =>
+        this.#take(readCommand(command, 'node')),
+      );
+    } else if (type === FrameType.ControllerIndex) {
+      this.#answer(FrameType.ControllerIndexReply, correlationId, connection, async () => this.replica.readIndex());
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  #answer(type: FrameType, correlationId: number, connection: Connection, find: () => Promise<unknown>): void {
+    find().then(
+      (value) => connection.reply(type, correlationId, [value]),
+      (error: unknown) => {
+        if (error instanceof VarveError) connection.replyError(correlationId, error);
+        else this.#parts.onFatal(error);
+      },
+    );
+  }
+
+  get #leads(): boolean {
+    return this.replica.leader === this.#parts.self;
+  }
+
+  /** Topics that this node's configuration names, in the moment before the nodes have registered them. */
+  get #unregistered(): readonly ConfiguredTopic[] {
+    const { state } = this;
+    this.#unadopted = this.#unadopted.filter(({ topicId }) => !state.topicOf(topicId) && !state.isDeleted(topicId));
+    return this.#unadopted.filter(({ name }) => !state.topics.has(name));
+  }
+
+  #take(command: ControllerCommand): Promise<number | null> {
+    return askMachine(this.machine, () => this.#judge(command));
+  }
+
+  async #judge(command: ControllerCommand): Promise<number | null> {
+    if (command.type === 'alter-topic' && command.settings['offsets'] === 'dense')
+      this.#checkMayBecomeDense(command.topicId);
+    await this.#raiseTo(levelOf(command));
+    if (command.type === 'alter-topic') {
+      const altered = this.#altering.then(() => this.#alter(command));
+      this.#altering = altered.catch(() => {});
+      return altered;
+    }
+    if (command.type === 'remove-node') this.#checkMayGo(command.node);
+    if (command.type === 'create-topic') this.#checkIsFree(command);
+    if (command.type === 'add-partitions') this.#checkFounders(command);
+    const places = command.type === 'create-topic' || command.type === 'add-partitions';
+    if (places) this.#checkRegistered();
+    return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
+  }
+
+  async #alter(command: ControllerCommand & { type: 'alter-topic' }): Promise<number | null> {
+    // A leader that is new may have yet to apply what was altered before.
+    const topic = await this.machine.query((state) => state.topicOf(command.topicId));
+    // Settings that are right one by one may not go together.
+    resolveLogOptions(logOptionsOf({ ...topic?.settings, ...command.settings }));
+    return this.#submit(command);
+  }
+
+  async #submit(command: ControllerCommand): Promise<number | null> {
+    const answer = await this.machine.submit(command);
+    if (answer instanceof VarveError) throw answer;
+    return answer;
+  }
+
+  /** The rules change when a command needs it, and not before all that are connected know them. */
+  async #raiseTo(level: number): Promise<void> {
+    if (this.machine.version >= level) return;
+    const { self, featureLevel, links } = this.#parts;
+    const connected = [...links.values()].filter((link) => link.isUp('control'));
+    const old = [{ id: self, featureLevel }, ...connected].filter((node) => node.featureLevel < level);
+    if (old.length > 0)
+      throw tooOld(
+        level,
+        Array.from(old, ({ id }) => id),
+      );
+    await this.machine.upgrade(level);
+  }
+
+  /** An older node keeps serving the partitions that it has, so it would show their raw offsets, also if it is down now. */
+  #checkMayBecomeDense(topicId: string): void {
+    if (this.state.topicOf(topicId)?.settings['offsets'] === 'dense') return;
+    const old = this.nodesBelow(PARTITION_API_LEVEL);
+    if (old.length === 0) return;
+    throw new VarveError(
+      'UNSUPPORTED_VERSION',
+      `dense offsets need feature level ${PARTITION_API_LEVEL} on every node: upgrade and start node ${old.join(', ')} first`,
+    );
+  }
+
+  /** Who is to be forgotten must not be missed. */
+  #checkMayGo(node: NodeId): void {
+    const { all } = this.#nodes();
+    // A slip of the hand must not look as if it had worked.
+    if (!all.includes(node) && this.state.members.get(node) !== null) {
+      const known = [...all].sort((a, b) => a - b).join(', ');
+      throw new VarveError('INVALID_ARGUMENT', `node ${node} is not in the cluster; its nodes are ${known}`);
+    }
+    const { voters } = this.replica.membership.configuration;
+    if (node !== this.#parts.self && voters.every(({ id }) => id !== node)) return;
+    throw new VarveError('CHANGE_FAILED', `node ${node} has a replica of ${this.replica.name}: ${TAKE_AWAY}`);
+  }
+
+  /** The ids of configured topics, and of the cluster's own logs, are no secret. */
+  #checkIsFree({ name, topicId }: ControllerCommand & { type: 'create-topic' }): void {
+    const { options, configured } = this.#parts;
+    // There is such a topic from the beginning.
+    if (this.#unregistered.some((topic) => topic.name === name))
+      throw new VarveError('TOPIC_EXISTS', `topic "${name}" already exists`);
+    const taken =
+      configured.byId.get(topicId) ??
+      [CONTROLLER_LOG, POSITIONS_LOG].find(({ name }) => staticTopicId(options.clusterId, name) === topicId);
+    if (taken === undefined) return;
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `topic id ${topicId} is in use by topic "${taken.name}": choose a random one`,
+    );
+  }
+
+  /** What is added to a topic that the configuration names begins where the cluster did, and could have no leader. */
+  #checkFounders({ topicId, partitions }: ControllerCommand & { type: 'add-partitions' }): void {
+    const { nodes, members } = this.state;
+    const topic = this.state.topicOf(topicId);
+    if (topic?.isConfigured !== true || partitions <= topic.partitions.length) return;
+    const [founders = []] = topic.partitions;
+    const left = founders.filter(([id, directory]) => {
+      return members.get(id) !== null && nodes.every((node) => node.id !== id || node.directory === directory);
+    });
+    if (left.length >= majority(founders.length)) return;
+    const why =
+      'its new partitions would start on the data directories of the initial voters, and most of those are gone';
+    throw new VarveError(
+      'CHANGE_FAILED',
+      `topic "${topic.name}" is defined in the node configuration: ${why}. Create a new topic`,
+    );
+  }
+
+  /** Who was just started says who it is within a moment. Nothing begins on a disk that it had before. */
+  #checkRegistered(): void {
+    const { nodes } = this.state;
+    const missing = this.#present.find((member) => !includes(nodes, member));
+    if (missing === undefined) return;
+    throw new VarveError(
+      'NOT_LEADER',
+      `node ${missing.id} has just started and is not registered with the controller yet: retry`,
+    );
+  }
+
+  #nodes(): KnownNodes {
+    const { self, links } = this.#parts;
+    return { all: [self, ...links.keys()], up: this.#present.map(({ id }) => id) };
+  }
+
+  /** Nodes that can be given replicas now, with the disks that they have. One that is too old for the rules hears of no topic. */
+  get #present(): Member[] {
+    const others = [...this.#parts.links.values()].flatMap(({ id, connectedDirectory: directory, featureLevel }) => {
+      return directory === undefined || featureLevel < this.machine.version ? [] : [{ id, directory }];
+    });
+    return [this.replica.host.self, ...others];
+  }
+
+  get #leader(): PeerLink {
+    const link = this.#parts.links.get(this.replica.leader);
+    if (link === undefined) throw this.replica.notLeader();
+    return link;
+  }
+}
+
+const TAKE_AWAY = '"varve node remove" moves its partitions first';
+
+function tooOld(level: number, nodes: readonly NodeId[]): VarveError {
+  const who = `node${nodes.length > 1 ? 's' : ''} ${nodes.join(', ')}`;
+  return new VarveError(
+    'UNSUPPORTED_VERSION',
+    `this needs feature level ${level}: upgrade ${who} first, or start it without --feature-level`,
+  );
+}
+
+/**
+ * What clients ask of a replicated state machine. One that has ended here, because this node's code is too old or an operator let
+ * another history lead, goes on elsewhere: the node hands its lead over (control-plane.ts), and whoever asked is to ask again.
+ *
+ * @param ask what it throws is passed on, unless it is the reason why the machine has ended
+ * @throws VarveError NOT_LEADER when the machine has ended, but for CLOSED: the node is about to stop
+ */
+export async function askMachine<T>(
+  machine: { readonly ended: VarveError | undefined },
+  ask: () => Promise<T>,
+): Promise<T> {
+  try {
+    if (machine.ended !== undefined) throw machine.ended;
+    return await ask();
+  } catch (error) {
+    if (!(error instanceof VarveError) || error !== machine.ended || error.code === 'CLOSED') throw error;
+    throw new VarveError('NOT_LEADER', `this node is handing over the leadership; retry: ${error.message}`, {
+      cause: error,
+    });
+  }
+}

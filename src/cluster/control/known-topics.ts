@@ -1,0 +1,138 @@
+/**
+ * The topics that there are, as one node knows them: those in the controller's state, and those of its own configuration that
+ * are not there yet.
+ *
+ * A configured topic has an id that every node comes to by itself, and begins on the nodes that founded the cluster. So it can be
+ * served before the controller has a leader. The settings are those of the configuration, until somebody has altered them.
+ */
+import {
+  type ControllerState,
+  type TopicProperties,
+  type TopicRecord,
+  withoutCleanup,
+} from '../../controller/controller-state.js';
+import { VarveError } from '../../errors.js';
+import type { Member } from '../../raft/types.js';
+import type { ResolvedTopic } from '../node-options.js';
+import { type PartitionSettings, splitSettings } from '../partition-settings.js';
+import { leadersFirst } from '../replica/preferred-leaders.js';
+import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
+
+export interface KnownTopic extends ResolvedTopic {
+  readonly topicId: string;
+  readonly partitionSettings: PartitionSettings;
+  readonly properties: TopicProperties;
+  /** This node's configuration names it: it has a replica of each partition. */
+  readonly isNamedHere: boolean;
+  /** Of the groups, by partition, whoever is to lead first. One that is missing has those of the cluster. */
+  readonly founders: readonly (readonly Member[])[];
+}
+
+export function unknownTopic(name: string): VarveError {
+  return new VarveError('UNKNOWN_TOPIC', `topic "${name}" does not exist: create it with "varve topic create ${name}"`);
+}
+
+/** A change of one topic replaces its `KnownTopic` and no other. */
+export class KnownTopics {
+  readonly #state: ControllerState;
+  readonly #configured: ConfiguredTopics;
+  /** Undefined: to be rebuilt at the next use. */
+  #byName: Map<string, KnownTopic> | undefined;
+
+  constructor(state: ControllerState, configured: ConfiguredTopics) {
+    this.#state = state;
+    this.#configured = configured;
+  }
+
+  get byName(): ReadonlyMap<string, KnownTopic> {
+    if (this.#byName === undefined) {
+      this.#byName = new Map();
+      for (const name of new Set([...this.#state.topics.keys(), ...this.#configured.byName.keys()])) this.#update(name);
+    }
+    return this.#byName;
+  }
+
+  byId(topicId: string): KnownTopic | undefined {
+    const topic = this.byName.get(this.#nameOf(topicId) ?? '');
+    return topic?.topicId === topicId ? topic : undefined;
+  }
+
+  /** @param topicId undefined: any topic may have changed */
+  changed(topicId: string | undefined): void {
+    if (topicId === undefined) this.#byName = undefined;
+    else if (this.#byName !== undefined) this.#update(this.#nameOf(topicId) ?? '');
+  }
+
+  #nameOf(topicId: string): string | undefined {
+    const topic = this.#state.topicOf(topicId) ?? this.#configured.byId.get(topicId);
+    return topic?.name ?? this.#state.nameOfDeleted(topicId);
+  }
+
+  #update(name: string): void {
+    const record = this.#state.topics.get(name);
+    const configured = this.#configured.byName.get(name);
+    // Deleted, and perhaps made anew under the same name: another topic, which the configuration does not mean.
+    const isNamedHere =
+      configured !== undefined &&
+      !this.#state.isDeleted(configured.topicId) &&
+      (record === undefined || record.topicId === configured.topicId);
+    if (isNamedHere) this.#byName!.set(name, fromConfiguration(configured, record));
+    else if (record !== undefined) this.#byName!.set(name, fromRecord(record));
+    else this.#byName!.delete(name);
+  }
+}
+
+function fromRecord({ name, topicId, partitions, settings, properties = {}, assigned }: TopicRecord): KnownTopic {
+  const split = splitSettings(settings);
+  const log = { flush: 'sync' as const, ...split.log };
+  const found = {
+    name,
+    topicId,
+    partitions: partitions.length,
+    log,
+    founders: foundersOf(topicId, partitions, assigned),
+  };
+  return { ...found, partitionSettings: split.partition, properties, isNamedHere: false };
+}
+
+function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefined): KnownTopic {
+  const other = record && fromRecord(record);
+  const { log, partitionSettings: given } = record?.isAltered ? other! : topic;
+  // Dense offsets are for good, whatever the configuration says later.
+  const { targetReplicas } = other?.partitionSettings ?? {};
+  const machine = other?.partitionSettings.machine ?? topic.partitionSettings?.machine;
+  const partitionSettings = {
+    ...given,
+    ...(machine !== undefined && { machine }),
+    ...(targetReplicas !== undefined && { targetReplicas }),
+    ...(other?.partitionSettings.offsets === 'dense' && { offsets: 'dense' as const }),
+  };
+  const { founders = [], properties = {} } = other ?? {};
+  return {
+    name: topic.name,
+    topicId: topic.topicId,
+    partitions: Math.max(topic.partitions, other?.partitions ?? 0),
+    log: record?.holdsMachine ? withoutCleanup(log) : log,
+    partitionSettings,
+    properties,
+    isNamedHere: true,
+    founders,
+  };
+}
+
+/** By a topic's list, which is never changed in place: most of them stay as they are when the state changes. */
+const founders = new WeakMap<TopicRecord['partitions'], KnownTopic['founders']>();
+
+function foundersOf(
+  topicId: string,
+  partitions: TopicRecord['partitions'],
+  assigned: TopicRecord['assigned'],
+): KnownTopic['founders'] {
+  let found = founders.get(partitions);
+  if (found === undefined) {
+    const members = partitions.map((all) => all.map(([id, directory]): Member => ({ id, directory })));
+    found = leadersFirst(topicId, members, new Set(assigned));
+    founders.set(partitions, found);
+  }
+  return found;
+}

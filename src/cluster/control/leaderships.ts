@@ -1,0 +1,100 @@
+/**
+ * Who leads each partition, and which replicas are in sync, so that every node can tell clients. The leaders say so themselves, over
+ * the control connections: when they begin to lead, when replicas or in-sync replicas change, and all they lead to whoever connects.
+ * A node below feature level 4 takes such news to mean that it is no replica, so it is not told of its own partitions.
+ */
+import { VarveError } from '../../errors.js';
+import { membersOf } from '../../raft/membership.js';
+import type { NodeId } from '../../raft/types.js';
+import { unpackHeader } from '../../rpc/frame.js';
+import { type LeadershipsHeader, PARTITION_API_LEVEL } from '../../rpc/protocol.js';
+import type { Replica } from '../replica/replica.js';
+
+/** What a leader has told this node. */
+export interface ToldLeadership extends Leadership {
+  /** This node is among the replicas. */
+  readonly isMember: boolean;
+}
+
+export interface Leadership {
+  readonly leader: NodeId;
+  readonly term: number;
+  readonly replicas: readonly NodeId[];
+  readonly inSync: readonly NodeId[];
+}
+
+/** Keeps a frame's header far below its limit. */
+const MAX_ENTRIES = 4096;
+
+/** The part of a link to a peer that is needed here. */
+interface Listener {
+  readonly id: NodeId;
+  readonly featureLevel: number;
+  sendLeaderships(entries: LeadershipsHeader): void;
+}
+
+export class Leaderships {
+  /** By topic id, then partition. */
+  readonly #known = new Map<string, (ToldLeadership | undefined)[]>();
+  readonly #self: NodeId;
+  readonly #isDeleted: (topicId: string) => boolean;
+
+  constructor(self: NodeId, isDeleted: (topicId: string) => boolean) {
+    this.#self = self;
+    this.#isDeleted = isDeleted;
+  }
+
+  of(topicId: string, partition: number): ToldLeadership | undefined {
+    return this.#known.get(topicId)?.[partition];
+  }
+
+  /** Topics were deleted. This node need not have had any of their partitions. @param topicIds those to check; default: all */
+  forgetDeleted(topicIds: Iterable<string> = this.#known.keys()): void {
+    for (const topicId of topicIds) if (this.#isDeleted(topicId)) this.#known.delete(topicId);
+  }
+
+  /** Tells peers about those of the partitions that are led here. */
+  tell(replicas: readonly Replica[], peers: Iterable<Listener>): void {
+    const led = replicas.filter(({ isLeader }) => isLeader).map((replica) => entryOf(replica));
+    if (led.length === 0) return;
+    for (const peer of peers) {
+      const news =
+        peer.featureLevel >= PARTITION_API_LEVEL ? led : led.filter(([, , , members]) => !members.includes(peer.id));
+      for (let at = 0; at < news.length; at += MAX_ENTRIES) peer.sendLeaderships(news.slice(at, at + MAX_ENTRIES));
+    }
+  }
+
+  /**
+   * A leader that has not heard yet that a topic is deleted still speaks of it.
+   * @throws VarveError PROTOCOL_ERROR
+   */
+  heard(leader: NodeId, header: Buffer, onNews: (topicId: string, partition: number) => void): void {
+    for (const entry of unpackHeader(header)) {
+      const [topicId, partition, term, replicas, inSync = [leader]] = Array.isArray(entry) ? (entry as unknown[]) : [];
+      if (typeof topicId !== 'string' || !isCount(partition) || !isCount(term) || !isIds(replicas) || !isIds(inSync)) {
+        throw new VarveError('PROTOCOL_ERROR', 'malformed leadership announcement from a peer');
+      }
+      if (this.#isDeleted(topicId)) continue;
+      let known = this.#known.get(topicId);
+      if (known === undefined) {
+        known = [];
+        this.#known.set(topicId, known);
+      }
+      if ((known[partition]?.term ?? 0) > term) continue;
+      known[partition] = { leader, term, replicas, inSync, isMember: replicas.includes(this.#self) };
+      onNews(topicId, partition);
+    }
+  }
+}
+
+function entryOf({ log, term, membership, inSyncReplicas }: Replica): LeadershipsHeader[number] {
+  return [log.topicId, log.partition, term, membersOf(membership.configuration).map(({ id }) => id), inSyncReplicas];
+}
+
+function isCount(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 31;
+}
+
+function isIds(value: unknown): value is number[] {
+  return Array.isArray(value) && value.every(isCount);
+}

@@ -1,0 +1,117 @@
+/** What a node tells clients of its cluster: where the nodes are, and who leads what, as far as it knows. */
+import { VarveError } from '../../errors.js';
+import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
+import { membersOf } from '../../raft/membership.js';
+import { majority } from '../../raft/quorum.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import type { MetadataReplyHeader, OfflineReason } from '../../rpc/protocol.js';
+import { type KnownTopic, unknownTopic } from './known-topics.js';
+import type { Leadership, Leaderships, ToldLeadership } from './leaderships.js';
+import type { PeerOptions, ResolvedNodeOptions } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { Replica } from '../replica/replica.js';
+import type { PeerLink } from '../wire/peer-link.js';
+
+/** Who leads a partition and who has it, as one node knows. */
+export interface PartitionState {
+  /** 0: none is known, or this node is not connected to it. */
+  readonly leader: number;
+  /** The leader epoch, which the leader writes into batches. */
+  readonly epoch: number;
+  /** The preferred leader first; those that are still being added last. */
+  readonly replicas: readonly number[];
+  /** The leader, and the connected voters that have caught up with it within `replicaLagMs`. Empty without a leader. */
+  readonly inSyncReplicas: readonly number[];
+}
+
+export interface MetadataGround {
+  readonly options: Pick<ResolvedNodeOptions, 'clusterId'>;
+  /** Of the cluster, this one included, with the addresses for clients. */
+  readonly nodes: readonly PeerOptions[];
+  readonly topics: ReadonlyMap<string, KnownTopic>;
+  /** False: topics may be missing that were there before this node was started. */
+  readonly areAllKnown: boolean;
+  readonly partitions: Partitions;
+  readonly leaderships: Leaderships;
+  readonly links: ReadonlyMap<NodeId, PeerLink>;
+  /** Of the cluster's own logs, which every node has besides. */
+  readonly internal: readonly Replica[];
+}
+
+/** @param names null: all topics; @throws VarveError UNKNOWN_TOPIC; NOT_LEADER: this node cannot tell yet */
+export function describeCluster(ground: MetadataGround, names: readonly string[] | null): MetadataReplyHeader {
+  const { options, topics, internal } = ground;
+  const { clusterId } = options;
+  const nodes = ground.nodes.map(({ id, host, port }): [number, string, number] => [id, host, port]);
+  const described = (names ?? [...topics.keys(), ...internal.map(({ log }) => log.topic)]).map((name) => {
+    const topic = topics.get(name);
+    if (topic !== undefined) return describeTopic(ground, topic);
+    const replica = internal.find(({ log }) => log.topic === name);
+    if (replica !== undefined) return describeInternal(ground, replica);
+    // Who is told of several that one is unknown asks for each alone, and need not wait for the others.
+    if (ground.areAllKnown || names!.length > 1) throw unknownTopic(name);
+    throw new VarveError('NOT_LEADER', 'this node has just started and does not know all topics yet: retry');
+  });
+  return [clusterId, nodes, described];
+}
+
+type TopicRow = MetadataReplyHeader[2][number];
+type PartitionRow = TopicRow[3][number];
+
+function describeInternal(ground: MetadataGround, { log }: Replica): TopicRow {
+  const { topic, topicId, options } = log;
+  return [topic, topicId, options.flush, [describePartition(ground, topicId, 0, [])], options.maxBatchBytes];
+}
+
+function describeTopic(ground: MetadataGround, topic: KnownTopic): TopicRow {
+  const { name, topicId, log, founders } = topic;
+  const rows = Array.from({ length: topic.partitions }, (_, partition) =>
+    describePartition(ground, topicId, partition, founders[partition] ?? []),
+  );
+  return [name, topicId, log.flush, rows, log.maxBatchBytes ?? DEFAULT_LOG_OPTIONS.maxBatchBytes];
+}
+
+function describePartition(
+  ground: MetadataGround,
+  topicId: string,
+  partition: number,
+  founders: readonly Member[],
+): PartitionRow {
+  const { leader, term, replicas } = leadershipOf(ground, topicId, partition, founders);
+  const row: PartitionRow = [leader, term, [...new Set(replicas)].sort((a, b) => a - b)];
+  const replica = leader === 0 ? ground.partitions.find(topicId, partition) : undefined;
+  const offline = replica && whyOffline(replica, ground.links);
+  if (offline !== undefined) row[3] = offline;
+  return row;
+}
+
+/** Undefined: this replica knows of no obstacle to an election. */
+function whyOffline(replica: Replica, links: MetadataGround['links']): OfflineReason | undefined {
+  const { voters } = replica.membership.configuration;
+  const reachable = voters.filter(({ id }) => id === replica.host.self.id || links.get(id)?.isUp('control'));
+  if (reachable.length < majority(voters.length)) return 'no-quorum';
+  if (replica.isForgetful) return 'forgetful';
+  return replica.log.health === 'damaged' ? 'damaged' : undefined;
+}
+
+/** The latest news: of this node's replica, which hears nothing more once it was moved away, or of a leader. */
+export function leadershipOf(
+  { partitions, leaderships }: Pick<MetadataGround, 'partitions' | 'leaderships'>,
+  topicId: string,
+  partition: number,
+  founders: readonly Member[],
+): Leadership {
+  const replica = partitions.find(topicId, partition);
+  const told = leaderships.of(topicId, partition);
+  if (replica === undefined) return told ?? { leader: 0, term: 0, replicas: founders.map(({ id }) => id), inSync: [] };
+  if (told !== undefined && isLater(told, replica)) return told;
+  const { leader, term, membership, isLeader } = replica;
+  const replicas = membersOf(membership.configuration).map(({ id }) => id);
+  const ofFollower = told?.term === term ? told.inSync : [leader];
+  return { leader, term, replicas, inSync: isLeader ? replica.inSyncReplicas : ofFollower };
+}
+
+/** A term has one leader: a former member that knows none has just not heard of it. A member that knows none has lost it. */
+function isLater(told: ToldLeadership, own: Replica): boolean {
+  return told.term > own.term || (told.term === own.term && own.leader === 0 && !told.isMember);
+}

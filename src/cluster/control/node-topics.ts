@@ -1,0 +1,429 @@
+/**
+ * Which topics there are, and which partitions of them this node has: brings its replicas to what the controller's state says,
+ * again whenever that has changed. Only the topics that a change concerns are looked at.
+ *
+ * A node opens a partition if it is one of the founders, with the data directory of that time; if it has its log already; if its
+ * own configuration names the topic; or if the partition's leader asks it to, which is how it gets replicas later. It
+ * deletes the log of a topic that the state says was deleted, and nothing else: what it holds of a topic that nobody knows
+ * stays as it is, and is told. It empties what it holds of partitions that were moved away (left-replica.ts).
+ *
+ * Changed settings are applied to the open logs. For the few that an open log cannot take (`liveOptions`), it is reopened: first
+ * those that others lead; then, once these can take over again, those that this node leads, after handing them over. State machines
+ * keep the settings that they began with until the node is started again.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { ControllerState } from '../../controller/controller-state.js';
+import type { Environment, Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
+import { shortenedTopic } from '../../topic-name.js';
+import { resolveLogOptions } from '../../log/resolved-options.js';
+import type { LogName, Store } from '../../store/store.js';
+import { includes } from '../../raft/membership.js';
+import { majority } from '../../raft/quorum.js';
+import type { Member } from '../../raft/types.js';
+import { type KnownTopic, type KnownTopics, unknownTopic } from './known-topics.js';
+import { mayGo, membersOf, votersOf } from './left-replica.js';
+import { handOver } from '../replica/leadership-handover.js';
+import { isInternalTopic, type NodeEvent, type ResolvedNodeOptions } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { Replica } from '../replica/replica.js';
+import type { ReplicaPolicy } from '../replica/replica-host.js';
+
+const RETRY_MS = 1000;
+
+export interface NodeTopicsParts {
+  readonly environment: Environment;
+  readonly options: ResolvedNodeOptions;
+  readonly self: Member;
+  readonly store: Store;
+  readonly state: ControllerState;
+  readonly known: KnownTopics;
+  readonly partitions: Partitions;
+  /** Resolves once `state` is at least as recent after any crash. */
+  saveState(): Promise<void>;
+  /** @see ControlPlane.isElsewhere */
+  isElsewhere(replica: Replica): boolean;
+  /** Every node is known to support dense offsets. */
+  isUpgraded(): boolean;
+  /** While the node runs. */
+  onOpened(replica: Replica): void;
+  /** These topics may have been made or deleted; undefined: any. */
+  onTopics(topicIds: readonly string[] | undefined): void;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+  onFatal(error: unknown): void;
+}
+
+export class NodeTopics {
+  readonly #parts: NodeTopicsParts;
+  /** Ids of the topics to look at next: those that have changed, and those with work left. */
+  readonly #pending = new Set<string>();
+  #isAllPending = true;
+  /** The logs that the store has, or may have after a failed attempt to open them: by topic id, then partition. */
+  readonly #stored = new Map<string, Map<number, LogName>>();
+  /** Partitions that their leaders want here, by topic id and number. */
+  readonly #invited = new Set<string>();
+  #mustLook = false;
+  /** Some partitions can be neither opened nor deleted at present: no space, or no file descriptor. */
+  #lack: VarveError | undefined;
+  #working: Promise<void> | undefined;
+  #isOn = false;
+  #timer: Timer | undefined;
+  /** When logs are opened anew that this node leads, by the monotonic clock. */
+  #handOverAt: number | undefined;
+
+  constructor(parts: NodeTopicsParts) {
+    this.#parts = parts;
+  }
+
+  /** By name. */
+  get known(): ReadonlyMap<string, KnownTopic> {
+    return this.#parts.known.byName;
+  }
+
+  /** Opens what is known now, and goes on from there by itself. @throws VarveError as `Store.openLog` */
+  async start(): Promise<void> {
+    for (const log of this.#parts.store.listLogs()) this.#noteStored(log);
+    const topicIds = this.#takePending();
+    await this.#bring(topicIds);
+    // Replicas that were moved away, and settings, are yet to be looked at.
+    for (const topicId of topicIds) this.#pending.add(topicId);
+    this.#isOn = true;
+    // A node that is alone hears the end of the controller's log from itself, while it opens the others.
+    if (this.#mustLook || this.#lack !== undefined) this.#look();
+  }
+
+  /** Resolves when nothing is being opened or deleted any more. */
+  async stop(): Promise<void> {
+    this.#isOn = false;
+    this.#parts.environment.cancel(this.#timer);
+    await this.#working;
+  }
+
+  /** The state has changed. @param topicId undefined: for any topic */
+  changed(topicId: string | undefined): void {
+    if (topicId === undefined) this.#isAllPending = true;
+    else this.#pending.add(topicId);
+    if (topicId !== undefined && this.#isOn) void Promise.resolve().then(() => this.#reconfigureNow(topicId));
+    this.#look();
+  }
+
+  /** A change that has been acknowledged must not wait while the logs of other topics are opened or deleted. */
+  #reconfigureNow(topicId: string): void {
+    try {
+      if (this.#isOn) this.#reconfigure([topicId]);
+    } catch (error) {
+      // `#work` meets any other error again, and reports it.
+      if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#parts.onFatal(error);
+    }
+  }
+
+  /** Who leads a partition has changed, or who its replicas are: one that led could not be emptied. */
+  groupChanged(replica: Replica): void {
+    if (this.#heirsOf(replica) !== undefined) this.changed(replica.log.topicId);
+  }
+
+  /** Its log has the settings that are known now. */
+  hasItsSettings(replica: Replica): boolean {
+    const topic = this.known.get(replica.log.topic);
+    return topic?.topicId === replica.log.topicId && hasSettings(replica, topic);
+  }
+
+  /** The leader of a partition sends this node what it holds. */
+  invited(topicId: string, partition: number): void {
+    const key = keyOf(topicId, partition);
+    if (this.#invited.has(key) || this.#parts.state.topicOf(topicId) === undefined) return;
+    this.#invited.add(key);
+    this.changed(topicId);
+  }
+
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER: other nodes have it */
+  replica(name: string, partition: number): Replica {
+    const replica = this.#parts.partitions.find(this.topicIdOf(name, partition), partition);
+    if (replica !== undefined) return replica;
+    throw new VarveError(
+      'NOT_LEADER',
+      `this node has no replica of ${name}-${partition}: send the request to its leader`,
+    );
+  }
+
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  topicIdOf(name: string, partition: number): string {
+    const topic = this.#topic(name);
+    if (partition < topic.partitions) return topic.topicId;
+    throw new VarveError('UNKNOWN_PARTITION', `topic "${name}" has partitions 0 to ${topic.partitions - 1}`);
+  }
+
+  /** What the data directory holds of topics that nobody knows. Means something once the state is that of the leader. */
+  get strays(): readonly string[] {
+    const { store, state, options } = this.#parts;
+    const known = new Set(Array.from(this.known.values(), ({ topicId }) => topicId));
+    const strays = store.listLogs().filter(({ topic, topicId }) => {
+      return !isInternalTopic(topic) && !known.has(topicId) && !state.isDeleted(topicId);
+    });
+    return strays.map(
+      ({ topic, partition, topicId }) => `${options.dataDirectory}/${shortenedTopic(topic)}-${partition}.${topicId}`,
+    );
+  }
+
+  #topic(name: string): KnownTopic {
+    const topic = this.known.get(name);
+    if (topic !== undefined) return topic;
+    throw unknownTopic(name);
+  }
+
+  #look(): void {
+    this.#mustLook = true;
+    if (this.#working !== undefined || !this.#isOn) return;
+    this.#working = Promise.resolve()
+      .then(() => this.#work())
+      .finally(() => {
+        this.#working = undefined;
+        if (this.#mustLook) this.#look();
+      });
+  }
+
+  async #work(): Promise<void> {
+    const topicIds = this.#takePending();
+    try {
+      await this.#bring(topicIds);
+      this.#emptyLeft(topicIds);
+      await this.#renew(topicIds);
+      if (this.#lack !== undefined) throw this.#lack;
+    } catch (error) {
+      if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') return this.#parts.onFatal(error);
+      // A store that has failed says so itself. It goes on where a directory could not be made, or a file not be opened.
+      if (error.code === 'CLOSED' || this.#parts.store.failed !== undefined) return;
+      this.#parts.event('warn', 'topics-delayed', { code: error.code, message: error.message });
+      this.#lookAfter(RETRY_MS, topicIds);
+    }
+  }
+
+  #takePending(): string[] {
+    const isAll = this.#isAllPending;
+    if (isAll) {
+      for (const { topicId } of this.known.values()) this.#pending.add(topicId);
+      for (const topicId of this.#stored.keys()) this.#pending.add(topicId);
+    }
+    const topicIds = [...this.#pending];
+    this.#pending.clear();
+    this.#isAllPending = false;
+    this.#mustLook = false;
+    this.#parts.onTopics(isAll ? undefined : topicIds);
+    return topicIds;
+  }
+
+  #lookAfter(ms: number, topicIds: readonly string[]): void {
+    const { environment } = this.#parts;
+    for (const topicId of topicIds) this.#pending.add(topicId);
+    environment.cancel(this.#timer);
+    if (this.#isOn) this.#timer = environment.after(ms, () => this.#look());
+  }
+
+  async #bring(topicIds: readonly string[]): Promise<void> {
+    const { partitions, state, known } = this.#parts;
+    this.#lack = undefined;
+    const deleted: LogName[] = [];
+    for (const log of topicIds.flatMap((topicId) => [...(this.#stored.get(topicId)?.values() ?? [])])) {
+      if (state.isDeleted(log.topicId)) deleted.push(log);
+    }
+    // Otherwise a crash could bring back a topic that seems to exist and has no logs, and they would be created again.
+    if (deleted.length > 0) await this.#parts.saveState();
+    for (const log of deleted) await this.#deleteIfPossible(log);
+    const missing: (readonly [topic: KnownTopic, partition: number])[] = [];
+    for (const topic of topicIds.flatMap((topicId) => known.byId(topicId) ?? [])) {
+      for (let partition = 0; partition < topic.partitions; partition++) {
+        if (partitions.find(topic.topicId, partition) !== undefined) continue;
+        if (this.#isHere(topic, partition)) missing.push([topic, partition]);
+      }
+    }
+    // Opening mostly waits for the disk, and there may be thousands.
+    await inParallel(missing, PARALLEL_FILES, ([topic, partition]) => this.#openIfPossible(topic, partition));
+  }
+
+  /** One topic whose settings no log can have, or for which there is no space, keeps nobody from the others. */
+  async #openIfPossible(topic: KnownTopic, partition: number): Promise<void> {
+    try {
+      await this.#open(topic, partition);
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      const { code, message } = error;
+      if (code === 'DISK_FULL') this.#lack = error;
+      else if (code !== 'INVALID_ARGUMENT') throw error;
+      else this.#parts.event('error', 'topic-not-opened', { partition: `${topic.name}-${partition}`, message });
+    }
+  }
+
+  /** Nor does one that cannot be deleted yet. */
+  async #deleteIfPossible(log: LogName): Promise<void> {
+    try {
+      await this.#delete(log);
+    } catch (error) {
+      if (!(error instanceof VarveError) || error.code !== 'DISK_FULL') throw error;
+      this.#lack = error;
+    }
+  }
+
+  #emptyLeft(topicIds: readonly string[]): void {
+    for (const replica of this.#replicasOf(topicIds)) {
+      const heirs = this.#heirsOf(replica);
+      if (heirs === undefined) continue;
+      const { log, name } = replica;
+      const records = log.end - log.start;
+      if (replica.leave(heirs)) this.#parts.event('info', 'moved-away', { partition: name, records });
+      // It pauses, because its disk was full for example: nobody says when that is over.
+      else if (replica.stopped === undefined) this.#lookAfter(RETRY_MS, [log.topicId]);
+    }
+  }
+
+  /** Who has the partition now, if what is here of it may go. */
+  #heirsOf(replica: Replica): readonly Member[] | undefined {
+    const { state, self } = this.#parts;
+    const { log, isMachine, term } = replica;
+    const placement = state.placementOf(log.topicId, log.partition);
+    if (placement === undefined || log.end === 0) return undefined;
+    // Only a machine with a factory can be started again if the replica comes back.
+    if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
+    // A later leader does not tell the controller what it knows already, but it does tell this node.
+    const latest = this.#parts.isElsewhere(replica) ? { ...placement, term } : placement;
+    return mayGo(replica, latest, self) ? votersOf(placement.replicas) : undefined;
+  }
+
+  /** Reopens the logs whose new settings could not be applied in place. */
+  async #renew(topicIds: readonly string[]): Promise<void> {
+    const { environment, options } = this.#parts;
+    for (const [topic, replica] of this.#reconfigure(topicIds)) {
+      if (replica.isLeader || hasSteppedDown(replica)) continue;
+      await this.#reopen(topic, replica);
+      this.#handOverAt = undefined;
+    }
+    const led = this.#reconfigure(topicIds);
+    if (led.length === 0) return;
+    // Those that were opened just now can take over in a moment.
+    this.#handOverAt ??= environment.monotonic() + options.electionMs;
+    const restMs = this.#handOverAt - environment.monotonic();
+    const waiting = led.map(([{ topicId }]) => topicId);
+    if (restMs > 0) return this.#lookAfter(restMs, waiting);
+    this.#handOverAt = undefined;
+    await handOver(led.map(([, replica]) => replica));
+    for (const [topic, replica] of led) {
+      if (wouldBeMissed(replica) || hasSteppedDown(replica)) this.#lookAfter(RETRY_MS, [topic.topicId]);
+      else await this.#reopen(topic, replica);
+    }
+  }
+
+  /** Applies changed settings in place. @returns the replicas for which that is not enough */
+  #reconfigure(topicIds: readonly string[]): (readonly [KnownTopic, Replica])[] {
+    return this.#replicasOf(topicIds).flatMap((replica) => {
+      const topic = this.#parts.known.byId(replica.log.topicId);
+      if (topic === undefined || replica.isMachine) return [];
+      // Reopened, it discards its log and follows the leader.
+      if (replica.isFenced && replica.policy.allowsUncleanRecovery()) return [[topic, replica] as const];
+      if (hasSettings(replica, topic)) return [];
+      replica.log.reconfigure(resolveLogOptions(topic.log));
+      return hasSettings(replica, topic) ? [] : [[topic, replica] as const];
+    });
+  }
+
+  #replicasOf(topicIds: readonly string[]): Replica[] {
+    return topicIds.flatMap((topicId) => this.#parts.partitions.ofTopic(topicId));
+  }
+
+  async #reopen(topic: KnownTopic, replica: Replica): Promise<void> {
+    const { partition } = replica.log;
+    // A state machine may have begun on it since.
+    if (!this.#isOn || replica.isMachine || this.#parts.partitions.find(topic.topicId, partition) !== replica) return;
+    const reason = new VarveError('NOT_LEADER', `${replica.name}: the log is being reopened with new settings`);
+    await this.#parts.partitions.close(replica, reason);
+    await this.#open(topic, partition);
+  }
+
+  #isHere({ topicId, founders, isNamedHere }: KnownTopic, partition: number): boolean {
+    if (isNamedHere || this.#stored.get(topicId)?.has(partition)) return true;
+    return this.#invited.has(keyOf(topicId, partition)) || includes(founders[partition] ?? [], this.#parts.self);
+  }
+
+  #noteStored(log: LogName): void {
+    const ofTopic = this.#stored.get(log.topicId) ?? new Map<number, LogName>();
+    this.#stored.set(log.topicId, ofTopic.set(log.partition, log));
+  }
+
+  async #open(topic: KnownTopic, partition: number): Promise<void> {
+    const { name, topicId, log } = topic;
+    // Deleted while others were opened.
+    if (this.known.get(name)?.topicId !== topicId) return;
+    this.#noteStored({ topic: name, topicId, partition });
+    const replica = await this.#parts.partitions.open({
+      name,
+      topicId,
+      partition,
+      log,
+      founders: this.#foundersOf(topic, partition),
+      policy: this.#policyOf(topic),
+    });
+    if (this.#isOn) this.#parts.onOpened(replica);
+  }
+
+  #policyOf({ name, topicId }: KnownTopic): ReplicaPolicy {
+    const { state, isUpgraded } = this.#parts;
+    const settings = (): KnownTopic['partitionSettings'] | undefined => this.known.get(name)?.partitionSettings;
+    // The controller has checked all nodes; this node's own configuration has not.
+    const isAgreed = (): boolean => state.topicOf(topicId)?.settings['offsets'] === 'dense' || isUpgraded();
+    return {
+      hidesControlBatches: () => settings()?.offsets === 'dense' && isAgreed(),
+      minInSyncReplicas: () => settings()?.minInSyncReplicas ?? 1,
+      allowsUncleanRecovery: () => settings()?.uncleanRecovery === 'longest-log',
+    };
+  }
+
+  /** Who was a founder, and is no replica any more, may hold nothing: it must not begin the group a second time. */
+  #foundersOf({ topicId, founders }: KnownTopic, partition: number): readonly Member[] | undefined {
+    const placement = this.#parts.state.placementOf(topicId, partition);
+    if (placement === undefined || includes(membersOf(placement.replicas), this.#parts.self))
+      return founders[partition];
+    return votersOf(placement.replicas);
+  }
+
+  async #delete({ topic, topicId, partition }: LogName): Promise<void> {
+    const { partitions, store } = this.#parts;
+    const name = `${topic}-${partition}`;
+    const replica = partitions.find(topicId, partition);
+    this.#invited.delete(keyOf(topicId, partition));
+    // There is none if it was not opened, or ended at an earlier attempt.
+    if (replica === undefined) await store.deleteLog(topicId, partition);
+    else await partitions.delete(replica, new VarveError('UNKNOWN_TOPIC', `${name}: the topic was deleted`));
+    const ofTopic = this.#stored.get(topicId)!;
+    ofTopic.delete(partition);
+    if (ofTopic.size === 0) this.#stored.delete(topicId);
+    this.#parts.event('info', 'deleted', { partition: name, topicId });
+  }
+}
+
+/**
+ * It leads, and too few others remember what they acknowledged: those that forgot vote for nobody but a leader that they had, and
+ * one whose log is opened anew is none any more (raft/abstention.ts).
+ */
+function wouldBeMissed(replica: Replica): boolean {
+  if (!replica.isLeader) return false;
+  const sound = replica.status().followers.filter(({ voter, state, forgetful }) => {
+    return voter && state === 'replicate' && !forgetful;
+  });
+  return sound.length + 1 < majority(replica.membership.configuration.voters.length);
+}
+
+/**
+ * It has led or campaigned in its term, and no leader has followed. If it stepped down for lack of a quorum, it may be the only
+ * candidate that abstaining replicas vote for, and reopening its log would end that.
+ */
+function hasSteppedDown({ leader, stopped, log, host, membership }: Replica): boolean {
+  if (leader !== 0 || stopped !== undefined) return false;
+  return log.hardState.vote === host.self.id && includes(membership.configuration.voters, host.self);
+}
+
+function keyOf(topicId: string, partition: number): string {
+  return `${topicId}-${partition}`;
+}
+
+function hasSettings({ log }: Replica, topic: KnownTopic): boolean {
+  return isDeepStrictEqual(log.options, resolveLogOptions(topic.log));
+}

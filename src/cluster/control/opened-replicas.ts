@@ -1,0 +1,44 @@
+/** Lets the node that was asked to create partitions answer once it has opened its own replicas of them. */
+import type { ControllerCommand } from '../../controller/controller-state.js';
+import type { Environment } from '../../environment.js';
+import { includes } from '../../raft/membership.js';
+import type { Member } from '../../raft/types.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { ControlPlane } from './control-plane.js';
+
+/** The topic exists either way, and opening may be delayed for long, by a full disk for example. */
+const MAX_WAIT_MS = 5000;
+
+export interface OpenedReplicasOptions {
+  readonly environment: Environment;
+  readonly self: Member;
+  readonly partitions: Pick<Partitions, 'find' | 'watchers'>;
+  readonly plane: ControlPlane;
+  readonly closing: AbortSignal;
+}
+
+/** @param command one that was committed; never rejects */
+export async function whenOpened(options: OpenedReplicasOptions, command: ControllerCommand): Promise<void> {
+  if (command.type !== 'create-topic' && command.type !== 'add-partitions') return;
+  const { environment, self, partitions, plane, closing } = options;
+  const { topicId } = command;
+  const deadline = environment.monotonic() + MAX_WAIT_MS;
+  if ((plane.topicOf(topicId)?.partitions ?? 0) < command.partitions)
+    await plane.controller.query(() => {}).catch(() => {});
+  for (const [index, founders] of (plane.topicOf(topicId)?.founders ?? []).entries()) {
+    const isSettled = (): boolean =>
+      partitions.find(topicId, index) !== undefined || plane.topicOf(topicId) === undefined || closing.aborted;
+    if (!includes(founders, self) || isSettled()) continue;
+    if (environment.monotonic() >= deadline) return;
+    await new Promise<void>((resolve) => {
+      const done = (): void => {
+        environment.cancel(timer);
+        unwatch();
+        // The replica is handed to its machine later in this turn.
+        environment.nextTurn(resolve);
+      };
+      const timer = environment.after(deadline - environment.monotonic(), done);
+      const unwatch = partitions.watchers.of(topicId, index).add(() => isSettled() && done());
+    });
+  }
+}

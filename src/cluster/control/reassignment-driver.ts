@@ -1,0 +1,99 @@
+/**
+ * Carries out the controller's reassignments for the partitions that this node leads, with the steps of an operator's move
+ * (replica-assignment.ts). The target is in the controller's state and the progress in the partition's log, so the next leader
+ * continues where this one stopped.
+ */
+import type { ReassignmentRecord } from '../../controller/reassignments.js';
+import type { Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { Replica } from '../replica/replica.js';
+import type { ReplicaGrowth, ReplicaGrowthParts } from './replica-growth.js';
+
+const STEP_MS = 100;
+/** Partitions that one leader copies at the same time. */
+const PARALLEL_COPIES = 4;
+
+export class ReassignmentDriver {
+  readonly #parts: ReplicaGrowthParts;
+  readonly #growth: ReplicaGrowth;
+  /** Set from the scheduling of a step until its end. */
+  #timer: Timer | undefined;
+  #isOn = false;
+
+  constructor(parts: ReplicaGrowthParts, growth: ReplicaGrowth) {
+    this.#parts = parts;
+    this.#growth = growth;
+  }
+
+  start(): void {
+    this.#isOn = true;
+    this.look();
+  }
+
+  stop(): void {
+    this.#isOn = false;
+    this.#parts.environment.cancel(this.#timer);
+  }
+
+  /** The controller's state has changed. Steps repeat while the cluster has any reassignment. */
+  look(): void {
+    const { environment, controller, onFatal } = this.#parts;
+    if (!this.#isOn || this.#timer !== undefined || controller.state.reassignments.length === 0) return;
+    this.#timer = environment.after(STEP_MS, () => {
+      void this.#step()
+        .catch((error: unknown) => {
+          if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') onFatal(error);
+        })
+        .then(() => {
+          this.#timer = undefined;
+          this.look();
+        });
+    });
+    this.#timer.unref();
+  }
+
+  #led(): (readonly [Replica, ReassignmentRecord])[] {
+    const { controller, partitions } = this.#parts;
+    return controller.state.reassignments.flatMap((row) => {
+      const replica = partitions.find(row.topicId, row.partition);
+      return replica?.mayRead ? [[replica, row] as const] : [];
+    });
+  }
+
+  async #step(): Promise<void> {
+    if (this.#led().length === 0) return;
+    // The previous leader may have finished it, or an operator cancelled it.
+    await this.#parts.controller.query(() => undefined);
+    let copies = 0;
+    for (const [replica, row] of this.#led()) {
+      if (!this.#isOn || copies === PARALLEL_COPIES) return;
+      try {
+        if (await this.#advance(replica, row)) copies++;
+      } catch (error) {
+        if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') throw error;
+        if (error.code !== 'NOT_LEADER')
+          this.#parts.event('warn', 'reassignment-delayed', { partition: replica.name, message: error.message });
+      }
+    }
+  }
+
+  /** @returns whether it is under way; false if it has ended, or waits for a node */
+  async #advance(replica: Replica, { topicId, partition, to }: ReassignmentRecord): Promise<boolean> {
+    const { controller, event } = this.#parts;
+    const { nodes } = controller.state;
+    const voters = to
+      .flatMap((id) => nodes.filter((node) => node.id === id))
+      .map(({ id, directory }) => ({ id, directory }));
+    if (voters.length < to.length) {
+      event('warn', 'reassignment-dropped', { partition: replica.name, message: 'a target node has left the cluster' });
+    } else {
+      const [isDone, obstacle] = await this.#growth.assign(replica, voters, 0);
+      if (!isDone) return obstacle === '';
+      // A move ignores the order, which names the preferred leader.
+      if (replica.membership.configuration.voters.some(({ id }, i) => id !== to[i]))
+        await replica.changeMembership({ voters, learners: [] });
+    }
+    await controller.submit({ type: 'end-reassignment', topicId, partition, to });
+    return false;
+  }
+}

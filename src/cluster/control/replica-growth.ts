@@ -1,0 +1,227 @@
+/**
+ * Adds voters to the partitions that this node leads, until they have their target replication factor: 3 for the internal logs,
+ * and the setting `targetReplicas` for a topic. The steps are those of an operator's move (replica-assignment.ts), and nothing is
+ * stored, so the next leader continues where this one stopped. Voters are never removed.
+ *
+ * An operator's move takes precedence. One that reduces the voters below the target suspends the growth of its topic, in the
+ * controller's state, until a new node joins or the target is set again: a cluster could not shrink otherwise.
+ */
+import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
+import { addReplicas, type Candidate, reachableReplicas } from '../../controller/placement.js';
+import type { Environment, Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { includes } from '../../raft/membership.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import type { AssignReplicasReplyHeader } from '../../rpc/protocol.js';
+import { isInternalTopic, type NodeEvent } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import { inTurn } from '../replica/preferred-leaders.js';
+import type { Replica } from '../replica/replica.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import type { Controller } from './controller.js';
+
+/** Older nodes could not record a suspension. */
+const GROWTH_LEVEL = 4;
+/** Partitions that one leader copies at the same time. */
+const PARALLEL_COPIES = 4;
+/** Collects the changes of many partitions into one step. */
+const STEP_MS = 20;
+const RETRY_MS = 1000;
+/** After a failure, or a request of an operator's move, which repeats it several times a second. */
+const PAUSE_MS = 5000;
+
+export interface ReplicaGrowthParts {
+  readonly environment: Environment;
+  readonly featureLevel: number;
+  readonly controller: Controller;
+  readonly partitions: Partitions;
+  readonly links: ReadonlyMap<NodeId, PeerLink>;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+  onFatal(error: unknown): void;
+}
+
+/** How many voters a partition should have in the cluster as it is. */
+export interface Expectation {
+  readonly replicas: number;
+  /** The cluster adds them by itself, once enough nodes are connected. */
+  readonly isAutomatic: boolean;
+}
+
+export class ReplicaGrowth {
+  readonly #parts: ReplicaGrowthParts;
+  /** By the monotonic clock. */
+  readonly #pausedUntil = new WeakMap<Replica, number>();
+  /** Led here, and not found to have enough voters since the last change that concerns them. */
+  readonly #candidates = new Set<Replica>();
+  #timer: Timer | undefined;
+  #dueAt = Number.POSITIVE_INFINITY;
+  #isOn = false;
+
+  constructor(parts: ReplicaGrowthParts) {
+    this.#parts = parts;
+  }
+
+  start(): void {
+    this.#isOn = true;
+  }
+
+  stop(): void {
+    this.#isOn = false;
+    this.#parts.environment.cancel(this.#timer);
+  }
+
+  /** The topic, leader or voters of these partitions have changed. Default: nodes have, which concerns all. */
+  look(replicas: readonly Replica[] = this.#parts.partitions.replicas): void {
+    for (const replica of replicas) {
+      if (replica.isLeader && this.#targetOf(replica.log) > 1) this.#candidates.add(replica);
+      else this.#candidates.delete(replica);
+    }
+    if (this.#candidates.size > 0) this.#stepAfter(STEP_MS);
+  }
+
+  /**
+   * A topic without a target is expected to have more than one replica only if it got a single one for lack of nodes.
+   * @param nodes that can hold a replica. Default: all nodes of the cluster
+   */
+  expectationOf(log: LogPlace, nodes = this.#parts.links.size + 1): Expectation {
+    const { state } = this.#parts.controller;
+    const target = this.#targetOf(log);
+    if (target > 0) {
+      const replicas = state.isGrowthSuspended(log.topicId) ? 1 : reachableReplicas(target, nodes);
+      return { replicas, isAutomatic: this.#isSupported };
+    }
+    const topic = state.topicOf(log.topicId);
+    const isByDefault = topic?.partitions[log.partition]?.length === 1 && topic.isUnreplicated !== true;
+    return { replicas: isByDefault && nodes >= DEFAULT_REPLICAS ? 2 : 1, isAutomatic: false };
+  }
+
+  /** One step of an operator's move: see `ReplicaAssignment.request`. @throws VarveError also as `Controller.submit` */
+  async assign(
+    replica: Replica,
+    voters: readonly Member[],
+    bytesPerSecond: number,
+  ): Promise<AssignReplicasReplyHeader> {
+    const { controller } = this.#parts;
+    const { log, membership, mayRead } = replica;
+    if (!mayRead) throw replica.notLeader();
+    this.#pause(replica);
+    const isReduction =
+      voters.length > 0 && voters.length < Math.min(this.#targetOf(log), membership.configuration.voters.length);
+    if (isReduction && this.#isSupported && !controller.state.isGrowthSuspended(log.topicId)) {
+      await controller.submit({ type: 'suspend-growth', topicId: log.topicId });
+    }
+    const [isDone, obstacle] = replica.assignment.request(voters, bytesPerSecond);
+    if (isDone) this.#pausedUntil.delete(replica);
+    return [isDone, obstacle];
+  }
+
+  /** 0: none. */
+  #targetOf({ topic, topicId }: LogPlace): number {
+    if (isInternalTopic(topic)) return DEFAULT_REPLICAS;
+    return Number(this.#parts.controller.state.topicOf(topicId)?.settings['targetReplicas'] ?? 0);
+  }
+
+  get #isSupported(): boolean {
+    const { controller, featureLevel, links } = this.#parts;
+    if (featureLevel < GROWTH_LEVEL) return false;
+    if (controller.machine.version >= GROWTH_LEVEL) return true;
+    return [...links.values()].every((link) => !link.isUp('control') || link.featureLevel >= GROWTH_LEVEL);
+  }
+
+  #pause(replica: Replica): void {
+    this.#pausedUntil.set(replica, this.#parts.environment.monotonic() + PAUSE_MS);
+  }
+
+  #stepAfter(ms: number): void {
+    const { environment, onFatal } = this.#parts;
+    const dueAt = environment.monotonic() + ms;
+    if (!this.#isOn || dueAt >= this.#dueAt) return;
+    this.#dueAt = dueAt;
+    environment.cancel(this.#timer);
+    this.#timer = environment.after(ms, () => {
+      this.#dueAt = Number.POSITIVE_INFINITY;
+      this.#step().catch((error: unknown) => {
+        if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') onFatal(error);
+      });
+    });
+    this.#timer.unref();
+  }
+
+  async #step(): Promise<void> {
+    const { controller, environment } = this.#parts;
+    if (this.#shortfalls().length === 0) return;
+    this.#stepAfter(RETRY_MS);
+    // The previous leader may just have suspended it.
+    await controller.query(() => undefined);
+    const now = environment.monotonic();
+    const due = this.#shortfalls().filter(
+      ([replica]) => replica.mayRead && (this.#pausedUntil.get(replica) ?? 0) <= now,
+    );
+    if (!this.#isOn || due.length === 0) return;
+    const load = controller.state.replicaCounts();
+    for (const [replica, count] of due.slice(0, PARALLEL_COPIES)) this.#advance(replica, count, load);
+  }
+
+  /** The partitions led here that can gain voters now, with the number to grow to. The internal logs come first. */
+  #shortfalls(): [Replica, number][] {
+    const newcomers = this.#available();
+    if (newcomers.length === 0 || !this.#isSupported) return [];
+    const shortfalls: [Replica, number][] = [];
+    for (const replica of this.#candidates) {
+      const { voters } = replica.membership.configuration;
+      const others = newcomers.filter(({ id }) => voters.every((voter) => voter.id !== id));
+      const { replicas } = this.expectationOf(replica.log, voters.length + others.length);
+      const isShort = replica.isLeader && voters.length < Math.min(replicas, this.#targetOf(replica.log));
+      if (isShort) shortfalls.push([replica, replicas]);
+      else this.#candidates.delete(replica);
+    }
+    const rank = ([{ log }]: [Replica, number]): number => (isInternalTopic(log.topic) ? 0 : 1);
+    return shortfalls.sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** The other nodes that are connected, registered, and able to follow the controller. */
+  #available(): (Member & { readonly rack: string })[] {
+    const { controller, links } = this.#parts;
+    return controller.state.nodes.filter(({ id, directory }) => {
+      const link = links.get(id);
+      return link?.connectedDirectory === directory && link.featureLevel >= GROWTH_LEVEL;
+    });
+  }
+
+  #advance(replica: Replica, count: number, load: Map<NodeId, number>): void {
+    const { controller, event } = this.#parts;
+    const { voters, learners } = replica.membership.configuration;
+    const others = this.#available().filter(({ id }) => voters.every((voter) => voter.id !== id));
+    const candidate = ({ id }: Member): Candidate => {
+      const rack = controller.state.nodes.find((node) => node.id === id)?.rack ?? '';
+      return { id, rack, load: load.get(id) ?? 0, isUp: true };
+    };
+    // A learner is the choice of an earlier step, unless there are more than needed, as in the controller's log.
+    const learning = others.filter((member) => includes(learners, member));
+    const chosen = learning.length <= count - voters.length ? [...voters, ...learning] : voters;
+    const from = chosen === voters ? learning : others.filter((member) => !learning.includes(member));
+    const ids = addReplicas(chosen.map(candidate), from.map(candidate), count, replica.log.partition).map(
+      ({ id }) => id,
+    );
+    const added = others.filter(({ id }) => ids.includes(id)).map(({ id, directory }) => ({ id, directory }));
+    for (const { id } of added) load.set(id, (load.get(id) ?? 0) + 1);
+    // The first voter is the preferred leader: a node that had everything must not keep every leadership.
+    const wanted =
+      voters.length > 1
+        ? [...voters, ...added]
+        : inTurn([...voters, ...added], replica.log.topicId, replica.log.partition);
+    try {
+      replica.assignment.advance(wanted);
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      this.#pause(replica);
+      event('warn', 'growth-delayed', { partition: replica.name, message: error.message });
+    }
+  }
+}
+
+interface LogPlace {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+}

@@ -1,0 +1,46 @@
+/** `Node.addGroupStore`: how a broker that keeps its own consumer groups shows them to `varve group` and to the lag metric. */
+import { NATIVE_PROTOCOL } from '../controller/position-state.js';
+import { VarveError } from '../errors.js';
+import { shown } from '../shown.js';
+
+/** A committed offset. */
+export interface GroupOffset {
+  /** The name of a topic that exists. */
+  readonly topic: string;
+  /** The partition's index. */
+  readonly partition: number;
+  /** The next offset to consume; not negative. */
+  readonly offset: number;
+}
+
+/**
+ * The consumer groups of one protocol. All but `led` cover the whole cluster, from any node. The caller is already authorized, may
+ * repeat a call, and gets any `VarveError` that it throws.
+ */
+export interface GroupStore {
+  /** Shown with each group, such as 'kafka': lowercase letters, digits and "-". */
+  readonly protocol: string;
+  /** Of all groups, in any order. */
+  names(): Promise<readonly string[]>;
+  /** None if the group does not exist. */
+  offsets(group: string): Promise<readonly GroupOffset[]>;
+  /** Creates the group if necessary. @throws VarveError GROUP_IN_USE while it has members */
+  commit(group: string, offsets: readonly GroupOffset[]): Promise<void>;
+  /** Does nothing if the group does not exist. @throws VarveError GROUP_IN_USE while it has members */
+  delete(group: string): Promise<void>;
+  /** The groups whose lag this node reports. Each group should be reported by one node. */
+  led(): Iterable<readonly [group: string, offsets: readonly GroupOffset[]]>;
+}
+
+/** @returns a function that removes it */
+export function addGroupStore(stores: Map<string, GroupStore>, store: GroupStore): () => void {
+  const { protocol } = store;
+  if (!/^[a-z0-9-]+$/.test(protocol) || protocol === NATIVE_PROTOCOL || stores.has(protocol)) {
+    const expected = 'expected an unused name of lowercase letters, digits and "-"';
+    throw new VarveError('INVALID_ARGUMENT', `invalid group protocol ${shown(protocol)}: ${expected}`);
+  }
+  stores.set(protocol, store);
+  return () => {
+    if (stores.get(protocol) === store) stores.delete(protocol);
+  };
+}

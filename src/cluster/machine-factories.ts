@@ -1,0 +1,57 @@
+/** `NodeOptions.machines`: how a node creates the state machines of topics that have a `machine` setting. */
+import { VarveError } from '../errors.js';
+import { type MachineOptions, resolveMachineOptions } from '../machine/running-machine.js';
+import type { AnyStateMachine } from '../machine/state-machine.js';
+import { checkOptionNames } from '../option-names.js';
+import { shown } from '../shown.js';
+import { checkMachineKind } from './partition-settings.js';
+
+/** The partition that a state machine is created for. */
+export interface MachineContext {
+  /** The name of its topic. */
+  readonly topic: string;
+  /** The id of its topic. */
+  readonly topicId: string;
+  /** Its index in the topic. */
+  readonly partition: number;
+}
+
+/** Returns a new machine in its initial state. First called in the event-loop turn after `Node.start` has resolved. */
+export type MachineFactory = (context: MachineContext) => AnyStateMachine;
+
+/** A factory with settings. */
+export interface MachineKind extends MachineOptions {
+  /** Creates the machine of one replica. */
+  readonly create: MachineFactory;
+  /**
+   * The leader ends a session whose process it has not been connected to for this long. A lower value releases what a dead
+   * node held sooner, but also ends sessions during a short network fault. Default 10,000.
+   */
+  readonly sessionTimeoutMs?: number;
+}
+
+const DEFAULT_SESSION_TIMEOUT_MS = 10_000;
+
+/** @throws VarveError INVALID_ARGUMENT */
+export function resolveMachineKinds(
+  given: Readonly<Record<string, MachineFactory | MachineKind>>,
+): Readonly<Record<string, Required<MachineKind>>> {
+  if (typeof given !== 'object') throw invalid(`expected factories by kind, such as { counter: () => new Counter() }`);
+  return Object.fromEntries(Object.entries(given).map(([name, kind]) => [name, resolveKind(name, kind)]));
+}
+
+function resolveKind(name: string, given: MachineFactory | MachineKind): Required<MachineKind> {
+  checkMachineKind(name);
+  const kind: MachineKind = typeof given === 'function' ? { create: given } : given;
+  if (typeof kind?.create !== 'function') throw invalid(`"${name}" must be a function that returns a new machine`);
+  checkOptionNames(kind, ['create', 'snapshotBytes', 'sessionTimeoutMs']);
+  const { create, sessionTimeoutMs = DEFAULT_SESSION_TIMEOUT_MS, ...options } = kind;
+  if (!Number.isSafeInteger(sessionTimeoutMs) || sessionTimeoutMs < 1) {
+    throw invalid(`invalid sessionTimeoutMs ${shown(sessionTimeoutMs)}: expected a positive integer`);
+  }
+  return { create, sessionTimeoutMs, ...resolveMachineOptions(options) };
+}
+
+function invalid(message: string): VarveError {
+  return new VarveError('INVALID_ARGUMENT', message);
+}

@@ -1,0 +1,121 @@
+/**
+ * `node.channel(name)`: requests between the programs that run in nodes. They travel over the forwarding connection, so they never
+ * delay Raft. A ChannelCall frame has the header [name, crc] and its reply [crc]; the bodies are encoded as commands are.
+ * A client may give its request as a third field of the header instead.
+ */
+import { VarveError } from '../../errors.js';
+import { pack, unpack } from '../../machine/values.js';
+import type { Reply } from '../../rpc/connection.js';
+import { type Frame, unpackHeader } from '../../rpc/frame.js';
+import { FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { shown } from '../../shown.js';
+import type { Cluster } from '../partition/cluster.js';
+import { crcOf } from './machine-calls.js';
+import { TIMEOUT_MS } from './machine-route.js';
+
+/** Answers the requests of a channel. `from` is the id of the node that asks, or 0 for an administrator's client. */
+export type ChannelHandler<Request, Response> = (request: Request, from: number) => Response | Promise<Response>;
+
+/** Settings of `Channel.serve`. */
+export interface ChannelServeOptions {
+  /** Clients with `admin` on the cluster may send requests too. Default false. */
+  readonly admins?: boolean;
+}
+
+/** Named requests between nodes: docs/BROKERS.md. Requests and responses are plain data of up to 4 MiB. */
+export class Channel<Request = unknown, Response = unknown> {
+  readonly #name: string;
+  readonly #cluster: Cluster;
+  #handler: ChannelHandler<Request, Response> | undefined;
+  #servesAdmins = false;
+
+  /** @internal */
+  constructor(name: string, cluster: Cluster) {
+    this.#name = name;
+    this.#cluster = cluster;
+  }
+
+  /**
+   * Answers this channel's requests on this node.
+   * @returns a function that stops that; @throws VarveError INVALID_ARGUMENT if it is served already
+   */
+  serve(handler: ChannelHandler<Request, Response>, options: ChannelServeOptions = {}): () => void {
+    if (this.#handler !== undefined) {
+      throw new VarveError('INVALID_ARGUMENT', `channel ${shown(this.#name)} is already served on this node`);
+    }
+    this.#handler = handler;
+    this.#servesAdmins = options.admins === true;
+    return () => {
+      if (this.#handler === handler) this.#handler = undefined;
+    };
+  }
+
+  /**
+   * Sends a request to a node, which may be this one. Requests to one node arrive in call order, and at most once.
+   * @throws VarveError CONNECTION_LOST (also if the node does not serve the channel), OVERLOADED, INVALID_ARGUMENT, CLOSED: it did
+   *   not arrive; OUTCOME_UNKNOWN, after 30 s at the latest: it may have; a VarveError of the handler
+   */
+  async request(node: number, request: Request): Promise<Response> {
+    const cluster = this.#cluster;
+    cluster.closing.throwIfAborted();
+    const bytes = this.#encode(request, 'request');
+    if (node === cluster.view.nodeId) return unpack(await this.answer(bytes, node)) as Response;
+    const header = [this.#name, crcOf(bytes)];
+    return responseOf(
+      await cluster.forwarder.request(node, FrameType.ChannelCall, header, TIMEOUT_MS, bytes),
+    ) as Response;
+  }
+
+  /** @param bytes may be kept @internal */
+  async answer(bytes: Buffer, from: number): Promise<Buffer> {
+    const where = `channel ${shown(this.#name)} on node ${this.#cluster.view.nodeId}`;
+    if (this.#handler === undefined) throw new VarveError('CONNECTION_LOST', `${where} is not served`);
+    if (from === 0 && !this.#servesAdmins) throw new VarveError('NOT_AUTHORIZED', `${where} is for nodes only`);
+    try {
+      return this.#encode(await this.#handler(unpack(bytes) as Request, from), 'response');
+    } catch (cause) {
+      // These two would end the connection or the node.
+      if (cause instanceof VarveError && !['PROTOCOL_ERROR', 'INVARIANT_BROKEN'].includes(cause.code)) throw cause;
+      throw new VarveError('OUTCOME_UNKNOWN', `${where} failed: ${String(cause).slice(0, 1000)}`, { cause });
+    }
+  }
+
+  #encode(value: unknown, what: string): Buffer {
+    const bytes = pack(value, what);
+    if (bytes.length <= MAX_BATCH_BYTES) return bytes;
+    const message = `channel ${shown(this.#name)}: a ${what} of ${bytes.length} bytes exceeds ${MAX_BATCH_BYTES}`;
+    throw new VarveError('INVALID_ARGUMENT', message);
+  }
+}
+
+export class Channels {
+  readonly #cluster: Cluster;
+  readonly #channels = new Map<string, Channel>();
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  of(name: string): Channel {
+    if (typeof name !== 'string' || name.length === 0 || name.length > 255) {
+      throw new VarveError('INVALID_ARGUMENT', `invalid channel name ${shown(name)}: expected 1 to 255 characters`);
+    }
+    if (!this.#channels.has(name)) this.#channels.set(name, new Channel(name, this.#cluster));
+    return this.#channels.get(name)!;
+  }
+
+  /** Answers a ChannelCall frame, whose memory is not used after this returns. */
+  async serve(frame: Frame, from: number): Promise<Reply> {
+    const [name, crc, inline] = unpackHeader(frame.header);
+    if (typeof name !== 'string') throw new VarveError('PROTOCOL_ERROR', 'malformed channel call');
+    if (crc !== crcOf(frame.body)) throw new VarveError('CONNECTION_LOST', 'a channel call was corrupted in transit');
+    const channel = this.#channels.get(name) ?? new Channel(name, this.#cluster);
+    const body = await channel.answer(inline === undefined ? Buffer.from(frame.body) : pack(inline, 'request'), from);
+    return { header: [crcOf(body)], body };
+  }
+}
+
+export function responseOf({ header, body }: Reply): unknown {
+  if (header[0] !== crcOf(body)) throw new VarveError('OUTCOME_UNKNOWN', 'a response was corrupted in transit');
+  return unpack(body);
+}

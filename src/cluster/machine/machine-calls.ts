@@ -1,0 +1,93 @@
+/**
+ * What a `MachineHandle` asks of a machine's leader, in this process or in a MachineCall frame. A call is an operation and bytes:
+ *
+ *   operation               bytes                                         result
+ *   ['request', ...tag]     a batch that begins with a request record     the encoded answers, 'gap' or 'ended'
+ *   ['open', ...owner]      none                                          the session id
+ *   ['end', id, nonce]      none                                          null
+ *   ['ask']                 the encoded question                          the encoded answer
+ */
+import { crc32c } from '../../disk/addon.js';
+import { VarveError } from '../../errors.js';
+import { isRequest, type RequestTag, type SessionKey, type SessionOwner } from '../../machine/machine-record.js';
+import type { RunningMachine } from '../../machine/running-machine.js';
+import type { AnyStateMachine } from '../../machine/state-machine.js';
+import { pack, unpack } from '../../machine/values.js';
+import { unpackHeader } from '../../rpc/frame.js';
+import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+
+export type MachineOperation =
+  | readonly ['request', ...RequestTag]
+  | readonly ['open', ...SessionOwner]
+  | readonly ['end', ...SessionKey]
+  | readonly ['ask'];
+
+export type MachineResult = Buffer | 'gap' | 'ended' | number | null;
+
+export type MachineCallHeader = [topic: string, index: number, topicId: string, crc: number, MachineOperation];
+/** A result that is bytes travels as the body. */
+export type MachineCallReplyHeader = [crc: number, result?: Exclude<MachineResult, Buffer>];
+
+const ARGUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([
+  ['request', 'integer,integer,integer,integer'],
+  ['open', 'integer,integer,string'],
+  ['end', 'integer,integer'],
+  ['ask', ''],
+]);
+
+/** Takes effect in call order, and has copied the bytes when it returns. @throws VarveError as `RunningMachine.submit` */
+export async function callMachine(
+  running: RunningMachine<AnyStateMachine>,
+  operation: MachineOperation,
+  bytes: Buffer,
+): Promise<MachineResult> {
+  const fields: readonly unknown[] = operation.slice(1);
+  switch (operation[0]) {
+    case 'request':
+      return running.request(bytes, fields as RequestTag);
+    case 'open':
+      return running.openSession(fields as SessionOwner);
+    case 'end':
+      await running.endSession(fields as SessionKey);
+      return null;
+    case 'ask': {
+      const question = Buffer.from(bytes);
+      return running.query((machine) => answer(machine, question));
+    }
+  }
+}
+
+/** `answer` changes nothing, so what it throws concerns the caller alone. */
+function answer(machine: AnyStateMachine, question: Buffer): Buffer {
+  try {
+    if (machine.answer === undefined) throw new Error('it has no answer() method');
+    const bytes = pack(machine.answer(unpack(question) as never), 'answer');
+    if (bytes.length > MAX_BATCH_BYTES) throw new Error(`the answer exceeds ${MAX_BATCH_BYTES} bytes`);
+    return bytes;
+  } catch (cause) {
+    const reason = String(cause).slice(0, 1000);
+    throw new VarveError('INVALID_ARGUMENT', `the state machine did not answer: ${reason}`, { cause });
+  }
+}
+
+/** The checksum of a frame covers only its header. */
+export function crcOf(bytes: Buffer): number {
+  return crc32c(bytes, 0, bytes.length);
+}
+
+/** @throws VarveError PROTOCOL_ERROR; CONNECTION_LOST if the body was damaged in transit */
+export function machineCallHeader(bytes: Buffer, body: Buffer): MachineCallHeader {
+  const header = unpackHeader(bytes);
+  const [topic, index, topicId, crc, operation] = header;
+  const [name, ...fields]: unknown[] = Array.isArray(operation) ? operation : [];
+  const malformed = (): VarveError => new VarveError('PROTOCOL_ERROR', 'malformed machine call');
+  if (typesOf([topic, index, topicId]) !== 'string,integer,string' || typesOf(fields) !== ARGUMENT_TYPES.get(name))
+    throw malformed();
+  if (crc !== crcOf(body)) throw new VarveError('CONNECTION_LOST', 'a machine call was corrupted in transit');
+  if (name === 'request' && !isRequest(body)) throw malformed();
+  return header as MachineCallHeader;
+}
+
+function typesOf(values: readonly unknown[]): string {
+  return values.map((value) => (Number.isSafeInteger(value) ? 'integer' : typeof value)).join();
+}

@@ -1,0 +1,71 @@
+/** `node.machine(topic, index)`: a state machine as any node can use it. */
+import type { VarveError } from '../../errors.js';
+import { Batcher, rejectAll } from '../../machine/batcher.js';
+import { BLANK_REQUEST, NO_SESSION } from '../../machine/machine-record.js';
+import type { RunningMachine } from '../../machine/running-machine.js';
+import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
+import { pack, unpack } from '../../machine/values.js';
+import { deliver, type MachineRoute, NOT_APPLIED, REPEATABLE } from './machine-route.js';
+import { MachineSession } from './machine-session.js';
+
+/**
+ * The state machine of a partition, whether or not this node has a replica: docs/MACHINES.md. Calls go to the leader, and wait up
+ * to 30 s for one. They fail with UNKNOWN_TOPIC once the topic is deleted, and with CLOSED when the node stops.
+ */
+export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
+  /** @internal */
+  readonly route: MachineRoute;
+  readonly #batcher: Batcher;
+
+  /** @internal */
+  constructor(route: MachineRoute) {
+    this.route = route;
+    this.#batcher = new Batcher(
+      route,
+      route.environment,
+      (batch) => {
+        route
+          .retry(NOT_APPLIED, ['request', ...NO_SESSION], batch.bytes)
+          .then((answers) => deliver(batch.waiters, answers as Buffer))
+          .catch((error: VarveError) => rejectAll(batch, error));
+      },
+      BLANK_REQUEST,
+    );
+  }
+
+  /** The node that leads, as far as this one knows; 0: none. */
+  get leader(): number {
+    return this.route.partition.leader;
+  }
+
+  /** The machine of this node's replica. Undefined if there is none, or it has stopped. Do not keep it: a move replaces it. */
+  get local(): RunningMachine<Machine> | undefined {
+    return this.route.local as RunningMachine<Machine> | undefined;
+  }
+
+  /**
+   * Applies a command at most once, and resolves with its answer. Commands that are in flight together may be reordered by a
+   * leader change; a session prevents that.
+   * @param body stored beside the command as it is: see `Entry.body`
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, TIMEOUT: it was not applied; OUTCOME_UNKNOWN: it may have been
+   */
+  submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
+    return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;
+  }
+
+  /**
+   * A linearizable read: calls the machine's `answer` on the leader, without writing to the log.
+   * @throws VarveError INVALID_ARGUMENT if `answer` is missing or throws; TIMEOUT
+   */
+  async ask(
+    question: Parameters<NonNullable<Machine['answer']>>[0],
+  ): Promise<ReturnType<NonNullable<Machine['answer']>>> {
+    const answer = await this.route.retry(REPEATABLE, ['ask'], pack(question, 'question'));
+    return unpack(answer as Buffer) as ReturnType<NonNullable<Machine['answer']>>;
+  }
+
+  /** Opens a session, whose commands are applied once and in order. It can be used at once; close it when done. */
+  session(): MachineSession<Machine> {
+    return new MachineSession(this.route);
+  }
+}

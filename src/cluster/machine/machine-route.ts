@@ -1,0 +1,152 @@
+/** The way from this node to the leader of one state machine, for its handle and sessions. */
+import { type Environment, sleep } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { BatchTarget, Waiter } from '../../machine/batcher.js';
+import type { RunningMachine } from '../../machine/running-machine.js';
+import type { AnyStateMachine } from '../../machine/state-machine.js';
+import { unpack } from '../../machine/values.js';
+import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
+import { isMember } from '../../raft/membership.js';
+import type { Sender } from '../../raft/types.js';
+import { FrameType } from '../../rpc/protocol.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { askMachine } from '../control/controller.js';
+import type { ForwardedPartition } from '../partition/forwarded-partition.js';
+import type { LocalPartition } from '../partition/local-partition.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { HostedMachines } from './hosted-machines.js';
+import {
+  callMachine,
+  crcOf,
+  type MachineCallHeader,
+  type MachineCallReplyHeader,
+  type MachineOperation,
+  type MachineResult,
+} from './machine-calls.js';
+
+export interface MachineRouteOptions {
+  readonly environment: Environment;
+  readonly self: Sender;
+  readonly plane: ControlPlane;
+  readonly partitions: Partitions;
+  readonly machines: HostedMachines;
+  /** Aborted, with CLOSED, when the node stops. */
+  readonly closing: AbortSignal;
+}
+
+/** Nothing was appended, and a later attempt may succeed. */
+export const NOT_APPLIED: ReadonlySet<string> = new Set([
+  'NOT_LEADER',
+  'CONNECTION_LOST',
+  'OVERLOADED',
+  'TIMEOUT',
+  'DISK_FULL',
+  'DISK_FAILED',
+]);
+/** For calls that take effect once, however often they are sent. */
+export const REPEATABLE: ReadonlySet<string> = new Set([...NOT_APPLIED, 'OUTCOME_UNKNOWN']);
+export const TIMEOUT_MS = 30_000;
+const PAUSE_MS = { min: 5, max: 250 };
+const NO_BYTES = Buffer.alloc(0);
+
+export class MachineRoute implements BatchTarget {
+  readonly environment: Environment;
+  readonly self: Sender;
+  readonly partition: LocalPartition;
+  readonly #forwarded: ForwardedPartition;
+  readonly #options: MachineRouteOptions;
+
+  constructor(partition: LocalPartition, forwarded: ForwardedPartition, options: MachineRouteOptions) {
+    this.environment = options.environment;
+    this.self = options.self;
+    this.partition = partition;
+    this.#forwarded = forwarded;
+    this.#options = options;
+  }
+
+  get name(): string {
+    return this.partition.name;
+  }
+
+  get maxBatchBytes(): number {
+    return this.#options.plane.topics.get(this.partition.topic)?.log.maxBatchBytes ?? DEFAULT_LOG_OPTIONS.maxBatchBytes;
+  }
+
+  /** The machine of this node's replica, while that is a member of the partition. */
+  get local(): RunningMachine<AnyStateMachine> | undefined {
+    const { partitions, machines } = this.#options;
+    const replica = partitions.find(this.partition.topicId, this.partition.index);
+    if (replica === undefined) return undefined;
+    return isMember(replica.membership.configuration, this.self) ? machines.of(replica) : undefined;
+  }
+
+  /** One attempt, wherever the leader is. */
+  async call(operation: MachineOperation, bytes: Buffer = NO_BYTES): Promise<MachineResult> {
+    if (!this.#forwarded.isRemote) return this.callHere(operation, bytes);
+    const { topic, index, topicId } = this.partition;
+    const request: MachineCallHeader = [topic, index, topicId, crcOf(bytes), operation];
+    const { header, body } = await this.#forwarded.request(FrameType.MachineCall, request, TIMEOUT_MS, bytes);
+    const [crc, result] = header as MachineCallReplyHeader;
+    if (crc !== crcOf(body))
+      throw new VarveError('OUTCOME_UNKNOWN', `${this.name}: the reply was corrupted in transit`);
+    return result === undefined ? body : result;
+  }
+
+  /** @throws VarveError NOT_LEADER unless this node leads and its machine runs */
+  async callHere(operation: MachineOperation, bytes: Buffer): Promise<MachineResult> {
+    const { plane, machines } = this.#options;
+    const { replica, topicId } = this.partition;
+    if (!replica.isLeader) throw replica.notLeader();
+    const running = machines.of(replica);
+    if (running === undefined) {
+      throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not running on node ${this.self.id}`);
+    }
+    // A configured topic is served earlier, but older nodes would misread requests, and they keep it from being registered.
+    if (plane.controller.state.topicOf(topicId)?.settings['machine'] === undefined) {
+      throw new VarveError('NOT_LEADER', `${this.name}: the state machine is not registered with the controller yet`);
+    }
+    return askMachine(running, () => callMachine(running, operation, bytes));
+  }
+
+  /** Repeats a call while it fails with one of these codes. @throws VarveError TIMEOUT, or another failure of the call */
+  async retry(
+    codes: ReadonlySet<string>,
+    operation: MachineOperation,
+    bytes?: Buffer,
+    timeoutMs = TIMEOUT_MS,
+  ): Promise<MachineResult> {
+    const deadline = this.environment.monotonic() + timeoutMs;
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return await this.call(operation, bytes);
+      } catch (cause) {
+        if (!(cause instanceof VarveError) || !codes.has(cause.code)) throw cause;
+        if (this.environment.monotonic() >= deadline) throw this.timeout(timeoutMs, cause);
+      }
+      await this.pause(attempt);
+    }
+  }
+
+  timeout(timeoutMs: number, cause: VarveError): VarveError {
+    return new VarveError('TIMEOUT', `${this.name}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
+      cause,
+    });
+  }
+
+  /** @throws VarveError CLOSED */
+  pause(attempt: number): Promise<void> {
+    return sleep(this.environment, Math.min(PAUSE_MS.max, PAUSE_MS.min * 2 ** attempt), this.#options.closing);
+  }
+}
+
+/** Gives each waiter of a request its answer. */
+export function deliver(waiters: readonly Waiter[], encoded: Buffer): void {
+  // The leader keeps these bytes in its session table, and buffers in the answers are views.
+  const answers = unpack(Buffer.from(encoded)) as unknown[];
+  for (const [i, { resolve, reject }] of waiters.entries()) {
+    const answer = answers[i];
+    if (answer instanceof Error)
+      reject(new VarveError('OUTCOME_UNKNOWN', `the command was applied, but ${answer.message}`));
+    else resolve(answer);
+  }
+}

@@ -1,0 +1,161 @@
+/**
+ * The client side of a session (machine/session-table.ts). Batches are numbered and kept until they are answered. After any failure,
+ * all unanswered ones are sent again in order; the machine applies only the next number, and repeats its answers for earlier ones.
+ */
+import { VarveError } from '../../errors.js';
+import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
+import { BLANK_REQUEST } from '../../machine/machine-record.js';
+import type { AnswerOf, AnyStateMachine, CommandOf } from '../../machine/state-machine.js';
+import type { MachineResult } from './machine-calls.js';
+import { deliver, type MachineRoute, REPEATABLE, TIMEOUT_MS } from './machine-route.js';
+
+/** Batches in flight. Every replica keeps the answers to as many. */
+const WINDOW = 16;
+
+/** Commands that are applied exactly once and in order, through leader changes and moves: see `MachineHandle.session`. */
+export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
+  readonly #route: MachineRoute;
+  readonly #batcher: Batcher;
+  readonly #nonce: number;
+  /** Undefined if it could not be opened. */
+  readonly #opened: Promise<number | undefined>;
+  /** Unanswered, oldest first. */
+  readonly #queue: CommandBatch[] = [];
+  /** The calls for the first batches of the queue. */
+  #inFlight: Promise<MachineResult | VarveError>[] = [];
+  /** The sequence number of the first batch in the queue. */
+  #answered = 0;
+  /** Sequence numbers below this one have been sent. */
+  #sent = 0;
+  #id: number | undefined;
+  #pumping: Promise<void> | undefined;
+  #ended: VarveError | undefined;
+  #closing: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(route: MachineRoute) {
+    const { environment, self } = route;
+    this.#route = route;
+    this.#nonce = environment.randomBytes(6).readUIntBE(0, 6);
+    this.#batcher = new Batcher(route, environment, (batch) => this.#add(batch), BLANK_REQUEST);
+    // Without a deadline: an attempt with an unknown outcome may have opened it, and only its id can end it.
+    this.#opened = route
+      .retry(REPEATABLE, ['open', this.#nonce, self.id, self.incarnation], undefined, Number.POSITIVE_INFINITY)
+      .then(
+        (id) => (this.#id = id as number),
+        (error: VarveError) => void this.#fail(error),
+      );
+  }
+
+  /** Why it takes no more commands; undefined while it does. An expiry is noticed only by the next command. */
+  get ended(): VarveError | undefined {
+    return this.#ended;
+  }
+
+  /**
+   * Applies a command after all earlier ones of this session. Answers arrive in the same order.
+   * @param body stored beside the command as it is: see `Entry.body`
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE: it was refused. If the session ends, because it expired or had no answer
+   *   for 30 s: OUTCOME_UNKNOWN for commands that were sent, of which a prefix was applied, and SESSION_EXPIRED for later ones
+   */
+  submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
+    if (this.#ended !== undefined) return Promise.reject(this.#ended);
+    return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;
+  }
+
+  /** Ends the session after its commands. Resolves when the machine has applied that, the topic is deleted or the node stops. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#batcher.flush();
+    this.#ended ??= new VarveError('CLOSED', `${this.#route.name}: the session was closed`);
+    await this.#pumping;
+    const id = await this.#opened;
+    if (id === undefined) return;
+    await this.#route.retry(REPEATABLE, ['end', id, this.#nonce], undefined, Number.POSITIVE_INFINITY).catch(() => {});
+  }
+
+  #add(batch: CommandBatch): void {
+    if (this.#ended !== undefined) {
+      rejectAll(batch, this.#ended);
+      return;
+    }
+    this.#queue.push(batch);
+    // Otherwise the pump is about to send, or is waiting to retry.
+    if (this.#inFlight.length > 0) this.#send();
+    this.#pumping ??= this.#pump();
+  }
+
+  #send(): void {
+    while (this.#inFlight.length < Math.min(WINDOW, this.#queue.length)) {
+      const { length } = this.#inFlight;
+      const sequence = this.#answered + length;
+      const { bytes } = this.#queue[length]!;
+      const call = this.#route.call(['request', this.#id!, this.#nonce, sequence, this.#answered], bytes);
+      this.#inFlight.push(call.catch((error: VarveError) => error));
+      this.#sent = Math.max(this.#sent, sequence + 1);
+    }
+  }
+
+  async #pump(): Promise<void> {
+    try {
+      do await this.#completeFirst();
+      while (this.#queue.length > 0);
+    } catch (error) {
+      this.#fail(error as VarveError);
+    }
+    this.#pumping = undefined;
+  }
+
+  /** @throws VarveError why the session must end */
+  async #completeFirst(): Promise<void> {
+    const route = this.#route;
+    const deadline = route.environment.monotonic() + TIMEOUT_MS;
+    if (this.#id === undefined) await this.#whenOpened();
+    for (let attempt = 0; ; attempt++) {
+      this.#send();
+      const result = await this.#inFlight[0]!;
+      if (Buffer.isBuffer(result)) {
+        deliver(this.#queue[0]!.waiters, result);
+        this.#queue.shift();
+        void this.#inFlight.shift();
+        this.#answered++;
+        return;
+      }
+      if (result === 'ended') throw this.#expired('the leader has ended it');
+      this.#inFlight = [];
+      if (result instanceof VarveError && !REPEATABLE.has(result.code)) throw result;
+      if (route.environment.monotonic() >= deadline) throw this.#expired(`no answer in ${TIMEOUT_MS} ms (${result})`);
+      await route.pause(attempt);
+    }
+  }
+
+  async #whenOpened(): Promise<void> {
+    const { environment } = this.#route;
+    await new Promise<void>((resolve) => {
+      const timer = environment.after(TIMEOUT_MS, resolve);
+      void this.#opened.then(() => {
+        environment.cancel(timer);
+        resolve();
+      });
+    });
+    if (this.#id === undefined) throw this.#expired(`no leader opened it in ${TIMEOUT_MS} ms`);
+  }
+
+  #expired(why: string): VarveError {
+    return new VarveError('SESSION_EXPIRED', `${this.#route.name}: the session has expired: ${why}. Open a new one`);
+  }
+
+  #fail(reason: VarveError): void {
+    this.#ended ??= reason;
+    const message = `${reason.message}; the command may or may not have been applied`;
+    const unknown = new VarveError('OUTCOME_UNKNOWN', message, { cause: reason });
+    for (const [i, batch] of this.#queue.splice(0).entries()) {
+      rejectAll(batch, this.#answered + i < this.#sent ? unknown : reason);
+    }
+    void this.close();
+  }
+}

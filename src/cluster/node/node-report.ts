@@ -1,0 +1,232 @@
+/** What a node says about itself: all of it (`varve status --json`), and the few figures that metrics are made of. */
+import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
+import type { GroupStore } from '../group-store.js';
+import type { VarveError } from '../../errors.js';
+import type { Store, StoreStats } from '../../store/store.js';
+import type { Listener, Refusals } from '../../rpc/listener.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import type { GroupClock } from '../clock/group-clock.js';
+import type { LogCare } from '../repair/log-care.js';
+import type { NodeGround } from './node-ground.js';
+import type { ResolvedNodeOptions } from '../node-options.js';
+import type { NodeSecurity } from './node-security.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import { replicationStatus, replicationWarnings } from './replication-status.js';
+import type { Latencies, RequestLatencies } from '../session/request-latencies.js';
+import type { NodeStatus } from '../status.js';
+import { VERSION } from '../version.js';
+import type { Replica } from '../replica/replica.js';
+
+/** The parts of a node that have something to say. */
+export interface ReportedNode {
+  readonly options: ResolvedNodeOptions;
+  readonly store: Store;
+  readonly partitions: Partitions;
+  readonly links: readonly PeerLink[];
+  readonly clock: GroupClock;
+  readonly care: LogCare;
+  readonly plane: ControlPlane;
+  readonly security: NodeSecurity;
+  readonly load: ReturnType<NodeGround['createLoad']>;
+  /** Undefined before the port is open. */
+  readonly listener: Listener | undefined;
+  readonly refusals: Refusals;
+  readonly latencies: RequestLatencies;
+  readonly uptimeMs: number;
+  readonly diskFailure: VarveError | undefined;
+  readonly missingFounders: readonly number[];
+}
+
+/** All but its partitions, of which there may be thousands (status-page.ts). */
+export function ownStatus(node: ReportedNode): Omit<NodeStatus, 'partitions'> {
+  const { options, plane } = node;
+  const { journal, ...store } = node.store.stats();
+  return {
+    nodeId: options.nodeId,
+    clusterId: options.clusterId,
+    directoryId: node.store.directoryId,
+    incarnation: node.store.incarnationId,
+    version: VERSION,
+    ...node.load.take(),
+    uptimeMs: node.uptimeMs,
+    diskFailure: node.diskFailure?.message ?? '',
+    journal,
+    store,
+    scrubber: node.care.scrubber,
+    repairs: node.care.repairs,
+    missingFounders: node.missingFounders,
+    connections: node.listener?.connections.size ?? 0,
+    peers: node.links.map((link) => ({
+      nodeId: link.id,
+      address: link.address,
+      control: link.isUp('control'),
+      data: link.isUp('data'),
+      outgoingBytes: link.outgoingBytes,
+      lastError: link.lastError?.message ?? '',
+    })),
+    awakePartitions: node.clock.awake,
+    unknownPartitions: plane.strays,
+    controller: plane.controller.replica.status(),
+    positions: plane.positionsReplica.status(),
+    ...replicationOf(node),
+  };
+}
+
+function replicationOf({
+  plane,
+  partitions,
+  options,
+  links,
+}: ReportedNode): Pick<NodeStatus, 'replication' | 'warnings'> {
+  const replication = replicationStatus(plane, partitions, options.clusterId);
+  return { replication, warnings: replicationWarnings(replication, links.length + 1) };
+}
+
+export function nodeFigures(node: ReportedNode): NodeFigures {
+  const { options, links, listener } = node;
+  const { bytesIn = 0, bytesOut = 0 } = listener?.traffic ?? {};
+  return {
+    nodeId: options.nodeId,
+    clusterId: options.clusterId,
+    version: VERSION,
+    store: node.store.stats(),
+    scrubber: node.care.scrubber,
+    repairs: node.care.repairs,
+    diskFailed: node.diskFailure !== undefined,
+    missingFounders: node.missingFounders,
+    partitions: partitionFigures(node.partitions, (replica) => node.plane.isElsewhere(replica)),
+    connections: listener?.connections.size ?? 0,
+    peers: links.length,
+    connectedPeers: links.filter((link) => link.isUp('control') && link.isUp('data')).length,
+    receivedBytes: bytesIn,
+    sentBytes: bytesOut,
+    refusedConnections: listener?.refusals.counts ?? new Map(),
+    refusedRequests: node.refusals.counts,
+    latencies: node.latencies.byType,
+    certificateExpiresAt: node.security.certificateExpiresAt,
+    ...replicationOf(node),
+  };
+}
+
+/**
+ * What a node's metrics are made of. Gathered when somebody asks, in time proportional to the number of partitions.
+ */
+export interface NodeFigures
+  extends Pick<NodeStatus, 'nodeId' | 'clusterId' | 'version' | 'scrubber' | 'repairs' | 'replication' | 'warnings'> {
+  readonly store: StoreStats;
+  readonly diskFailed: boolean;
+  /** Nodes that the first start of the cluster still waits for. */
+  readonly missingFounders: readonly number[];
+  readonly partitions: PartitionFigures;
+  /** Connections that clients and peers have made. */
+  readonly connections: number;
+  /** Peers to which both connections are up, and all of them. */
+  readonly connectedPeers: number;
+  readonly peers: number;
+  /** Of those connections since the start; those that are open included. */
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
+  /** How often something was refused since the start, by the code of the error. */
+  readonly refusedConnections: ReadonlyMap<string, number>;
+  readonly refusedRequests: ReadonlyMap<string, number>;
+  /** Of requests, by frame type. */
+  readonly latencies: ReadonlyMap<number, Latencies>;
+  /** When this node's certificate ends, in milliseconds since 1970. */
+  readonly certificateExpiresAt: number | undefined;
+}
+
+/** Of the replicas of this node, the cluster's own log included. */
+interface PartitionFigures {
+  readonly total: number;
+  readonly led: number;
+  /** Led here, and not all voters are following. */
+  readonly underReplicated: number;
+  /** No leader is known here. */
+  readonly offline: number;
+  /** A part of the log does not read back right. */
+  readonly damaged: number;
+  /** Takes part in nothing any more. */
+  readonly stopped: number;
+  /** Abstains until it has all of a leader's log again. */
+  readonly forgetful: number;
+  /** The most records that a log led here holds and that are not committed. */
+  readonly uncommittedMax: number;
+  /** How often records that were not committed had to be cut off, since the node was started. */
+  readonly truncations: number;
+}
+
+/** The partition has not been moved away from this node. */
+function isPlaced({ membership, host }: Replica): boolean {
+  const { voters, outgoing, learners } = membership.configuration;
+  return [...voters, ...outgoing, ...learners].some(({ id }) => id === host.self.id);
+}
+
+/**
+ * @param isElsewhere whether its leader says that this node is no replica any more: the log here may end before that
+ */
+function partitionFigures(
+  { replicas, truncations }: Partitions,
+  isElsewhere: (replica: Replica) => boolean,
+): PartitionFigures {
+  const figures = {
+    total: replicas.length,
+    led: 0,
+    underReplicated: 0,
+    offline: 0,
+    damaged: 0,
+    stopped: 0,
+    forgetful: 0,
+    uncommittedMax: 0,
+    truncations,
+  };
+  for (const replica of replicas) {
+    const { log } = replica;
+    if (replica.isLeader) {
+      figures.led++;
+      if (replica.isUnderReplicated) figures.underReplicated++;
+      figures.uncommittedMax = Math.max(figures.uncommittedMax, log.end - replica.highWatermark);
+    }
+    if (log.health === 'damaged') figures.damaged++;
+    if (replica.stopped !== undefined) figures.stopped++;
+    // Nobody waits for what was moved away.
+    if (!isPlaced(replica) || isElsewhere(replica)) continue;
+    if (replica.leader === 0 && replica.stopped === undefined) figures.offline++;
+    if (replica.isForgetful) figures.forgetful++;
+  }
+  return figures;
+}
+
+export interface CommittedOffset {
+  readonly group: string;
+  readonly protocol: string;
+  readonly topic: string;
+  /** How many the topic has. */
+  readonly partitions: number;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export function committedOffsets(plane: ControlPlane, stores: Iterable<GroupStore>): CommittedOffset[] {
+  const led = [...stores].map((store) => [store.protocol, store.led()] as const);
+  return [[NATIVE_PROTOCOL, nativeGroups(plane)] as const, ...led].flatMap(([protocol, groups]) =>
+    [...groups].flatMap(([group, offsets]) =>
+      offsets.flatMap((offset) => {
+        const partitions = plane.topics.get(offset.topic)?.partitions ?? 0;
+        return offset.partition < partitions ? [{ ...offset, group, protocol, partitions }] : [];
+      }),
+    ),
+  );
+}
+
+function nativeGroups({
+  positions: { machine },
+  positionsReplica,
+  topics,
+}: ControlPlane): ReturnType<GroupStore['led']> {
+  if (!positionsReplica.mayRead) return [];
+  return machine.namesAfter('', Number.POSITIVE_INFINITY).map((group) => {
+    const positions = machine.positionsOf(group, (topic, topicId) => topics.get(topic)?.topicId === topicId);
+    return [group, positions.map(([topic, partition, offset]) => ({ topic, partition, offset }))];
+  });
+}

@@ -1,0 +1,180 @@
+/**
+ * Whom a node believes, and what it lets them do: its certificates and its rules of access. Both are in files that are read again
+ * every few seconds, and when somebody asks (SIGHUP), so that a change takes no restart. New connections show and believe the new
+ * certificates, those that are open go on; new rules hold for everybody at once.
+ */
+import type { Environment, Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { nodeName, type PeerCertificate } from '../../rpc/peer-certificate.js';
+import {
+  readTlsCredentials,
+  sameCredentials,
+  type TlsCredentials,
+  type TlsOptions,
+} from '../../rpc/tls-credentials.js';
+import { TlsTransport } from '../../rpc/tls-transport.js';
+import type { Transport } from '../../rpc/transport.js';
+import { readSettingsFile } from '../../input/settings-file.js';
+import { type AccessRules, type Authorizer, parseAccessRules } from '../access-rules.js';
+import { parseUsers, type User } from '../users.js';
+import type { ResolvedNodeOptions } from '../node-options.js';
+import { RenewedFiles } from './renewed-files.js';
+import { SessionAccess } from '../session/session-access.js';
+
+const RENEW_MS = 10_000;
+
+export class NodeSecurity {
+  readonly transport: Transport;
+  readonly #options: ResolvedNodeOptions;
+  readonly #environment: Environment;
+  readonly #certificates: RenewedFiles<TlsCredentials> | undefined;
+  readonly #rules: RenewedFiles<{ readonly text: string; readonly authorizer: AccessRules }> | undefined;
+  readonly #users: RenewedFiles<{ readonly text: string; readonly users: ReadonlyMap<string, User> }> | undefined;
+  readonly #listenerCertificates = new Set<RenewedFiles<TlsCredentials>>();
+  /** Of the cluster at present. */
+  nodes: () => readonly { readonly id: number }[];
+  /** The program's own, as it was last asked to look again. */
+  #hook: Authorizer | undefined;
+  #thrown = '';
+  #timer: Timer | undefined;
+
+  /**
+   * @param transport without certificates
+   * @throws VarveError INVALID_CONFIG
+   */
+  constructor(options: ResolvedNodeOptions, transport: Transport, environment: Environment) {
+    const { tls, accessFile, usersFile, authorize, onEvent } = options;
+    this.#options = options;
+    this.#environment = environment;
+    this.nodes = () => options.peers;
+    this.transport = transport;
+    if (tls !== undefined) {
+      this.#certificates = new RenewedFiles<TlsCredentials>({
+        name: 'certificates',
+        read: (known) => this.#readCredentials(tls, known),
+        isSame: sameCredentials,
+        onRenewed: (credentials) => secured.renew(credentials),
+        onEvent,
+      });
+      const secured = new TlsTransport(this.#certificates.value);
+      this.transport = secured;
+    }
+    if (accessFile !== undefined) {
+      this.#rules = new RenewedFiles({
+        name: 'access-rules',
+        read: () => {
+          const text = readSettingsFile(accessFile);
+          return { text, authorizer: parseAccessRules(text, accessFile) };
+        },
+        isSame: (a, b) => a.text === b.text,
+        onEvent,
+      });
+    }
+    if (usersFile !== undefined) {
+      this.#users = new RenewedFiles({
+        name: 'users',
+        read: (known) => {
+          const text = readSettingsFile(usersFile, { isSecret: true, what: 'the users file' });
+          return text === known?.text ? known : { text, users: parseUsers(text, usersFile) };
+        },
+        isSame: (a, b) => a.text === b.text,
+        onEvent,
+      });
+    }
+    this.#hook = authorize;
+  }
+
+  /** Undefined without an ACL file. */
+  get rules(): AccessRules | undefined {
+    return this.#rules?.value.authorizer;
+  }
+
+  /** Undefined without a users file. */
+  get users(): ReadonlyMap<string, User> | undefined {
+    return this.#users?.value.users;
+  }
+
+  /** Reads a broker's certificates now, and again with the node's. @returns a function that ends this */
+  watchCertificates(files: TlsOptions, onRead: (credentials: TlsCredentials) => void): () => void {
+    const watched = new RenewedFiles<TlsCredentials>({
+      name: 'certificates',
+      read: (known) => readTlsCredentials(files, known),
+      isSame: sameCredentials,
+      onRenewed: onRead,
+      onEvent: this.#options.onEvent,
+    });
+    onRead(watched.value);
+    this.#listenerCertificates.add(watched);
+    this.#startTimer();
+    return () => void this.#listenerCertificates.delete(watched);
+  }
+
+  /** Undefined: whoever can connect may do everything. */
+  get authorizer(): Authorizer | undefined {
+    return this.#rules?.value.authorizer ?? this.#hook;
+  }
+
+  /** When this node's certificate ends, in milliseconds since 1970. */
+  get certificateExpiresAt(): number | undefined {
+    return this.#certificates?.value.expiresAt;
+  }
+
+  /** What a client may do that has this certificate. */
+  accessOf(certificate: PeerCertificate | undefined): SessionAccess {
+    const { clusterId } = this.#options;
+    const isNode = (): boolean =>
+      certificate !== undefined && this.nodes().some(({ id }) => certificate.isOfNode(id, clusterId));
+    // It may be removed while it is connected. Who is none now need not be asked about with every request.
+    return new SessionAccess(this, certificate, isNode() ? isNode : () => false);
+  }
+
+  /** For calls that a peer forwards, whose handshake has passed the checks for nodes. */
+  accessOfNode(nodeId: number): SessionAccess {
+    return new SessionAccess(this, undefined, () => this.nodes().some(({ id }) => id === nodeId));
+  }
+
+  /** Told once for each way in which it does. */
+  onThrown(error: unknown): void {
+    const message = `authorize threw an error, so the request was denied: ${String(error)}`;
+    if (message === this.#thrown) return;
+    this.#thrown = message;
+    this.#options.onEvent({ level: 'error', event: 'authorize-failed', details: { message } });
+  }
+
+  start(): void {
+    if ((this.#certificates ?? this.#rules ?? this.#users) !== undefined) this.#startTimer();
+  }
+
+  #startTimer(): void {
+    this.#timer ??= this.#environment.every(RENEW_MS, () => this.#readAgain());
+    this.#timer.unref();
+  }
+
+  stop(): void {
+    this.#environment.cancel(this.#timer);
+  }
+
+  renew(): void {
+    this.#readAgain();
+    const { authorize } = this.#options;
+    // Another function: sessions ask it anew.
+    if (authorize !== undefined) this.#hook = (request) => authorize(request);
+  }
+
+  #readAgain(): void {
+    this.#certificates?.renew();
+    this.#rules?.renew();
+    this.#users?.renew();
+    for (const certificates of this.#listenerCertificates) certificates.renew();
+  }
+
+  #readCredentials(tls: TlsOptions, known: TlsCredentials | undefined): TlsCredentials {
+    const { nodeId, clusterId } = this.#options;
+    const credentials = readTlsCredentials(tls, known);
+    if (credentials.shown.isOfNode(nodeId, clusterId)) return credentials;
+    throw new VarveError(
+      'INVALID_CONFIG',
+      `the certificate ${tls.certFile} does not identify this node: its subject alternative names must include DNS:${nodeName(nodeId, clusterId)}`,
+    );
+  }
+}

@@ -1,0 +1,720 @@
+/**
+ * One node of a cluster: a store, one replica per partition, the connections to its peers and its clients.
+ *
+ * How its work is divided into turns: turns.ts. What comes from other nodes: peers.ts; from clients: client-session.ts.
+ *
+ * Failure. A failed disk: the node leaves Raft (a node that can't store a term must not take part) and goes on serving
+ * reads of what is committed. A broken invariant: `onFatal` of the options, after everything was cut off.
+ */
+import { shortageText } from '../../disk/disk-errors.js';
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { Store } from '../../store/store.js';
+import { type MachineOptions, RunningMachine } from '../../machine/running-machine.js';
+import type { AnyStateMachine } from '../../machine/state-machine.js';
+import type { NodeId, Sender } from '../../raft/types.js';
+import type { Connection, ConnectionOptions } from '../../rpc/connection.js';
+import { FrameMemory, FrameRoom } from '../../rpc/frame-memory.js';
+import type { Handshake, Identity } from '../../rpc/handshake.js';
+import { FORWARDED_MAX } from '../../rpc/protocol.js';
+import { Listener, Refusals } from '../../rpc/listener.js';
+import { PeerCertificate } from '../../rpc/peer-certificate.js';
+import type { ByteStream } from '../../rpc/transport.js';
+import { ClientSession, type SessionHost } from '../session/client-session.js';
+import { RequestLatencies } from '../session/request-latencies.js';
+import { ControlPlane } from '../control/control-plane.js';
+import {
+  decodeFounding,
+  FIRST_START,
+  FOUNDING_FILE,
+  Founding,
+  packMembers,
+  STRANGER,
+  UNFINISHED_FILE,
+  unfinished,
+} from '../wire/founding.js';
+import { GroupClock, TICKS_PER_HEARTBEAT } from '../clock/group-clock.js';
+import { LeaderBalance } from '../control/leader-balance.js';
+import { FullDiskHandover, handOver } from '../replica/leadership-handover.js';
+import { LogCare } from '../repair/log-care.js';
+import {
+  type CommittedOffset,
+  committedOffsets,
+  type NodeFigures,
+  nodeFigures,
+  ownStatus,
+  type ReportedNode,
+} from './node-report.js';
+import { type NodeGround, systemGround } from './node-ground.js';
+import {
+  type Address,
+  type NodeEvent,
+  type NodeOptions,
+  type ResolvedNodeOptions,
+  resolveNodeOptions,
+} from '../node-options.js';
+import { type BrokerSecurity, brokerSecurity } from './broker-security.js';
+import { NodeSecurity } from './node-security.js';
+import { Partitions, type PartitionsParts } from '../replica/partitions.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import { Peers } from './peers.js';
+import { type Channel, Channels } from '../machine/channels.js';
+import { HostedMachines } from '../machine/hosted-machines.js';
+import type { MachineHandle } from '../machine/machine-handle.js';
+import { MachineHandles } from '../machine/machine-handles.js';
+import { Cluster } from '../partition/cluster.js';
+import type { Partition, PartitionOptions } from '../partition/types.js';
+import { checkOptionNames } from '../../option-names.js';
+import type { Replica } from '../replica/replica.js';
+import type { ReplicaHost } from '../replica/replica-host.js';
+import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
+import { ReplicationBudgets } from '../replica/replication-budget.js';
+import type { Metric, MetricSource } from '../metric.js';
+import { addGroupStore, type GroupStore } from '../group-store.js';
+import type { NodeStatus } from '../status.js';
+import { inOrder, statusPage } from './status-page.js';
+import { Turns } from '../clock/turns.js';
+
+// Declared here because the lower layers cannot name this class.
+declare module '../machine-factories.js' {
+  interface MachineContext {
+    /** The node that runs it, for its effects. The state must not depend on it. */
+    readonly node: Node;
+  }
+}
+
+const CLIENT_IDLE_MS = 10 * 60_000;
+/** What all clients together may have sent of frames that are not complete. */
+const CLIENT_FRAME_BYTES = 128 * 1024 * 1024;
+/** A disk that was full may have room again. */
+const FOUNDING_RETRY_MS = 1000;
+
+/** One node of a cluster, in this process. A cluster may have but one. */
+export class Node {
+  /** As given, checked, with the defaults filled in; frozen. */
+  readonly options: ResolvedNodeOptions;
+  /** Resolves when the node has stopped, with the error if it stopped by itself. */
+  readonly stopped: Promise<Error | undefined>;
+  /** Users, ACLs and certificates, for brokers: docs/BROKERS.md. */
+  readonly security: BrokerSecurity;
+
+  readonly #store: Store;
+  readonly #tickMs: number;
+  readonly #ground: NodeGround;
+  readonly #security: NodeSecurity;
+  readonly #turns: Turns;
+  readonly #connectionOptions: ConnectionOptions;
+  readonly #links = new Map<NodeId, PeerLink>();
+  readonly #budgets: ReplicationBudgets;
+  readonly #partitions: Partitions;
+  readonly #clock: GroupClock;
+  readonly #balance: LeaderBalance;
+  readonly #care: LogCare;
+  readonly #peers: Peers;
+  readonly #fullDisk = new FullDiskHandover();
+  readonly #toldOfLeadership = new WeakMap<Replica, string>();
+  readonly #load: ReturnType<NodeGround['createLoad']>;
+  readonly #startedAt: number;
+  #listener: Listener | undefined;
+  #founding!: Founding;
+  #plane!: ControlPlane;
+  /** Undefined only while the node starts. */
+  #cluster: Cluster | undefined;
+  #machines: HostedMachines | undefined;
+  #handles!: MachineHandles;
+  #channels!: Channels;
+  readonly #refusals = new Refusals();
+  readonly #groupStores = new Map<string, GroupStore>();
+  readonly #metricSources = new Set<MetricSource>();
+  readonly #latencies = new RequestLatencies();
+  #diskFailure: VarveError | undefined;
+  #closing: Promise<void> | undefined;
+  #settleStopped: (error: Error | undefined) => void = () => {};
+
+  private constructor(options: ResolvedNodeOptions, store: Store, ground: NodeGround, security: NodeSecurity) {
+    const { environment } = ground;
+    this.options = options;
+    this.#store = store;
+    const { featureLevel = ground.featureLevel } = options;
+    this.#ground = { ...ground, featureLevel, transport: security.transport };
+    this.#security = security;
+    this.security = brokerSecurity(security, (topic) => this.#handles.isMachineTopic(topic));
+    this.#tickMs = Math.max(1, Math.round(options.heartbeatMs / TICKS_PER_HEARTBEAT));
+    this.#turns = new Turns({
+      environment,
+      tickMs: this.#tickMs,
+      links: this.#links,
+      onTick: (now) => this.#clock.tick(now),
+    });
+    // Frames are handled before `onFrame` returns: the log copies what it stores.
+    this.#connectionOptions = {
+      scheduler: this.#turns.scheduler,
+      frameMemory: new FrameMemory(),
+      clientFrameRoom: new FrameRoom(CLIENT_FRAME_BYTES),
+      environment,
+    };
+    this.#budgets = new ReplicationBudgets({
+      messages: options.peerMaxInflightMessages,
+      bytes: options.peerMaxInflightBytes,
+    });
+    const event: PartitionsParts['event'] = (...args) => this.#event(...args);
+    this.#partitions = new Partitions({ store, host: this.#replicaHost(), event });
+    this.#care = new LogCare({
+      environment,
+      options,
+      partitions: this.#partitions,
+      links: () => this.#links.values(),
+      event,
+      onFatal: (error) => this.#onFatal(error),
+    });
+    this.#load = ground.createLoad();
+    this.#startedAt = environment.monotonic();
+    this.#clock = new GroupClock({
+      electionTicks: this.#electionTicks,
+      links: this.#links,
+      partitions: this.#partitions,
+    });
+    this.#balance = new LeaderBalance({
+      environment,
+      afterMs: options.balanceAfterMs,
+      partitions: this.#partitions,
+      onBalanced: (peer, count) => event('info', 'leaders-handed-back', { peer, count }),
+    });
+    this.#peers = new Peers({
+      options,
+      self: this.#identity(),
+      connection: this.#connectionOptions,
+      environment,
+      transport: security.transport,
+      links: this.#links,
+      partitions: this.#partitions,
+      clock: this.#clock,
+      balance: this.#balance,
+      care: this.#care,
+      founding: () => this.#founding,
+      plane: () => this.#plane,
+      onLinks: () => this.#cluster?.linksChanged(),
+      isOut: () => this.#closing !== undefined || this.#diskFailure !== undefined,
+      diskFailure: () => this.#diskFailure,
+      event,
+    });
+    this.stopped = new Promise((resolve) => {
+      this.#settleStopped = resolve;
+    });
+    store.onFailure = (error) => {
+      if (error instanceof VarveError && error.code === 'DISK_FAILED') this.#onDiskFailed(error);
+      else this.#onFatal(error);
+    };
+  }
+
+  /**
+   * Opens the data directory, then the partitions, then the port; returns when clients can connect. Leaders are elected
+   * afterwards, in one to two election timeouts once a majority of the nodes is up; the very first time, once all are.
+   * @throws VarveError INVALID_CONFIG, INVALID_TOPIC, DIRECTORY_*, CORRUPT_*, DISK_*
+   */
+  static async start(options: NodeOptions, ground: NodeGround = systemGround): Promise<Node> {
+    const resolved = resolveNodeOptions(options);
+    const { clusterId, nodeId, formatIfMissing } = resolved;
+    const security = new NodeSecurity(resolved, ground.transport, ground.environment);
+    const store = await ground.storage.openStore(resolved.dataDirectory, {
+      ...resolved.store,
+      create: formatIfMissing,
+      clusterId,
+      nodeId,
+    });
+    const node = new Node(resolved, store, ground, security);
+    try {
+      if (await store.sideFiles.read(UNFINISHED_FILE)) throw unfinished(resolved.dataDirectory);
+      await node.#openReplicas();
+      await node.#listen();
+    } catch (error) {
+      // What is wrong is said by the first error.
+      await node.close().catch(() => {});
+      throw error;
+    }
+    node.#peers.start();
+    node.#founding.start();
+    node.#load.start();
+    node.#care.start();
+    security.start();
+    node.#plane.start();
+    node.#machines!.start();
+    node.#turns.start();
+    return node;
+  }
+
+  /** New with every start of the process. */
+  get incarnation(): string {
+    return this.#store.incarnationId;
+  }
+
+  /** The port in use, which matters when port 0 was asked for. */
+  get port(): number {
+    return this.#listener?.port ?? 0;
+  }
+
+  /** Metadata and administration, with this node's rights: docs/BROKERS.md. */
+  get cluster(): Cluster {
+    return this.#cluster!;
+  }
+
+  /**
+   * A partition, to append to and read from in this process: docs/BROKERS.md. It need not have a replica here. Handles are cached,
+   * so this is cheap enough for every request.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION: as far as this node knows, see `cluster.sync`
+   */
+  partition(topic: string, index: number, options?: PartitionOptions): Partition {
+    if (options !== undefined) checkOptionNames(options, ['forward']);
+    const local = this.cluster.localPartition(topic, index);
+    return options?.forward ? this.cluster.forwardedPartition(local) : local;
+  }
+
+  /**
+   * Sets the advertised address of a listener, as the option `advertise` does: for a listener whose port is known only after
+   * the node has started. Other nodes learn it through the controller, a moment later.
+   * @throws VarveError INVALID_CONFIG
+   */
+  advertise(listener: string, address: Address): void {
+    this.#plane.advertise(listener, address);
+  }
+
+  /**
+   * Takes a stream that begins in this process for a client's connection: `Producer`, `Consumer` and `Admin` come this way.
+   * @internal
+   */
+  accept(stream: ByteStream): void {
+    const { nodeId, clusterId } = this.options;
+    // What runs in this process speaks for the node, and may do what it may.
+    const certificate = PeerCertificate.ofNode(nodeId, clusterId);
+    if (this.#closing === undefined && this.#listener !== undefined) this.#listener.accept(stream, certificate);
+    else stream.destroy();
+  }
+
+  /**
+   * Reads certificates, users and ACLs again, now; a running node does it by itself every few seconds. An event says what
+   * came of it.
+   */
+  reload(): void {
+    this.#security.renew();
+  }
+
+  /**
+   * Hands what this node leads to others, before a planned stop; ends within an election timeout, also when nobody can take
+   * over. Clients then wait for no election.
+   */
+  handOver(): Promise<void> {
+    return handOver(this.#partitions.replicas);
+  }
+
+  /**
+   * Stops serving and leaves the data directory marked clean (unless the node had stopped by itself). Idempotent.
+   * @throws VarveError DISK_FAILED when the store could not make everything durable; the node has stopped all the same
+   */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  /** What `varve status --json` shows. */
+  status(): NodeStatus {
+    const partitions = inOrder(this.replicas).map((replica) => replica.status());
+    return { ...ownStatus(this.#reported()), partitions };
+  }
+
+  /** What metrics are made of: cheaper than `status`, whatever the number of partitions. @internal */
+  figures(): NodeFigures {
+    return nodeFigures(this.#reported());
+  }
+
+  /**
+   * Adds metrics to those of the node's `/metrics` endpoint. The source is called for each scrape.
+   * @returns a function that removes them
+   */
+  addMetrics(source: MetricSource): () => void {
+    this.#metricSources.add(source);
+    return () => void this.#metricSources.delete(source);
+  }
+
+  /** From the sources of `addMetrics`. @internal */
+  async addedMetrics(): Promise<Metric[]> {
+    return (await Promise.all([...this.#metricSources].map((source) => source()))).flat();
+  }
+
+  /**
+   * Shows a broker's own consumer groups in `varve group`, in `Admin` and in the lag metric. Call it on every node.
+   * @returns a function that removes the store
+   * @throws VarveError INVALID_ARGUMENT if its protocol is not a valid name, or is taken
+   */
+  addGroupStore(store: GroupStore): () => void {
+    return addGroupStore(this.#groupStores, store);
+  }
+
+  /** Of the consumer groups whose log this node leads. @internal */
+  committedOffsets(): CommittedOffset[] {
+    return committedOffsets(this.#plane, this.#groupStores.values());
+  }
+
+  /** Of all partitions, the cluster's own logs included. @internal */
+  get replicas(): readonly Replica[] {
+    return this.#partitions.replicas;
+  }
+
+  /**
+   * This node's replica of a partition.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER when only other nodes have one
+   * @internal
+   */
+  replica(topic: string, partition: number): Replica {
+    return this.#plane.replica(topic, partition);
+  }
+
+  /**
+   * The state machine of a partition whose topic has a `machine` setting, from any node: docs/MACHINES.md. Handles are cached.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION: as far as this node knows, see `cluster.sync`; INVALID_ARGUMENT for
+   *   a topic without a machine
+   */
+  machine<Machine extends AnyStateMachine = AnyStateMachine>(topic: string, index: number): MachineHandle<Machine> {
+    return this.#handles.of(topic, index) as unknown as MachineHandle<Machine>;
+  }
+
+  /** Requests between nodes, under a name: docs/BROKERS.md. Channels are cached. @throws VarveError INVALID_ARGUMENT */
+  channel<Request = unknown, Response = unknown>(name: string): Channel<Request, Response> {
+    return this.#channels.of(name) as unknown as Channel<Request, Response>;
+  }
+
+  /** The node's clock, timers and randomness. Code that uses no others runs deterministically in the simulator. */
+  get environment(): Environment {
+    return this.#ground.environment;
+  }
+
+  /**
+   * Runs a state machine on the log of a partition, which is the machine's alone from now on: docs/MACHINES.md. Call it on
+   * every node, right after `start`.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; INVALID_ARGUMENT when there is one already, or the topic has
+   *   retention or compaction
+   */
+  runMachine<Machine extends AnyStateMachine>(
+    topic: string,
+    partition: number,
+    machine: Machine,
+    options?: MachineOptions,
+  ): RunningMachine<Machine> {
+    const replica = this.replica(topic, partition);
+    const log = new ReplicaMachineLog(replica);
+    try {
+      const running = new RunningMachine(log, machine, options, this.#ground.environment);
+      this.#plane.watchMachine(running, replica);
+      return running;
+    } catch (error) {
+      // An option was wrong: the next attempt may be right.
+      replica.isMachine = false;
+      throw error;
+    }
+  }
+
+  // ---- start and stop ----
+
+  async #openReplicas(): Promise<void> {
+    this.#peers.createLinks();
+    this.#founding = await this.#openFounding();
+    this.#plane = await ControlPlane.open({
+      environment: this.#ground.environment,
+      options: this.options,
+      self: { id: this.options.nodeId, directory: this.#store.directoryId },
+      featureLevel: this.#ground.featureLevel,
+      store: this.#store,
+      partitions: this.#partitions,
+      links: this.#links,
+      port: () => this.port,
+      founders: () => this.#founding.members,
+      onNodes: () => {
+        // While the state is read for the first time there is no plane yet.
+        if (this.#plane !== undefined) this.#peers.bringLinks();
+        this.#cluster?.stateChanged();
+      },
+      onPartition: (topicId, partition) => this.#cluster?.partitionChanged(topicId, partition),
+      onOpened: (replica) => {
+        this.#care.noteHealth(replica);
+        this.#machines?.opened(replica);
+      },
+      event: (...args) => this.#event(...args),
+      onFatal: (error) => this.#onFatal(error),
+    });
+    const { environment, transport } = this.#ground;
+    this.#cluster = new Cluster({
+      environment,
+      transport,
+      options: this.options,
+      plane: this.#plane,
+      partitions: this.#partitions,
+      links: this.#links,
+      identity: this.#identity(),
+      scheduler: this.#turns.scheduler,
+      hasDiskFailed: () => this.#diskFailure !== undefined,
+      onDiskFull: (replica) => this.#fullDisk.onRefused(replica, environment.monotonic()),
+      onFatal: (error) => this.#onFatal(error),
+    });
+    this.#hostMachines();
+    this.#security.nodes = () => this.#plane.nodes;
+    this.#peers.bringLinks();
+  }
+
+  #hostMachines(): void {
+    const shared = { environment: this.#ground.environment, self: this.#self, plane: this.#plane };
+    const machines = new HostedMachines({ ...shared, node: this, options: this.options, links: this.#links });
+    for (const replica of this.replicas) machines.opened(replica);
+    this.#machines = machines;
+    const { cluster } = this;
+    this.#channels = new Channels(cluster);
+    this.#handles = new MachineHandles(cluster, {
+      ...shared,
+      machines,
+      partitions: this.#partitions,
+      closing: cluster.closing,
+    });
+  }
+
+  async #listen(): Promise<void> {
+    const { host, port } = this.options.listen;
+    this.#listener = await Listener.open({
+      host,
+      port,
+      identity: this.#identity(),
+      connection: this.#connectionOptions,
+      transport: this.#ground.transport,
+      maxClients: this.options.maxConnections,
+      admit: (handshake) => {
+        if (handshake.kind === 'node') this.#peers.admit(handshake);
+      },
+      onConnection: (...accepted) => this.#onConnection(...accepted),
+    });
+  }
+
+  async #close(): Promise<void> {
+    await this.#cutOff(new VarveError('CLOSED', 'this node is shutting down'));
+    // Deletions go through the journal, which may be waiting for space.
+    this.#store.stopWaiting();
+    await Promise.all([
+      this.#care.stop(),
+      this.#plane?.idle(),
+      ...this.#partitions.replicas.map((replica) => replica.idle()),
+    ]);
+    try {
+      await this.#store.close();
+    } catch (error) {
+      this.#settleStopped(error as Error);
+      throw error;
+    }
+    this.#settleStopped(undefined);
+  }
+
+  /** Ends time, replication and connections. What the end answered still goes out. */
+  async #cutOff(reason: VarveError): Promise<void> {
+    this.#turns.stop();
+    this.#load.stop();
+    this.#security.stop();
+    this.#balance.stop();
+    this.#plane?.stop();
+    for (const replica of this.#partitions.replicas) replica.stop(reason);
+    for (const link of this.#links.values()) link.close();
+    this.#cluster?.close();
+    await this.#listener?.close();
+  }
+
+  /**
+   * Nothing that this process believes can be trusted any more: it must neither answer nor vote, and it must not mark its
+   * data directory as clean. The store is left as a crash would leave it, and stays locked until the process ends.
+   */
+  #onFatal(error: unknown): void {
+    if (this.#closing !== undefined) return;
+    const fatal = error instanceof Error ? error : new Error(String(error));
+    this.#event('error', 'fatal', { message: fatal.message, stack: fatal.stack });
+    this.#closing = this.#cutOff(new VarveError('INVARIANT_BROKEN', fatal.message, { cause: fatal })).finally(() =>
+      this.#settleStopped(fatal),
+    );
+  }
+
+  #onDiskFailed(error: VarveError): void {
+    if (this.#diskFailure !== undefined) return;
+    this.#diskFailure = error;
+    this.#event('error', 'disk-failed', { message: error.message });
+    for (const replica of this.#partitions.replicas) replica.stop(error);
+    for (const link of this.#links.values()) link.close();
+    this.#cluster?.linksChanged();
+  }
+
+  /** Who asks for votes in vain does so again and again, also for a partition that was moved away: once is enough. */
+  #tellLeadership(replica: Replica): void {
+    const { name, role, term, leader } = replica;
+    const news = `${role === 'pre-candidate' ? 'follower' : role} ${term} ${leader}`;
+    if (this.#toldOfLeadership.get(replica) === news) return;
+    this.#toldOfLeadership.set(replica, news);
+    this.#event('info', 'leadership', { partition: name, role, term, leader });
+  }
+
+  #event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void {
+    this.options.onEvent({ level, event, details });
+  }
+
+  get #self(): Sender {
+    return { id: this.options.nodeId, directory: this.#store.directoryId, incarnation: this.incarnation };
+  }
+
+  async #openFounding(): Promise<Founding> {
+    const path = `${this.options.dataDirectory}/${FOUNDING_FILE}`;
+    const bytes = await this.#store.sideFiles.read(FOUNDING_FILE);
+    const founding = new Founding({
+      self: this.#self,
+      nodeIds: this.options.peers.map((peer) => peer.id),
+      members: bytes && decodeFounding(bytes, path),
+      save: (file) => this.#store.sideFiles.replace(FOUNDING_FILE, file),
+      onWaiting: (missing) => this.#event('info', 'waiting-for-peers', { missing, message: FIRST_START }),
+      onFounded: (members) => {
+        this.#event('info', 'founded', { members });
+        if (founding.isStranger) this.#event('warn', 'stranger', STRANGER);
+        for (const link of this.#links.values()) link.sendFounding(packMembers(members));
+        for (const replica of this.#partitions.replicas) replica.founded();
+        this.#plane?.founded();
+      },
+      onFull: (error, again) => {
+        this.#event('warn', 'founding-delayed', { message: error.message });
+        this.#ground.environment.after(FOUNDING_RETRY_MS, again);
+      },
+      onError: (error) => {
+        // A failed disk: the store has said so.
+        const isDisk = error instanceof VarveError && error.code === 'DISK_FAILED';
+        if (this.#closing === undefined && !isDisk) this.#onFatal(error);
+      },
+    });
+    return founding;
+  }
+
+  #reported(): ReportedNode {
+    return {
+      options: this.options,
+      store: this.#store,
+      partitions: this.#partitions,
+      links: [...this.#links.values()],
+      clock: this.#clock,
+      care: this.#care,
+      plane: this.#plane,
+      security: this.#security,
+      load: this.#load,
+      listener: this.#listener,
+      refusals: this.#refusals,
+      latencies: this.#latencies,
+      uptimeMs: this.#ground.environment.monotonic() - this.#startedAt,
+      diskFailure: this.#diskFailure,
+      missingFounders: this.#founding.missing,
+    };
+  }
+
+  #identity(): Identity {
+    const { clusterId, nodeId } = this.options;
+    const { featureLevel } = this.#ground;
+    return { clusterId, nodeId, directoryId: this.#store.directoryId, incarnation: this.incarnation, featureLevel };
+  }
+
+  #onConnection(connection: Connection, handshake: Handshake, certificate?: PeerCertificate): void {
+    if (handshake.channel === 'control' || handshake.channel === 'data') {
+      this.#links.get(handshake.nodeId)!.attach(handshake.channel, connection, handshake);
+      return;
+    }
+    connection.setIdleTimeout(CLIENT_IDLE_MS);
+    if (handshake.kind === 'client')
+      new ClientSession(connection, this.#sessionHost(0), this.#security.accessOf(certificate));
+    else
+      new ClientSession(
+        connection,
+        this.#sessionHost(handshake.nodeId),
+        this.#security.accessOfNode(handshake.nodeId),
+        FORWARDED_MAX,
+      );
+  }
+
+  get #electionTicks(): number {
+    return Math.ceil(this.options.electionMs / this.#tickMs);
+  }
+
+  #replicaHost(): ReplicaHost {
+    const { options } = this;
+    const node = this;
+    return {
+      self: this.#self,
+      get founders() {
+        return node.#founding.members ?? [];
+      },
+      heartbeatTicks: TICKS_PER_HEARTBEAT,
+      electionTicks: this.#electionTicks,
+      uncleanRecovery: options.uncleanRecovery,
+      maxInflightBytes: options.replicationMaxInflightBytes,
+      maxInflightMessages: options.replicationMaxInflightMessages,
+      replicaLagMs: options.replicaLagMs,
+      isConnected: ({ id, directory }) => this.#links.get(id)?.connectedDirectory === directory,
+      budgetOf: (peer) => this.#budgets.of(peer),
+      now: this.#ground.environment.monotonic,
+      random: this.#ground.environment.random,
+      createCore: this.#ground.createCore,
+      send: (replica, message, bodies, bytes) => {
+        this.#links.get(message.to.id)?.send(replica.log.topicId, replica.log.partition, message, bodies, bytes);
+        this.#turns.schedulePass();
+      },
+      schedule: (replica) => this.#turns.schedule(replica),
+      wake: (replica) => this.#clock.wake(replica),
+      speaksFor: (replica, follower) => this.#clock.speaksFor(replica, follower),
+      setAlarm: (replica, time) => this.#clock.setAlarm(replica, time),
+      hasItsSettings: (replica) => this.#plane?.hasItsSettings(replica) === true,
+      onLeadership: (replica) => {
+        this.#clock.onLeadership(replica);
+        this.#tellLeadership(replica);
+        this.#plane?.groupChanged(replica);
+      },
+      onMembership: (replica) => {
+        const { offset, configuration, committed } = replica.membership;
+        this.#event('info', 'membership', { partition: replica.name, offset, committed, ...configuration });
+        this.#plane?.groupChanged(replica);
+      },
+      onInSync: (replica) => this.#plane?.announce(replica),
+      onHealth: (replica) => this.#care.noteHealth(replica),
+      onForgetful: (replica, forgetful) => {
+        const event = forgetful ? 'forgetful' : 'whole-again';
+        this.#event(forgetful ? 'warn' : 'info', event, { partition: replica.name, term: replica.term });
+      },
+      onDiskFailed: (error) => this.#onDiskFailed(error),
+      onFatal: (error) => this.#onFatal(error),
+      warn: (replica, event, error) =>
+        this.#event('warn', event, { partition: replica.name, message: String((error as Error).message ?? error) }),
+    };
+  }
+
+  // ---- clients ----
+
+  #sessionHost(forwardingNode: number): SessionHost {
+    return {
+      forwardingNode,
+      channels: this.#channels,
+      machines: this.#handles,
+      groupStores: this.#groupStores,
+      whenOpened: (command) => this.cluster.whenOpened(command),
+      self: this.#self,
+      clusterId: this.options.clusterId,
+      clientMaxInflightBytes: this.options.clientMaxInflightBytes,
+      environment: this.#ground.environment,
+      partition: (topic, index) => this.cluster.localPartition(topic, index),
+      replica: (topic, partition) => this.replica(topic, partition),
+      directoryOf: (id) => this.#links.get(id)?.connectedDirectory,
+      metadata: (names) => this.#plane.metadata(names),
+      hasPartition: (...place) => this.#plane.hasPartition(...place),
+      isDeleted: (topicId) => this.#plane.controller.state.isDeleted(topicId),
+      statusFrom: (place) => statusPage(ownStatus(this.#reported()), this.replicas, place),
+      producerIds: this.#plane.producerIds,
+      positions: this.#plane.positions,
+      controller: this.#plane.controller,
+      growth: this.#plane.growth,
+      shortage: () => shortageText(this.#store.stats()),
+      refusals: this.#refusals,
+      latencies: this.#latencies,
+      onFatal: (error) => this.#onFatal(error),
+    };
+  }
+}

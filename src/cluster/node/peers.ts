@@ -1,0 +1,238 @@
+/**
+ * The other nodes of the cluster, as one node deals with them: who may connect, what a connection that comes or goes means to the
+ * parts of the node, and which of them a frame is for.
+ */
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { Message, NodeId, Sender } from '../../raft/types.js';
+import type { Connection, ConnectionOptions } from '../../rpc/connection.js';
+import { type Frame, unpackHeader } from '../../rpc/frame.js';
+import type { Handshake, Identity } from '../../rpc/handshake.js';
+import { FrameType } from '../../rpc/protocol.js';
+import type { Transport } from '../../rpc/transport.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { type Founding, packMembers, unpackMembers } from '../wire/founding.js';
+import type { GroupClock } from '../clock/group-clock.js';
+import type { LeaderBalance } from '../control/leader-balance.js';
+import type { LogCare } from '../repair/log-care.js';
+import type { NodeEvent, PeerOptions, ResolvedNodeOptions } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import { type PeerChannel, PeerLink } from '../wire/peer-link.js';
+import { appendStart, isFromLeader, raftEntries, unpackMessage } from '../wire/raft-codec.js';
+import type { Replica } from '../replica/replica.js';
+import { heartbeatHeader } from '../wire/request-headers.js';
+
+export interface PeersParts {
+  readonly options: ResolvedNodeOptions;
+  readonly self: Identity;
+  readonly connection: ConnectionOptions;
+  readonly environment: Environment;
+  readonly transport: Transport;
+  /** One for each peer, made here. */
+  readonly links: Map<NodeId, PeerLink>;
+  readonly partitions: Partitions;
+  readonly clock: GroupClock;
+  readonly balance: LeaderBalance;
+  readonly care: LogCare;
+  /** These two are there once links are started. */
+  founding(): Founding;
+  plane(): ControlPlane;
+  /** A control connection has begun or ended. */
+  onLinks(): void;
+  /** The node takes no part in replication any more; a failed disk is what others are told. */
+  isOut(): boolean;
+  diskFailure(): VarveError | undefined;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+}
+
+export class Peers {
+  readonly #parts: PeersParts;
+  /** The last process that was refused because another one of the same node is connected. */
+  #refusedTwin = '';
+  #isStarted = false;
+
+  constructor(parts: PeersParts) {
+    this.#parts = parts;
+  }
+
+  /** Makes the links, which do nothing before they are started. */
+  createLinks(): void {
+    const { options, links } = this.#parts;
+    for (const peer of options.peers) {
+      if (peer.id !== options.nodeId) links.set(peer.id, this.#createLink(peer));
+    }
+  }
+
+  /** Begins to connect. */
+  start(): void {
+    this.#isStarted = true;
+    for (const link of this.#parts.links.values()) link.start();
+  }
+
+  /** Nodes were added or removed: there are links to those that there are, and to nobody else. */
+  bringLinks(): void {
+    const { options, links, plane, isOut } = this.#parts;
+    if (isOut()) return;
+    const known = new Map(plane().nodes.map((peer) => [peer.id, peer]));
+    for (const link of [...links.values()]) {
+      const peer = known.get(link.id);
+      if (peer === undefined) this.#removeLink(link);
+      else link.setAddress(peer);
+    }
+    for (const peer of known.values()) {
+      if (peer.id === options.nodeId || links.has(peer.id)) continue;
+      const link = this.#createLink(peer);
+      links.set(peer.id, link);
+      if (this.#isStarted) link.start();
+    }
+  }
+
+  /** @throws VarveError WRONG_NODE, DISK_FAILED: this node is not to connect */
+  admit(handshake: Handshake): void {
+    const { options, links, plane, diskFailure } = this.#parts;
+    const { nodeId } = options;
+    if (handshake.nodeId === nodeId) {
+      throw new VarveError(
+        'WRONG_NODE',
+        `node ${nodeId} received a connection from a node with the same id. Check the node ids`,
+      );
+    }
+    if (!links.has(handshake.nodeId)) {
+      const known = Array.from(plane().nodes, ({ id }) => id).join(', ');
+      const advice = `add it with "varve node add ${handshake.nodeId}@host:port"`;
+      throw new VarveError(
+        'WRONG_NODE',
+        `node ${handshake.nodeId} is not a member of this cluster (${known}): ${advice}`,
+      );
+    }
+    const failure = diskFailure();
+    if (failure !== undefined) throw failure;
+    this.#refuseRetired(handshake);
+    this.#refuseTwin(handshake);
+  }
+
+  #refuseRetired({ nodeId, directoryId }: Identity): void {
+    if (!this.#parts.plane().controller.state.isRetired(directoryId)) return;
+    throw new VarveError(
+      'WRONG_NODE',
+      `the cluster was recovered without this data directory of node ${nodeId}: stop that node, and start it with an empty directory`,
+    );
+  }
+
+  /** Two processes with copies of one data directory would speak for one voter. One that was killed is not connected any more. */
+  #refuseTwin({ nodeId, incarnation }: Handshake): void {
+    const link = this.#parts.links.get(nodeId)!;
+    if (!link.isUp('control') || link.peer!.incarnation === incarnation) return;
+    const message = `another process with node id ${nodeId} is already connected. Was its data directory copied?`;
+    if (incarnation !== this.#refusedTwin) this.#parts.event('warn', 'twin-refused', { peer: nodeId, message });
+    this.#refusedTwin = incarnation;
+    throw new VarveError('WRONG_NODE', message);
+  }
+
+  /** What the end of its connections would have said is said here: a closed link says nothing. */
+  #removeLink(link: PeerLink): void {
+    const { links, partitions, clock, balance, founding } = this.#parts;
+    links.delete(link.id);
+    link.close();
+    clock.disconnected(link.id);
+    balance.peerDown(link.id);
+    founding().peerLost(link.id);
+    for (const replica of partitions.replicas) replica.peerUnreachable(link.id);
+    this.#parts.onLinks();
+  }
+
+  #createLink(peer: PeerOptions): PeerLink {
+    const { options, self, connection, environment, transport, partitions, founding, event } = this.#parts;
+    return new PeerLink({
+      peer,
+      configured: options.peers.find(({ id }) => id === peer.id),
+      self,
+      connection,
+      environment,
+      transport,
+      checkPeer: (identity) => this.#refuseRetired(identity),
+      silenceMs: 2 * options.electionMs,
+      onFrame: (link, frame, from) => this.#onFrame(link, frame, from),
+      onUp: (link, channel) => this.#onUp(link, channel),
+      onDown: (link, channel, error) => this.#onDown(link, channel, error),
+      onRefused: (link, { code, message }) => {
+        event('warn', 'peer-refused', { peer: link.id, address: link.address, code, message });
+      },
+      onNewIncarnation: (link) => {
+        founding().peerLost(link.id);
+        for (const replica of partitions.replicas) replica.peerReset(link.peer!);
+      },
+    });
+  }
+
+  #onUp(link: PeerLink, channel: PeerChannel): void {
+    const { partitions, clock, balance, care, founding, plane, event } = this.#parts;
+    event('info', 'peer-up', { peer: link.id, channel });
+    plane().peerUp(link, channel);
+    if (channel === 'control') {
+      clock.connected(link);
+      this.#parts.onLinks();
+      link.sendFounding(packMembers(founding().members ?? []));
+      return;
+    }
+    for (const replica of partitions.replicas) replica.peerReset(link.peer!);
+    care.peerUp();
+    balance.peerUp(link.id);
+  }
+
+  #onDown(link: PeerLink, channel: PeerChannel, error: VarveError): void {
+    const { partitions, clock, balance, founding, event } = this.#parts;
+    event('warn', 'peer-down', { peer: link.id, channel, code: error.code, message: error.message });
+    if (channel === 'data') {
+      balance.peerDown(link.id);
+      for (const replica of partitions.replicas) replica.peerUnreachable(link.id);
+      return;
+    }
+    clock.disconnected(link.id);
+    founding().peerLost(link.id);
+    this.#parts.onLinks();
+  }
+
+  /** Messages of many groups. What is wrong with one of them is that group's matter, the rest goes on. */
+  #onFrame(link: PeerLink, frame: Frame, connection: Connection): void {
+    const { partitions, clock, care, founding, plane, isOut } = this.#parts;
+    if (frame.type === FrameType.Founding) {
+      founding().peerSaid(link.peer!, unpackMembers(unpackHeader(frame.header)));
+      return;
+    }
+    if (frame.type === FrameType.Heartbeat) {
+      clock.onHeartbeat(link, heartbeatHeader(frame.header));
+      return;
+    }
+    if (care.onFrame(link, frame, connection) || plane().onFrame(link, frame, connection)) return;
+    if (frame.type !== FrameType.Raft) {
+      throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a peer`);
+    }
+    if (isOut()) return;
+    for (const { topicId, partition, packed, body } of raftEntries(frame)) {
+      const replica = partitions.find(topicId, partition);
+      if (replica !== undefined) this.#step(link, replica, packed, body);
+      else if (isFromLeader(packed)) plane().invited(topicId, partition);
+    }
+  }
+
+  #step(link: PeerLink, replica: Replica, packed: unknown, body: Buffer): void {
+    let message: Message;
+    try {
+      message = unpackMessage(packed, link.peer!, this.#self, body);
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      const { care, event } = this.#parts;
+      event('warn', 'bad-message', { peer: link.id, partition: replica.name, message: error.message });
+      const start = error.code === 'CORRUPT_BATCH' ? appendStart(packed) : undefined;
+      if (start !== undefined) care.reportBad(link, replica, start);
+      return;
+    }
+    replica.step(message);
+  }
+
+  get #self(): Sender {
+    const { nodeId, directoryId, incarnation } = this.#parts.self;
+    return { id: nodeId, directory: directoryId, incarnation };
+  }
+}

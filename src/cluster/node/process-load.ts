@@ -1,0 +1,61 @@
+/** What the process of a node costs: memory, CPU time, how late its event loop is, and how long garbage collections stopped it. */
+import {
+  type IntervalHistogram,
+  monitorEventLoopDelay,
+  type PerformanceEntry,
+  PerformanceObserver,
+} from 'node:perf_hooks';
+import type { NodeStatus } from '../status.js';
+
+/** How often the event loop's lateness is probed. Each probe wakes a process that may have nothing else to do. */
+export const PROBE_MS = 50;
+
+export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'garbageCollection'>;
+
+export class ProcessLoad {
+  readonly #loopDelay: IntervalHistogram = monitorEventLoopDelay({ resolution: PROBE_MS });
+  readonly #collections = new PerformanceObserver((list) => this.#count(list.getEntries()));
+  #collectionCount = 0;
+  #collectionMs = 0;
+
+  start(): void {
+    this.#loopDelay.enable();
+    this.#collections.observe({ entryTypes: ['gc'] });
+  }
+
+  stop(): void {
+    this.#loopDelay.disable();
+    this.#collections.disconnect();
+  }
+
+  /** The event loop's figures are since the last call. */
+  take(): LoadFigures {
+    const { heapUsed, external, rss } = process.memoryUsage();
+    const { user, system } = process.cpuUsage();
+    const delay = this.#loopDelay;
+    const eventLoopDelay = {
+      meanMs: lateness(delay.mean),
+      p99Ms: lateness(delay.percentile(99)),
+      maxMs: lateness(delay.max),
+    };
+    delay.reset();
+    this.#count(this.#collections.takeRecords());
+    return {
+      pid: process.pid,
+      memory: { rss, heapUsed, external },
+      cpu: { userMs: user / 1000, systemMs: system / 1000 },
+      eventLoopDelay,
+      garbageCollection: { count: this.#collectionCount, totalMs: this.#collectionMs },
+    };
+  }
+
+  #count(collections: readonly PerformanceEntry[]): void {
+    this.#collectionCount += collections.length;
+    for (const { duration } of collections) this.#collectionMs += duration;
+  }
+}
+
+/** In milliseconds. The histogram holds the time between two probes, the period included. NaN: none yet. */
+export function lateness(nanoseconds: number): number {
+  return Number.isFinite(nanoseconds) ? Math.max(0, nanoseconds / 1e6 - PROBE_MS) : 0;
+}

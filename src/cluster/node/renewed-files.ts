@@ -1,0 +1,51 @@
+/**
+ * Settings in files that may change while a node runs. What is in them replaces what was there before, or changes nothing when
+ * it cannot be right; an event says which, once.
+ */
+import { VarveError } from '../../errors.js';
+import type { NodeEvent } from '../node-options.js';
+
+export interface RenewedFilesOptions<T> {
+  /** Begins the names of the events: `<name>-renewed`, `<name>-refused`. */
+  readonly name: string;
+  /** @param known what is in use; @throws VarveError when what is in the files cannot be */
+  readonly read: (known?: T) => T;
+  readonly isSame: (a: T, b: T) => boolean;
+  readonly onRenewed?: (value: T) => void;
+  readonly onEvent: (event: NodeEvent) => void;
+}
+
+export class RenewedFiles<T> {
+  readonly #options: RenewedFilesOptions<T>;
+  #value: T;
+  /** What was last said to be wrong. */
+  #refused = '';
+
+  /** @throws what `read` throws */
+  constructor(options: RenewedFilesOptions<T>) {
+    this.#options = options;
+    this.#value = options.read();
+  }
+
+  get value(): T {
+    return this.#value;
+  }
+
+  renew(): void {
+    const { name, read, isSame, onRenewed, onEvent } = this.#options;
+    try {
+      const value = read(this.#value);
+      this.#refused = '';
+      if (isSame(value, this.#value)) return;
+      onRenewed?.(value);
+      this.#value = value;
+      onEvent({ level: 'info', event: `${name}-renewed`, details: {} });
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      if (error.message === this.#refused) return;
+      this.#refused = error.message;
+      const message = `${error.message}. The previous version stays in use`;
+      onEvent({ level: 'warn', event: `${name}-refused`, details: { message } });
+    }
+  }
+}

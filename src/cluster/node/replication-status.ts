@@ -1,0 +1,63 @@
+/** Counts the partitions of the whole cluster that are offline or would not survive the loss of a node, as this node knows them. */
+import { isMember } from '../../raft/membership.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { staticTopicId } from '../control/topic-id.js';
+import { INTERNAL_LOGS, isInternalTopic } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { ReplicationStatus } from '../status.js';
+
+export function replicationStatus(plane: ControlPlane, replicas: Partitions, clusterId: string): ReplicationStatus {
+  const internal = INTERNAL_LOGS.map(({ name }) => ({ name, topicId: staticTopicId(clusterId, name), partitions: 1 }));
+  const status = {
+    offline: 0,
+    singleReplica: 0,
+    lackingReplicas: 0,
+    internalLogs: [] as ReplicationStatus['internalLogs'][number][],
+  };
+  const connected = plane.nodes.filter(({ id }) => plane.isUp(id)).length;
+  for (const { name: topic, topicId, partitions } of [...internal, ...plane.topics.values()]) {
+    for (let partition = 0; partition < partitions; partition++) {
+      const state = plane.stateOf(topic, topicId, partition);
+      const replica = replicas.find(topicId, partition);
+      const own = replica?.membership.configuration;
+      // Only members know which replicas are still learners. While voters change, the old ones are needed too.
+      const isKnown = own !== undefined && isMember(own, replica!.host.self) && !plane.isElsewhere(replica!);
+      const voters = isKnown
+        ? (own.outgoing.length > 0 ? own.outgoing : own.voters).map(({ id }) => id)
+        : state.replicas;
+      const log = { topic, topicId, partition };
+      if (state.leader === 0) status.offline++;
+      if (voters.length === 1) status.singleReplica++;
+      if (voters.length > 0 && voters.length < plane.growth.expectationOf(log).replicas) status.lackingReplicas++;
+      if (!isInternalTopic(topic)) continue;
+      const { replicas: possible, isAutomatic } = plane.growth.expectationOf(log, connected);
+      status.internalLogs.push({
+        topic,
+        voters,
+        isGrowing: isAutomatic && voters.length > 0 && voters.length < possible,
+      });
+    }
+  }
+  return status;
+}
+
+/** What an operator should know, a sentence each. A cluster of one node has single replicas by design. */
+export function replicationWarnings(status: ReplicationStatus, nodes: number): string[] {
+  const { offline, singleReplica, lackingReplicas, internalLogs } = status;
+  const list = 'see "varve partition list --unhealthy"';
+  const alone = nodes > 1 ? internalLogs.filter(({ voters }) => voters.length === 1) : [];
+  const single = nodes > 1 ? singleReplica - alone.length : 0;
+  const warnings: [boolean, string][] = [
+    [offline > 0, `partitions of the cluster without a leader: ${offline}; ${list}`],
+    ...alone.map(({ topic, voters }): [boolean, string] => [
+      true,
+      `the internal log ${topic} has one voter: the cluster depends on node ${voters[0]}`,
+    ]),
+    [
+      single > 0,
+      `partitions with one replica, which are lost with their node: ${single}; see "varve cluster replicate"`,
+    ],
+    [lackingReplicas > 0, `partitions with fewer replicas than they should have: ${lackingReplicas}; ${list}`],
+  ];
+  return warnings.filter(([holds]) => holds).map(([, warning]) => warning);
+}

@@ -1,0 +1,97 @@
+/** The topic settings that concern a replicated partition and not its log. Changing them reopens nothing. */
+import { VarveError } from '../errors.js';
+import type { LogOptions } from '../log/options.js';
+import { resolveLogOptions } from '../log/resolved-options.js';
+import { checkMachineSettings } from '../machine/machine-log.js';
+import { shown } from '../shown.js';
+
+export const OFFSET_MODES = ['sparse', 'dense'] as const;
+export const UNCLEAN_RECOVERY_MODES = ['never', 'longest-log'] as const;
+export const MAX_REPLICAS = 100;
+
+/** Settings of a topic besides those of its logs. All need feature level 4. */
+export interface PartitionSettings {
+  /**
+   * 'dense': Raft's control batches take no offsets, so the first record has offset 0 and lag reaches 0. 'sparse' (the default,
+   * except in `node.cluster.createTopic`): they do. An existing topic can become dense, and keeps all its offsets; it cannot go back.
+   */
+  readonly offsets?: (typeof OFFSET_MODES)[number];
+  /**
+   * With acks 'all', an append is refused (NOT_ENOUGH_NODES) while fewer replicas are in sync, and is acknowledged only when this
+   * many have it. A majority is always required. Capped at the number of voters; ignored by state machines. Default 1.
+   */
+  readonly minInSyncReplicas?: number;
+  /**
+   * The replication factor to grow to: the cluster adds replicas as nodes join, and never removes any. A topic that is created
+   * without `replicas` starts with as many of them as there are nodes. Default: none.
+   */
+  readonly targetReplicas?: number;
+  /**
+   * 'longest-log': as `NodeOptions.uncleanRecovery`, for this topic alone. **It can lose acknowledged records.** 'never' (the default)
+   * leaves the decision to the node's option.
+   */
+  readonly uncleanRecovery?: (typeof UNCLEAN_RECOVERY_MODES)[number];
+  /**
+   * Every replica runs a state machine of this kind, from `NodeOptions.machines`: docs/MACHINES.md. It cannot be changed, and excludes
+   * retention and compaction. Default: none.
+   */
+  readonly machine?: string;
+}
+
+export const DEFAULT_PARTITION_SETTINGS = {
+  offsets: 'sparse',
+  minInSyncReplicas: 1,
+  uncleanRecovery: 'never',
+} as const;
+
+export const PARTITION_SETTING_NAMES: readonly string[] = [
+  'offsets',
+  'minInSyncReplicas',
+  'targetReplicas',
+  'uncleanRecovery',
+  'machine',
+];
+
+/** Separates a topic's settings; those that are null or undefined are left out. */
+export function splitSettings<T extends object>(
+  settings: T,
+): { readonly log: Omit<T, keyof PartitionSettings>; readonly partition: PartitionSettings } {
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined && value !== null);
+  const pick = (isOurs: boolean): object =>
+    Object.fromEntries(given.filter(([name]) => PARTITION_SETTING_NAMES.includes(name) === isOurs));
+  return { log: pick(false) as T, partition: pick(true) };
+}
+
+/** @throws VarveError INVALID_ARGUMENT */
+export function checkMachineKind(kind: unknown): void {
+  if (typeof kind === 'string' && /^[a-zA-Z][\w.-]{0,63}$/.test(kind)) return;
+  throw new VarveError(
+    'INVALID_ARGUMENT',
+    `invalid machine kind ${shown(kind)}: expected a letter, then up to 63 letters, digits, ".", "_" and "-"`,
+  );
+}
+
+/** @param log the topic's other settings; @throws VarveError INVALID_ARGUMENT */
+export function checkPartitionSettings(settings: PartitionSettings, log: Partial<LogOptions>): void {
+  if (settings.machine !== undefined) {
+    checkMachineKind(settings.machine);
+    checkMachineSettings('this topic', resolveLogOptions(log));
+  }
+  const { offsets = 'sparse', minInSyncReplicas = 1, targetReplicas = 1, uncleanRecovery = 'never' } = settings;
+  if (!UNCLEAN_RECOVERY_MODES.includes(uncleanRecovery)) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid uncleanRecovery ${shown(uncleanRecovery)}: expected 'never' or 'longest-log'`,
+    );
+  }
+  if (!OFFSET_MODES.includes(offsets)) {
+    throw new VarveError('INVALID_ARGUMENT', `invalid offsets ${shown(offsets)}: expected 'sparse' or 'dense'`);
+  }
+  for (const [name, count] of Object.entries({ minInSyncReplicas, targetReplicas })) {
+    if (Number.isInteger(count) && count >= 1 && count <= MAX_REPLICAS) continue;
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid ${name} ${shown(count)}: expected an integer from 1 to ${MAX_REPLICAS}`,
+    );
+  }
+}

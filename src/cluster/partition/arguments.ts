@@ -1,0 +1,79 @@
+/** Checks the arguments of the broker API and fills in their defaults. Every refusal is INVALID_ARGUMENT. */
+import { VarveError } from '../../errors.js';
+import type { Isolation } from '../../log/log.js';
+import { checkOptionNames } from '../../option-names.js';
+import { asBuffer } from '../../record/bytes.js';
+import { shown } from '../../shown.js';
+import type { ReadRequest } from './replica-reads.js';
+import type { AppendOptions, EndTransactionOptions, ReadLimits, WaitOptions } from './types.js';
+
+export const DEFAULT_TIMEOUT_MS = 30_000;
+const DEFAULT_MAX_BYTES = 1024 * 1024;
+/** Longer timers fire at once. */
+const MAX_MS = 0x7fff_ffff;
+
+export const LIMIT_NAMES = ['maxBytes', 'isolation'];
+export const WAIT_NAMES = ['minBytes', 'maxWaitMs'];
+export const READ_NAMES = [...LIMIT_NAMES, ...WAIT_NAMES];
+const APPEND_NAMES = ['acks', 'timeoutMs'];
+const MARKER_NAMES = ['producerId', 'producerEpoch', 'coordinatorEpoch', 'result', 'timeoutMs'];
+
+export function integer(name: string, value: unknown, min: number, max = Number.MAX_SAFE_INTEGER): number {
+  if (Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max) return value as number;
+  throw invalid(
+    name,
+    value,
+    `an integer ${max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`}`,
+  );
+}
+
+export function timeoutOf({ timeoutMs = DEFAULT_TIMEOUT_MS }: { readonly timeoutMs?: number }): number {
+  return integer('timeoutMs', timeoutMs, 1, MAX_MS);
+}
+
+export function isolationOf(isolation: Isolation = 'read_uncommitted'): Isolation {
+  if (isolation === 'read_uncommitted' || isolation === 'read_committed') return isolation;
+  throw invalid('isolation', isolation, "'read_uncommitted' or 'read_committed'");
+}
+
+/** @returns acks as on the wire */
+export function appendArguments(
+  batches: Uint8Array,
+  options: AppendOptions,
+): { readonly bytes: Buffer; readonly acks: 0 | 1 | -1; readonly timeoutMs: number } {
+  checkOptionNames(options, APPEND_NAMES);
+  const { acks = 'all' } = options;
+  if (!(batches instanceof Uint8Array)) throw invalid('batches', batches, 'a Uint8Array of whole record batches');
+  if (acks !== 0 && acks !== 1 && acks !== 'all') throw invalid('acks', acks, "0, 1 or 'all'");
+  return { bytes: asBuffer(batches), acks: acks === 'all' ? -1 : acks, timeoutMs: timeoutOf(options) };
+}
+
+/** @returns its timeout */
+export function checkMarker(marker: EndTransactionOptions): number {
+  checkOptionNames(marker, MARKER_NAMES);
+  integer('producerId', marker.producerId, 0);
+  integer('producerEpoch', marker.producerEpoch, 0, 0x7fff);
+  integer('coordinatorEpoch', marker.coordinatorEpoch, 0, 0x7fff_ffff);
+  if (marker.result !== 'commit' && marker.result !== 'abort')
+    throw invalid('result', marker.result, "'commit' or 'abort'");
+  return timeoutOf(marker);
+}
+
+/** A negative offset is out of range, not invalid. */
+export function readRequest(offset: number, { maxBytes = DEFAULT_MAX_BYTES, isolation }: ReadLimits): ReadRequest {
+  if (!Number.isSafeInteger(offset)) throw invalid('offset', offset, 'an integer');
+  return { offset, maxBytes: integer('maxBytes', maxBytes, 0), isolation: isolationOf(isolation) };
+}
+
+export function waitOptions({ minBytes = 1, maxWaitMs = 0 }: WaitOptions): Required<WaitOptions> {
+  return { minBytes: integer('minBytes', minBytes, 0), maxWaitMs: integer('maxWaitMs', maxWaitMs, 0, MAX_MS) };
+}
+
+export function checkLookup(at: 'start' | 'end' | number): void {
+  if (at === 'start' || at === 'end' || (Number.isSafeInteger(at) && at >= 0)) return;
+  throw invalid('timestamp', at, "milliseconds since 1970, 'start' or 'end'");
+}
+
+function invalid(name: string, value: unknown, expected: string): VarveError {
+  return new VarveError('INVALID_ARGUMENT', `invalid ${name} ${shown(value)}: expected ${expected}`);
+}

@@ -1,0 +1,142 @@
+/** The cluster's metadata as one node knows it: what a broker needs to answer a metadata request. */
+import { DEFAULT_PARTITION_SETTINGS } from '../partition-settings.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import type { KnownTopic } from '../control/known-topics.js';
+import type { PartitionState } from '../control/metadata.js';
+import type { Address, ResolvedNodeOptions, TopicOptions } from '../node-options.js';
+import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
+
+/** A node of the cluster. */
+export interface NodeView {
+  readonly id: number;
+  /** Empty: not known. */
+  readonly rack: string;
+  /** It is this node, or connected to it. */
+  readonly isUp: boolean;
+  /** Where its clients connect, by listener name. */
+  readonly advertised: Readonly<Record<string, Address>>;
+}
+
+/** A topic at one moment. A change makes a new object, so it can be the key of a cache. */
+export interface TopicView {
+  readonly name: string;
+  /** 32 hex digits. */
+  readonly topicId: string;
+  /** With the defaults filled in. */
+  readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | 'machine'>> & Pick<TopicOptions, 'machine'>;
+  /** Stored for brokers; they mean nothing to Varve. */
+  readonly properties: Readonly<Record<string, string>>;
+  readonly partitions: readonly PartitionState[];
+}
+
+/** A replica move that `node.cluster.reassign` has started. */
+export interface Reassignment {
+  readonly topic: string;
+  readonly index: number;
+  /** The replicas before it began. */
+  readonly from: readonly number[];
+  /** The replicas when it has ended. The same as `from` while a cancelled one is being undone. */
+  readonly to: readonly number[];
+}
+
+/** Always shows the latest state that this node has. That may be a moment old: `node.cluster.sync()` catches up. */
+export interface ClusterView {
+  readonly clusterId: string;
+  /** This node. */
+  readonly nodeId: number;
+  /** The node that leads the controller's log; 0: none. */
+  readonly controller: number;
+  /** False until this node has caught up once after its start. Until then, a topic that is missing may exist. */
+  readonly isCurrent: boolean;
+  /** Ordered by id. */
+  readonly nodes: readonly NodeView[];
+  /** Without the cluster's internal logs. */
+  readonly topics: readonly TopicView[];
+  /** Those in progress. */
+  readonly reassignments: readonly Reassignment[];
+  /** The topic of this name, if it exists. */
+  topic(name: string): TopicView | undefined;
+  /** The topic with this id, if it exists. */
+  topicById(topicId: string): TopicView | undefined;
+}
+
+export class LiveClusterView implements ClusterView {
+  readonly clusterId: string;
+  readonly nodeId: number;
+  readonly #plane: ControlPlane;
+  /** By the topic as the node knows it, which is replaced when that changes. */
+  #topics = new WeakMap<KnownTopic, TopicView>();
+
+  constructor({ clusterId, nodeId }: Pick<ResolvedNodeOptions, 'clusterId' | 'nodeId'>, plane: ControlPlane) {
+    this.clusterId = clusterId;
+    this.nodeId = nodeId;
+    this.#plane = plane;
+  }
+
+  get controller(): number {
+    return this.#plane.controller.replica.leader;
+  }
+
+  get isCurrent(): boolean {
+    return this.#plane.controller.wasCurrent;
+  }
+
+  get nodes(): readonly NodeView[] {
+    const plane = this.#plane;
+    const racks = new Map(plane.controller.state.nodes.map(({ id, rack }) => [id, rack]));
+    return plane.nodes.map((node) => {
+      const { id } = node;
+      return { id, rack: racks.get(id) ?? '', isUp: plane.isUp(id), advertised: plane.addresses.listenersOf(node) };
+    });
+  }
+
+  get topics(): readonly TopicView[] {
+    return Array.from(this.#plane.topics.values(), (topic) => this.#viewOf(topic));
+  }
+
+  get reassignments(): readonly Reassignment[] {
+    const { state } = this.#plane.controller;
+    return state.reassignments.map(({ topicId, partition, from, to }) => {
+      return { topic: state.topicOf(topicId)!.name, index: partition, from, to };
+    });
+  }
+
+  topic(name: string): TopicView | undefined {
+    const topic = this.#plane.topics.get(name);
+    return topic && this.#viewOf(topic);
+  }
+
+  topicById(topicId: string): TopicView | undefined {
+    const topic = this.#plane.topicOf(topicId);
+    return topic && this.#viewOf(topic);
+  }
+
+  /** @param topicId of the topic whose leaders or replicas have changed; undefined: of any */
+  invalidate(topicId: string | undefined): void {
+    if (topicId === undefined) this.#topics = new WeakMap();
+    const topic = topicId === undefined ? undefined : this.#plane.topicOf(topicId);
+    if (topic !== undefined) this.#topics.delete(topic);
+  }
+
+  #viewOf(topic: KnownTopic): TopicView {
+    let view = this.#topics.get(topic);
+    if (view === undefined) {
+      const { name, topicId, log, partitionSettings, properties } = topic;
+      view = {
+        name,
+        topicId,
+        settings: {
+          ...DEFAULT_LOG_OPTIONS,
+          ...DEFAULT_PARTITION_SETTINGS,
+          targetReplicas: 1,
+          ...log,
+          ...partitionSettings,
+        },
+        properties,
+        partitions: Array.from({ length: topic.partitions }, (_, index) => this.#plane.stateOf(name, topicId, index)),
+      };
+      this.#topics.set(topic, view);
+    }
+    return view;
+  }
+}

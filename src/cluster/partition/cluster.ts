@@ -1,0 +1,351 @@
+/**
+ * `node.cluster`: metadata and administration for code in the node's process. It acts with the node's rights, over the
+ * connections that nodes have among themselves, so it needs no address and no credentials.
+ */
+import { setMaxListeners } from 'node:events';
+import type { ControllerCommand } from '../../controller/controller-state.js';
+import { type Environment, sleep } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { checkOptionNames } from '../../option-names.js';
+import type { Member } from '../../raft/types.js';
+import { type AssignReplicasReplyHeader, FrameType } from '../../rpc/protocol.js';
+import { shown } from '../../shown.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { checkOwnCommand, checkReplicas } from '../control/controller-commands.js';
+import { unknownTopic } from '../control/known-topics.js';
+import { whenOpened } from '../control/opened-replicas.js';
+import type { ResolvedNodeOptions } from '../node-options.js';
+import { Watchers } from '../replica/watchers.js';
+import { alterCommand, type CreateTopicOptions, createCommand, type TopicChanges } from '../topic-commands.js';
+import { packMembers } from '../wire/founding.js';
+import { integer, timeoutOf } from './arguments.js';
+import { type ClusterView, LiveClusterView } from './cluster-view.js';
+import { FetchSession } from './fetch-session.js';
+import { ForwardedPartition } from './forwarded-partition.js';
+import { Forwarder, type ForwarderHost } from './forwarder.js';
+import { LocalPartition, type PartitionHost } from './local-partition.js';
+import { allowLongestLog } from './unclean-election.js';
+
+/** For calls of `node.cluster` that are retried through elections. */
+export interface RetryOptions {
+  /** After this long the call fails with TIMEOUT, and may still take effect. Default 30,000 ms. */
+  readonly timeoutMs?: number;
+}
+
+export interface ClusterParts
+  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'closing'>,
+    Omit<ForwarderHost, 'nodes'> {
+  readonly options: ResolvedNodeOptions;
+  readonly plane: ControlPlane;
+}
+
+/** Everything that is retried here changes nothing the second time. */
+const RETRIED: ReadonlySet<string> = new Set([
+  'NOT_LEADER',
+  'CONNECTION_LOST',
+  'OUTCOME_UNKNOWN',
+  'TIMEOUT',
+  'OVERLOADED',
+]);
+const PAUSE_MIN_MS = 5;
+const PAUSE_MAX_MS = 250;
+/** A node that was just started connects within this time. */
+const ABSENT_MAX_MS = 10_000;
+
+/** The cluster that a node belongs to: docs/BROKERS.md. Its promises reject with CLOSED when the node stops. */
+export class Cluster {
+  readonly #environment: Environment;
+  readonly #plane: ControlPlane;
+  readonly #self: Member;
+  readonly #host: PartitionHost;
+  readonly #view: LiveClusterView;
+  readonly #forwarder: Forwarder;
+  readonly #watchers = new Watchers();
+  /** By the watchers of a partition, which live as long as its topic. */
+  readonly #local = new WeakMap<Watchers, LocalPartition>();
+  readonly #forwarded = new WeakMap<LocalPartition, ForwardedPartition>();
+  readonly #closing = new AbortController();
+
+  /** @internal */
+  constructor(parts: ClusterParts) {
+    const { plane } = parts;
+    this.#environment = parts.environment;
+    this.#plane = plane;
+    this.#self = { id: parts.identity.nodeId, directory: parts.identity.directoryId };
+    this.#host = {
+      ...parts,
+      closing: this.#closing.signal,
+      stateOf: (topic, topicId, index) => plane.stateOf(topic, topicId, index),
+      isDeleted: (topicId) => plane.controller.state.isDeleted(topicId),
+    };
+    this.#view = new LiveClusterView(parts.options, plane);
+    this.#forwarder = new Forwarder({ ...parts, nodes: () => plane.nodes });
+    // One for each call that is waiting to retry.
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  /** Nodes, topics, leaders and in-sync replicas. */
+  get view(): ClusterView {
+    return this.#view;
+  }
+
+  /**
+   * Calls back after `view` has changed. One call may cover several changes, or none.
+   * @returns a function that ends the watch
+   */
+  watch(onChange: () => void): () => void {
+    return this.#watchers.addDeferred(onChange);
+  }
+
+  /** Resolves when `view` shows every change of topics and nodes that any node completed before this call. @throws VarveError TIMEOUT */
+  sync(options: RetryOptions = {}): Promise<void> {
+    return this.#retry('the controller', options, () => this.#plane.controller.queryTopics(() => {}));
+  }
+
+  /** An id that no other producer of this cluster gets. @throws VarveError TIMEOUT */
+  newProducerId(options: RetryOptions = {}): Promise<number> {
+    return this.#retry('a producer id', options, () => this.#plane.producerIds.take());
+  }
+
+  /** A long poll over many partitions. */
+  fetchSession<Key = unknown>(): FetchSession<Key> {
+    return new FetchSession(this.#environment);
+  }
+
+  /**
+   * Creates a topic, with dense offsets unless `offsets` says otherwise. Resolves when `view` shows it; its partitions have
+   * leaders a moment later.
+   * @returns the topic id
+   * @throws VarveError TOPIC_EXISTS, INVALID_TOPIC, INVALID_ARGUMENT, NOT_ENOUGH_NODES, UNSUPPORTED_VERSION, TIMEOUT
+   */
+  async createTopic(name: string, topic: CreateTopicOptions = {}, options: RetryOptions = {}): Promise<string> {
+    const topicId = this.#environment.randomBytes(16).toString('hex');
+    await this.#submit(options, async () =>
+      createCommand(name, topicId, { ...topic, offsets: topic.offsets ?? 'dense' }),
+    );
+    return topicId;
+  }
+
+  /** Changes settings and properties; null removes one. @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT */
+  alterTopic(name: string, changes: TopicChanges, options: RetryOptions = {}): Promise<void> {
+    return this.#submit(options, async () => alterCommand(await this.#idOf(name, options), changes));
+  }
+
+  /**
+   * Adds partitions to a topic.
+   * @param partitions how many the topic is to have in all
+   * @param options `assignments`: as in `CreateTopicOptions`, for the new partitions
+   * @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, NOT_ENOUGH_NODES, TIMEOUT
+   */
+  addPartitions(
+    name: string,
+    partitions: number,
+    { assignments, ...options }: RetryOptions & Pick<CreateTopicOptions, 'assignments'> = {},
+  ): Promise<void> {
+    return this.#submit(options, async () => ({
+      type: 'add-partitions',
+      topicId: await this.#idOf(name, options),
+      partitions,
+      ...(assignments !== undefined && { assignments }),
+    }));
+  }
+
+  /** Deletes a topic and its records. @throws VarveError UNKNOWN_TOPIC, TIMEOUT */
+  deleteTopic(name: string, options: RetryOptions = {}): Promise<void> {
+    return this.#submit(options, async () => ({ type: 'delete-topic', topicId: await this.#idOf(name, options) }));
+  }
+
+  /**
+   * Makes another voter the leader of a partition. Resolves when `view` shows that.
+   * @throws VarveError INVALID_ARGUMENT if the node is not a voter; CHANGE_FAILED, UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT
+   */
+  async transferLeadership(topic: string, index: number, node: number, options: RetryOptions = {}): Promise<void> {
+    integer('node', node, 1);
+    const local = this.localPartition(topic, index);
+    const partition = this.forwardedPartition(local);
+    await this.#retry(local.name, options, async () => {
+      if (partition.leader === node) return;
+      if (partition.isRemote) await partition.request(FrameType.TransferLeadership, [topic, index, node]);
+      else await local.replica.transferLeadership(node);
+      if (partition.leader !== node) throw new VarveError('NOT_LEADER', `node ${node} does not lead yet`);
+    });
+  }
+
+  /**
+   * Makes these nodes the replicas of a partition. New ones copy the log first, so this takes as long as that does; `timeoutMs`
+   * limits only the wait for a leader. If it fails or is aborted, call it again to continue, or with the old replicas to go back.
+   * @throws VarveError INVALID_ARGUMENT, CHANGE_FAILED, UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT; the signal's reason
+   */
+  async moveReplicas(
+    topic: string,
+    index: number,
+    nodes: readonly number[],
+    { signal, ...options }: RetryOptions & { readonly signal?: AbortSignal } = {},
+  ): Promise<void> {
+    if (!Array.isArray(nodes))
+      throw new VarveError('INVALID_ARGUMENT', `invalid nodes ${shown(nodes)}: expected an array of node ids`);
+    const local = this.localPartition(topic, index);
+    const partition = this.forwardedPartition(local);
+    const step = async (): Promise<AssignReplicasReplyHeader> => {
+      const members = await this.#plane.controller.query(() => nodes.map((node) => this.#memberOf(node)));
+      if (!partition.isRemote) return this.#plane.growth.assign(local.replica, members, 0);
+      const { header } = await partition.request(FrameType.AssignReplicas, [topic, index, packMembers(members)]);
+      return header as AssignReplicasReplyHeader;
+    };
+    let movedAt = this.#environment.monotonic();
+    for (let attempt = 0; ; attempt++) {
+      signal?.throwIfAborted();
+      const [isDone, obstacle] = await this.#retry(local.name, options, step);
+      if (isDone) return;
+      const now = this.#environment.monotonic();
+      if (obstacle === '') movedAt = now;
+      else if (now - movedAt > ABSENT_MAX_MS) throw new VarveError('CHANGE_FAILED', `${local.name}: ${obstacle}`);
+      await this.#pause(attempt);
+    }
+  }
+
+  /**
+   * Starts a replica move that the cluster finishes by itself, through restarts and elections. `view.reassignments` lists it until
+   * then. It waits for target nodes that are down. Needs feature level 4.
+   * @param nodes the new replicas, with the preferred leader first; null cancels the move in progress, if there is one
+   * @throws VarveError INVALID_ARGUMENT, UNKNOWN_TOPIC, UNKNOWN_PARTITION, UNSUPPORTED_VERSION, TIMEOUT
+   */
+  async reassign(
+    topic: string,
+    index: number,
+    nodes: readonly number[] | null,
+    options: RetryOptions = {},
+  ): Promise<void> {
+    if (nodes !== null) checkReplicas(nodes);
+    const topicId = await this.#idOf(topic, options);
+    this.#plane.topicIdOf(topic, integer('partition', index, 0));
+    for (const node of nodes ?? []) this.#memberOf(node);
+    const { replicas: from } = this.#plane.stateOf(topic, topicId, index);
+    const command = { type: 'reassign', topicId, partition: index, from, to: nodes } as const;
+    await this.#retry('the controller', options, () => this.#plane.controller.submit(command));
+    await this.sync(options);
+  }
+
+  /**
+   * Lets the longest log among the reachable voters lead a partition that has no leader, once. **This can lose acknowledged
+   * records**: see "Unclean recovery" in docs/OPERATIONS.md. Resolves when `view` shows a leader.
+   * @throws VarveError NOT_ENOUGH_NODES unless a majority of the voters is reachable; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT
+   */
+  async electUnclean(topic: string, index: number, options: RetryOptions = {}): Promise<void> {
+    const local = this.localPartition(topic, index);
+    await this.#retry(local.name, options, async () => {
+      if (local.leader !== 0) return;
+      const { replicas } = this.#plane.stateOf(topic, local.topicId, index);
+      await allowLongestLog(local, replicas, this.#self.id, this.#forwarder);
+      throw new VarveError('NOT_LEADER', 'no leader has been elected yet');
+    });
+  }
+
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION @internal */
+  localPartition(topic: string, index: number): LocalPartition {
+    const topicId = this.#plane.topicIdOf(topic, integer('partition', index, 0));
+    const watchers = this.#host.partitions.watchers.of(topicId, index);
+    let partition = this.#local.get(watchers);
+    if (partition === undefined) {
+      partition = new LocalPartition(this.#host, topic, topicId, index);
+      this.#local.set(watchers, partition);
+    }
+    return partition;
+  }
+
+  /** @internal */
+  forwardedPartition(local: LocalPartition): ForwardedPartition {
+    let partition = this.#forwarded.get(local);
+    if (partition === undefined) {
+      partition = new ForwardedPartition(local, this.#forwarder, this.#view.nodeId);
+      this.#forwarded.set(local, partition);
+    }
+    return partition;
+  }
+
+  /** @internal */
+  get forwarder(): Forwarder {
+    return this.#forwarder;
+  }
+
+  /** Aborted, with CLOSED, when the node stops. @internal */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Resolves when this node has opened its replicas of the partitions that a command created. @internal */
+  whenOpened(command: ControllerCommand): Promise<void> {
+    return whenOpened({ ...this.#host, self: this.#self, plane: this.#plane }, command);
+  }
+
+  /** A partition's leader or replicas have changed. @internal */
+  partitionChanged(topicId: string, index: number): void {
+    this.#view.invalidate(topicId);
+    this.#host.partitions.watchers.notify(topicId, index);
+    this.#watchers.notify();
+  }
+
+  /** Topics or nodes have changed in the controller's state. @internal */
+  stateChanged(): void {
+    this.#watchers.notify();
+  }
+
+  /** A connection to a peer has begun or ended, which may concern any partition. @internal */
+  linksChanged(): void {
+    this.#forwarder.dropDisconnected();
+    this.#view.invalidate(undefined);
+    this.#host.partitions.watchers.notifyAll();
+    this.#watchers.notify();
+  }
+
+  /** After the node's links were closed. @internal */
+  close(): void {
+    this.#closing.abort(new VarveError('CLOSED', 'this node is shutting down'));
+    this.linksChanged();
+  }
+
+  #memberOf(id: number): Member {
+    const node = this.#plane.controller.state.nodes.find((each) => each.id === id);
+    if (node === undefined) throw new VarveError('INVALID_ARGUMENT', `node ${shown(id)} is not in the cluster`);
+    return { id, directory: node.directory };
+  }
+
+  async #idOf(name: string, options: RetryOptions): Promise<string> {
+    await this.sync(options);
+    const topic = this.#plane.topics.get(name);
+    if (topic === undefined) throw unknownTopic(name);
+    return topic.topicId;
+  }
+
+  async #submit(options: RetryOptions, build: () => Promise<ControllerCommand>): Promise<void> {
+    const command = checkOwnCommand(await build());
+    await this.#retry('the controller', options, () => this.#plane.controller.submit(command));
+    await this.sync(options);
+    await this.whenOpened(command);
+  }
+
+  async #retry<T>(what: string, options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
+    checkOptionNames(options, ['timeoutMs']);
+    const timeoutMs = timeoutOf(options);
+    const deadline = this.#environment.monotonic() + timeoutMs;
+    for (let number = 0; ; number++) {
+      this.#closing.signal.throwIfAborted();
+      try {
+        return await attempt();
+      } catch (cause) {
+        // CLOSED may come from another node; if it is this one, the pause says so.
+        if (!(cause instanceof VarveError) || !(RETRIED.has(cause.code) || cause.code === 'CLOSED')) throw cause;
+        if (this.#environment.monotonic() >= deadline) {
+          throw new VarveError('TIMEOUT', `${what}: timed out after ${timeoutMs} ms; last error: ${cause.message}`, {
+            cause,
+          });
+        }
+      }
+      await this.#pause(number);
+    }
+  }
+
+  #pause(attempt: number): Promise<void> {
+    return sleep(this.#environment, Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** attempt), this.#closing.signal);
+  }
+}

@@ -1,0 +1,359 @@
+/**
+ * A `Partition` that is served by this node's replica (the contract is in types.ts). Every protocol reaches the logs through this
+ * class, so the rules that make an answer safe stand here once:
+ *
+ *   - A replica is found by topic id, so nothing meant for a deleted topic reaches a new one of the same name.
+ *   - A new leader answers reads only after its first commit: until then it does not know how far the log is committed.
+ *   - A leader may have been replaced without knowing it. An answer that a client takes as final (a sequence error, fencing, an
+ *     end offset, an offset beyond the end) is given only after a majority has confirmed the leadership.
+ *   - A leader whose disk is full hands the partition over.
+ *   - Raw offsets never leave it.
+ */
+import type { Environment } from '../../environment.js';
+import { type ErrorCode, VarveError } from '../../errors.js';
+import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
+import { checkOptionNames } from '../../option-names.js';
+import type { PartitionState } from '../control/metadata.js';
+import type { Partitions } from '../replica/partitions.js';
+import { ProduceRequest } from '../replica/produce-request.js';
+import type { Replica } from '../replica/replica.js';
+import { gapBefore } from '../replica/trailing-gap.js';
+import type { Watchers } from '../replica/watchers.js';
+import {
+  appendArguments,
+  checkLookup,
+  checkMarker,
+  integer,
+  isolationOf,
+  READ_NAMES,
+  readRequest,
+  waitOptions,
+} from './arguments.js';
+import { FetchSession, type FetchSource } from './fetch-session.js';
+import { availableBytes, limitOf, type ReadRequest, readReplica, warm } from './replica-reads.js';
+import type {
+  AppendOptions,
+  AppendResult,
+  EndTransactionOptions,
+  Partition,
+  PartitionOffset,
+  PartitionRead,
+  PartitionReadOptions,
+} from './types.js';
+
+/** What partitions need of their node. */
+export interface PartitionHost {
+  readonly environment: Environment;
+  readonly partitions: Pick<Partitions, 'find' | 'watchers'>;
+  stateOf(topic: string, topicId: string, partition: number): PartitionState;
+  isDeleted(topicId: string): boolean;
+  /** Aborted, with CLOSED, when the node stops. */
+  readonly closing: AbortSignal;
+  /** The disk has failed: nothing is led here any more, but what is committed can be read. */
+  hasDiskFailed(): boolean;
+  /** The replica refused an append for lack of space. */
+  onDiskFull(replica: Replica): void;
+  /** A broken invariant: the node must stop. */
+  onFatal(error: unknown): void;
+}
+
+/** Refusals that are only true of the newest log. */
+const NEED_CONFIRMATION: ReadonlySet<ErrorCode> = new Set([
+  'OUT_OF_ORDER_SEQUENCE',
+  'PRODUCER_FENCED',
+  'COORDINATOR_FENCED',
+]);
+
+export class LocalPartition implements Partition, FetchSource {
+  readonly topic: string;
+  readonly index: number;
+  readonly topicId: string;
+  readonly watchers: Watchers;
+  readonly #host: PartitionHost;
+
+  constructor(host: PartitionHost, topic: string, topicId: string, index: number) {
+    this.#host = host;
+    this.topic = topic;
+    this.topicId = topicId;
+    this.index = index;
+    this.watchers = host.partitions.watchers.of(topicId, index);
+  }
+
+  get name(): string {
+    return `${this.topic}-${this.index}`;
+  }
+
+  get leader(): number {
+    const replica = this.#found;
+    return replica?.isLeader ? replica.leader : this.#state.leader;
+  }
+
+  get epoch(): number {
+    const replica = this.#found;
+    return replica?.isLeader ? replica.term : this.#state.epoch;
+  }
+
+  get inSyncReplicas(): readonly number[] {
+    return this.#state.inSyncReplicas;
+  }
+
+  get isDeleted(): boolean {
+    return this.#host.isDeleted(this.topicId);
+  }
+
+  get start(): number {
+    return this.#cursor('start');
+  }
+
+  get highWatermark(): number {
+    return this.#cursor('highWatermark');
+  }
+
+  get lastStableOffset(): number {
+    return this.#cursor('lastStableOffset');
+  }
+
+  get sizeBytes(): number {
+    return this.#found?.log.sizeBytes ?? -1;
+  }
+
+  /** This node's replica. @throws VarveError CLOSED, UNKNOWN_TOPIC, NOT_LEADER */
+  get replica(): Replica {
+    this.#host.closing.throwIfAborted();
+    if (this.isDeleted) throw new VarveError('UNKNOWN_TOPIC', `${this.name}: the topic was deleted`);
+    const replica = this.#found;
+    if (replica !== undefined) return replica;
+    throw new VarveError('NOT_LEADER', `this node has no replica of ${this.name}: send the request to its leader`);
+  }
+
+  // ---- writing ----
+
+  append(batches: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
+    return new Promise((resolve, reject) => {
+      const { bytes, acks, timeoutMs } = appendArguments(batches, options);
+      this.produce(this.#request(acks, timeoutMs, resolve, reject), 0, bytes, 0, bytes.length);
+    });
+  }
+
+  endTransaction(marker: EndTransactionOptions, epoch?: number): Promise<AppendResult> {
+    return new Promise((resolve, reject) => {
+      const request = this.#request(-1, checkMarker(marker), resolve, reject);
+      this.#write(request, 0, epoch, (replica) => replica.endTransaction(request, marker));
+    });
+  }
+
+  /**
+   * `append` without a promise, for one part of a request to many partitions.
+   * @param epoch the only leader epoch in which it may be appended
+   * @returns why it was refused, if it was; the part is settled in any case
+   */
+  produce(
+    request: ProduceRequest,
+    part: number,
+    body: Buffer,
+    start: number,
+    end: number,
+    epoch?: number,
+  ): VarveError | undefined {
+    return this.#write(request, part, epoch, (replica) => replica.produce(request, part, body, start, end));
+  }
+
+  get throttled(): boolean {
+    return this.#found?.log.throttled === true;
+  }
+
+  async whenWritable(): Promise<void> {
+    // If the store has failed, the next append says so.
+    await this.#found?.log.whenWritable().catch(() => {});
+  }
+
+  async deleteBefore(offset: number): Promise<number> {
+    integer('offset', offset, 0);
+    const replica = this.#writable;
+    const { log } = this.#leading;
+    const end = log.hidden.toDense(log.highWatermark);
+    if (offset > end) {
+      await replica.readIndex();
+      if (offset <= log.hidden.toDense(log.highWatermark)) return this.deleteBefore(offset);
+      const message = `cannot delete ${this.name} up to offset ${offset}: it is above the high watermark ${end}`;
+      throw new VarveError('OFFSET_OUT_OF_RANGE', message);
+    }
+    if (offset > this.start) await replica.deleteBefore(Math.min(log.hidden.toRaw(offset), log.highWatermark));
+    return log.hidden.toDense(log.start);
+  }
+
+  // ---- reading ----
+
+  async read(offset: number, options: PartitionReadOptions = {}): Promise<PartitionRead> {
+    checkOptionNames(options, READ_NAMES);
+    const request = readRequest(offset, options);
+    const wait = waitOptions(options);
+    if (wait.maxWaitMs > 0) {
+      const session = new FetchSession(this.#host.environment);
+      session.set(this, this, offset, { maxBytes: request.maxBytes, isolation: request.isolation });
+      await session.wait(wait);
+      session.close();
+    }
+    return this.readNow(request);
+  }
+
+  available(request: ReadRequest, enough: number): number {
+    const replica = this.#found;
+    if (replica === undefined || this.isDeleted) return Number.POSITIVE_INFINITY;
+    // A new leader can answer in a moment; anybody else has an error to report.
+    if (!this.#mayRead(replica)) return replica.isLeader ? 0 : Number.POSITIVE_INFINITY;
+    try {
+      return availableBytes(replica, request, enough);
+    } catch {
+      // The read will report it.
+      return Number.POSITIVE_INFINITY;
+    }
+  }
+
+  /** Reads what there is. Synchronous unless it needs the disk or a majority. */
+  readNow(request: ReadRequest): PartitionRead | Promise<PartitionRead> {
+    const replica = this.#readable;
+    const { hidden, end } = replica.log;
+    if (request.offset > hidden.toDense(end) && replica.isLeader) {
+      // The consumer may come from a newer leader, and would reset its position.
+      return replica.readIndex().then(() => readReplica(this.#readable, request));
+    }
+    const cold = warm(replica, request);
+    return cold === undefined ? readReplica(replica, request) : cold.then(() => readReplica(this.#readable, request));
+  }
+
+  watch(onChange: () => void): () => void {
+    return this.watchers.addDeferred(onChange);
+  }
+
+  offsetFor(at: 'start' | 'end', isolation?: Isolation): Promise<PartitionOffset>;
+  offsetFor(at: 'start' | 'end' | number, isolation?: Isolation): Promise<PartitionOffset | undefined>;
+  async offsetFor(at: 'start' | 'end' | number, given?: Isolation): Promise<PartitionOffset | undefined> {
+    checkLookup(at);
+    const isolation = isolationOf(given);
+    const replica = this.#leading;
+    const { log, term } = replica;
+    if (at === 'start') return { offset: this.start, timestamp: -1, epoch: log.epochAt(log.hidden.toRaw(this.start)) };
+    if (at === 'end') {
+      await replica.readIndex();
+      return { offset: log.hidden.toDense(limitOf(replica, isolation)), timestamp: -1, epoch: term };
+    }
+    const found = await log.offsetForTimestamp(at).catch((error: unknown) => {
+      throw replica.readFailure(error);
+    });
+    if (found === undefined || found.offset >= limitOf(replica, isolation)) return undefined;
+    if (found.offset < log.start) return this.offsetFor(at, isolation);
+    return { offset: log.hidden.toDense(found.offset), timestamp: found.timestamp, epoch: log.epochAt(found.offset) };
+  }
+
+  /** The end of the last record below an offset; the offset itself if the log no longer holds it. */
+  recordsEndBefore(offset: number): number {
+    const { log } = this.#leading;
+    const { hidden, start, highWatermark } = log;
+    if (offset < hidden.toDense(start) || offset > hidden.toDense(highWatermark)) return offset;
+    return offset - gapBefore(log, Math.min(hidden.toRaw(offset), highWatermark));
+  }
+
+  async endOfEpoch(epoch: number): Promise<{ readonly epoch: number; readonly end: number }> {
+    integer('epoch', epoch, -1);
+    const replica = this.#leading;
+    // Only the current epoch can have grown elsewhere; a low answer makes consumers rewind.
+    if (epoch >= replica.term) await replica.readIndex();
+    const { log } = replica;
+    const found = log.endForEpoch(epoch);
+    return { epoch: found.epoch, end: log.hidden.toDense(Math.min(found.end, log.highWatermark)) };
+  }
+
+  producer(producerId: number): ProducerDescription | undefined {
+    return this.#leaderLog.producerState.describe(integer('producerId', producerId, 0))[0];
+  }
+
+  producers(): ProducerDescription[] {
+    return this.#leaderLog.producerState.describe();
+  }
+
+  get #found(): Replica | undefined {
+    return this.#host.partitions.find(this.topicId, this.index);
+  }
+
+  get #state(): PartitionState {
+    return this.#host.stateOf(this.topic, this.topicId, this.index);
+  }
+
+  #cursor(name: 'start' | 'highWatermark' | 'lastStableOffset'): number {
+    const log = this.#found?.log;
+    return log === undefined ? -1 : log.hidden.toDense(log[name]);
+  }
+
+  #mayRead(replica: Replica): boolean {
+    return replica.mayRead || this.#host.hasDiskFailed();
+  }
+
+  get #readable(): Replica {
+    const { replica } = this;
+    if (this.#mayRead(replica)) return replica;
+    throw replica.notLeader();
+  }
+
+  /** The replica, if it leads and has committed in its term. */
+  get #leading(): Replica {
+    const { replica } = this;
+    if (replica.mayRead) return replica;
+    throw replica.notLeader();
+  }
+
+  /** A leader's producer state is complete from its election on. */
+  get #leaderLog(): Log {
+    const { replica } = this;
+    if (replica.isLeader) return replica.log;
+    throw replica.notLeader();
+  }
+
+  get #writable(): Replica {
+    const { replica } = this;
+    if (!replica.isMachine) return replica;
+    throw new VarveError('INVALID_ARGUMENT', `${replica.name} belongs to a state machine: clients can only read it`);
+  }
+
+  #request(
+    acks: 0 | 1 | -1,
+    timeoutMs: number,
+    resolve: (result: AppendResult) => void,
+    reject: (error: VarveError) => void,
+  ): ProduceRequest {
+    return new ProduceRequest(acks, 1, 0, this.#host.environment.monotonic() + timeoutMs, (_, [result]) => {
+      const [code, message, baseOffset, logStart] = result!;
+      if (code === '') resolve({ baseOffset, logStart });
+      else reject(new VarveError(code as ErrorCode, message));
+    });
+  }
+
+  #write(
+    request: ProduceRequest,
+    part: number,
+    epoch: number | undefined,
+    append: (replica: Replica) => void,
+  ): VarveError | undefined {
+    let replica: Replica | undefined;
+    try {
+      replica = this.#writable;
+      if (epoch !== undefined && epoch !== replica.term) {
+        throw new VarveError('NOT_LEADER', `${this.name}: the leader epoch is ${replica.term}, not ${epoch}`);
+      }
+      append(replica);
+      return undefined;
+    } catch (error) {
+      const fail = ({ code, message }: VarveError): void => request.fail(part, code, message);
+      if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') {
+        this.#host.onFatal(error);
+        const unknown = new VarveError('OUTCOME_UNKNOWN', `${this.name}: the node has stopped`, { cause: error });
+        fail(unknown);
+        return unknown;
+      }
+      if (request.acks !== 0 && NEED_CONFIRMATION.has(error.code)) replica!.readIndex().then(() => fail(error), fail);
+      else fail(error);
+      if (error.code === 'DISK_FULL') this.#host.onDiskFull(replica!);
+      return error;
+    }
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * How one node looks after the bytes of its logs: it looks for rot (scrubber.ts), mends what rotted with what peers hold
+ * (repairer.ts), and gives peers what they lost. No leader takes part in it.
+ *
+ * Two nodes talk about it over their data connection: LostBatches asks, and BadBatches tells a node that what it sent has a
+ * bad CRC. It then looks at its own copy, and if that rotted it leads no more until it is mended.
+ */
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { DamageReport, Log } from '../../log/log.js';
+import type { Connection } from '../../rpc/connection.js';
+import type { Frame } from '../../rpc/frame.js';
+import { FrameType, type LostBatchesReplyHeader } from '../../rpc/protocol.js';
+import { isReadable, readLostBatches } from './lost-batches.js';
+import type { NodeEvent, ResolvedNodeOptions } from '../node-options.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { RepairPeer } from './peer-batches.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import { Repairer } from './repairer.js';
+import type { Replica } from '../replica/replica.js';
+import { badBatchesHeader, lostBatchesHeader } from '../wire/request-headers.js';
+import { Scrubber } from './scrubber.js';
+
+/** A peer that does not answer is passed over. */
+const ANSWER_MS = 5000;
+
+export interface LogCareHost {
+  readonly environment: Environment;
+  readonly options: ResolvedNodeOptions;
+  readonly partitions: Partitions;
+  links(): Iterable<PeerLink>;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+  onFatal(error: unknown): void;
+}
+
+export class LogCare {
+  readonly #host: LogCareHost;
+  readonly #scrubber: Scrubber;
+  readonly #repairer: Repairer;
+  /** Of each damaged replica, how much was told. */
+  readonly #told = new WeakMap<Replica, number>();
+
+  constructor(host: LogCareHost) {
+    this.#host = host;
+    const { environment, options } = host;
+    const onFatal = (error: unknown): void => host.onFatal(error);
+    this.#scrubber = new Scrubber({
+      environment,
+      intervalMs: options.scrubIntervalMs,
+      bytesPerSecond: options.scrubBytesPerSecond,
+      logs: () => host.partitions.replicas.map(({ log }) => log),
+      onFatal,
+    });
+    this.#repairer = new Repairer({
+      environment,
+      bytesPerSecond: options.repairBytesPerSecond,
+      peers: () => Array.from(host.links(), peerOf).filter((peer) => peer !== undefined),
+      onRepaired: ({ name }, report) => host.event('info', 'repaired', { partition: name, ...report }),
+      onFailed: ({ name }, error) =>
+        host.event('warn', 'repair-failed', { partition: name, code: error.code, message: error.message }),
+      onFatal,
+    });
+  }
+
+  get scrubber(): Scrubber['stats'] {
+    return this.#scrubber.stats;
+  }
+
+  get repairs(): Repairer['stats'] {
+    return this.#repairer.stats;
+  }
+
+  /** Once all replicas are open. */
+  start(): void {
+    for (const replica of this.#host.partitions.replicas) this.noteHealth(replica);
+    this.#scrubber.start();
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([this.#scrubber.stop(), this.#repairer.stop()]);
+  }
+
+  noteHealth(replica: Replica): void {
+    const { health, damaged } = replica.log;
+    if (health === 'sound') this.#told.delete(replica);
+    if (health !== 'damaged') return;
+    if (damaged.length > (this.#told.get(replica) ?? -1)) {
+      const message = damaged.map(describe).join('; ') || 'the producer state is incomplete';
+      this.#host.event('warn', 'damaged', { partition: replica.name, ranges: damaged.length, message });
+    }
+    this.#told.set(replica, damaged.length);
+    this.#repairer.add(replica);
+  }
+
+  /** A peer was connected, which may have what is lost here. */
+  peerUp(): void {
+    this.#repairer.retry();
+  }
+
+  /** Batches that a peer sent have a bad CRC. */
+  reportBad(link: PeerLink, { log }: Replica, offset: number): void {
+    link.reportBad([log.topicId, log.partition, offset]);
+  }
+
+  /** @returns false for a frame that is not about this */
+  onFrame(link: PeerLink, frame: Frame, connection: Connection): boolean {
+    if (frame.type === FrameType.LostBatches) this.#answer(frame, connection);
+    else if (frame.type === FrameType.BadBatches) this.#onBadBatches(link, frame);
+    else return false;
+    return true;
+  }
+
+  #answer(frame: Frame, connection: Connection): void {
+    const [topicId, partition, offset, end, isAny] = lostBatchesHeader(frame.header);
+    const { correlationId } = frame;
+    const log = this.#host.partitions.find(topicId, partition)?.log;
+    if (log === undefined) {
+      connection.replyError(correlationId, new VarveError('UNKNOWN_PARTITION', 'this node has no such partition'));
+      return;
+    }
+    readLostBatches(log, { offset, end, form: isAny ? 'any' : 'original' }).then(
+      ({ views, compactedTo, tombstonesRemovedTo }) => {
+        const header: LostBatchesReplyHeader = [log.highWatermark, compactedTo, tombstonesRemovedTo];
+        connection.reply(FrameType.LostBatchesReply, correlationId, header, views);
+      },
+      (error: unknown) => {
+        if (error instanceof VarveError) connection.replyError(correlationId, error);
+        else this.#host.onFatal(error);
+      },
+    );
+  }
+
+  #onBadBatches(link: PeerLink, frame: Frame): void {
+    const [topicId, partition, offset] = badBatchesHeader(frame.header);
+    const replica = this.#host.partitions.find(topicId, partition);
+    if (replica === undefined) return;
+    const { log, name } = replica;
+    isReadable(log, offset).then(
+      (readable) => {
+        this.#host.event('warn', 'bad-batches', { partition: name, peer: link.id, offset, rottenHere: !readable });
+        if (!readable) log.suspect(offset);
+      },
+      (error: unknown) => this.#host.onFatal(error),
+    );
+  }
+}
+
+/** Undefined while it is not connected. */
+function peerOf(link: PeerLink): RepairPeer | undefined {
+  if (!link.isUp('data')) return undefined;
+  return {
+    id: link.id,
+    ask: ({ topicId, partition }: Log, { offset, end, form }) =>
+      new Promise((resolve, reject) => {
+        link.askForLost([topicId, partition, offset, end, form === 'any'], ANSWER_MS, (error, header, body) => {
+          if (error !== undefined) return reject(error);
+          const [highWatermark, compactedTo, tombstonesRemovedTo] = header as LostBatchesReplyHeader;
+          // The connection's memory is used again.
+          resolve({ highWatermark, compactedTo, tombstonesRemovedTo, bytes: Buffer.from(body) });
+        });
+      }),
+    reportBad: ({ topicId, partition }, offset) => link.reportBad([topicId, partition, offset]),
+  };
+}
+
+function describe({ baseOffset, lastOffset, reason }: DamageReport): string {
+  return `offsets ${baseOffset ?? '?'} to ${lastOffset ?? '?'}: ${reason}`;
+}

@@ -1,0 +1,59 @@
+/**
+ * What a peer that lost some batches is given from this node's log: those that begin at the offset it names, as they came
+ * from their leader, or if need be in the form in which compaction has left them here. It judges itself whether they will do.
+ */
+import { VarveError } from '../../errors.js';
+import type { Compaction, Log, WantedBatches } from '../../log/log.js';
+import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../record/record-batch.js';
+import { validateStoredBatch } from '../../record/validate-batch.js';
+import { DATA_FRAME_BYTES, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+
+export interface FoundBatches extends Compaction {
+  readonly views: readonly Buffer[];
+}
+
+/** @throws VarveError CORRUPT_LOG, OFFSET_OUT_OF_RANGE: they are damaged here, too, or not here (any more) */
+export async function readLostBatches(log: Log, wanted: WantedBatches): Promise<FoundBatches> {
+  const { offset, end, form } = wanted;
+  const before = log.compaction.compactedTo;
+  await log.warm(offset, DATA_FRAME_BYTES);
+  const views: Buffer[] = [];
+  for (const view of log.viewsFrom(offset, DATA_FRAME_BYTES, 'end').views) {
+    if (form === 'original' && !log.isOriginal(baseOffsetAt(view, 0))) break;
+    const length = lengthUpTo(view, end, form);
+    if (length > 0) views.push(view.subarray(0, length));
+    if (length < view.length) break;
+  }
+  if (views.length > 0 && (form === 'any' || baseOffsetAt(views[0]!, 0) === offset)) {
+    const { compactedTo, tombstonesRemovedTo } = log.compaction;
+    // Meanwhile a compaction may have ended that had no part in these views.
+    return { views, compactedTo: Math.min(before, compactedTo), tombstonesRemovedTo };
+  }
+  throw new VarveError(
+    'OFFSET_OUT_OF_RANGE',
+    `${log.topic}-${log.partition}: no original batch starts at offset ${offset} on this node`,
+  );
+}
+
+/** Whether the batches from `offset` on, which a peer found to be bad, check out here. */
+export async function isReadable(log: Log, offset: number): Promise<boolean> {
+  try {
+    await log.warm(offset, DATA_FRAME_BYTES);
+    for (const view of log.viewsFrom(offset, DATA_FRAME_BYTES, 'end').views) {
+      for (let at = 0; at < view.length; ) at += validateStoredBatch(view, at, view.length, MAX_BATCH_BYTES);
+    }
+    return true;
+  } catch (error) {
+    if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') throw error;
+    // Deleted meanwhile, closed, or no descriptor to open it with: nothing that anybody should look at.
+    return error.code === 'OFFSET_OUT_OF_RANGE' || error.code === 'CLOSED' || error.code === 'DISK_FULL';
+  }
+}
+
+/** Bytes of the whole batches below `end`; of compacted ones the last may go beyond it. */
+function lengthUpTo(view: Buffer, end: number, form: WantedBatches['form']): number {
+  const offsetOf = form === 'any' ? baseOffsetAt : lastOffsetAt;
+  let position = 0;
+  while (position < view.length && offsetOf(view, position) < end) position += batchSizeAt(view, position);
+  return position;
+}

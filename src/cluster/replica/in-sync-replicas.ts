@@ -1,0 +1,51 @@
+/**
+ * The in-sync replicas of one leadership, in Kafka's sense: the leader, and every follower that may vote and has reached the
+ * leader's log end within the last `lagMs`. Commits do not depend on this set; they need a majority of the voters.
+ *
+ * Under load the end keeps moving, so it is sampled: a follower that reaches a sample was caught up when that was taken.
+ * Pure: time and the followers' progress come from the caller.
+ */
+import type { NodeId } from '../../raft/types.js';
+
+/** A follower that is connected and may vote. */
+export interface FollowerProgress {
+  readonly id: NodeId;
+  /** The end of what it has acknowledged. */
+  readonly reached: number;
+}
+
+export class InSyncReplicas {
+  /** Ascending. Replaced, never changed. */
+  ids: readonly NodeId[];
+  readonly #leader: NodeId;
+  readonly #lagMs: number;
+  #caughtUpAt = new Map<NodeId, number>();
+  #sample: { readonly end: number; readonly at: number };
+
+  constructor(leader: NodeId, lagMs: number, end: number, now: number) {
+    this.ids = [leader];
+    this.#leader = leader;
+    this.#lagMs = lagMs;
+    this.#sample = { end, at: now };
+  }
+
+  /** Takes a sample. @param end of the leader's log; default: it has not moved since the last sample */
+  sample(now: number, end = this.#sample.end): void {
+    this.#sample = { end, at: now };
+  }
+
+  /** @returns whether the set has changed */
+  update(now: number, end: number, followers: readonly FollowerProgress[]): boolean {
+    const before = this.#caughtUpAt;
+    this.#caughtUpAt = new Map();
+    for (const { id, reached } of followers) {
+      const sampled = reached >= this.#sample.end ? this.#sample.at : Number.NEGATIVE_INFINITY;
+      const at = reached >= end ? now : Math.max(sampled, before.get(id) ?? sampled);
+      if (now - at <= this.#lagMs) this.#caughtUpAt.set(id, at);
+    }
+    const ids = [this.#leader, ...this.#caughtUpAt.keys()].sort((a, b) => a - b);
+    if (ids.length === this.ids.length && ids.every((id, i) => id === this.ids[i])) return false;
+    this.ids = ids;
+    return true;
+  }
+}

@@ -1,0 +1,400 @@
+/**
+ * What a replica does because it leads: it appends what is produced and answers when the acks are met, moves the log start of all
+ * replicas, writes down who they are, and tracks membership changes, leadership transfers and read-index requests
+ * until the core answers them or the leadership ends.
+ *
+ * Appends are the log's alone here: the core learns of them at the end of the turn, once for all (replica.ts).
+ */
+import { invariant, VarveError } from '../../errors.js';
+import type { AppendedRange, Log } from '../../log/log.js';
+import type { ProposedMembership } from '../../raft/membership-change.js';
+import type { Raft } from '../../raft/raft.js';
+import type { Membership, NodeId, Ready } from '../../raft/types.js';
+import { type ProduceRequest, WaitingProduces } from './produce-request.js';
+import type { Replica } from './replica.js';
+import type { ReplicaDeletion } from './replica-deletion.js';
+import { isJoint, sameMembers } from '../../raft/membership.js';
+import { majority } from '../../raft/quorum.js';
+import type { TransactionMarker } from '../../record/transaction-marker.js';
+import { type FollowerProgress, InSyncReplicas } from './in-sync-replicas.js';
+
+/** A leader looks this often whether the oldest segments may go; all leaders of a node at the same time, in one turn. */
+const RETENTION_CHECK_MS = 10_000;
+/** … and this soon again whether it is known by now what the topic's settings are. */
+const SETTINGS_CHECK_MS = 1000;
+/** While a follower lags, the in-sync replicas are checked this often, or twice per `replicaLagMs`. */
+const IN_SYNC_CHECK_MS = 1000;
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface Marker extends TransactionMarker {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+export interface PartitionLeaderParts {
+  readonly deletion: ReplicaDeletion;
+  /** The one in use. */
+  core(): Raft;
+  /** Something was appended. */
+  appended(): void;
+  /** What enters the core, or may fail as the log does. */
+  guard(action: () => void): void;
+  /** Carries out what the core asks for. */
+  drain(): void;
+}
+
+interface Waiter<T = void> {
+  readonly resolve: (value: T) => void;
+  readonly reject: (error: VarveError) => void;
+}
+
+export class PartitionLeader {
+  readonly #replica: Replica;
+  readonly #log: Log;
+  readonly #parts: PartitionLeaderParts;
+  readonly #produces: WaitingProduces;
+  /** Reads that wait for a majority to confirm the leadership (Raft dissertation §6.4), by id. */
+  readonly #reads = new Map<number, Waiter<number>>();
+  #lastReadId = 0;
+  /** The core admits one change at a time. */
+  #change: (Waiter & { readonly wanted: ProposedMembership }) | undefined;
+  readonly #transfers: Waiter[] = [];
+  #nextRetentionCheck = 0;
+  /** Undefined while this replica does not lead. */
+  #inSync: InSyncReplicas | undefined;
+  /** NEVER while no follower that is in sync lacks anything: an idle partition costs nothing. */
+  #nextInSyncCheck = NEVER;
+
+  constructor(replica: Replica, parts: PartitionLeaderParts) {
+    this.#replica = replica;
+    this.#log = replica.log;
+    this.#parts = parts;
+    this.#produces = new WaitingProduces(replica.log);
+  }
+
+  get inSyncReplicas(): readonly NodeId[] {
+    return this.#inSync?.ids ?? [];
+  }
+
+  /** Produced batches that have no answer yet. */
+  get waitingProduces(): number {
+    return this.#produces.length;
+  }
+
+  /**
+   * Appends the batches in body[start, end) as the leader; `part` of the request is settled when its acks are met.
+   * @throws VarveError NOT_LEADER, NOT_ENOUGH_NODES, DISK_FULL, or what is wrong with the batches: nothing was appended
+   */
+  produce(request: ProduceRequest, part: number, body: Buffer, start: number, end: number): void {
+    this.#append(request, part, (term) => this.#log.appendProduced(body, start, end, term));
+  }
+
+  /** Appends a transaction marker, as the only part of the request. @throws VarveError as `produce`; COORDINATOR_FENCED */
+  endTransaction(request: ProduceRequest, { producerId, producerEpoch, result, coordinatorEpoch }: Marker): void {
+    this.#append(request, 0, (term) =>
+      this.#log.appendMarker(producerId, producerEpoch, result, coordinatorEpoch, term),
+    );
+  }
+
+  #append(request: ProduceRequest, part: number, append: (term: number) => AppendedRange): void {
+    const replica = this.#replica;
+    const log = this.#log;
+    if (replica.stopped !== undefined) throw replica.stopped;
+    if (!replica.isLeader) throw replica.notLeader();
+    this.#refuseWhileTransferring();
+    const needsMore = request.acks === -1 && this.#checkInSync();
+    const before = log.end;
+    // Else the client would be told that its arguments are wrong.
+    invariant(
+      replica.term >= log.lastEpoch,
+      `${replica.name}: leader of term ${replica.term}, epoch ${log.lastEpoch} in the log`,
+    );
+    let range: AppendedRange;
+    try {
+      range = append(replica.term);
+    } catch (error) {
+      if (log.end === before || !(error instanceof VarveError) || error.code !== 'DISK_FAILED') throw error;
+      // Stored, but not journalled: after a restart the bytes may be there or not, so the client must not send them again.
+      throw new VarveError('OUTCOME_UNKNOWN', `${replica.name}: the disk failed during the append`, {
+        cause: error,
+      });
+    }
+    this.#parts.appended();
+    this.#produces.add(request, part, range, replica.highWatermark, needsMore);
+    replica.host.setAlarm(replica, request.deadline);
+  }
+
+  /**
+   * Appends a control batch that moves the log start of every replica; resolves once it is committed and done here.
+   * @throws VarveError NOT_LEADER, OFFSET_OUT_OF_RANGE
+   */
+  deleteBefore(offset: number): Promise<void> {
+    const { stopped, mayRead, name, term, highWatermark } = this.#replica;
+    if (stopped !== undefined) throw stopped;
+    if (!mayRead) throw this.#replica.notLeader();
+    this.#refuseWhileTransferring();
+    if (offset > highWatermark) {
+      throw new VarveError(
+        'OFFSET_OUT_OF_RANGE',
+        `cannot delete ${name} up to offset ${offset}: it is above the high watermark ${highWatermark}`,
+      );
+    }
+    if (offset <= this.#log.start) return Promise.resolve();
+    const done = this.#parts.deletion.append(offset, term, this.#replica.policy.hidesControlBatches());
+    this.#parts.appended();
+    return done;
+  }
+
+  /**
+   * Replaces the replicas; resolves once that is committed and no joint phase is left. New voters must be learners before.
+   * @throws VarveError NOT_LEADER; INVALID_ARGUMENT with what speaks against it, CHANGE_FAILED when it was given up: nothing
+   *   was changed then; OUTCOME_UNKNOWN when the leadership ended before it was committed
+   */
+  changeMembership(wanted: ProposedMembership): Promise<void> {
+    return this.#ask(async (raft) => {
+      this.#refuseWhileTransferring();
+      this.#throwIfRefused(raft.changeMembership(wanted));
+      return new Promise<void>((resolve, reject) => {
+        this.#change = { wanted, resolve, reject };
+      });
+    });
+  }
+
+  /**
+   * How far one must read to have seen everything that was acknowledged before this call: the high watermark, confirmed by a
+   * majority as that of the leader.
+   * @throws VarveError NOT_LEADER, also when the leadership ends before it is confirmed
+   */
+  readIndex(): Promise<number> {
+    return this.#ask((raft) => {
+      const id = ++this.#lastReadId;
+      return new Promise((resolve, reject) => {
+        this.#reads.set(id, { resolve, reject });
+        raft.readIndex(id);
+      });
+    });
+  }
+
+  /**
+   * Hands the leadership to another voter; resolves when this node does not lead any more. Producers are refused meanwhile.
+   * @throws VarveError NOT_LEADER; INVALID_ARGUMENT with why it can't be, CHANGE_FAILED with why it was given up
+   */
+  transferLeadership(nodeId: NodeId): Promise<void> {
+    return this.#ask((raft) => {
+      const target = raft.membership.configuration.voters.find(({ id }) => id === nodeId);
+      this.#throwIfRefused(target === undefined ? `node ${nodeId} is not a voter` : raft.transferTo(target));
+      return new Promise((resolve, reject) => this.#transfers.push({ resolve, reject }));
+    });
+  }
+
+  /** What the core says by now. */
+  take({ membership, changeFailed, transferFailed, reads }: Ready): void {
+    if (membership !== undefined) {
+      this.#completeChange(membership);
+      this.updateInSync();
+    }
+    if (changeFailed !== undefined) this.#failChange('CHANGE_FAILED', changeFailed);
+    if (transferFailed !== undefined) {
+      const error = new VarveError('CHANGE_FAILED', `${this.#replica.name}: ${transferFailed}`);
+      for (const { reject } of this.#transfers.splice(0)) reject(error);
+    }
+    for (const { id, highWatermark } of reads ?? []) {
+      const read = this.#reads.get(id);
+      this.#reads.delete(id);
+      if (highWatermark >= 0) read?.resolve(highWatermark);
+      else read?.reject(this.#replica.notLeader());
+    }
+  }
+
+  /** The leader's log may have come further. */
+  completeStored(): void {
+    this.#produces.completeStored();
+    this.#completeReplicated();
+  }
+
+  /** A follower has reported its progress. */
+  onAcknowledged(follower: NodeId): void {
+    if (!this.inSyncReplicas.includes(follower)) this.updateInSync();
+    this.#completeReplicated();
+  }
+
+  /** Something happens in the group, so followers may fall behind. */
+  watchInSync(): void {
+    if (this.#inSync === undefined || this.#nextInSyncCheck !== NEVER) return;
+    const now = this.#replica.host.now();
+    this.#inSync.sample(now);
+    this.#checkInSyncAfter(now);
+  }
+
+  updateInSync(): void {
+    const { host } = this.#replica;
+    if (this.#inSync?.update(host.now(), this.#log.end, this.#followers())) host.onInSync(this.#replica);
+  }
+
+  completeCommitted(highWatermark: number): void {
+    this.#produces.completeCommitted(highWatermark);
+  }
+
+  /** Whoever has waited long enough is answered, and the log's retention is looked after. */
+  expire(now: number): void {
+    const replica = this.#replica;
+    replica.host.setAlarm(replica, this.#produces.expire(now));
+    if (replica.stopped !== undefined || !replica.isLeader) return;
+    if (now >= this.#nextInSyncCheck) this.#sampleInSync(now);
+    else replica.host.setAlarm(replica, this.#nextInSyncCheck);
+    if (replica.mayRead && now >= this.#nextRetentionCheck) {
+      const isSure = replica.host.hasItsSettings(replica);
+      const next = (Math.floor(now / RETENTION_CHECK_MS) + 1) * RETENTION_CHECK_MS;
+      this.#nextRetentionCheck = isSure ? next : now + SETTINGS_CHECK_MS;
+      // To look wakes nobody: the group may rest on.
+      if (isSure && this.#parts.deletion.retentionPoint() > this.#log.start)
+        this.#parts.guard(() => this.#enforceRetention());
+    }
+    replica.host.setAlarm(replica, Math.max(now, this.#nextRetentionCheck));
+  }
+
+  /** The leadership begins. */
+  begin(): void {
+    const { host } = this.#replica;
+    host.setAlarm(this.#replica, this.#nextRetentionCheck);
+    this.#inSync ??= new InSyncReplicas(host.self.id, host.replicaLagMs, this.#log.end, host.now());
+  }
+
+  /** The leadership is over: nobody knows what becomes of what waits. */
+  end(why: string): void {
+    this.#inSync = undefined;
+    this.#nextInSyncCheck = NEVER;
+    this.#produces.fail(`${this.#replica.name}: ${why}`);
+    this.#parts.deletion.failWaiting(why);
+    this.#failChange('OUTCOME_UNKNOWN', why);
+    // This is what a transfer waits for.
+    for (const { resolve } of this.#transfers.splice(0)) resolve();
+    for (const { reject } of this.#reads.values()) reject(this.#replica.notLeader());
+    this.#reads.clear();
+  }
+
+  /**
+   * A log says by itself who its replicas are: the first leader that has committed something writes down the founding
+   * configuration, for those who come later and for the time after founding.json.
+   * @returns whether the core has something to do now
+   */
+  recordMembership(): boolean {
+    const { mayRead, name } = this.#replica;
+    if (!mayRead || this.#log.configurations.length > 0) return false;
+    const raft = this.#parts.core();
+    // The next leader does it, or this one when the transfer has been given up.
+    if (raft.isTransferring) return false;
+    const { voters, learners } = raft.membership.configuration;
+    const refusal = raft.changeMembership({ voters, learners });
+    invariant(refusal === undefined, `${name}: the founding configuration cannot be written down: ${refusal}`);
+    return true;
+  }
+
+  /** The voters among the followers that are connected and do not abstain. */
+  #followers(): FollowerProgress[] {
+    const { host } = this.#replica;
+    const peers = this.#parts.core().peers();
+    const eligible = peers.filter((peer) => peer.voter && !peer.forgetful && host.isConnected(peer));
+    const isSync = this.#log.options.flush === 'sync';
+    return eligible.map(({ id, durable, written }) => ({ id, reached: isSync ? durable : written }));
+  }
+
+  #sampleInSync(now: number): void {
+    const { end } = this.#log;
+    this.updateInSync();
+    this.#inSync!.sample(now, end);
+    this.#nextInSyncCheck = NEVER;
+    const isBehind = ({ id, reached }: FollowerProgress): boolean => reached < end && this.inSyncReplicas.includes(id);
+    if (this.#followers().some(isBehind)) this.#checkInSyncAfter(now);
+  }
+
+  /** At the same times for all leaders of a node, so that one turn serves them all. */
+  #checkInSyncAfter(now: number): void {
+    const { host } = this.#replica;
+    const intervalMs = Math.min(IN_SYNC_CHECK_MS, host.replicaLagMs / 2);
+    this.#nextInSyncCheck = (Math.floor(now / intervalMs) + 1) * intervalMs;
+    host.setAlarm(this.#replica, this.#nextInSyncCheck);
+  }
+
+  get #minInSync(): number {
+    // A state machine answers a command when it is committed.
+    const wanted = this.#replica.isMachine ? 1 : this.#replica.policy.minInSyncReplicas();
+    return wanted === 1 ? 1 : Math.min(wanted, this.#replica.membership.configuration.voters.length);
+  }
+
+  /**
+   * @returns whether an acknowledgement needs more replicas than a commit does
+   * @throws VarveError NOT_ENOUGH_NODES; NOT_LEADER while a new leader has not heard from enough followers
+   */
+  #checkInSync(): boolean {
+    const min = this.#minInSync;
+    if (min === 1) return false;
+    const { name, mayRead, membership } = this.#replica;
+    const { length } = this.inSyncReplicas;
+    if (length >= min) return min > majority(membership.configuration.voters.length);
+    if (!mayRead) throw this.#replica.notLeader();
+    throw new VarveError(
+      'NOT_ENOUGH_NODES',
+      `${name}: ${length} replicas are in sync, but minInSyncReplicas is ${min}`,
+    );
+  }
+
+  #completeReplicated(): void {
+    if (!this.#produces.needsMoreReplicas) return;
+    const reached = this.#followers().map((follower) => follower.reached);
+    const [min, { highWatermark }] = [this.#minInSync, this.#replica];
+    // The leader is one of them.
+    const end = min === 1 ? highWatermark : (reached.sort((a, b) => b - a)[min - 2] ?? 0);
+    this.#produces.completeReplicated(Math.min(end, highWatermark));
+  }
+
+  #ask<T>(question: (raft: Raft) => Promise<T>): Promise<T> {
+    const { stopped, isLeader } = this.#replica;
+    if (stopped !== undefined) throw stopped;
+    if (!isLeader) throw this.#replica.notLeader();
+    const answer = question(this.#parts.core());
+    this.#parts.guard(() => this.#parts.drain());
+    return answer;
+  }
+
+  #throwIfRefused(refusal: string | undefined): void {
+    if (refusal !== undefined) throw new VarveError('INVALID_ARGUMENT', `${this.#replica.name}: ${refusal}`);
+  }
+
+  /** A change is complete when the new configuration is committed and not joint. */
+  #completeChange({ configuration, committed }: Membership): void {
+    if (this.#change === undefined || !committed || isJoint(configuration)) return;
+    const { wanted, resolve } = this.#change;
+    if (!sameMembers(configuration.voters, wanted.voters)) return;
+    if (!sameMembers(configuration.learners, wanted.learners)) return;
+    this.#change = undefined;
+    resolve();
+  }
+
+  #failChange(code: 'CHANGE_FAILED' | 'OUTCOME_UNKNOWN', why: string): void {
+    this.#change?.reject(new VarveError(code, `${this.#replica.name}: ${why}`));
+    this.#change = undefined;
+  }
+
+  /** The log's settings say how far it may be deleted; the leader alone moves the log start, of all replicas. */
+  #enforceRetention(): void {
+    const replica = this.#replica;
+    if (!replica.mayRead || this.#parts.deletion.isWaiting || this.#parts.core().isTransferring) return;
+    const refused = (error: unknown): void => replica.host.warn(replica, 'retention-failed', error);
+    const point = this.#parts.deletion.retentionPoint();
+    if (point <= this.#log.start) return;
+    try {
+      this.deleteBefore(point).catch(refused);
+    } catch (error) {
+      // No room for the control batch: tried again at the next check.
+      if (!(error instanceof VarveError) || error.code !== 'DISK_FULL') throw error;
+      refused(error);
+    }
+  }
+
+  /** The next leader must have all there is, so nothing is added. */
+  #refuseWhileTransferring(): void {
+    if (!this.#parts.core().isTransferring) return;
+    throw new VarveError('NOT_LEADER', `${this.#replica.name}: a leadership transfer is in progress`);
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * The replicas of this node: clients name a partition by topic and number, peers by topic id and number. They come and go
+ * while the node runs (node-topics.ts decides which).
+ */
+import { CONTROLLER_TOPIC } from '../../controller/controller-state.js';
+import type { VarveError } from '../../errors.js';
+import type { OpenLogOptions, Store } from '../../store/store.js';
+import type { Member } from '../../raft/types.js';
+import type { NodeEvent } from '../node-options.js';
+import { Replica } from './replica.js';
+import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
+import { PartitionWatchers } from './watchers.js';
+
+export interface PartitionsParts {
+  readonly store: Store;
+  readonly host: ReplicaHost;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+}
+
+export interface OpenPartition {
+  readonly name: string;
+  readonly topicId: string;
+  readonly partition: number;
+  readonly log: OpenLogOptions;
+  /** Of its Raft group. Undefined: the founders of the cluster, once they are known. */
+  readonly founders: readonly Member[] | undefined;
+  /** Default: that of a topic without settings. */
+  readonly policy?: ReplicaPolicy;
+}
+
+const DEFAULT_POLICY: ReplicaPolicy = {
+  hidesControlBatches: () => false,
+  minInSyncReplicas: () => 1,
+  allowsUncleanRecovery: () => false,
+};
+
+export class Partitions {
+  /** All of them. */
+  readonly replicas: Replica[] = [];
+  readonly watchers = new PartitionWatchers();
+  readonly #parts: PartitionsParts;
+  readonly #byTopicId = new Map<string, (Replica | undefined)[]>();
+  #truncationsOfClosed = 0;
+
+  constructor(parts: PartitionsParts) {
+    this.#parts = parts;
+  }
+
+  /** Opens the log, or makes it. @throws VarveError as `Store.openLog` */
+  async open({
+    name,
+    topicId,
+    partition,
+    log: options,
+    founders,
+    policy = DEFAULT_POLICY,
+  }: OpenPartition): Promise<Replica> {
+    const { store, host } = this.#parts;
+    // It says which topics are deleted.
+    const usesReserve = name === CONTROLLER_TOPIC;
+    const log = await store.openLog(name, partition, { ...options, topicId, replicated: true, usesReserve });
+    let replica: Replica;
+    try {
+      replica = new Replica(log, host, founders, policy, this.watchers.of(topicId, partition));
+    } catch (error) {
+      // Nobody else has it, and it is to be opened again. What is wrong is said by the first error.
+      await log.close().catch(() => {});
+      throw error;
+    }
+    let replicas = this.#byTopicId.get(topicId);
+    if (replicas === undefined) {
+      replicas = [];
+      this.#byTopicId.set(topicId, replicas);
+    }
+    replicas[partition] = replica;
+    this.replicas.push(replica);
+    this.#tellRecovery(replica);
+    replica.watchers.notify();
+    return replica;
+  }
+
+  /** How often records that were not committed had to be cut off, since the node was started. */
+  get truncations(): number {
+    return this.replicas.reduce((sum, { truncations }) => sum + truncations, this.#truncationsOfClosed);
+  }
+
+  /** Undefined: this node has none. */
+  find(topicId: string, partition: number): Replica | undefined {
+    return this.#byTopicId.get(topicId)?.[partition];
+  }
+
+  /** This node's replicas of a topic. */
+  ofTopic(topicId: string): Replica[] {
+    return (this.#byTopicId.get(topicId) ?? []).filter((replica) => replica !== undefined);
+  }
+
+  /**
+   * Ends a replica. Its log is closed, and may be opened again.
+   * @param reason what those are told who wait for it
+   */
+  async close(replica: Replica, reason: VarveError): Promise<void> {
+    await this.#end(replica, reason);
+    await replica.log.close();
+  }
+
+  /**
+   * Ends a replica and deletes its log.
+   * @throws VarveError DISK_FULL: the replica has ended, and `Store.deleteLog` is to be tried until it succeeds
+   */
+  async delete(replica: Replica, reason: VarveError): Promise<void> {
+    await this.#end(replica, reason);
+    await replica.log.delete();
+  }
+
+  async #end(replica: Replica, reason: VarveError): Promise<void> {
+    const { log } = replica;
+    replica.stop(reason);
+    // Nobody speaks for it any more, nor it for others.
+    this.#parts.host.onLeadership(replica);
+    this.replicas.splice(this.replicas.indexOf(replica), 1);
+    this.#truncationsOfClosed += replica.truncations;
+    const ofTopic = this.#byTopicId.get(log.topicId)!;
+    delete ofTopic[log.partition];
+    if (!ofTopic.some((other) => other !== undefined)) this.#byTopicId.delete(log.topicId);
+    await replica.idle();
+  }
+
+  #tellRecovery({ name, log }: Replica): void {
+    const { clean, mayHaveForgotten, truncatedBytes, damaged } = log.recovery;
+    if (clean) return;
+    const details = { partition: name, logEnd: log.end, truncatedBytes, mayHaveForgotten, damaged: damaged.length };
+    this.#parts.event(mayHaveForgotten || damaged.length > 0 ? 'warn' : 'info', 'recovered', details);
+  }
+}

@@ -1,0 +1,32 @@
+/**
+ * Whom a new partition prefers to be led by: the first voter of its first configuration (leader-balance.ts). All nodes get equal shares of
+ * a topic, as far as they have equal parts of it. Every node comes to the same by itself, since founders never change. Pure.
+ */
+import type { Member } from '../../raft/types.js';
+
+/** The founders of the cluster, who begin all partitions of a configured topic: neighbouring partitions have different ones first. */
+export function inTurn(founders: readonly Member[], topicId: string, partition: number): readonly Member[] {
+  const first = (Number.parseInt(topicId.slice(0, 8), 16) + partition) % Math.max(1, founders.length);
+  return [...founders.slice(first), ...founders.slice(0, first)];
+}
+
+/**
+ * @param partitions the founders of each; those that are added later change nothing for the others
+ * @param assigned the partitions that keep their order
+ */
+export function leadersFirst(
+  topicId: string,
+  partitions: readonly (readonly Member[])[],
+  assigned: ReadonlySet<number> = new Set(),
+): readonly (readonly Member[])[] {
+  const shares = new Map<number, number>();
+  const shareOf = ({ id }: Member): number => shares.get(id) ?? 0;
+  return partitions.map((founders, partition) => {
+    const members = assigned.has(partition) ? founders : inTurn(founders, topicId, partition);
+    const first = assigned.has(partition)
+      ? members[0]!
+      : members.reduce((least, member) => (shareOf(member) < shareOf(least) ? member : least));
+    shares.set(first.id, shareOf(first) + 1);
+    return [first, ...members.filter((member) => member !== first)];
+  });
+}

@@ -1,0 +1,111 @@
+/** What a replica's log and node are to the Raft core: its log, its configurations, its settings. */
+import { VarveError } from '../../errors.js';
+import type { Log, Configuration as StoredConfiguration } from '../../log/log.js';
+import type {
+  Configuration,
+  LoggedConfiguration,
+  LogProgress,
+  LogView,
+  Member,
+  RaftOptions,
+} from '../../raft/types.js';
+import { DATA_FRAME_BYTES } from '../../rpc/protocol.js';
+import { decodeConfiguration, encodeConfiguration } from '../wire/control-batches.js';
+import type { ReadAhead } from './read-ahead.js';
+import type { ReplicaHost } from './replica-host.js';
+import type { GroupBudget } from './replication-budget.js';
+
+/**
+ * @param founding the configuration of a log that holds none: nobody, while that is not known
+ * @param name of the partition, for messages
+ */
+export function raftOptions(
+  log: Log,
+  readAhead: ReadAhead,
+  budget: GroupBudget,
+  host: ReplicaHost,
+  founding: Configuration,
+  name: string,
+  progress: LogProgress,
+  speaksFor: (follower: Member) => boolean,
+  allowsUnclean: () => boolean,
+): RaftOptions {
+  return {
+    self: host.self,
+    configurations: configurationsInEffect(log, founding, name),
+    hardState: log.hardState,
+    highWatermark: log.highWatermark,
+    progress,
+    log: viewOf(log, readAhead),
+    countBy: log.options.flush === 'sync' ? 'durable' : 'written',
+    heartbeatTicks: host.heartbeatTicks,
+    electionTicks: host.electionTicks,
+    maxInflightMessages: host.maxInflightMessages,
+    maxInflightBytes: host.maxInflightBytes,
+    budgetOf: ({ id }) => budget.shareOf(id),
+    speaksFor,
+    maxAppendBytes: DATA_FRAME_BYTES,
+    uncleanRecovery: host.uncleanRecovery,
+    allowsUnclean,
+    random: host.random,
+  };
+}
+
+/** As a log stores it. Undefined for the founding configuration, which stands in no log. */
+export function storedConfiguration({ offset, configuration }: LoggedConfiguration): StoredConfiguration | undefined {
+  return offset < 0 ? undefined : { offset, value: encodeConfiguration(configuration) };
+}
+
+/** The founding configuration precedes the log's: it was in effect, and is again if those are cut off uncommitted. */
+export function configurationsOf(log: Log, founding: Configuration, name: string): LoggedConfiguration[] {
+  const logged = log.configurations.map(({ offset, value }) => ({
+    offset,
+    configuration: decodeConfiguration(value, `${name}, offset ${offset}`),
+  }));
+  return [{ offset: -1, configuration: founding }, ...logged];
+}
+
+/** A log that was given up begins with what it knew last, and not with the founding. */
+function configurationsInEffect(log: Log, founding: Configuration, name: string): LoggedConfiguration[] {
+  const [first, ...logged] = configurationsOf(log, founding, name);
+  return logged.length > 0 && logged[0]!.offset <= log.physicalStart ? logged : [first!, ...logged];
+}
+
+/** What Raft calls the log's start is where what is kept begins; readers see less. A conflict search has to get down to there. */
+function viewOf(log: Log, readAhead: ReadAhead): LogView {
+  return {
+    get start() {
+      return log.physicalStart;
+    },
+    get logStart() {
+      return log.start;
+    },
+    get end() {
+      return log.end;
+    },
+    get lastEpoch() {
+      return log.lastEpoch;
+    },
+    epochAt: (offset) => log.epochAt(offset),
+    endForEpoch: (epoch) => {
+      const found = log.endForEpoch(epoch);
+      return found.epoch < 0 ? { ...found, end: log.physicalStart } : found;
+    },
+    hiddenBelow: (offset) => log.hidden.below(offset),
+    baseOf: (offset) => unlessDamaged(log, () => log.baseOf(offset)),
+    span: (start, maxBytes) => unlessDamaged(log, () => readAhead.span(start, maxBytes)),
+  };
+}
+
+/**
+ * Who leads although its log is damaged, as the only voter or by an operator's word, has nothing for a follower that lacks just that.
+ * It must not end its leadership: it would be the next leader, too.
+ */
+function unlessDamaged<T>(log: Log, read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (!(error instanceof VarveError) || error.code !== 'CORRUPT_LOG' || log.health === 'sound') throw error;
+    return undefined;
+  }
+}

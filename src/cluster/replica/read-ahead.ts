@@ -1,0 +1,57 @@
+/**
+ * The batches that followers of a leader still lack, as its core asks for them. They may have left memory: then a native thread
+ * reads them first, never the event loop, and the core passes those followers over until it is told to look again.
+ */
+import type { Log } from '../../log/log.js';
+import type { LogSpan } from '../../raft/types.js';
+import { DATA_FRAME_BYTES } from '../../rpc/protocol.js';
+
+/** Read at a time: a few messages. */
+const READ_BYTES = 4 * DATA_FRAME_BYTES;
+/** Followers are at few places at a time. */
+const MAX_PLACES = 64;
+
+export class ReadAhead {
+  readonly #log: Pick<Log, 'span' | 'warm'>;
+  readonly #onRead: () => void;
+  /** By offset: how many bytes were read from there on. Oldest first. */
+  readonly #read = new Map<number, number>();
+  readonly #reading = new Set<number>();
+
+  /** @param onRead called when what `span` did not answer has been read */
+  constructor(log: Pick<Log, 'span' | 'warm'>, onRead: () => void) {
+    this.#log = log;
+    this.#onRead = onRead;
+  }
+
+  /** @see LogView.span */
+  span(start: number, maxBytes: number): LogSpan | undefined {
+    const left = this.#read.get(start) ?? 0;
+    if (left < maxBytes && this.#isCold(start)) return undefined;
+    const span = this.#log.span(start, maxBytes);
+    if (left > span.bytes) this.#note(span.end, left - span.bytes);
+    return span;
+  }
+
+  /** Begins to read if it is. */
+  #isCold(start: number): boolean {
+    if (this.#reading.has(start)) return true;
+    const reading = this.#log.warm(start, READ_BYTES);
+    if (reading === undefined) return false;
+    this.#reading.add(start);
+    const done = (): void => {
+      this.#reading.delete(start);
+      this.#note(start, READ_BYTES);
+      this.#onRead();
+    };
+    // What it failed of shows again when the core asks.
+    reading.then(done, done);
+    return true;
+  }
+
+  #note(offset: number, bytes: number): void {
+    this.#read.delete(offset);
+    this.#read.set(offset, bytes);
+    if (this.#read.size > MAX_PLACES) this.#read.delete(this.#read.keys().next().value!);
+  }
+}

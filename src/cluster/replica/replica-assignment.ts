@@ -1,0 +1,92 @@
+/**
+ * Brings the replicas of a partition to those that an operator wants, on its leader, a step at a time:
+ *
+ *   who is new becomes a learner ──> the learners catch up ──> the wanted ones are the voters, nobody else is anything
+ *
+ * Nothing is remembered but the step that is under way: each call compares what is wanted with the configuration in effect.
+ * So whoever asks may ask again, of the next leader, or later, and goes on where the last one stopped.
+ */
+import { CONTROLLER_TOPIC } from '../../controller/controller-state.js';
+import { VarveError } from '../../errors.js';
+import { includes, isJoint, isMember, sameMember, sameMembers } from '../../raft/membership.js';
+import type { ProposedMembership } from '../../raft/membership-change.js';
+import type { Configuration, Member } from '../../raft/types.js';
+import type { Replica } from './replica.js';
+
+/** Asking again changes nothing. */
+const FINAL: ReadonlySet<string> = new Set(['CHANGE_FAILED', 'INVALID_ARGUMENT']);
+/** Who waits for a change asks several times a second: whoever comes after this begins a new one. */
+const TOLD_WITHIN_MS = 5000;
+
+export class ReplicaAssignment {
+  readonly #replica: Replica;
+  #isChanging = false;
+  /** What the last step was given up for, until somebody was told. */
+  #failure: { readonly error: VarveError; readonly atMs: number } | undefined;
+
+  constructor(replica: Replica) {
+    this.#replica = replica;
+  }
+
+  /**
+   * Takes the next step, unless a new member is not connected: as a learner it would only be in the way.
+   * @param bytesPerSecond limit for the copy to new members; 0: none
+   * @returns whether it is done, and what it waits for besides the steps themselves
+   * @throws VarveError as `advance`
+   */
+  request(wanted: readonly Member[], bytesPerSecond: number): [done: boolean, obstacle: string] {
+    const { host, mayRead, learnerThrottle, membership } = this.#replica;
+    if (!mayRead) throw this.#replica.notLeader();
+    learnerThrottle.set(bytesPerSecond);
+    const isHere = (member: Member): boolean => sameMember(member, host.self) || host.isConnected(member);
+    const absent = wanted.find((member) => !isMember(membership.configuration, member) && !isHere(member));
+    if (absent === undefined) return [this.advance(wanted), ''];
+    return [false, `node ${absent.id} is not connected to the leader, node ${host.self.id}`];
+  }
+
+  /**
+   * @returns whether the wanted members are the voters, and that is committed; false: ask again
+   * @throws VarveError NOT_LEADER; CHANGE_FAILED: a step was given up; INVALID_ARGUMENT: these can't be the voters
+   */
+  advance(wanted: readonly Member[]): boolean {
+    const replica = this.#replica;
+    if (!replica.mayRead) throw replica.notLeader();
+    const failure = this.#failure;
+    this.#failure = undefined;
+    if (failure !== undefined && replica.host.now() - failure.atMs < TOLD_WITHIN_MS) throw failure.error;
+    const { configuration, committed } = replica.membership;
+    if (this.#isChanging || !committed || isJoint(configuration)) return false;
+    const next = nextMembership(configuration, wanted, replica.log.topic === CONTROLLER_TOPIC);
+    if (next === undefined) return true;
+    const change = replica.changeMembership(next);
+    this.#isChanging = true;
+    change.then(
+      () => {
+        this.#isChanging = false;
+      },
+      (error: unknown) => {
+        this.#isChanging = false;
+        // With the leadership ends what this node knows of it.
+        if (error instanceof VarveError && FINAL.has(error.code)) this.#failure = { error, atMs: replica.host.now() };
+      },
+    );
+    return false;
+  }
+}
+
+/**
+ * The next step towards these voters; undefined: there is none.
+ * @param keepsLearners of the controller's log, which every node follows
+ */
+export function nextMembership(
+  { voters, learners }: Pick<Configuration, 'voters' | 'learners'>,
+  wanted: readonly Member[],
+  keepsLearners = false,
+): ProposedMembership | undefined {
+  const kept = keepsLearners ? learners.filter(({ id }) => !wanted.some((member) => member.id === id)) : [];
+  if (wanted.every((member) => includes(voters, member) || includes(learners, member))) {
+    const isDone = sameMembers(voters, wanted) && learners.length === kept.length;
+    return isDone ? undefined : { voters: wanted, learners: kept };
+  }
+  return { voters, learners: [...kept, ...wanted.filter((member) => !includes(voters, member))] };
+}

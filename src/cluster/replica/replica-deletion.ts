@@ -1,0 +1,151 @@
+/**
+ * Deleting the oldest part of a replicated log. The leader appends a control batch that says where the log starts; on every
+ * replica it takes effect just before the high watermark passes it, so that in the journal, which is one ordered stream,
+ * the one never appears without the other.
+ */
+import { VarveError } from '../../errors.js';
+import { ControlKind, type Log } from '../../log/log.js';
+import { decodeLogStart } from '../../record/control-batch.js';
+import { isControlAt } from '../../record/record-batch.js';
+import { ControlTracker, encodeLogStart, scanControls } from '../wire/control-batches.js';
+import type { ReceivedAppend } from '../wire/raft-codec.js';
+import { gapHeaders } from './trailing-gap.js';
+
+interface WaitingDelete {
+  /** The log start asked for. */
+  readonly offset: number;
+  /** Of its control batch. */
+  readonly end: number;
+  readonly done: (error?: VarveError) => void;
+}
+
+export class ReplicaDeletion {
+  readonly #log: Log;
+  /** For messages: topic and partition. */
+  readonly #name: string;
+  readonly #onDeleted: () => void;
+  readonly #onFailure: (error: unknown) => void;
+  readonly #controls = new ControlTracker();
+  /** What the log held when it was opened, above the high watermark stored with it: to be looked through for controls. */
+  #unread: { readonly from: number; readonly to: number } | undefined;
+  #waiting: WaitingDelete[] = [];
+  #running: Promise<void> = Promise.resolve();
+  /** A committed offset that was found to be a control batch's, so that an idle log is read only once. */
+  #controlOffset = -1;
+
+  /** @param onFailure a deletion that is committed could not be done here */
+  constructor(log: Log, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
+    this.#log = log;
+    this.#name = name;
+    this.#onDeleted = onDeleted;
+    this.#onFailure = onFailure;
+    this.#unread = { from: Math.max(log.highWatermark, log.start), to: log.end };
+    this.readStored();
+  }
+
+  /** Looks for controls that were there before this process; in a damaged log again when it was mended. */
+  readStored(): void {
+    if (this.#unread === undefined) return;
+    const { from, to } = this.#unread;
+    try {
+      // Its start may have moved since.
+      this.#controls.addOlder(scanControls(this.#log, Math.max(from, this.#log.start), to));
+    } catch (error) {
+      if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return;
+      throw error;
+    }
+    this.#unread = undefined;
+    // The high watermark may have passed them meanwhile.
+    this.apply(this.#log.highWatermark);
+  }
+
+  /**
+   * The log's retention point, except that a lone control batch is kept: deleting it would append another one, which would
+   * expire in its turn, and so on for ever.
+   */
+  retentionPoint(): number {
+    const { start } = this.#log;
+    const point = this.#log.retentionPoint();
+    return point === start + 1 && this.#isControl(start) ? start : point;
+  }
+
+  #isControl(offset: number): boolean {
+    if (offset === this.#controlOffset) return true;
+    try {
+      if (!isControlAt(this.#log.viewsFrom(offset, 1, 'end').views[0]!, 0)) return false;
+    } catch (error) {
+      // An expired batch that cannot be read is deleted all the same.
+      if (error instanceof VarveError) return false;
+      throw error;
+    }
+    this.#controlOffset = offset;
+    return true;
+  }
+
+  /** Somebody waits for a deletion to be committed. */
+  get isWaiting(): boolean {
+    return this.#waiting.length > 0;
+  }
+
+  /** Appends the control batch, as the leader. @returns a promise that resolves once it is committed and done here */
+  append(offset: number, term: number, hide: boolean): Promise<void> {
+    const start = this.#log.end;
+    const headers = gapHeaders(this.#log, offset);
+    const { lastOffset } = this.#log.appendControl(ControlKind.LogStart, encodeLogStart(offset), term, hide, headers);
+    const end = lastOffset + 1;
+    this.#controls.add({ start, end, logStart: offset });
+    return new Promise((resolve, reject) => {
+      const done = (error?: VarveError): void => (error === undefined ? resolve() : reject(error));
+      this.#waiting.push({ offset, end, done });
+    });
+  }
+
+  /** The batches of an append from offset `from` on were stored. */
+  noteStored({ body, batches }: Pick<ReceivedAppend, 'body' | 'batches'>, from: number): void {
+    for (const { isControl, position, start, end } of batches) {
+      if (!isControl || start < from) continue;
+      const logStart = decodeLogStart(body, position);
+      if (logStart !== undefined) this.#controls.add({ start, end, logStart });
+    }
+  }
+
+  truncate(to: number): void {
+    if (this.#unread !== undefined) this.#unread = { ...this.#unread, to: Math.min(this.#unread.to, to) };
+    this.#controls.truncate(to);
+    if (to <= this.#controlOffset) this.#controlOffset = -1;
+  }
+
+  /** The high watermark is about to move to `to`: what lies below it takes effect. */
+  apply(to: number): void {
+    const log = this.#log;
+    for (const { start, logStart } of this.#controls.takeTo(to)) {
+      log.advanceHighWatermark(start);
+      const done = log.deleteBefore(Math.min(logStart, start));
+      this.#running = Promise.all([this.#running, done]).then(this.#onDeleted, this.#onFailure);
+    }
+  }
+
+  /** The high watermark is at `to`. */
+  complete(to: number): void {
+    while (this.#waiting.length > 0 && this.#waiting[0]!.end <= to) {
+      const { offset, done } = this.#waiting.shift()!;
+      void this.#running.then(() => {
+        if (this.#log.start >= offset) done();
+        else
+          done(new VarveError('OUTCOME_UNKNOWN', `${this.#name}: the deletion is committed, but failed on this disk`));
+      });
+    }
+  }
+
+  /** Nobody knows what becomes of those that wait. */
+  failWaiting(why: string): void {
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const { done } of waiting) done(new VarveError('OUTCOME_UNKNOWN', `${this.#name}: ${why}`));
+  }
+
+  /** Resolves when deletions that were begun are done. */
+  async idle(): Promise<void> {
+    await this.#running;
+  }
+}

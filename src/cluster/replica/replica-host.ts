@@ -1,0 +1,61 @@
+/** What a replica needs of the node that it is on. */
+import type { VarveError } from '../../errors.js';
+import type { Log } from '../../log/log.js';
+import type { Raft } from '../../raft/raft.js';
+import type { Member, Message, NodeId, RaftOptions, Sender } from '../../raft/types.js';
+import type { Replica } from './replica.js';
+import type { ReplicationBudget } from './replication-budget.js';
+
+/** What a replica asks of its topic's settings, each time it needs them. */
+export interface ReplicaPolicy {
+  /** The topic has dense offsets, and every node that could lead it knows what they are. */
+  hidesControlBatches(): boolean;
+  minInSyncReplicas(): number;
+  allowsUncleanRecovery(): boolean;
+}
+
+export interface ReplicaHost {
+  readonly self: Sender;
+  /** Of the cluster. Nobody, while it is not known. */
+  readonly founders: readonly Member[];
+  readonly heartbeatTicks: number;
+  readonly electionTicks: number;
+  readonly maxInflightMessages: number;
+  readonly maxInflightBytes: number;
+  /** @see NodeOptions.replicaLagMs */
+  readonly replicaLagMs: number;
+  /** Batches can be sent to this member's data directory. */
+  isConnected(member: Member): boolean;
+  /** Of this node to another one. */
+  budgetOf(peer: NodeId): ReplicationBudget;
+  /** @see NodeOptions.uncleanRecovery */
+  readonly uncleanRecovery: 'never' | 'longest-log';
+  /** Monotonic, in milliseconds. */
+  readonly now: () => number;
+  /** Uniform in [0, 1). */
+  readonly random: () => number;
+  readonly createCore: (options: RaftOptions, log: Log) => Raft;
+  send(replica: Replica, message: Message, bodies: readonly Buffer[], bytes: number): void;
+  /** Asks for `pass` at the end of this turn. */
+  schedule(replica: Replica): void;
+  /** Something happens to it: asks for `tick` until it may rest. */
+  wake(replica: Replica): void;
+  /** @see RaftOptions.speaksFor */
+  speaksFor(replica: Replica, follower: Member): boolean;
+  /** Asks for `expire` at this time of the monotonic clock. */
+  setAlarm(replica: Replica, time: number): void;
+  /** Its log has the settings that the topic has now. After a start they may have been altered, and this node not know it yet. */
+  hasItsSettings(replica: Replica): boolean;
+  onLeadership(replica: Replica): void;
+  onMembership(replica: Replica): void;
+  /** The in-sync replicas of a partition that it leads have changed. */
+  onInSync(replica: Replica): void;
+  /** Damage in its log was found, or mended, or is looked for. */
+  onHealth(replica: Replica): void;
+  onForgetful(replica: Replica, forgetful: boolean): void;
+  /** The store accepts nothing any more. */
+  onDiskFailed(error: VarveError): void;
+  /** A contradiction: the node must stop. */
+  onFatal(error: unknown): void;
+  warn(replica: Replica, event: string, error: unknown): void;
+}

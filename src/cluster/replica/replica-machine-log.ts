@@ -1,0 +1,67 @@
+/** The log of a state machine, by way of one replica of a partition. */
+import { type ErrorCode, VarveError } from '../../errors.js';
+import { type CommittedLog, checkMachineLog, type MachineLog } from '../../machine/machine-log.js';
+import { ProduceRequest } from './produce-request.js';
+import type { Replica } from './replica.js';
+
+export class ReplicaMachineLog implements MachineLog {
+  readonly isReplicated = true;
+  readonly #replica: Replica;
+
+  /** `isClaimed`: the caller has set `isMachine` itself. @throws VarveError INVALID_ARGUMENT */
+  constructor(replica: Replica, { isClaimed = false } = {}) {
+    checkMachineLog(replica.log);
+    if (replica.isMachine && !isClaimed) {
+      throw new VarveError('INVALID_ARGUMENT', `${replica.name}: a state machine is already running on this log`);
+    }
+    replica.isMachine = true;
+    this.#replica = replica;
+  }
+
+  get name(): string {
+    return this.#replica.name;
+  }
+
+  get log(): CommittedLog {
+    return this.#replica.log;
+  }
+
+  get maxBatchBytes(): number {
+    return this.#replica.log.options.maxBatchBytes;
+  }
+
+  get leadingTerm(): number {
+    return this.#replica.mayRead ? this.#replica.term : -1;
+  }
+
+  get stopped(): VarveError | undefined {
+    return this.#replica.stopped;
+  }
+
+  watch(onChange: () => void): () => void {
+    return this.#replica.watchers.add(onChange);
+  }
+
+  whenWritable(): Promise<void> | undefined {
+    const { log } = this.#replica;
+    return log.throttled ? log.whenWritable() : undefined;
+  }
+
+  append(batch: Buffer, onLost: (error: VarveError) => void): number {
+    const baseOffset = this.#replica.log.end;
+    const request = new ProduceRequest(-1, 1, batch.length, Number.POSITIVE_INFINITY, (_request, [result]) => {
+      const [code, message] = result!;
+      if (code !== '') onLost(new VarveError(code as ErrorCode, message));
+    });
+    this.#replica.produce(request, 0, batch, 0, batch.length);
+    return baseOffset;
+  }
+
+  async readIndex(): Promise<number> {
+    return this.#replica.readIndex();
+  }
+
+  async deleteBefore(offset: number): Promise<void> {
+    await this.#replica.deleteBefore(offset);
+  }
+}

@@ -1,0 +1,732 @@
+/**
+ * One replica: drives one Raft group over one log. The Raft core decides, the log stores, and this class carries out each
+ * `Ready` in the order the core asks for. What it does because it leads: partition-leader.ts.
+ *
+ * Two phases in each event-loop turn. Messages are stepped as they arrive, because the core must see each write done
+ * before it hears anything else; produced batches are only appended. At the end of the turn the node runs a pass: the
+ * core learns once how far the log got, and everything that this completed is answered.
+ *
+ * What can go wrong. Damage in the log: this replica votes and acknowledges, but does not lead until it is mended
+ * (repairer.ts). A full disk: producers are refused, a follower takes the append for lost, and a new leader that
+ * can't store its first batch starts again as a follower from what its log holds, as a restarted process would. A failed
+ * disk or a broken invariant is the node's matter (`ReplicaHost`).
+ */
+import { invariant, VarveError } from '../../errors.js';
+import { ControlKind, type Log } from '../../log/log.js';
+import { OtherHistoryError } from '../../raft/invariant.js';
+import { isSoleVoter } from '../../raft/membership.js';
+import type { ProposedMembership } from '../../raft/membership-change.js';
+import type { Raft } from '../../raft/raft.js';
+import type {
+  Configuration,
+  HardState,
+  LogEnd,
+  LogProgress,
+  LogWrite,
+  Member,
+  Membership,
+  Message,
+  NodeId,
+  Ready,
+  Role,
+  Sender,
+} from '../../raft/types.js';
+import { encodeConfiguration } from '../wire/control-batches.js';
+import { GroupBudget, LearnerThrottle } from './replication-budget.js';
+import { MessageSender } from './message-sender.js';
+import { type Marker, PartitionLeader } from './partition-leader.js';
+import { inTurn } from './preferred-leaders.js';
+import type { ProduceRequest } from './produce-request.js';
+import { configurationsOf, raftOptions, storedConfiguration } from './raft-ground.js';
+import { ReadAhead } from './read-ahead.js';
+import { ReplicaAssignment } from './replica-assignment.js';
+import { ReplicaDeletion } from './replica-deletion.js';
+import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
+import type { Watchers } from './watchers.js';
+import type { PartitionStatus, UncleanRecovery } from '../status.js';
+import { describeLoss, fenced, uncleanRecoveryOf } from './unclean-recovery.js';
+import { crashPoint } from '../../crash-points.js';
+import { encodeEmptyBatch } from '../../record/empty-batch.js';
+import type { ReceivedAppend } from '../wire/raft-codec.js';
+
+/** Ticks after which a leader that could not even store its first batch takes part again. */
+const FULL_DISK_PAUSE_TICKS = 20;
+/** … or one whose core asked for what cannot be read. */
+const DAMAGE_PAUSE_TICKS = 1;
+
+export class Replica {
+  readonly log: Log;
+  readonly host: ReplicaHost;
+  readonly policy: ReplicaPolicy;
+  /** Told when the high watermark, the log start, the leadership or the log's health has changed. */
+  readonly watchers: Watchers;
+  readonly assignment = new ReplicaAssignment(this);
+  /** Set by the node while this replica is on its list for the pass. */
+  scheduled = false;
+  /** Set by the node's clock while this replica gets ticks; else it rests (group-clock.ts). */
+  isAwake = false;
+  /** A state machine runs on this log: clients may read it, and nobody else writes to it. */
+  isMachine = false;
+
+  #raft: Raft;
+  #role: Role = 'follower';
+  #term: number;
+  #leader: NodeId = 0;
+  #highWatermark: number;
+  /** End of the leader-change batch of this leadership: nothing is read before it is committed. */
+  #leaderChangeEnd = Number.POSITIVE_INFINITY;
+  #appended = false;
+  #healthChanged = false;
+  #reported: LogProgress = { generation: -1, written: 0, durable: 0 };
+  #pauseTicks = 0;
+  #ticksBeforeFirstTerm = 0;
+  #stopped: VarveError | undefined;
+  #isFenced = false;
+  #uncleanRecovery: UncleanRecovery | null = null;
+  /** Hard states, and a log that was given up, on their way to the disk. */
+  #unsaved = 0;
+  readonly #firstGeneration: number;
+  /** Undefined: those of the cluster. */
+  readonly #founders: readonly Member[] | undefined;
+  readonly #deletion: ReplicaDeletion;
+  readonly #leading: PartitionLeader;
+  readonly #messages: MessageSender;
+  readonly #readAhead: ReadAhead;
+  readonly #budget: GroupBudget;
+  readonly learnerThrottle: LearnerThrottle;
+
+  /** @param founders first voters of the group, which never change; the first is to lead. Undefined: the founders of the cluster */
+  constructor(
+    log: Log,
+    host: ReplicaHost,
+    founders: readonly Member[] | undefined,
+    policy: ReplicaPolicy,
+    watchers: Watchers,
+  ) {
+    this.policy = policy;
+    this.watchers = watchers;
+    this.#founders = founders;
+    this.log = log;
+    this.host = host;
+    this.#term = log.hardState.term;
+    this.#highWatermark = log.highWatermark;
+    this.#firstGeneration = log.generation;
+    this.#deletion = new ReplicaDeletion(
+      log,
+      this.name,
+      () => watchers.notify(),
+      (error) => host.warn(this, 'delete-failed', error),
+    );
+    const lookAgain = (): void => {
+      this.#appended = true;
+      host.schedule(this);
+    };
+    this.#leading = new PartitionLeader(this, {
+      deletion: this.#deletion,
+      core: () => this.#raft,
+      appended: lookAgain,
+      guard: (action) => this.#guard(action),
+      drain: () => this.#drain(),
+    });
+    this.#messages = new MessageSender(
+      log,
+      (message, bodies, bytes) => host.send(this, message, bodies, bytes),
+      (run) => {
+        if (this.#isOut) return;
+        this.#guard(run);
+        host.schedule(this);
+      },
+    );
+    this.#readAhead = new ReadAhead(log, lookAgain);
+    const isLearner = (peer: NodeId): boolean =>
+      this.#raft.membership.configuration.learners.some(({ id }) => id === peer);
+    this.learnerThrottle = new LearnerThrottle(isLearner, host.now);
+    this.#budget = new GroupBudget((peer) => host.budgetOf(peer), this.learnerThrottle, lookAgain);
+    this.#raft = this.#createCore();
+    log.onProgress = lookAgain;
+    log.onHealth = () => {
+      this.#healthChanged = true;
+      host.schedule(this);
+      host.onHealth(this);
+    };
+    // The core of a single voter has something to do from the start.
+    host.schedule(this);
+    host.wake(this);
+  }
+
+  get role(): Role {
+    return this.#role;
+  }
+
+  get term(): number {
+    return this.#term;
+  }
+
+  /** 0: unknown. */
+  get leader(): NodeId {
+    return this.#leader;
+  }
+
+  get highWatermark(): number {
+    return this.#highWatermark;
+  }
+
+  get isLeader(): boolean {
+    return this.#role === 'leader';
+  }
+
+  /**
+   * A new leader may hold records that were never committed below offsets it knows to be: it reads after its own first
+   * commit.
+   */
+  get mayRead(): boolean {
+    return this.#role === 'leader' && this.#highWatermark >= this.#leaderChangeEnd;
+  }
+
+  /** Who the replicas are, as far as this one knows. */
+  get membership(): Membership {
+    return this.#raft.membership;
+  }
+
+  /** All that its log has known, from the founding on. */
+  get configurations(): readonly Configuration[] {
+    return configurationsOf(this.log, this.#founding, this.name).map(({ configuration }) => configuration);
+  }
+
+  /** Known on the leader only; empty elsewhere. */
+  get inSyncReplicas(): readonly NodeId[] {
+    return this.#leading.inSyncReplicas;
+  }
+
+  /** On the leader: a voter does not get what is appended. */
+  get isUnderReplicated(): boolean {
+    return this.#raft.peers().some(({ voter, state, forgetful }) => voter && (state !== 'replicate' || forgetful));
+  }
+
+  /** It abstains until it has all of a leader's log again. */
+  get isForgetful(): boolean {
+    return this.#raft.isForgetful;
+  }
+
+  get stopped(): VarveError | undefined {
+    return this.#stopped;
+  }
+
+  /** Since it was opened. */
+  get truncations(): number {
+    return this.log.generation - this.#firstGeneration;
+  }
+
+  status(): PartitionStatus {
+    const { log } = this;
+    return {
+      topic: log.topic,
+      topicId: log.topicId,
+      partition: log.partition,
+      flush: log.options.flush,
+      role: this.role,
+      leader: this.leader,
+      term: this.term,
+      lastEpoch: log.lastEpoch,
+      logStart: log.start,
+      logEnd: log.end,
+      written: log.written,
+      durable: log.durable,
+      highWatermark: this.highWatermark,
+      hiddenBatches: log.hidden.count,
+      generation: log.generation,
+      throttled: log.throttled,
+      waitingProduces: this.#leading.waitingProduces,
+      waitingFetches: this.watchers.size,
+      stopped: this.stopped?.message ?? '',
+      recovery: log.recovery,
+      health: log.health,
+      damaged: log.damaged,
+      membership: this.membership,
+      forgetful: this.isForgetful,
+      uncleanRecovery: this.#uncleanRecovery,
+      followers: this.#raft.peers(),
+    };
+  }
+
+  /** A message for this group, already checked. */
+  step(message: Message): void {
+    if (this.#isOut) return;
+    this.#guard(() => {
+      this.#raft.step(message);
+      this.#drain();
+      if (message.type === 'append-reply' && this.#role === 'leader') this.#leading.onAcknowledged(message.from.id);
+      // It abstains until the leader's log is durable here, and flush: none requests no fsync. A failure is the store's to report.
+      if (message.type === 'heartbeat' && this.isForgetful && this.log.durable < this.log.end)
+        this.log.flush().catch(() => {});
+    });
+  }
+
+  /** One tick of the clock, which may be left out while the replica rests (group-clock.ts). */
+  tick(): void {
+    if (this.#stopped !== undefined) return;
+    if (this.#pauseTicks > 0) {
+      if (--this.#pauseTicks === 0) this.#guard(() => this.#restartCore());
+      return;
+    }
+    this.#guard(() => {
+      if (this.#term === 0 && this.#isDueToLeadFirst()) this.#raft.hastenFirstElection();
+      this.#raft.tick();
+      this.#drain();
+    });
+  }
+
+  /**
+   * A broker's clients create a topic and use it at once, so its preferred leader does not wait for an election timeout. It asks
+   * at ticks 1, 2, 4 …, since the other replicas may not be open yet.
+   */
+  #isDueToLeadFirst(): boolean {
+    if (this.#founders?.[0]?.id !== this.host.self.id || !this.policy.hidesControlBatches()) return false;
+    const ticks = ++this.#ticksBeforeFirstTerm;
+    return (ticks & (ticks - 1)) === 0;
+  }
+
+  /** @see Raft.quietFollowers */
+  quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
+    return this.#raft.quietFollowers(isAbsent);
+  }
+
+  /** @see Raft.leaderHeard */
+  leaderHeard(ticksAgo: number): void {
+    this.#raft.leaderHeard(ticksAgo);
+  }
+
+  /** An alarm that was set is due: whoever has waited long enough is answered, and a leader looks after retention. */
+  expire(now: number): void {
+    this.#leading.expire(now);
+  }
+
+  /** The connection that carries batches was lost, and perhaps what was on it. */
+  peerUnreachable(peer: NodeId): void {
+    if (this.#isOut) return;
+    this.#guard(() => this.#raft.peerUnreachable(peer));
+    this.#leading.updateInSync();
+  }
+
+  /** There is a new connection, perhaps to another incarnation: what the peer said before counts no more. */
+  peerReset(peer: Sender): void {
+    if (this.#isOut) return;
+    this.#guard(() => {
+      this.#raft.peerReset(peer);
+      this.#drain();
+    });
+  }
+
+  /** @see PartitionLeader.produce */
+  produce(request: ProduceRequest, part: number, body: Buffer, start: number, end: number): void {
+    this.#leading.produce(request, part, body, start, end);
+  }
+
+  /** @see PartitionLeader.endTransaction */
+  endTransaction(request: ProduceRequest, marker: Marker): void {
+    this.#leading.endTransaction(request, marker);
+  }
+
+  /** @see PartitionLeader.deleteBefore */
+  deleteBefore(offset: number): Promise<void> {
+    return this.#leading.deleteBefore(offset);
+  }
+
+  /** @see PartitionLeader.changeMembership */
+  changeMembership(wanted: ProposedMembership): Promise<void> {
+    return this.#leading.changeMembership(wanted);
+  }
+
+  /** @see PartitionLeader.readIndex */
+  readIndex(): Promise<number> {
+    return this.#leading.readIndex();
+  }
+
+  /** @see PartitionLeader.transferLeadership */
+  transferLeadership(nodeId: NodeId): Promise<void> {
+    return this.#leading.transferLeadership(nodeId);
+  }
+
+  /**
+   * An operator's word for this partition: a majority forgot, and the longest log that there is, which the operator names, is
+   * to lead, whatever that loses (`status().uncleanRecovery` of the new leader says it). It has to reach the voters, ends
+   * when it has served, and changes nothing while there is a leader.
+   */
+  allowUncleanRecovery(longest: LogEnd): void {
+    if (this.#stopped !== undefined) throw this.#stopped;
+    if (this.#isOut) return;
+    this.#guard(() => {
+      this.#raft.allowUnclean(longest);
+      this.#drain();
+    });
+  }
+
+  /** It has stopped because the leader's log lacks records that were committed here. */
+  get isFenced(): boolean {
+    return this.#isFenced;
+  }
+
+  /** It is known now who founded the cluster. */
+  founded(): void {
+    if (this.#founders !== undefined || this.log.configurations.length > 0) return;
+    if (this.#stopped === undefined) this.#guard(() => this.#restartCore());
+  }
+
+  get name(): string {
+    return `${this.log.topic}-${this.log.partition}`;
+  }
+
+  notLeader(): VarveError {
+    const leader = this.#leader !== 0 && this.#leader !== this.host.self.id ? `the leader is node ${this.#leader}` : '';
+    const mine = this.#role === 'leader' ? 'the new leader has not committed in its term yet' : leader;
+    return new VarveError('NOT_LEADER', `${this.name}: ${mine || 'the leader is unknown'}`);
+  }
+
+  /**
+   * What a client is told of an error that a read of the log threw. Corruption is the retriable NOT_LEADER, since another replica
+   * is about to take over. It stays CORRUPT_LOG only where this one keeps leading: as the only voter, or after an unclean recovery.
+   */
+  readFailure<T>(error: T): T | VarveError {
+    if (!(error instanceof VarveError) || error.code !== 'CORRUPT_LOG' || this.log.health === 'sound') return error;
+    const isJudged = this.log.health === 'damaged' && !this.#healthChanged;
+    const keepsLeading = this.isLeader && isJudged && !this.#raft.isTransferring;
+    if (keepsLeading || isSoleVoter(this.membership.configuration, this.host.self)) return error;
+    const message = `${this.name}: the log on node ${this.host.self.id} is corrupted, and another replica is taking over`;
+    return new VarveError('NOT_LEADER', message, { cause: error });
+  }
+
+  /** The end of a turn: tells the core how far the log got, and answers what that completed. */
+  pass(): void {
+    if (!this.#isOut) {
+      this.#guard(() => {
+        if (this.#appended) {
+          this.#appended = false;
+          if (this.#role === 'leader') this.#raft.accepted();
+          this.#reportProgress();
+        }
+        if (this.#healthChanged) {
+          // What the core has to write comes first.
+          this.#drain();
+          this.#judgeHealth();
+        }
+        this.#drain();
+      });
+    }
+    if (this.#role === 'leader') this.#leading.completeStored();
+  }
+
+  /** Takes part in nothing any more; what waits is told why. Reads of what is committed go on. */
+  stop(reason: VarveError): void {
+    if (this.#stopped !== undefined) return;
+    this.#stopped = reason;
+    this.log.onProgress = undefined;
+    this.#budget.clear();
+    this.#leader = 0;
+    this.#role = 'follower';
+    this.#leading.end(reason.message);
+    this.watchers.notify();
+  }
+
+  /** The partition was moved to these: what is stored here goes (left-replica.ts). @returns false: not now */
+  leave(members: readonly Member[]): boolean {
+    if (this.#isOut) return false;
+    this.#guard(() => this.#giveUp({ voters: members, outgoing: [], learners: [] }));
+    return true;
+  }
+
+  /** Resolves when deletions that were begun are done. */
+  idle(): Promise<void> {
+    return this.#deletion.idle();
+  }
+
+  get #isOut(): boolean {
+    return this.#stopped !== undefined || this.#pauseTicks > 0;
+  }
+
+  /** The configuration of a log that holds none. */
+  get #founding(): Configuration {
+    const { topicId, partition } = this.log;
+    const voters = this.#founders ?? inTurn(this.host.founders, topicId, partition);
+    return { voters, outgoing: [], learners: [] };
+  }
+
+  #createCore(): Raft {
+    const { log, host } = this;
+    this.#budget.clear();
+    const raft = host.createCore(
+      raftOptions(
+        log,
+        this.#readAhead,
+        this.#budget,
+        host,
+        this.#founding,
+        this.name,
+        this.#takeProgress(),
+        (follower) => host.speaksFor(this, follower),
+        // After a restart, the topic's setting may have been withdrawn without this node knowing it yet.
+        () => this.policy.allowsUncleanRecovery() && host.hasItsSettings(this),
+      ),
+      log,
+    );
+    raft.setDamaged(this.log.health !== 'sound');
+    return raft;
+  }
+
+  /** Who leads does so until damage is certain; nobody begins to before it is certain that there is none. */
+  #judgeHealth(): void {
+    this.#healthChanged = false;
+    const { health } = this.log;
+    if (health === 'sound') {
+      this.#deletion.readStored();
+      this.watchers.notify();
+    }
+    this.#raft.setDamaged(health === 'damaged' || (health === 'suspect' && this.#role !== 'leader'));
+  }
+
+  #reportProgress(): void {
+    this.#raft.logProgress(this.#takeProgress());
+  }
+
+  /**
+   * The log's cursors, as the core is told of them. While the disk lags by more than a relaxed flush mode allows, only
+   * what is durable, or was reported before, counts as written: that slows down local producers and a remote leader.
+   */
+  #takeProgress(): LogProgress {
+    const { generation, written, durable, throttled } = this.log;
+    const reported = generation === this.#reported.generation ? this.#reported.written : 0;
+    this.#reported = { generation, written: throttled ? Math.max(reported, durable) : written, durable };
+    return this.#reported;
+  }
+
+  /** Carries out what the core asks for, until it asks for nothing. */
+  #drain(): void {
+    for (;;) {
+      const ready = this.#raft.ready();
+      if (ready === undefined) {
+        if (this.#leading.recordMembership()) continue;
+        return;
+      }
+      for (const write of ready.writes) this.#store(write);
+      if (ready.hardState !== undefined) this.#save(ready.hardState);
+      for (const message of ready.messages) this.#messages.send(message);
+      if (ready.highWatermark !== undefined) this.#advance(ready.highWatermark);
+      if (ready.leadership !== undefined) this.#setLeadership(ready.leadership);
+      if (ready.membership !== undefined) this.host.onMembership(this);
+      if (ready.forgetful !== undefined) this.host.onForgetful(this, ready.forgetful);
+      if (ready.unclean !== undefined) {
+        this.#uncleanRecovery = uncleanRecoveryOf(this.log, ready.unclean, this.#raft.term);
+        this.host.warn(this, 'unclean-recovery', new Error(describeLoss(this.#uncleanRecovery)));
+      }
+      this.#leading.take(ready);
+      if (ready.writes.length > 0) {
+        if (ready.writes.some(({ type }) => type === 'leader-change' || type === 'configuration'))
+          this.#raft.accepted();
+        this.#reportProgress();
+      }
+    }
+  }
+
+  /**
+   * Stores what the core wants written: what a leader sent, and what a leader appends of its own.
+   * @throws VarveError as the log does, but for an append that it refuses: to the core that is a lost message
+   */
+  #store(write: LogWrite): void {
+    const { log, host, policy } = this;
+    const deletion = this.#deletion;
+    switch (write.type) {
+      case 'truncate':
+        deletion.truncate(write.to);
+        log.truncate(write.to);
+        crashPoint('truncate');
+        break;
+      case 'reset':
+        deletion.truncate(0);
+        log.reset(write.logStart, write.prevEpoch, storedConfiguration(write.configuration), write.hiddenBelow);
+        host.warn(
+          this,
+          'reset',
+          new Error(`this replica is behind the leader's log start: its log was reset to offset ${write.logStart}`),
+        );
+        break;
+      case 'append': {
+        const message = write.message as ReceivedAppend;
+        try {
+          storeReceived(log, message, write.from, this.name);
+        } catch (error) {
+          // The leader sends it again.
+          if (!(error instanceof VarveError) || (error.code !== 'DISK_FULL' && error.code !== 'OVERLOADED'))
+            throw error;
+          host.warn(this, 'append-refused', error);
+          break;
+        }
+        deletion.noteStored(message, write.from);
+        break;
+      }
+      case 'leader-change': {
+        const { lastOffset } = log.appendControl(
+          ControlKind.LeaderChange,
+          NO_VALUE,
+          write.epoch,
+          policy.hidesControlBatches(),
+        );
+        this.#leaderChangeEnd = lastOffset + 1;
+        break;
+      }
+      case 'configuration':
+        log.appendControl(
+          ControlKind.Configuration,
+          encodeConfiguration(write.configuration),
+          write.epoch,
+          policy.hidesControlBatches(),
+        );
+        crashPoint('membership');
+        break;
+    }
+  }
+
+  #save(state: HardState): void {
+    const raft = this.#raft;
+    this.#unsaved++;
+    this.log.saveHardState(state, () => {
+      this.#unsaved--;
+      // A core that was replaced meanwhile began from the log's own hard state; one that is out of step is never used again.
+      if (raft !== this.#raft || this.#isOut) return;
+      this.#guard(() => {
+        raft.hardStateDurable(state);
+        this.#drain();
+      });
+    });
+  }
+
+  #advance(to: number): void {
+    const { log } = this;
+    this.#deletion.apply(to);
+    log.advanceHighWatermark(to);
+    this.#highWatermark = to;
+    this.#leading.completeCommitted(to);
+    this.#deletion.complete(to);
+    this.watchers.notify();
+  }
+
+  #setLeadership(leadership: NonNullable<Ready['leadership']>): void {
+    const led = this.#role === 'leader';
+    const sameReign = led && leadership.role === 'leader' && leadership.term === this.#term;
+    this.#role = leadership.role;
+    this.#term = leadership.term;
+    this.#leader = leadership.leader;
+    if (led && !sameReign) {
+      this.#leading.end('this node is no longer the leader; the request may or may not take effect');
+    }
+    if (leadership.role !== 'leader') this.#leaderChangeEnd = Number.POSITIVE_INFINITY;
+    else this.#leading.begin();
+    this.watchers.notify();
+    this.host.onLeadership(this);
+  }
+
+  /**
+   * Everything that enters the core goes through here: the core is never used again after it, or the log under it, threw.
+   */
+  #guard(action: () => void): void {
+    if (!this.isAwake) this.host.wake(this);
+    this.#leading.watchInSync();
+    try {
+      action();
+    } catch (error) {
+      if (error instanceof OtherHistoryError) this.#onOtherHistory(error);
+      else if (!(error instanceof VarveError)) this.host.onFatal(error);
+      else if (error.code === 'DISK_FAILED') this.host.onDiskFailed(error);
+      else if (error.code === 'DISK_FULL') this.#pause(error, 'disk-full', FULL_DISK_PAUSE_TICKS);
+      else if (error.code === 'CLOSED') this.stop(error);
+      else if (error.code === 'CORRUPT_LOG') this.#pause(error, 'damaged', DAMAGE_PAUSE_TICKS);
+      else this.host.onFatal(error);
+    }
+  }
+
+  /** The log could not do what the core had decided: the core is out of step and is replaced after a while. */
+  #pause(error: VarveError, event: string, ticks: number): void {
+    this.#pauseTicks = ticks;
+    this.host.warn(this, event, error);
+    this.#setLeadership({ role: 'follower', term: this.#term, leader: 0 });
+  }
+
+  /**
+   * What this log has beyond the leader's was acknowledged once: only an operator may say that it counts no more; but an only voter
+   * says so itself, when it leads without it. Then it is no matter of cutting it: committed records would have to go.
+   */
+  #onOtherHistory(error: OtherHistoryError): void {
+    const { leader, committedConfiguration: committed } = this.#raft;
+    const isLeaderAlone = committed.voters.some((voter) => voter.id === leader && isSoleVoter(committed, voter));
+    if (isLeaderAlone || this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery()) {
+      this.host.warn(this, 'log-given-up', error);
+      this.#giveUp(committed);
+      return;
+    }
+    const reason = fenced(this.name, error);
+    this.host.warn(this, 'fenced', reason);
+    this.#isFenced = true;
+    this.stop(reason);
+    // Nobody speaks for it any more: its leader must notice that it hears nothing.
+    this.host.onLeadership(this);
+  }
+
+  /**
+   * The replica begins anew, as one that forgot everything but its terms and votes.
+   * @param members who has the partition: whoever founded it and does not know that would begin it a second time
+   */
+  #giveUp(members: Configuration): void {
+    const { log } = this;
+    this.#pauseTicks = 1;
+    this.#setLeadership({ role: 'follower', term: this.#term, leader: 0 });
+    this.#deletion.truncate(0);
+    // First: an empty log whose owner does not know that it forgot would elect anybody.
+    this.#save({ ...log.hardState, forgot: log.hardState.term });
+    this.#unsaved++;
+    log
+      .giveUp(encodeConfiguration(members))
+      .catch((failure: unknown) =>
+        this.#guard(() => {
+          throw failure;
+        }),
+      )
+      .finally(() => {
+        this.#unsaved--;
+      });
+    this.#highWatermark = log.highWatermark;
+  }
+
+  /** A core from what the log holds, as a restarted process would have it. */
+  #restartCore(): void {
+    // The log must answer with the state that is durable: a vote in flight could otherwise be given twice.
+    if (this.#unsaved > 0) {
+      this.#pauseTicks = 1;
+      return;
+    }
+    this.#raft = this.#createCore();
+    this.#term = this.log.hardState.term;
+    this.#appended = false;
+    this.host.schedule(this);
+  }
+}
+
+/** @param from offset of the first record that the log lacks */
+function storeReceived(log: Log, { body, batches, term }: ReceivedAppend, from: number, name: string): void {
+  const at = batches.findIndex((batch) => batch.end > from);
+  const first = batches[at];
+  if (first === undefined) return;
+  const start = Math.max(first.start, from);
+  // An empty log may end inside the batch that comes.
+  invariant(
+    start === log.end || (log.start === log.end && start < log.end && first.end > log.end),
+    `${name}: an append at ${start} does not join the end ${log.end}`,
+  );
+  if (start === first.start) {
+    log.appendReplicated(body, first.position, body.length, term);
+    return;
+  }
+  invariant(first.isEmpty === true, `${name}: records at ${first.start} would be cut at ${start}`);
+  const rest = body.subarray(batches[at + 1]?.position ?? body.length);
+  const run = Buffer.concat([encodeEmptyBatch(start, first.end - 1, first.epoch), rest]);
+  log.appendReplicated(run, 0, run.length, term);
+}
+
+const NO_VALUE = Buffer.alloc(0);

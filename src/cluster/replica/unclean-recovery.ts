@@ -1,0 +1,39 @@
+/**
+ * What an unclean recovery costs. When a majority of a partition's replicas forgot acknowledged records, an operator may let
+ * the longest log of those that vote lead (docs/OPERATIONS.md). All logs agree up to where that one ends, so what is lost is
+ * exactly what had been acknowledged from there on.
+ */
+import { VarveError } from '../../errors.js';
+import type { Log } from '../../log/log.js';
+import type { UncleanStart } from '../../raft/types.js';
+import { maxTimestampAt } from '../../record/record-batch.js';
+import type { UncleanRecovery } from '../status.js';
+
+export function uncleanRecoveryOf(log: Log, { end, isAlone }: UncleanStart, epoch: number): UncleanRecovery {
+  return { epoch, lostFrom: log.hidden.toDense(end), keptUntilMs: timestampBefore(log, end), isAlone };
+}
+
+/** A sentence. */
+export function describeLoss({ lostFrom }: Pick<UncleanRecovery, 'lostFrom'>): string {
+  return `acknowledged records from offset ${lostFrom} on are lost`;
+}
+
+/** For a replica whose log was committed further than the one that leads now: only an operator may say that it counts no more. */
+export function fenced(name: string, why: Error): VarveError {
+  return new VarveError(
+    'NOT_LEADER',
+    `${name}: this replica is stopped, because the leader's log lacks records that were committed here (${why.message}). To discard them and follow the leader, start this node with uncleanRecovery 'longest-log', or give the topic that setting`,
+  );
+}
+
+/** Of the batch that ends at `end`; -1 if there is none, or it cannot be read. */
+export function timestampBefore(log: Log, end: number): number {
+  if (end <= log.start) return -1;
+  try {
+    const [batch] = log.viewsFrom(end - 1, 1, 'end').views;
+    return batch === undefined ? -1 : maxTimestampAt(batch, 0);
+  } catch (error) {
+    if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return -1;
+    throw error;
+  }
+}

@@ -1,0 +1,85 @@
+/** What a backup asks for: all logs, and their committed batches as they are stored. It needs cluster admin and read access. */
+import { VarveError } from '../../errors.js';
+import { findRot } from '../../log/repair/rot.js';
+import {
+  FrameType,
+  type ListLogsReplyHeader,
+  type LogBoundsReplyHeader,
+  MAX_BATCH_BYTES,
+  type ReadLogReplyHeader,
+} from '../../rpc/protocol.js';
+import { staticTopicId } from '../control/topic-id.js';
+import { INTERNAL_LOGS } from '../node-options.js';
+import type { Replica } from '../replica/replica.js';
+import { listLogsHeader, readLogHeader } from '../wire/request-headers.js';
+import type { ControllerRequestHost } from './controller-requests.js';
+import type { OperatorRequest, ReplicaRequestHost } from './replica-requests.js';
+
+type Host = ControllerRequestHost & ReplicaRequestHost;
+type LogRow = ListLogsReplyHeader[0][number];
+
+/** Fits a frame's header, also with the longest names. */
+const TOPICS_PER_REPLY = 1000;
+
+function listLogs({ access, controller, clusterId }: Host, header: Buffer): Promise<ListLogsReplyHeader> {
+  access.require('admin', undefined);
+  const [after] = listLogsHeader(header);
+  return controller.queryTopics((topics) => {
+    const rows = [
+      ...INTERNAL_LOGS.map(({ name }): LogRow => [name, staticTopicId(clusterId, name), 1, false]),
+      ...Array.from(topics.values(), ({ name, topicId, partitions, settings }): LogRow => {
+        return [name, topicId, partitions.length, String(settings['cleanup']).includes('compact')];
+      }),
+    ];
+    const later = rows.filter(([name]) => name > after).sort(([a], [b]) => (a < b ? -1 : 1));
+    return [later.slice(0, TOPICS_PER_REPLY)];
+  });
+}
+
+function leaderOf(host: Host, topic: string, partition: number, topicId: string): Replica {
+  host.access.require('admin', undefined);
+  host.access.require('consume', topic);
+  const replica = host.replica(topic, partition);
+  if (replica.log.topicId !== topicId || !replica.mayRead) throw replica.notLeader();
+  return replica;
+}
+
+async function logBounds(host: Host, header: Buffer): Promise<LogBoundsReplyHeader> {
+  const [topic, partition, topicId] = readLogHeader(header);
+  const replica = leaderOf(host, topic, partition, topicId);
+  await replica.readIndex();
+  // Of one moment: what justifies the start, such as a state machine's snapshot, lies below the end.
+  const { start, hidden } = replica.log;
+  return [start, replica.highWatermark, hidden.below(start)];
+}
+
+async function readLog(host: Host, header: Buffer): Promise<{ header: ReadLogReplyHeader; body: readonly Buffer[] }> {
+  const [topic, partition, topicId, offset, previousEpoch] = readLogHeader(header);
+  // A failure shows again in the read.
+  await leaderOf(host, topic, partition, topicId)
+    .log.warm(offset, MAX_BATCH_BYTES)
+    ?.catch(() => {});
+  const replica = leaderOf(host, topic, partition, topicId);
+  const { log, name, highWatermark } = replica;
+  const isInLog = offset >= log.start && offset < highWatermark;
+  if (!isInLog || (previousEpoch >= 0 && offset > log.start && log.epochAt(offset - 1) !== previousEpoch)) {
+    throw new VarveError('OFFSET_OUT_OF_RANGE', `${name}: offset ${offset} was deleted or truncated during the backup`);
+  }
+  try {
+    const { views } = log.viewsFrom(offset, MAX_BATCH_BYTES);
+    // The log does not verify batches that it has just appended.
+    const rot = findRot(views, offset);
+    if (rot === undefined) return { header: [highWatermark], body: views };
+    log.suspect(rot.offset);
+    throw new VarveError('CORRUPT_LOG', `${name}: the batch at offset ${rot.offset} is corrupted: ${rot.fault}`);
+  } catch (error) {
+    throw replica.readFailure(error);
+  }
+}
+
+/** By the type of the request's frame. */
+export const BACKUP_REQUESTS: ReadonlyMap<number, OperatorRequest<Host>> = new Map<number, OperatorRequest<Host>>([
+  [FrameType.ListLogs, { replyType: FrameType.ListLogsReply, serve: listLogs }],
+  [FrameType.LogBounds, { replyType: FrameType.LogBoundsReply, serve: logBounds }],
+  [FrameType.ReadLog, { replyType: FrameType.ReadLogReply, serve: readLog }],
+]);

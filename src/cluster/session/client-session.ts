@@ -1,0 +1,460 @@
+/**
+ * One client's connection: its requests in, the answers out. Answers go out as they are ready, not in the order of the
+ * requests; appends of one connection to one partition take effect in the order in which they were sent.
+ *
+ * Memory is bounded. Reading stops while too many bytes of produce requests have no answer yet, while a log it wrote to
+ * holds producers back, and while the client does not take its answers. The number of waiting requests is limited.
+ *
+ * A session checks the ACLs and translates frames. What an append or a read means is up to the `Partition`.
+ */
+import { type PositionAnswer, POSITIONS_TOPIC, type PositionState } from '../../controller/position-state.js';
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { RunningMachine } from '../../machine/running-machine.js';
+import { type Connection, Hold } from '../../rpc/connection.js';
+import type { Frame } from '../../rpc/frame.js';
+import {
+  type DeleteRecordsReplyHeader,
+  type EndOfEpochReplyHeader,
+  type EndTransactionReplyHeader,
+  FrameType,
+  type ListOffsetsReplyHeader,
+  type ListPositionsReplyHeader,
+  type MetadataReplyHeader,
+  type ProduceReplyHeader,
+  type StatusPlace,
+  type StatusReplyHeader,
+} from '../../rpc/protocol.js';
+import type { Refusals } from '../../rpc/listener.js';
+import type { Operation } from '../access-rules.js';
+import { BACKUP_REQUESTS } from './backup-requests.js';
+import { CONTROLLER_REQUESTS, type ControllerRequestHost } from './controller-requests.js';
+import { askMachine } from '../control/controller.js';
+import { ProduceRequest } from '../replica/produce-request.js';
+import type { ProducerIds } from '../control/producer-ids.js';
+import type { Channels } from '../machine/channels.js';
+import type { MachineHandles } from '../machine/machine-handles.js';
+import type { LocalPartition } from '../partition/local-partition.js';
+import { FetchRequests } from './fetch-requests.js';
+import { REPLICA_REQUESTS, type ReplicaRequestHost } from './replica-requests.js';
+import {
+  commitPositionsHeader,
+  consumerNameHeader,
+  deleteRecordsHeader,
+  endOfEpochHeader,
+  endTransactionHeader,
+  listOffsetsHeader,
+  listPositionsHeader,
+  metadataHeader,
+  produceHeader,
+  statusHeader,
+} from '../wire/request-headers.js';
+import type { GroupStore } from '../group-store.js';
+import { serveBrokerGroups } from './group-requests.js';
+import type { RequestLatencies } from './request-latencies.js';
+import type { SessionAccess } from './session-access.js';
+
+/** What a session needs of its node. */
+export interface SessionHost extends ReplicaRequestHost, Omit<ControllerRequestHost, 'access'> {
+  readonly clientMaxInflightBytes: number;
+  readonly environment: Environment;
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  partition(topic: string, index: number): LocalPartition;
+  metadata(topics: readonly string[] | null): MetadataReplyHeader;
+  /** Whether the topic of this name has this id, and so many partitions, as far as this node knows. */
+  hasPartition(topic: string, topicId: string, partition: number): boolean;
+  isDeleted(topicId: string): boolean;
+  /** As much of the partitions as an answer holds. */
+  statusFrom(place: StatusPlace | undefined): StatusReplyHeader;
+  readonly producerIds: ProducerIds;
+  readonly positions: RunningMachine<PositionState>;
+  readonly machines: MachineHandles;
+  readonly channels: Channels;
+  /** The node that forwards its calls over this connection; 0: it is a client's. */
+  readonly forwardingNode: number;
+  readonly groupStores: ReadonlyMap<string, GroupStore>;
+  /** Counts what clients are refused. */
+  readonly refusals: Refusals;
+  readonly latencies: RequestLatencies;
+  /** A contradiction: the node must stop. */
+  onFatal(error: unknown): void;
+}
+
+/** Of consumers, in one answer: with the longest there are, it still fits into a frame. */
+const POSITION_NAMES_MAX = 1000;
+/** Of a client: so many fetches may wait, and so many other requests. */
+const MAX_WAITING = 1024;
+/** What a produce request costs besides its bytes, however small it is. */
+const REQUEST_BYTES = 1024;
+const DEFAULT_PRODUCE_TIMEOUT_MS = 30_000;
+
+export class ClientSession {
+  readonly #connection: Connection;
+  readonly #host: SessionHost;
+  readonly #access: SessionAccess;
+  /** For requests about replicas and topics. */
+  readonly #adminHost: ReplicaRequestHost & ControllerRequestHost;
+  readonly #throttledBy = new Set<LocalPartition>();
+  readonly #fetches: FetchRequests;
+  readonly #maxWaiting: number;
+  #inflightBytes = 0;
+  /** Requests that take time, but for produce requests and single fetches. */
+  #waitingRequests = 0;
+
+  constructor(connection: Connection, host: SessionHost, access: SessionAccess, maxWaiting = MAX_WAITING) {
+    this.#maxWaiting = maxWaiting;
+    this.#connection = connection;
+    this.#host = host;
+    this.#access = access;
+    this.#adminHost = {
+      access,
+      clusterId: host.clusterId,
+      controller: host.controller,
+      self: host.self,
+      growth: host.growth,
+      shortage: () => host.shortage(),
+      whenOpened: (command) => host.whenOpened(command),
+      directoryOf: (node) => host.directoryOf(node),
+      replica: (topic, partition) => {
+        access.require('admin', topic);
+        return host.replica(topic, partition);
+      },
+    };
+    this.#fetches = new FetchRequests(
+      connection,
+      {
+        environment: host.environment,
+        partition: (topic, index, topicId) => this.#partition('consume', topic, index, topicId),
+        authorize: (topic) => access.require('consume', topic),
+        onRefused: ({ code }) => host.refusals.count(code),
+      },
+      maxWaiting,
+    );
+    connection.holdWhenBlocked = true;
+    connection.onFrame = (frame) => this.#onFrame(frame);
+    connection.onWritable = () => this.#fetches.onWritable();
+    connection.onClose = () => this.#fetches.close();
+  }
+
+  #onFrame(frame: Frame): void {
+    if (frame.correlationId === 0 && frame.type !== FrameType.Produce) {
+      throw new VarveError('PROTOCOL_ERROR', `a request of type ${frame.type} has no correlation id`);
+    }
+    switch (frame.type) {
+      case FrameType.Produce:
+        this.#produce(frame);
+        break;
+      case FrameType.Fetch:
+        this.#fetches
+          .fetch(frame)
+          .catch((error: unknown) => this.#fail(frame, error))
+          .finally(this.#timer(frame));
+        break;
+      case FrameType.FetchMany:
+        this.#answer(frame, () => this.#fetches.fetchMany(frame));
+        break;
+      case FrameType.EndTransaction:
+        this.#answer(frame, () => this.#endTransaction(frame));
+        break;
+      case FrameType.MachineCall:
+        this.#answer(frame, () => this.#machineCall(frame));
+        break;
+      case FrameType.ChannelCall:
+        this.#answer(frame, () => this.#channelCall(frame));
+        break;
+      case FrameType.Metadata:
+        this.#answer(frame, () => this.#metadata(frame));
+        break;
+      case FrameType.ListOffsets:
+        this.#answer(frame, () => this.#listOffsets(frame));
+        break;
+      case FrameType.EndOfEpoch:
+        this.#answer(frame, () => this.#endOfEpoch(frame));
+        break;
+      case FrameType.DeleteRecords:
+        this.#answer(frame, () => this.#deleteRecords(frame));
+        break;
+      case FrameType.Status:
+        this.#answer(frame, () => {
+          this.#access.require('admin', undefined);
+          this.#reply(frame, FrameType.StatusReply, this.#host.statusFrom(statusHeader(frame.header)[0]));
+        });
+        break;
+      case FrameType.InitProducerId:
+        this.#answer(frame, async () =>
+          this.#reply(frame, FrameType.InitProducerIdReply, [await this.#host.producerIds.take()]),
+        );
+        break;
+      case FrameType.CommitPositions:
+        this.#answer(frame, () => this.#commitPositions(frame));
+        break;
+      case FrameType.ListPositions:
+        this.#answer(frame, () => this.#listPositions(frame));
+        break;
+      case FrameType.ForgetPositions:
+        this.#answer(frame, () => this.#forgetPositions(frame));
+        break;
+      case FrameType.BrokerGroups:
+        this.#answer(frame, async () => {
+          const reply = await serveBrokerGroups(this.#host.groupStores, this.#access, frame.header);
+          this.#reply(frame, FrameType.BrokerGroupsReply, reply);
+        });
+        break;
+      default:
+        this.#operatorRequest(frame);
+    }
+  }
+
+  #operatorRequest(frame: Frame): void {
+    const request =
+      REPLICA_REQUESTS.get(frame.type) ?? CONTROLLER_REQUESTS.get(frame.type) ?? BACKUP_REQUESTS.get(frame.type);
+    if (request === undefined)
+      throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a client`);
+    const { replyType, serve } = request;
+    this.#answer(frame, async () => {
+      const reply = await serve(this.#adminHost, frame.header);
+      if ('body' in reply) this.#connection.reply(replyType, frame.correlationId, reply.header, reply.body);
+      else this.#reply(frame, replyType, reply);
+    });
+  }
+
+  #reply(frame: Frame, type: FrameType, header: readonly unknown[]): void {
+    this.#connection.reply(type, frame.correlationId, header);
+  }
+
+  /** Turns what a request threw into its answer, except for what ends the connection or the node. */
+  #fail(frame: Frame, error: unknown): void {
+    if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#host.onFatal(error);
+    else if (error.code === 'PROTOCOL_ERROR') this.#connection.close(error);
+    else {
+      this.#host.refusals.count(error.code);
+      this.#connection.replyError(frame.correlationId, error);
+    }
+  }
+
+  /** @returns what to call when the request has been answered */
+  #timer({ type }: Frame): () => void {
+    const { environment, latencies } = this.#host;
+    const receivedAt = environment.monotonic();
+    return () => latencies.record(type, environment.monotonic() - receivedAt);
+  }
+
+  #answer(frame: Frame, action: () => void | Promise<void>): void {
+    const onAnswered = this.#timer(frame);
+    const fail = (error: unknown): void => this.#fail(frame, error);
+    try {
+      if (this.#waitingRequests >= this.#maxWaiting) {
+        throw new VarveError(
+          'OVERLOADED',
+          `too many in-flight requests on this connection (limit ${this.#maxWaiting})`,
+        );
+      }
+      const answered = action();
+      if (answered !== undefined) {
+        this.#waitingRequests++;
+        answered.catch(fail).finally(() => {
+          this.#waitingRequests--;
+          onAnswered();
+        });
+        return;
+      }
+    } catch (error) {
+      fail(error);
+    }
+    onAnswered();
+  }
+
+  #produce(frame: Frame): void {
+    const connection = this.#connection;
+    const [acks, timeoutMs, parts] = produceHeader(frame.header);
+    if (acks !== 0 && frame.correlationId === 0) {
+      throw new VarveError('PROTOCOL_ERROR', 'a produce request that needs an acknowledgement has no correlation id');
+    }
+    const { body } = frame;
+    let bytes = 0;
+    for (const part of parts) bytes += part[2];
+    if (bytes !== body.length) {
+      throw new VarveError('PROTOCOL_ERROR', `a produce request declares ${bytes} bytes but carries ${body.length}`);
+    }
+    bytes += REQUEST_BYTES;
+    const { environment, latencies } = this.#host;
+    const receivedAt = environment.monotonic();
+    const deadline = receivedAt + (timeoutMs > 0 ? timeoutMs : DEFAULT_PRODUCE_TIMEOUT_MS);
+    const request = new ProduceRequest(acks, parts.length, bytes, deadline, (settled, results) => {
+      this.#inflightBytes -= settled.bytes;
+      if (this.#inflightBytes <= this.#host.clientMaxInflightBytes / 2) connection.release(Hold.InFlight);
+      if (settled.acks === 0) return;
+      this.#replyProduce(frame.correlationId, results);
+      latencies.record(FrameType.Produce, environment.monotonic() - receivedAt);
+    });
+    this.#inflightBytes += bytes;
+    if (this.#inflightBytes > this.#host.clientMaxInflightBytes) connection.hold(Hold.InFlight);
+
+    let position = 0;
+    for (let part = 0; part < parts.length; part++) {
+      const [topic, index, byteLength, topicId, epoch] = parts[part]!;
+      const end = position + byteLength;
+      let refusal: VarveError | undefined;
+      try {
+        const partition = this.#partition('produce', topic, index, topicId);
+        refusal = partition.produce(request, part, body, position, end, epoch);
+        if (refusal === undefined && partition.throttled) this.#throttle(partition);
+      } catch (error) {
+        if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') {
+          this.#host.onFatal(error);
+          return;
+        }
+        refusal = error;
+        request.fail(part, error.code, error.message);
+      }
+      if (refusal !== undefined) {
+        this.#host.refusals.count(refusal.code);
+        // Without an answer, closing the connection is the only way to say that this went nowhere.
+        if (acks === 0) {
+          connection.close(refusal);
+          return;
+        }
+      }
+      position = end;
+    }
+  }
+
+  /**
+   * @param topicId undefined: the client names none
+   * @throws VarveError NOT_AUTHORIZED before anything is said of the topic; UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER for
+   *   another topic id: the topic was created again, and either side may be the one that has not heard of it
+   */
+  #partition(operation: Operation, topic: string, index: number, topicId: string | undefined): LocalPartition {
+    this.#access.require(operation, topic);
+    // Its commands may hold what belongs to any client of a broker.
+    if (operation === 'consume' && this.#host.machines.isMachineTopic(topic)) this.#access.require('admin', undefined);
+    const partition = this.#host.partition(topic, index);
+    if (topicId === undefined || topicId === partition.topicId) return partition;
+    throw new VarveError(
+      'NOT_LEADER',
+      `${partition.name}: the topic id on this node is ${partition.topicId}, not ${topicId}`,
+    );
+  }
+
+  /** Comes from inside a replica's work, which must not fail because an answer quotes more names than a frame can hold. */
+  #replyProduce(correlationId: number, results: ProduceReplyHeader[0]): void {
+    try {
+      this.#connection.reply(FrameType.ProduceReply, correlationId, [results]);
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      this.#connection.close(error);
+    }
+  }
+
+  #throttle(partition: LocalPartition): void {
+    if (this.#throttledBy.has(partition)) return;
+    this.#throttledBy.add(partition);
+    this.#connection.hold(Hold.Throttled);
+    void partition.whenWritable().then(() => {
+      this.#throttledBy.delete(partition);
+      if (this.#throttledBy.size === 0) this.#connection.release(Hold.Throttled);
+    });
+  }
+
+  async #commitPositions(frame: Frame): Promise<void> {
+    const [name, owner, sequence, changes] = commitPositionsHeader(frame.header);
+    for (const [topic] of changes) this.#access.require('consume', topic);
+    // Of a deleted topic nothing is kept, and the others are not to wait for it.
+    const kept = changes.filter(([, topicId]) => !this.#host.isDeleted(topicId));
+    for (const [topic, topicId, partition] of kept) {
+      if (this.#host.hasPartition(topic, topicId, partition)) continue;
+      // What is kept is kept for good. It may have been made just now.
+      throw new VarveError('NOT_LEADER', `${topic}-${partition} with topic id ${topicId} is not known on this node`);
+    }
+    const { positions } = this.#host;
+    const commit = { name, owner, sequence, changes: kept };
+    const given = kept.length === 0 ? [] : await askMachine(positions, () => positions.submit(commit));
+    const answerTo = new Map(kept.map((change, i) => [change, given[i]!]));
+    const answers = changes.map((change): PositionAnswer => answerTo.get(change) ?? [true, change[3], -1, -1]);
+    this.#reply(frame, FrameType.CommitPositionsReply, [answers]);
+  }
+
+  async #listPositions(frame: Frame): Promise<void> {
+    this.#access.require('admin', undefined);
+    const [name, after = ''] = listPositionsHeader(frame.header);
+    const read = (state: PositionState): ListPositionsReplyHeader =>
+      name === ''
+        ? [state.namesAfter(after, POSITION_NAMES_MAX), []]
+        : [[], state.positionsOf(name, (...place) => this.#host.hasPartition(...place))];
+    const { positions } = this.#host;
+    const reply = await askMachine(positions, () => positions.query(read));
+    this.#reply(frame, FrameType.ListPositionsReply, reply);
+  }
+
+  async #forgetPositions(frame: Frame): Promise<void> {
+    this.#access.require('admin', undefined);
+    const [forget] = consumerNameHeader(frame.header);
+    const { positions } = this.#host;
+    await askMachine(positions, () => positions.submit({ forget }));
+    this.#reply(frame, FrameType.ForgetPositionsReply, []);
+  }
+
+  #metadata(frame: Frame): void {
+    const [topics] = metadataHeader(frame.header);
+    // What a client must not know of is left out, unless it asked for nothing else. Consumers have to find out who takes positions.
+    const known = topics?.filter((topic) => topic === POSITIONS_TOPIC || this.#access.mayKnow(topic)) ?? null;
+    if (known?.length === 0 && topics!.length > 0) throw this.#access.refusal(`access to topic "${topics![0]}"`);
+    const [clusterId, nodes, found] = this.#host.metadata(known);
+    const shown = known === null ? found.filter(([name]) => this.#access.mayKnow(name)) : found;
+    this.#reply(frame, FrameType.MetadataReply, [clusterId, nodes, shown]);
+  }
+
+  async #listOffsets(frame: Frame): Promise<void> {
+    const [topic, index, timestamp, topicId, isolation, withRecordsEnd] = listOffsetsHeader(frame.header);
+    const partition = this.#partition('consume', topic, index, topicId);
+    if (timestamp < -2) {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `invalid timestamp ${timestamp}: expected milliseconds, -1 (end) or -2 (start)`,
+      );
+    }
+    const found = await partition.offsetFor(
+      timestamp === -1 ? 'end' : timestamp === -2 ? 'start' : timestamp,
+      isolation,
+    );
+    const reply: ListOffsetsReplyHeader =
+      found === undefined ? [-1, -1, -1] : [found.offset, found.timestamp, found.epoch];
+    if (withRecordsEnd === true) reply.push(partition.recordsEndBefore(reply[0]));
+    this.#reply(frame, FrameType.ListOffsetsReply, isolation === undefined ? reply.slice(0, 2) : reply);
+  }
+
+  async #endOfEpoch(frame: Frame): Promise<void> {
+    const [topic, index, epoch, topicId] = endOfEpochHeader(frame.header);
+    const found = await this.#partition('consume', topic, index, topicId).endOfEpoch(Math.max(epoch, -1));
+    this.#reply(frame, FrameType.EndOfEpochReply, [found.epoch, found.end] satisfies EndOfEpochReplyHeader);
+  }
+
+  async #deleteRecords(frame: Frame): Promise<void> {
+    const [topic, index, beforeOffset, topicId] = deleteRecordsHeader(frame.header);
+    const logStart = await this.#partition('admin', topic, index, topicId).deleteBefore(beforeOffset);
+    this.#reply(frame, FrameType.DeleteRecordsReply, [logStart] satisfies DeleteRecordsReplyHeader);
+  }
+
+  async #machineCall(frame: Frame): Promise<void> {
+    if (this.#host.forwardingNode === 0) throw this.#access.refusal('calling a state machine');
+    const { header, body } = await this.#host.machines.serve(frame);
+    this.#connection.reply(FrameType.MachineCallReply, frame.correlationId, header, body);
+  }
+
+  async #channelCall(frame: Frame): Promise<void> {
+    this.#access.require('admin', undefined);
+    const { header, body } = await this.#host.channels.serve(frame, this.#host.forwardingNode);
+    this.#connection.reply(FrameType.ChannelCallReply, frame.correlationId, header, [body]);
+  }
+
+  async #endTransaction(frame: Frame): Promise<void> {
+    const [topic, index, topicId, epoch, marker] = endTransactionHeader(frame.header);
+    // It can end anybody's transaction.
+    this.#access.require('admin', undefined);
+    const { baseOffset, logStart } = await this.#partition('admin', topic, index, topicId).endTransaction(
+      marker,
+      epoch,
+    );
+    this.#reply(frame, FrameType.EndTransactionReply, [baseOffset, logStart] satisfies EndTransactionReplyHeader);
+  }
+}

@@ -1,0 +1,84 @@
+/** What clients ask of the controller, by way of any node. Each function answers one request; what it throws is the answer, too. */
+import type { ControllerCommand, ControllerState } from '../../controller/controller-state.js';
+import { unpackHeader } from '../../rpc/frame.js';
+import {
+  type CommandReplyHeader,
+  type DescribeClusterReplyHeader,
+  type DescribeTopicsReplyHeader,
+  FrameType,
+} from '../../rpc/protocol.js';
+import type { Controller } from '../control/controller.js';
+import { readCommand } from '../control/controller-commands.js';
+import type { OperatorRequest, ReplicaRequestHost } from './replica-requests.js';
+import { metadataHeader } from '../wire/request-headers.js';
+import type { SessionAccess } from './session-access.js';
+
+export interface ControllerRequestHost extends Pick<ReplicaRequestHost, 'self' | 'directoryOf'> {
+  readonly clusterId: string;
+  readonly controller: Controller;
+  readonly access: SessionAccess;
+  /** @see Cluster.whenOpened */
+  whenOpened(command: ControllerCommand): Promise<void>;
+}
+
+async function command(host: ControllerRequestHost, header: Buffer): Promise<CommandReplyHeader> {
+  const { controller, access } = host;
+  const wanted = readCommand(unpackHeader(header)[0], 'client');
+  const topic =
+    'name' in wanted ? wanted.name : 'topicId' in wanted ? await nameOf(controller, wanted.topicId) : undefined;
+  access.require('admin', topic);
+  const answer = await controller.submit(wanted);
+  await host.whenOpened(wanted);
+  return [answer];
+}
+
+/** Also of a topic that was deleted: the answer to that may have been lost. Undefined: there never was one. */
+async function nameOf(controller: Controller, topicId: string): Promise<string | undefined> {
+  const find = (state: ControllerState): string | undefined =>
+    state.topicOf(topicId)?.name ?? state.nameOfDeleted(topicId);
+  return find(controller.state) ?? controller.query(find);
+}
+
+async function describeTopics(host: ControllerRequestHost, header: Buffer): Promise<DescribeTopicsReplyHeader> {
+  const [names] = metadataHeader(header);
+  return host.controller.queryTopics((topics) => {
+    const asked = names === null ? [...topics.values()] : names.flatMap((name) => topics.get(name) ?? []);
+    const found = asked.filter(({ name }) => host.access.mayKnow(name));
+    return [
+      found.map(({ name, topicId, partitions, settings, isConfigured, properties = {} }) => {
+        return [name, topicId, partitions.length, settings, isConfigured, properties];
+      }),
+    ];
+  });
+}
+
+async function describeCluster(host: ControllerRequestHost): Promise<DescribeClusterReplyHeader> {
+  const { controller, clusterId, self, directoryOf, access } = host;
+  access.require('admin', undefined);
+  return controller.query((state) => [
+    clusterId,
+    controller.replica.leader,
+    controller.machine.version,
+    state.nodes.map(({ id, directory, host: address, port, rack }) => {
+      return [
+        id,
+        directory,
+        address,
+        port,
+        rack,
+        id === self.id || directoryOf(id) === directory,
+        state.listenersOf(id),
+      ];
+    }),
+  ]);
+}
+
+/** By the type of the request's frame. */
+export const CONTROLLER_REQUESTS: ReadonlyMap<number, OperatorRequest<ControllerRequestHost>> = new Map<
+  number,
+  OperatorRequest<ControllerRequestHost>
+>([
+  [FrameType.Command, { replyType: FrameType.CommandReply, serve: command }],
+  [FrameType.DescribeTopics, { replyType: FrameType.DescribeTopicsReply, serve: describeTopics }],
+  [FrameType.DescribeCluster, { replyType: FrameType.DescribeClusterReply, serve: describeCluster }],
+]);

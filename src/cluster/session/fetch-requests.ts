@@ -1,0 +1,186 @@
+/**
+ * The fetches of one connection: Fetch, for one partition, and FetchMany (both are drawn in protocol.ts).
+ *
+ * Memory is bounded: fetches wait side by side, but are read one after the other, and only while the connection takes more.
+ */
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { Isolation } from '../../log/log.js';
+import { Turns } from '../../log/turns.js';
+import type { Connection } from '../../rpc/connection.js';
+import type { Frame } from '../../rpc/frame.js';
+import { type FetchManyReplyHeader, type FetchReplyHeader, FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { FetchSession } from '../partition/fetch-session.js';
+import type { LocalPartition } from '../partition/local-partition.js';
+import type { PartitionRead } from '../partition/types.js';
+import { fetchHeader, fetchManyHeader } from '../wire/request-headers.js';
+
+export interface FetchHost {
+  readonly environment: Environment;
+  /** Checks the ACLs and the topic id. @throws VarveError */
+  partition(topic: string, index: number, topicId: string | undefined): LocalPartition;
+  /** @throws VarveError NOT_AUTHORIZED */
+  authorize(topic: string): void;
+  onRefused(error: VarveError): void;
+}
+
+/** One read of FetchMany that has no answer yet. */
+interface OpenRead {
+  readonly id: number;
+  readonly partition: LocalPartition;
+  readonly offset: number;
+  readonly limits: { readonly maxBytes: number; readonly isolation: Isolation };
+  readonly deadline: number;
+}
+
+type Answer = FetchManyReplyHeader[0][number];
+
+/** The largest reply, unless its first batch is larger. */
+const MAX_FETCH_BYTES = MAX_BATCH_BYTES;
+const MAX_WAIT_MS = 60_000;
+const MAX_OPEN_READS = 16_384;
+/** Keeps a reply's header below its limit. */
+const MAX_ANSWERS = 1024;
+
+export class FetchRequests {
+  readonly #connection: Connection;
+  readonly #host: FetchHost;
+  readonly #maxWaiting: number;
+  readonly #reading = new Turns();
+  #onWritable: (() => void) | undefined;
+  /** One for each Fetch that has no reply yet. */
+  readonly #single = new Set<FetchSession>();
+  readonly #many: FetchSession<OpenRead>;
+  /** Oldest first. */
+  readonly #open = new Set<OpenRead>();
+  #lastRequest = 0;
+
+  constructor(connection: Connection, host: FetchHost, maxWaiting: number) {
+    this.#connection = connection;
+    this.#host = host;
+    this.#maxWaiting = maxWaiting;
+    this.#many = new FetchSession(host.environment);
+  }
+
+  async fetch({ header, correlationId }: Frame): Promise<void> {
+    const [topic, index, offset, wanted, minBytes, maxWaitMs, topicId, isolation] = fetchHeader(header);
+    const partition = this.#host.partition(topic, index, topicId);
+    if (this.#single.size >= this.#maxWaiting) {
+      throw new VarveError('OVERLOADED', `too many waiting fetches on this connection (limit ${this.#maxWaiting})`);
+    }
+    const limits = { maxBytes: Math.min(wanted, MAX_FETCH_BYTES), isolation: isolation ?? 'read_uncommitted' };
+    const session = new FetchSession(this.#host.environment);
+    this.#single.add(session);
+    try {
+      session.set(partition, partition, offset, limits);
+      await session.wait({ minBytes, maxWaitMs: Math.min(maxWaitMs, MAX_WAIT_MS) });
+      await this.#whenItIsItsTurn(async () => {
+        // The ACLs may have changed while it waited.
+        this.#host.authorize(topic);
+        const read = await partition.readNow({ offset, ...limits });
+        const reply = isolation === undefined ? headerOf(read).slice(0, 3) : headerOf(read);
+        this.#connection.reply(FrameType.FetchReply, correlationId, reply, read.views);
+      });
+    } finally {
+      this.#single.delete(session);
+      session.close();
+    }
+  }
+
+  async fetchMany({ header, correlationId }: Frame): Promise<void> {
+    const [isolation, wanted, minBytes, maxWaitMs, reads] = fetchManyHeader(header);
+    const { environment } = this.#host;
+    const now = environment.monotonic();
+    const deadline = now + (minBytes === 0 ? 0 : Math.min(maxWaitMs, MAX_WAIT_MS));
+    const limits = { maxBytes: Math.min(wanted, MAX_FETCH_BYTES), isolation };
+    const answers: Answer[] = [];
+    for (const [id, topic, index, offset, topicId] of reads) {
+      try {
+        this.#add({ id, partition: this.#host.partition(topic, index, topicId), offset, limits, deadline });
+      } catch (error) {
+        answers.push(this.#refusal(id, error));
+      }
+    }
+    const request = ++this.#lastRequest;
+    const [oldest] = this.#open;
+    const waitMs = oldest === undefined || answers.length > 0 ? 0 : Math.max(0, Math.ceil(oldest.deadline - now));
+    await this.#many.wait({ minBytes, maxWaitMs: waitMs });
+    const reply = (views: readonly Buffer[]): void =>
+      this.#connection.reply(FrameType.FetchManyReply, correlationId, [answers], views);
+    if (request !== this.#lastRequest) reply([]);
+    else await this.#whenItIsItsTurn(async () => reply(await this.#answer(answers)));
+  }
+
+  onWritable(): void {
+    this.#onWritable?.();
+  }
+
+  /** The connection has ended. */
+  close(): void {
+    for (const session of [this.#many, ...this.#single]) session.close();
+    this.onWritable();
+  }
+
+  #add(read: OpenRead): void {
+    if (this.#open.size >= MAX_OPEN_READS) {
+      throw new VarveError('OVERLOADED', `too many open reads on this connection (limit ${MAX_OPEN_READS})`);
+    }
+    this.#many.set(read, read.partition, read.offset, read.limits);
+    this.#open.add(read);
+  }
+
+  /** Answers the reads that have batches or an error, or have waited long enough. @returns the batches */
+  async #answer(answers: Answer[]): Promise<Buffer[]> {
+    // A timer may fire up to a millisecond early.
+    const now = this.#host.environment.monotonic() + 1;
+    for (const open of this.#open) {
+      if (open.deadline > now) break;
+      this.#many.set(open, open.partition, open.offset, open.limits);
+    }
+    const views: (readonly Buffer[])[] = [];
+    for (const { key: open, read, error } of await this.#many.read(MAX_FETCH_BYTES)) {
+      if (answers.length >= MAX_ANSWERS) break;
+      if (read?.bytes === 0 && open.deadline > now) continue;
+      this.#many.delete(open);
+      this.#open.delete(open);
+      try {
+        this.#host.authorize(open.partition.topic);
+        if (error !== undefined) throw error;
+        answers.push([open.id, '', read.bytes, headerOf(read)]);
+        views.push(read.views);
+      } catch (refusal) {
+        answers.push(this.#refusal(open.id, refusal));
+      }
+    }
+    return views.flat();
+  }
+
+  #refusal(id: number, error: unknown): Answer {
+    if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') throw error;
+    this.#host.onRefused(error);
+    return [id, error.code, error.message];
+  }
+
+  #whenItIsItsTurn(answer: () => Promise<void>): Promise<void> {
+    const connection = this.#connection;
+    return this.#reading.run(async () => {
+      while (connection.isOpen && !connection.writable) {
+        await new Promise<void>((resolve) => {
+          this.#onWritable = resolve;
+        });
+      }
+      if (connection.isOpen) await answer();
+    });
+  }
+}
+
+function headerOf({
+  highWatermark,
+  logStart,
+  nextOffset,
+  lastStableOffset,
+  abortedTransactions,
+}: PartitionRead): FetchReplyHeader {
+  const aborted = abortedTransactions.map(({ producerId, firstOffset }): [number, number] => [producerId, firstOffset]);
+  return [highWatermark, logStart, nextOffset, lastStableOffset, aborted];
+}

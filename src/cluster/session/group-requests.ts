@@ -1,0 +1,66 @@
+/** Relays an administrator's requests to the group stores of this node's brokers. */
+import { VarveError } from '../../errors.js';
+import { unpackHeader } from '../../rpc/frame.js';
+import type { BrokerGroupsReplyHeader } from '../../rpc/protocol.js';
+import { shown } from '../../shown.js';
+import type { GroupOffset, GroupStore } from '../group-store.js';
+import type { SessionAccess } from './session-access.js';
+
+/** Characters of names in one reply, which must fit the header of a frame. */
+const PAGE_LENGTH = 200_000;
+
+export async function serveBrokerGroups(
+  stores: ReadonlyMap<string, GroupStore>,
+  access: SessionAccess,
+  header: Buffer,
+): Promise<BrokerGroupsReplyHeader> {
+  access.require('admin', undefined);
+  const [operation, key, rows] = unpackHeader(header);
+  if (typeof key !== 'string') throw malformed();
+  if (operation === 'list') return [await keysAfter(stores, key), []];
+  const [protocol = ''] = key.split(' ', 1);
+  const group = key.slice(protocol.length + 1);
+  const store = stores.get(protocol);
+  if (store === undefined) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `this node runs no broker with consumer groups of protocol ${shown(protocol)}`,
+    );
+  }
+  if (operation === 'offsets') {
+    return [[], (await store.offsets(group)).map(({ topic, partition, offset }) => [topic, partition, offset])];
+  }
+  if (operation === 'delete') {
+    await store.delete(group);
+  } else if (operation === 'commit' && Array.isArray(rows)) {
+    const offsets = rows.map(offsetOf);
+    for (const { topic } of offsets) access.require('consume', topic);
+    await store.commit(group, offsets);
+  } else {
+    throw malformed();
+  }
+  return [[], []];
+}
+
+async function keysAfter(stores: ReadonlyMap<string, GroupStore>, after: string): Promise<string[]> {
+  const lists = [...stores].map(async ([protocol, store]) =>
+    (await store.names()).map((name) => `${protocol} ${name}`),
+  );
+  const keys = (await Promise.all(lists)).flat().filter((key) => key > after);
+  let length = 0;
+  return keys.sort().filter((key) => {
+    length += key.length;
+    return length <= PAGE_LENGTH;
+  });
+}
+
+function offsetOf(row: unknown): GroupOffset {
+  const [topic, partition, offset] = Array.isArray(row) ? row : [];
+  const areCounts = [partition, offset].every((value) => Number.isSafeInteger(value) && value >= 0);
+  if (typeof topic !== 'string' || !areCounts) throw malformed();
+  return { topic, partition, offset };
+}
+
+function malformed(): VarveError {
+  return new VarveError('PROTOCOL_ERROR', 'malformed header in a broker-groups request');
+}

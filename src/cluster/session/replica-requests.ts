@@ -1,0 +1,87 @@
+/**
+ * What an operator asks of a partition's replicas: how they are, who they are to be, who is to lead, and, when a majority forgot,
+ * to go on all the same. Each function answers one request; what it throws is the answer, too.
+ */
+import { VarveError } from '../../errors.js';
+import type { Member, NodeId } from '../../raft/types.js';
+import {
+  type AllowUncleanRecoveryReplyHeader,
+  type AssignReplicasReplyHeader,
+  type DescribeReplicaReplyHeader,
+  FrameType,
+  type TransferLeadershipReplyHeader,
+} from '../../rpc/protocol.js';
+import type { ReplicaGrowth } from '../control/replica-growth.js';
+import { unpackMembers } from '../wire/founding.js';
+import type { Replica } from '../replica/replica.js';
+import {
+  allowUncleanRecoveryHeader,
+  assignReplicasHeader,
+  describeReplicaHeader,
+  transferLeadershipHeader,
+} from '../wire/request-headers.js';
+import type { PartitionStatus } from '../status.js';
+
+export interface ReplicaRequestHost {
+  readonly self: Member;
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
+  replica(topic: string, partition: number): Replica;
+  /** The data directory of a node that this one is connected to. */
+  directoryOf(node: NodeId): string | undefined;
+  readonly growth: ReplicaGrowth;
+  /** Why the store refuses appends; empty if it does not. */
+  shortage(): string;
+}
+
+function describeReplica(host: ReplicaRequestHost, header: Buffer): DescribeReplicaReplyHeader {
+  const [topic, partition] = describeReplicaHeader(header);
+  const status = statusOf(host, topic, partition);
+  if (status === null) return [host.self.directory, null];
+  const { replicas, isAutomatic } = host.growth.expectationOf(status);
+  return [host.self.directory, status, [replicas, isAutomatic], host.shortage()];
+}
+
+/** Null: other nodes have it. */
+function statusOf(host: ReplicaRequestHost, topic: string, partition: number): PartitionStatus | null {
+  try {
+    return host.replica(topic, partition).status();
+  } catch (error) {
+    if (error instanceof VarveError && error.code === 'NOT_LEADER') return null;
+    throw error;
+  }
+}
+
+function assignReplicas(host: ReplicaRequestHost, header: Buffer): Promise<AssignReplicasReplyHeader> {
+  const [topic, partition, packed, bytesPerSecond = 0] = assignReplicasHeader(header);
+  return host.growth.assign(host.replica(topic, partition), unpackMembers(packed), bytesPerSecond);
+}
+
+async function transferLeadership(host: ReplicaRequestHost, header: Buffer): Promise<TransferLeadershipReplyHeader> {
+  const [topic, partition, node] = transferLeadershipHeader(header);
+  const replica = host.replica(topic, partition);
+  // Asked again after the answer was lost.
+  if (node !== host.self.id || !replica.isLeader) await replica.transferLeadership(node);
+  return [];
+}
+
+function allowUncleanRecovery(host: ReplicaRequestHost, header: Buffer): AllowUncleanRecoveryReplyHeader {
+  const [topic, partition, lastEpoch, end] = allowUncleanRecoveryHeader(header);
+  host.replica(topic, partition).allowUncleanRecovery({ lastEpoch, end });
+  return [];
+}
+
+/** Its header, or that and a body. */
+type OperatorReply = readonly unknown[] | { readonly header: readonly unknown[]; readonly body: readonly Buffer[] };
+
+export interface OperatorRequest<Host> {
+  readonly replyType: FrameType;
+  readonly serve: (host: Host, header: Buffer) => OperatorReply | Promise<OperatorReply>;
+}
+
+/** By the type of the request's frame. */
+export const REPLICA_REQUESTS: ReadonlyMap<number, OperatorRequest<ReplicaRequestHost>> = new Map([
+  [FrameType.DescribeReplica, { replyType: FrameType.DescribeReplicaReply, serve: describeReplica }],
+  [FrameType.AssignReplicas, { replyType: FrameType.AssignReplicasReply, serve: assignReplicas }],
+  [FrameType.TransferLeadership, { replyType: FrameType.TransferLeadershipReply, serve: transferLeadership }],
+  [FrameType.AllowUncleanRecovery, { replyType: FrameType.AllowUncleanRecoveryReply, serve: allowUncleanRecovery }],
+]);

@@ -1,0 +1,94 @@
+/**
+ * What the client of one connection may do. Whoever decides is asked once for each operation and topic; the answer holds until
+ * the rules change.
+ */
+import { VarveError } from '../../errors.js';
+import { type Authorizer, OPERATIONS, type Operation, type Resource } from '../access-rules.js';
+import { isInternalTopic, isTopicName } from '../node-options.js';
+
+/** Clients make topic names up. */
+const REMEMBERED_MAX = 10_000;
+const REMEMBERED_NAME_LENGTH = 255;
+
+/** A certificate, or a user of a broker. */
+interface Principal {
+  readonly names: readonly string[];
+  toString(): string;
+}
+
+interface AccessRules {
+  readonly authorizer: Authorizer | undefined;
+  /** The program's own function threw, which is no yes. */
+  onThrown(error: unknown): void;
+}
+
+export class SessionAccess {
+  readonly #rules: AccessRules;
+  readonly #certificate: Principal | undefined;
+  readonly #isNode: () => boolean;
+  #asked: Authorizer | undefined;
+  readonly #answers = new Map<string, boolean>();
+
+  /**
+   * @param certificate undefined: there are none, and nobody can be told from anybody else
+   * @param isNode whether the certificate is that of a node of this cluster at present, which may do everything
+   */
+  constructor(rules: AccessRules, certificate: Principal | undefined, isNode: () => boolean) {
+    this.#rules = rules;
+    this.#certificate = certificate;
+    this.#isNode = isNode;
+  }
+
+  /** @param topic undefined: the cluster as a whole, or `resource` */
+  allows(operation: Operation, topic: string | undefined, resource?: Resource): boolean {
+    const { authorizer } = this.#rules;
+    if (authorizer === undefined || this.#isNode()) return true;
+    if (authorizer !== this.#asked || this.#answers.size >= REMEMBERED_MAX) {
+      this.#asked = authorizer;
+      this.#answers.clear();
+    }
+    let question = topic === undefined ? operation : `${operation} ${topic}`;
+    if (resource !== undefined) {
+      if (resource.name.length > REMEMBERED_NAME_LENGTH) return this.#ask(authorizer, operation, undefined, resource);
+      question = `${resource.type} ${operation} ${resource.name}`;
+    }
+    let answer = this.#answers.get(question);
+    if (answer === undefined) {
+      // No topic is called that, and what is answered is remembered.
+      if (topic !== undefined && !isTopicName(topic)) return false;
+      answer = this.#ask(authorizer, operation, topic, resource);
+      this.#answers.set(question, answer);
+    }
+    return answer;
+  }
+
+  /** Whether there is anything that this client may do with a topic; if not, it is not told that it exists. */
+  mayKnow(topic: string): boolean {
+    return OPERATIONS.some((operation) => this.allows(operation, topic));
+  }
+
+  /** @throws VarveError NOT_AUTHORIZED */
+  require(operation: Operation, topic: string | undefined): void {
+    if (!this.allows(operation, topic))
+      throw this.refusal(topic === undefined ? `${operation} on the cluster` : `${operation} on topic "${topic}"`);
+  }
+
+  refusal(what: string): VarveError {
+    const who = this.#certificate ?? 'a client without a certificate';
+    return new VarveError('NOT_AUTHORIZED', `${what} is denied to ${who}`);
+  }
+
+  #ask(authorizer: Authorizer, operation: Operation, topic: string | undefined, resource?: Resource): boolean {
+    // The cluster's own logs are nobody's topics.
+    if (topic !== undefined && isInternalTopic(topic)) return this.allows('admin', undefined);
+    // A promise, by mistake, is no yes.
+    try {
+      return (
+        authorizer({ names: this.#certificate?.names ?? [], operation, topic, ...(resource && { resource }) }) === true
+      );
+    } catch (error) {
+      this.#rules.onThrown(error);
+      return false;
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/** The arguments of `createTopic` and `alterTopic`, and the controller commands they become. For `Admin` and `node.cluster`. */
+import type { ControllerCommand } from '../controller/controller-state.js';
+import type { TopicOptions } from './node-options.js';
+
+/** Of a topic: see `TopicOptions`. */
+export type TopicSettings = Omit<TopicOptions, 'name' | 'partitions'>;
+
+/** Settings that are left out have their defaults. */
+export interface CreateTopicOptions extends TopicSettings {
+  /** Default 1. */
+  readonly partitions?: number;
+  /** The replication factor; replicas are spread over racks. Default: three, or as many as the cluster has nodes. */
+  readonly replicas?: number;
+  /**
+   * The node ids of each partition's replicas, with the preferred leader first, instead of `partitions` and `replicas`. Needs feature
+   * level 4.
+   */
+  readonly assignments?: readonly (readonly number[])[];
+  /**
+   * Text that is stored with the topic for brokers, and means nothing to Varve: at most 100 entries, with names of up to 255 and
+   * values of up to 4,096 characters. Needs feature level 4.
+   */
+  readonly properties?: Readonly<Record<string, string>>;
+}
+
+/** What to change; null restores a setting's default, or removes a property. */
+export type TopicChanges = { readonly [Name in keyof TopicSettings]: TopicSettings[Name] | null } & {
+  readonly properties?: Readonly<Record<string, string | null>>;
+};
+
+/** @param topicId random; a retry is recognized by it */
+export function createCommand(name: string, topicId: string, options: CreateTopicOptions): ControllerCommand {
+  const { assignments, partitions = assignments?.length ?? 1, replicas = 0, properties, ...settings } = options;
+  const given = { ...(properties !== undefined && { properties }), ...(assignments !== undefined && { assignments }) };
+  return { type: 'create-topic', name, topicId, partitions, replicas, settings: defined(settings), ...given };
+}
+
+export function alterCommand(topicId: string, { properties, ...settings }: TopicChanges): ControllerCommand {
+  return { type: 'alter-topic', topicId, settings: defined(settings), ...(properties !== undefined && { properties }) };
+}
+
+function defined(settings: object): Record<string, string | number> {
+  return Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined));
+}

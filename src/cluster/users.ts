@@ -1,0 +1,109 @@
+/**
+ * The users file. A user has either SCRAM credentials, which `varve user set` writes, or a password in plain text. Errors never
+ * quote a value.
+ *
+ *   users:
+ *     alice:
+ *       scram:
+ *         - SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>     # RFC 5803, in base64
+ *         - SCRAM-SHA-512$…
+ *     bob:
+ *       password: secret
+ */
+import { isMap, isScalar, isSeq, type Pair, type Node as YamlNode } from 'yaml';
+import { quoted } from '../input/terminal-text.js';
+import { isEmpty, nameOf, parseYaml, type WrongYaml } from '../input/yaml-file.js';
+
+/** The SASL names of SCRAM with each supported hash. */
+export type ScramMechanism = 'SCRAM-SHA-256' | 'SCRAM-SHA-512';
+
+/** What a server keeps to check a password (RFC 5802 §3). */
+export interface ScramCredential {
+  /** Of PBKDF2. */
+  readonly iterations: number;
+  readonly salt: Buffer;
+  /** Verifies the client's proof. */
+  readonly storedKey: Buffer;
+  /** Signs the server's answer. */
+  readonly serverKey: Buffer;
+}
+
+/** An entry of the users file. */
+export interface User {
+  /** In plain text; undefined if the user has SCRAM credentials instead. */
+  readonly password?: string;
+  /** By mechanism. */
+  readonly scram?: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
+}
+
+/** Kafka's limits: its clients refuse fewer, and more would let a login occupy a thread for long. */
+const ITERATIONS = { min: 4096, max: 16_384 };
+const CREDENTIAL = /^(SCRAM-SHA-(256|512))\$(\d{1,9}):([\w+/=]+)\$([\w+/=]+):([\w+/=]+)$/;
+
+export function isUserName(name: string): boolean {
+  return /^[^\p{Cc}]{1,255}$/u.test(name) && name.trim() === name;
+}
+
+export function formatCredential(mechanism: ScramMechanism, credential: ScramCredential): string {
+  const [salt, stored, server] = [credential.salt, credential.storedKey, credential.serverKey].map((bytes) =>
+    bytes.toString('base64'),
+  );
+  return `${mechanism}$${credential.iterations}:${salt}$${stored}:${server}`;
+}
+
+/** @throws VarveError INVALID_CONFIG with file and line */
+export function parseUsers(text: string, path: string): Map<string, User> {
+  const { contents, wrong } = parseYaml(text, path, { isSecret: true });
+  const [top, ...others] = entriesOf(contents);
+  if (top?.name !== 'users' || others.length > 0 || !(isMap(top.value) || isEmpty(top.value))) {
+    throw wrong(
+      others[0]?.at ?? top?.at ?? 0,
+      'expected one key, "users", with a mapping from user names to credentials',
+    );
+  }
+  const users = new Map<string, User>();
+  for (const entry of entriesOf(top.value)) {
+    if (!isUserName(entry.name))
+      throw wrong(entry.at, 'a user name has 1 to 255 characters, without control characters');
+    users.set(entry.name, readUser(entry, wrong));
+  }
+  return users;
+}
+
+interface Entry {
+  readonly name: string;
+  readonly at: number | undefined;
+  readonly value: YamlNode | null;
+}
+
+function entriesOf(node: YamlNode | null): Entry[] {
+  const pairs = isMap(node) ? (node.items as Pair<YamlNode, YamlNode | null>[]) : [];
+  return pairs.map(({ key, value }) => ({ name: isScalar(key) ? nameOf(key) : '', at: key?.range?.[0], value }));
+}
+
+function readUser({ name, at, value }: Entry, wrong: WrongYaml): User {
+  const [only, ...others] = entriesOf(value);
+  if (others.length === 0 && only?.name === 'password' && isScalar(only.value) && !isEmpty(only.value)) {
+    const password = nameOf(only.value);
+    if (password !== '') return { password };
+  }
+  if (others.length === 0 && only?.name === 'scram' && !isEmpty(only.value)) {
+    const items = isSeq<YamlNode>(only.value) ? only.value.items : [only.value!];
+    if (items.length > 0) return { scram: Object.fromEntries(items.map((item) => readCredential(item, wrong))) };
+  }
+  throw wrong(at, `user ${quoted(name)} needs either the key "password" or the key "scram", with a value`);
+}
+
+function readCredential(node: YamlNode, wrong: WrongYaml): [string, ScramCredential] {
+  const [, mechanism, bits, count, ...parts] = CREDENTIAL.exec(isScalar(node) ? nameOf(node) : '') ?? [];
+  const [salt, storedKey, serverKey] = parts.map((part) => Buffer.from(part, 'base64'));
+  const keyBytes = Number(bits) / 8;
+  if (!salt?.length || storedKey?.length !== keyBytes || serverKey?.length !== keyBytes) {
+    throw wrong(node.range?.[0], 'invalid SCRAM credential: create it with "varve user set"');
+  }
+  const iterations = Number(count);
+  if (iterations < ITERATIONS.min || iterations > ITERATIONS.max) {
+    throw wrong(node.range?.[0], `a SCRAM credential needs ${ITERATIONS.min} to ${ITERATIONS.max} iterations`);
+  }
+  return [mechanism!, { iterations, salt, storedKey, serverKey }];
+}

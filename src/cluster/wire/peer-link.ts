@@ -1,0 +1,331 @@
+/**
+ * The two connections to one peer, and what waits to be sent over them.
+ *
+ * Messages of all groups are collected during a pass and leave at its end: one Raft frame for the control connection
+ * (votes, heartbeats, acknowledgements), and frames of at most DATA_FRAME_BYTES (unless one batch is larger) for the
+ * data connection. A message for a connection that is down or full is dropped: Raft takes the network to lose messages.
+ * So is one that is addressed to another directory than the one at the other end.
+ *
+ * The node with the higher id dials, with back-off and jitter; the other one accepts. The control connection carries a
+ * heartbeat in every interval, so silence means that the peer or the path to it is gone: both connections are closed and
+ * dialled anew. A peer that comes back with another incarnation replaces the old connections.
+ */
+import { type Environment, sleep } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { formatAddress, sameAddress } from '../../input/address.js';
+import type { Message, Sender } from '../../raft/types.js';
+import type { Connection, ConnectionOptions } from '../../rpc/connection.js';
+import { dial } from '../../rpc/dial.js';
+import type { Frame } from '../../rpc/frame.js';
+import type { Handshake, Identity } from '../../rpc/handshake.js';
+import { NO_BYTES, NO_HEADER, type ReplyCallback } from '../../rpc/pending-requests.js';
+import {
+  type BadBatchesHeader,
+  DATA_FRAME_BYTES,
+  type FoundingHeader,
+  FrameType,
+  type HeartbeatHeader,
+  type LeadershipsHeader,
+  type LostBatchesHeader,
+  type RaftHeader,
+} from '../../rpc/protocol.js';
+import type { Transport } from '../../rpc/transport.js';
+import type { Address, PeerOptions } from '../node-options.js';
+import { packMessage } from './raft-codec.js';
+
+export type PeerChannel = 'control' | 'data';
+
+export interface PeerLinkOptions {
+  readonly peer: PeerOptions;
+  /**
+   * The peer's entry in this node's configuration. Where it differs from the address that the controller has, either may be the
+   * newer one, and the controller cannot say so before its nodes are connected: the link tries them in turn.
+   */
+  readonly configured?: Address | undefined;
+  readonly self: Identity;
+  readonly connection: ConnectionOptions;
+  readonly environment: Environment;
+  readonly transport: Transport;
+  /** Throws a VarveError to refuse a peer that this side has dialled. */
+  readonly checkPeer?: (peer: Identity) => void;
+  /** Silence on the control connection after which the peer counts as gone. */
+  readonly silenceMs: number;
+  /** @param connection that it came over, for an answer */
+  readonly onFrame: (link: PeerLink, frame: Frame, connection: Connection) => void;
+  readonly onUp: (link: PeerLink, channel: PeerChannel) => void;
+  readonly onDown: (link: PeerLink, channel: PeerChannel, error: VarveError) => void;
+  /** Whoever answers at the address of the peer is not the one meant: said once, until the reason is another one. */
+  readonly onRefused: (link: PeerLink, error: VarveError) => void;
+  /** The peer is another process than the one known before (or the first that is known). */
+  readonly onNewIncarnation: (link: PeerLink) => void;
+}
+
+/** What no further attempt will change: somebody has to correct a setting, or upgrade a node. */
+const REFUSALS: ReadonlySet<string> = new Set([
+  'WRONG_CLUSTER',
+  'WRONG_NODE',
+  'AUTHENTICATION_FAILED',
+  'UNSUPPORTED_VERSION',
+]);
+/** Of nodes that do not tell theirs. */
+const FIRST_TOLD_LEVEL = 2;
+const BACKOFF_MIN_MS = 50;
+const BACKOFF_MAX_MS = 1000;
+/** Keeps the header of one frame far below its limit. */
+const MAX_FRAME_MESSAGES = 4096;
+
+export class PeerLink {
+  readonly id: number;
+  readonly #options: PeerLinkOptions;
+  readonly #connections: { control: Connection | undefined; data: Connection | undefined } = {
+    control: undefined,
+    data: undefined,
+  };
+  readonly #aborter = new AbortController();
+  #address: Address;
+  /** The address of the next attempt. */
+  #dialAddress: Address;
+  #peer: Sender | undefined;
+  #featureLevel = FIRST_TOLD_LEVEL;
+  #closed = false;
+  #control: RaftHeader = [];
+  #data: RaftHeader = [];
+  #dataBodies: Buffer[] = [];
+  #dataBytes = 0;
+  #lastError: VarveError | undefined;
+  /** The last refusal that was reported; empty once connected. */
+  #refusal = '';
+
+  constructor(options: PeerLinkOptions) {
+    this.id = options.peer.id;
+    this.#options = options;
+    this.#address = options.peer;
+    this.#dialAddress = options.peer;
+  }
+
+  /** Begins to dial, if this is the side that dials. */
+  start(): void {
+    if (this.#options.self.nodeId < this.id) return;
+    void this.#dial('control');
+    void this.#dial('data');
+  }
+
+  isUp(channel: PeerChannel): boolean {
+    return this.#connections[channel] !== undefined;
+  }
+
+  /** The process at the other end, as its last handshake said; undefined before the first one. */
+  get peer(): Sender | undefined {
+    return this.#peer;
+  }
+
+  /** Of the controller's rules that its code knows, as its last handshake said. */
+  get featureLevel(): number {
+    return this.#featureLevel;
+  }
+
+  /** Undefined while there is no connection that carries batches. */
+  get connectedDirectory(): string | undefined {
+    return this.isUp('data') ? this.#peer?.directory : undefined;
+  }
+
+  get address(): string {
+    return formatAddress(this.#dialAddress);
+  }
+
+  /** Open connections continue. */
+  setAddress(address: Address): void {
+    if (sameAddress(address, this.#address)) return;
+    this.#address = address;
+    this.#dialAddress = address;
+  }
+
+  /** Why the last attempt to connect failed; undefined once connected. */
+  get lastError(): VarveError | undefined {
+    return this.#lastError;
+  }
+
+  /** Bytes that wait for the kernel. */
+  get outgoingBytes(): number {
+    return (this.#connections.control?.outgoingBytes ?? 0) + (this.#connections.data?.outgoingBytes ?? 0);
+  }
+
+  /** Queues a message for the end of the pass; `bodies` are the batches of an append. */
+  send(topicId: string, partition: number, message: Message, bodies: readonly Buffer[], bytes: number): void {
+    if (message.to.directory !== this.#peer?.directory) return;
+    if ('recovery' in message && message.recovery?.incarnation !== this.#peer.incarnation) return;
+    // In order with appends.
+    if (message.type !== 'append' && message.type !== 'reset') {
+      if (this.#connections.control === undefined) return;
+      this.#control.push([topicId, partition, packMessage(message), 0]);
+      if (this.#control.length >= MAX_FRAME_MESSAGES) this.#flushControl();
+      return;
+    }
+    if (this.#connections.data === undefined) return;
+    if (this.#data.length >= MAX_FRAME_MESSAGES || (bytes > 0 && this.#dataBytes + bytes > DATA_FRAME_BYTES)) {
+      this.#flushData();
+    }
+    this.#data.push([topicId, partition, packMessage(message), bytes]);
+    for (const body of bodies) this.#dataBodies.push(body);
+    this.#dataBytes += bytes;
+  }
+
+  /** Hands what was collected to the connections. */
+  flush(): void {
+    if (this.#control.length > 0) this.#flushControl();
+    if (this.#data.length > 0) this.#flushData();
+  }
+
+  /** On behalf of many groups (heartbeat-roll.ts). */
+  sendHeartbeat(header: HeartbeatHeader): void {
+    const { control } = this.#connections;
+    if (control === undefined || control.send(FrameType.Heartbeat, header)) return;
+    // The next one would not join on to what the peer knows, and it has read nothing for a long time.
+    control.destroy(new VarveError('OVERLOADED', `node ${this.id} is not reading from its connection`));
+  }
+
+  /** Takes over a connection whose handshake is through, dialled by either side. */
+  attach(channel: PeerChannel, connection: Connection, peer: Identity): void {
+    if (this.#closed) {
+      connection.destroy();
+      return;
+    }
+    if (peer.incarnation !== this.#peer?.incarnation) {
+      this.#peer = { id: this.id, directory: peer.directoryId, incarnation: peer.incarnation };
+      this.#drop(new VarveError('CONNECTION_LOST', `node ${this.id} restarted`));
+      this.#options.onNewIncarnation(this);
+    }
+    this.#featureLevel = peer.featureLevel ?? FIRST_TOLD_LEVEL;
+    const replaced = this.#connections[channel];
+    this.#connections[channel] = connection;
+    replaced?.destroy(new VarveError('CONNECTION_LOST', `node ${this.id} reconnected`));
+    this.#lastError = undefined;
+    this.#refusal = '';
+    connection.onFrame = (frame) => this.#options.onFrame(this, frame, connection);
+    connection.onClose = (error) => this.#onClose(channel, connection, error);
+    if (channel === 'control') connection.setIdleTimeout(this.#options.silenceMs);
+    this.#options.onUp(this, channel);
+  }
+
+  /** Tells the peer who founded the cluster, as far as it is known here. */
+  sendFounding(members: FoundingHeader): void {
+    this.#connections.control?.send(FrameType.Founding, members);
+  }
+
+  /** Tells the peer what is led here. What is lost is told again with the next connection. */
+  sendLeaderships(entries: LeadershipsHeader): void {
+    this.#connections.control?.send(FrameType.Leaderships, entries);
+  }
+
+  /** One small question, or order. @returns the header of the reply; @throws VarveError as `Connection.request` */
+  async ask(type: FrameType, header: readonly unknown[], timeoutMs: number): Promise<unknown[]> {
+    const { control } = this.#connections;
+    if (control === undefined) throw new VarveError('CONNECTION_LOST', `node ${this.id} is not connected`);
+    return (await control.request(type, header, undefined, { timeoutMs })).header;
+  }
+
+  /** Asks for batches that were lost here. */
+  askForLost(header: LostBatchesHeader, timeoutMs: number, done: ReplyCallback): void {
+    const { data } = this.#connections;
+    if (data !== undefined) data.requestWith(FrameType.LostBatches, header, undefined, timeoutMs, done);
+    else done(new VarveError('CONNECTION_LOST', `node ${this.id} is not connected`), NO_HEADER, NO_BYTES);
+  }
+
+  /** Tells the peer that batches it sent have a bad CRC. */
+  reportBad(header: BadBatchesHeader): void {
+    this.#connections.data?.send(FrameType.BadBatches, header);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#aborter.abort();
+    this.#drop(new VarveError('CLOSED', 'this node is shutting down'));
+  }
+
+  #drop(reason: VarveError): void {
+    this.#connections.control?.destroy(reason);
+    this.#connections.data?.destroy(reason);
+  }
+
+  #flushControl(): void {
+    const entries = this.#control;
+    this.#control = [];
+    this.#connections.control?.send(FrameType.Raft, entries);
+  }
+
+  #flushData(): void {
+    const entries = this.#data;
+    const bodies = this.#dataBodies;
+    this.#data = [];
+    this.#dataBodies = [];
+    this.#dataBytes = 0;
+    const connection = this.#connections.data;
+    if (connection === undefined || entries.length === 0) return;
+    // A frame that is refused for what lies in the way is lost, which Raft is made for. To connect anew instead would lose
+    // the rest, too: a follower that lacks more of all its partitions than a connection takes would never get anything.
+    connection.send(FrameType.Raft, entries, bodies);
+  }
+
+  #onClose(channel: PeerChannel, connection: Connection, error: VarveError): void {
+    if (this.#connections[channel] !== connection) return;
+    this.#connections[channel] = undefined;
+    if (this.#closed) return;
+    this.#options.onDown(this, channel, error);
+    // Without heartbeats nothing is known of the peer; a data connection may be half open for minutes.
+    if (channel === 'control') this.#connections.data?.destroy(error);
+    if (this.#options.self.nodeId > this.id) {
+      // A connection that ends as soon as it begins must not become a busy loop.
+      void this.#sleep(BACKOFF_MIN_MS).then(() => this.#dial(channel));
+    }
+  }
+
+  async #dial(channel: PeerChannel): Promise<void> {
+    const { peer, self, connection, transport, environment } = this.#options;
+    const handshake: Handshake = { ...self, kind: 'node', channel };
+    let backoffMs = BACKOFF_MIN_MS;
+    while (!this.#closed) {
+      const address = this.#dialAddress;
+      try {
+        await dial({
+          host: address.host,
+          port: address.port,
+          handshake,
+          expectNodeId: peer.id,
+          connection,
+          transport,
+          signal: this.#aborter.signal,
+          onOpen: (dialled) => {
+            this.#options.checkPeer?.(dialled.peer);
+            this.attach(channel, dialled.connection, dialled.peer);
+          },
+        });
+        return;
+      } catch (error) {
+        if (this.#closed) return;
+        this.#onDialFailed(error as VarveError);
+        // The other channel may have switched already.
+        if (address === this.#dialAddress) this.#switchAddress();
+      }
+      // Full jitter: peers that lost the same node must not all come back in the same moment.
+      await this.#sleep(backoffMs * (0.5 + environment.random() / 2));
+      backoffMs = Math.min(backoffMs * 2, BACKOFF_MAX_MS);
+    }
+  }
+
+  #switchAddress(): void {
+    const { configured = this.#address } = this.#options;
+    this.#dialAddress = sameAddress(this.#dialAddress, this.#address) ? configured : this.#address;
+  }
+
+  #onDialFailed(error: VarveError): void {
+    this.#lastError = error;
+    if (!REFUSALS.has(error.code) || error.code === this.#refusal) return;
+    this.#refusal = error.code;
+    this.#options.onRefused(this, error);
+  }
+
+  /** Until `close` at the latest. */
+  #sleep(ms: number): Promise<void> {
+    return sleep(this.#options.environment, ms, this.#aborter.signal).catch(() => {});
+  }
+}

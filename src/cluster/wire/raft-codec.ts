@@ -1,0 +1,258 @@
+/**
+ * Raft messages as they travel: arrays of numbers behind a number for the type. Who sent a message (node, directory,
+ * incarnation) is known from the handshake of its connection, and whom it is for is whoever reads it: the sender's link
+ * lets nothing through that is meant for another directory, nor what recovers another process than the one it is
+ * connected to. So neither is packed and neither can be forged.
+ *
+ *   1 pre-vote, 2 vote               [type, term, last epoch, end, transfer 0 | 1, led]
+ *   3 pre-vote-reply, 4 vote-reply   [type, term, 0 refused | 1 granted | 2 a vote granted by `longest-log`]
+ *   5 append                         [type, term, start, prev epoch, end, high watermark, counted, recovery end or −1]
+ *                                    + batches in the body
+ *   6 append-reply                   [type, term, rejected start, hint epoch, hint end, written, durable, generation,
+ *                                     forgetful 0 | 1]
+ *   7 heartbeat                      [type, term, high watermark, round, counted, recovery end or −1]
+ *   8 heartbeat-reply                [type, term, round, high watermark, forgetful 0 | 1]
+ *   9 timeout-now                    [type, term]
+ *   10 reset                         [type, term, log start, prev epoch, configuration's offset], and with dense
+ *                                    offsets the hidden batches below the log start; + configuration in the body
+ *
+ * The body of an append is checked here before the core hears of it: whole batches, intact, joining from `start` to `end`,
+ * epochs that never go back and never exceed the term. What the core is told has arrived has arrived.
+ */
+import { VarveError } from '../../errors.js';
+import type { AppendRequest, BatchSpan, Member, Message, Recovery, Sender } from '../../raft/types.js';
+import { malformed } from '../../raft/validate.js';
+import { isEmptyAt } from '../../record/empty-batch.js';
+import { baseOffsetAt, epochAt, isControlAt, lastOffsetDeltaAt } from '../../record/record-batch.js';
+import { validateStoredBatch } from '../../record/validate-batch.js';
+import { type Frame, unpackHeader } from '../../rpc/frame.js';
+import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { shown } from '../../shown.js';
+import { configurationAt, decodeConfiguration } from './control-batches.js';
+
+const TYPES = [
+  '',
+  'pre-vote',
+  'vote',
+  'pre-vote-reply',
+  'vote-reply',
+  'append',
+  'append-reply',
+  'heartbeat',
+  'heartbeat-reply',
+  'timeout-now',
+  'reset',
+] as const satisfies readonly (Message['type'] | '')[];
+
+/** An append as it arrived: the message for the core, and the bytes behind it for the log. */
+export interface ReceivedAppend extends AppendRequest {
+  readonly body: Buffer;
+  readonly batches: readonly ReceivedBatch[];
+}
+
+export interface ReceivedBatch extends BatchSpan {
+  /** Where it begins in `body`. */
+  readonly position: number;
+  readonly isControl: boolean;
+}
+
+export function packMessage(message: Message): number[] {
+  const { term } = message;
+  switch (message.type) {
+    case 'pre-vote':
+      return [1, term, message.lastEpoch, message.end, message.transfer ? 1 : 0, message.led];
+    case 'vote':
+      return [2, term, message.lastEpoch, message.end, message.transfer ? 1 : 0, message.led];
+    case 'pre-vote-reply':
+      return [3, term, message.granted ? 1 : 0];
+    case 'vote-reply':
+      return [4, term, message.unclean ? UNCLEAN_VOTE : Number(message.granted)];
+    case 'append':
+      return [
+        5,
+        term,
+        message.start,
+        message.prevEpoch,
+        message.end,
+        message.highWatermark,
+        message.counted,
+        message.recovery?.end ?? NO_RECOVERY,
+      ];
+    case 'append-reply': {
+      const { rejectedStart, hint, written, durable, generation, forgetful } = message;
+      return [6, term, rejectedStart, hint.epoch, hint.end, written, durable, generation, forgetful ? 1 : 0];
+    }
+    case 'heartbeat':
+      return [7, term, message.highWatermark, message.round, message.counted, message.recovery?.end ?? NO_RECOVERY];
+    case 'heartbeat-reply':
+      return [8, term, message.round, message.highWatermark, message.forgetful ? 1 : 0];
+    case 'timeout-now':
+      return [9, term];
+    case 'reset': {
+      const { logStart, prevEpoch, configuration, hiddenBelow } = message;
+      return [10, term, logStart, prevEpoch, configuration.offset, ...(hiddenBelow === undefined ? [] : [hiddenBelow])];
+    }
+  }
+}
+
+const FIELDS = [0, 6, 6, 3, 3, 8, 9, 6, 5, 2, 5];
+const NO_RECOVERY = -1;
+const UNCLEAN_VOTE = 2;
+
+/**
+ * @param body the batches of an append: the message keeps them
+ * @throws VarveError PROTOCOL_ERROR, or what is wrong with a batch
+ */
+export function unpackMessage(packed: unknown, from: Sender, to: Sender, body: Buffer): Message {
+  const message = unpack(packed, from, to, body);
+  const problem = malformed(message);
+  if (problem !== undefined) throw refused(problem);
+  return message;
+}
+
+/** Of a message that may be anything; undefined: none. What is no number may not even have a name to look for. */
+function typeOf(packed: unknown): (typeof TYPES)[number] | undefined {
+  return Array.isArray(packed) && typeof packed[0] === 'number' ? TYPES[packed[0]] : undefined;
+}
+
+/** Where the batches of a packed append begin; undefined for any other message. */
+export function appendStart(packed: unknown): number | undefined {
+  return typeOf(packed) === 'append' ? ((packed as unknown[])[2] as number) : undefined;
+}
+
+/** Sent by a leader to those who are to have the log. Its appends may be over before anybody can take them, heartbeats go on. */
+export function isFromLeader(packed: unknown): boolean {
+  return ['append', 'reset', 'heartbeat'].includes(typeOf(packed) ?? '');
+}
+
+function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Message {
+  if (!Array.isArray(packed)) throw refused('it is not an array');
+  const fields = packed as unknown[];
+  const type = fields[0] as number;
+  const name = typeOf(packed);
+  if (name === undefined || name === '') throw refused(`its type is ${shown(type)}`);
+  const isDenseReset = name === 'reset' && fields.length === FIELDS[type]! + 1 && (fields[5] as number) > 0;
+  if (fields.length !== FIELDS[type] && !isDenseReset) throw refused(`a ${name} has ${fields.length} fields`);
+  for (let i = 1; i < fields.length; i++) {
+    if (!Number.isSafeInteger(fields[i]) || (fields[i] as number) < -1) {
+      throw refused(`field ${i} of a ${name} is ${shown(fields[i])}`);
+    }
+  }
+  const f = fields as number[];
+  if (name !== 'append' && name !== 'reset' && body.length > 0) throw refused(`a ${name} carries ${body.length} bytes`);
+  // Spread last: V8 adds properties to a copied object one by one, each at the price of a whole message.
+  const base = { from, to, term: f[1]! };
+  switch (name) {
+    case 'pre-vote':
+    case 'vote':
+      return { type: name, lastEpoch: f[2]!, end: f[3]!, transfer: f[4] === 1, led: f[5]!, ...base };
+    case 'pre-vote-reply':
+    case 'vote-reply':
+      if (name === 'vote-reply' && f[2] === UNCLEAN_VOTE) return { type: name, granted: true, unclean: true, ...base };
+      return { type: name, granted: f[2] === 1, ...base };
+    case 'append':
+      return { counted: f[6]!, ...receivedAppend(base, f[2]!, f[3]!, f[4]!, f[5]!, body), ...recoveryOf(to, f[7]!) };
+    case 'append-reply':
+      return {
+        type: name,
+        rejectedStart: f[2]!,
+        hint: { epoch: f[3]!, end: f[4]! },
+        written: f[5]!,
+        durable: f[6]!,
+        generation: f[7]!,
+        forgetful: f[8] === 1,
+        ...base,
+      };
+    case 'heartbeat':
+      return { type: name, highWatermark: f[2]!, round: f[3]!, counted: f[4]!, ...base, ...recoveryOf(to, f[5]!) };
+    case 'heartbeat-reply':
+      return { type: name, round: f[2]!, highWatermark: f[3]!, forgetful: f[4] === 1, ...base };
+    case 'timeout-now':
+      return { ...base, type: name };
+    case 'reset': {
+      const configuration = decodeConfiguration(body, 'a reset message');
+      return {
+        ...base,
+        type: name,
+        logStart: f[2]!,
+        prevEpoch: f[3]!,
+        configuration: { offset: f[4]!, configuration },
+        ...(isDenseReset && { hiddenBelow: f[5]! }),
+      };
+    }
+  }
+}
+
+function recoveryOf({ incarnation }: Sender, end: number): { readonly recovery?: Recovery } {
+  return end < 0 ? {} : { recovery: { incarnation, end } };
+}
+
+function receivedAppend(
+  base: { from: Sender; to: Member; term: number },
+  start: number,
+  prevEpoch: number,
+  end: number,
+  highWatermark: number,
+  body: Buffer,
+): Omit<ReceivedAppend, 'counted'> {
+  const batches: ReceivedBatch[] = [];
+  let offset = start;
+  let epoch = prevEpoch;
+  let position = 0;
+  while (position < body.length) {
+    const size = validateStoredBatch(body, position, body.length, MAX_BATCH_BYTES);
+    const batchEpoch = epochAt(body, position);
+    if (baseOffsetAt(body, position) !== offset) {
+      throw new VarveError(
+        'CORRUPT_BATCH',
+        `an append has a batch with base offset ${baseOffsetAt(body, position)}, expected ${offset}`,
+      );
+    }
+    if (batchEpoch < epoch || batchEpoch > base.term) {
+      throw new VarveError(
+        'CORRUPT_BATCH',
+        `an append of term ${base.term} has a batch of epoch ${batchEpoch} after one of epoch ${epoch}`,
+      );
+    }
+    const next = offset + lastOffsetDeltaAt(body, position) + 1;
+    const isControl = isControlAt(body, position);
+    const configuration = isControl ? configurationAt(body, position) : undefined;
+    const isEmpty = isEmptyAt(body, position);
+    const span = { start: offset, end: next, epoch: batchEpoch, position, isControl, ...(isEmpty && { isEmpty }) };
+    batches.push(configuration === undefined ? span : { ...span, configuration });
+    offset = next;
+    epoch = batchEpoch;
+    position += size;
+  }
+  if (offset !== end) throw refused(`an append of [${start}, ${end}) carries batches up to ${offset}`);
+  return { type: 'append', start, prevEpoch, end, bytes: body.length, batches, highWatermark, body, ...base };
+}
+
+function refused(what: string): VarveError {
+  return new VarveError('PROTOCOL_ERROR', `malformed Raft message: ${what}`);
+}
+
+/** One message of a Raft frame, not unpacked yet, and the batches that travel with it. */
+export interface RaftEntry {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly packed: unknown;
+  readonly body: Buffer;
+}
+
+/** The messages of a frame, of many groups. @throws VarveError PROTOCOL_ERROR, at the entry that is at fault */
+export function* raftEntries({ header, body }: Frame): Generator<RaftEntry> {
+  let position = 0;
+  for (const entry of unpackHeader(header)) {
+    if (!Array.isArray(entry)) throw new VarveError('PROTOCOL_ERROR', 'an entry of a Raft frame is not an array');
+    const [topicId, partition, packed, byteLength] = entry as unknown[];
+    if (!Number.isSafeInteger(partition) || !Number.isSafeInteger(byteLength) || (byteLength as number) < 0) {
+      throw new VarveError('PROTOCOL_ERROR', 'an entry of a Raft frame has no partition or no length');
+    }
+    const end = position + (byteLength as number);
+    if (end > body.length) throw new VarveError('PROTOCOL_ERROR', 'a Raft frame is shorter than its entries declare');
+    const batches = body.subarray(position, end);
+    yield { topicId: topicId as string, partition: partition as number, packed, body: batches };
+    position = end;
+  }
+}

@@ -1,0 +1,25 @@
+/** The controller's state after a restore, or after continuing from one survivor. Pure. */
+import type { Member } from '../raft/types.js';
+import type { ControllerSnapshot, TopicRecord } from './controller-state.js';
+import { Placements } from './placements.js';
+
+type Snapshot = Required<ControllerSnapshot>;
+
+/** Every partition starts anew on `self` alone, and regains its replication factor as nodes join. */
+export function reduceToOneNode(snapshot: Snapshot, self: Member): Snapshot {
+  const placements = new Placements(snapshot.placements);
+  const topics = snapshot.topics.map((topic): TopicRecord => {
+    const counts = topic.partitions.map((founders, partition) => {
+      const replicas = placements.of(topic.topicId, partition)?.replicas ?? founders;
+      return new Set(replicas.map(([id]) => id)).size;
+    });
+    const targetReplicas = Math.max(...counts);
+    return {
+      ...topic,
+      partitions: topic.partitions.map(() => [[self.id, self.directory]]),
+      settings: targetReplicas > 1 ? { targetReplicas, ...topic.settings } : topic.settings,
+    };
+  });
+  const nodes = snapshot.nodes.filter(({ directory }) => directory === self.directory);
+  return { ...snapshot, topics, nodes, placements: [], listeners: [], growthSuspended: [] };
+}

@@ -1,0 +1,68 @@
+/** YAML files whose mistakes are refused with file and line. */
+import { isScalar, LineCounter, type Node, parseDocument, type Scalar, visit } from 'yaml';
+import { type ErrorCode, VarveError } from '../errors.js';
+import { readTextFile } from './text-file.js';
+
+/** The error of a place in the file; without a position it is the file's. */
+export type WrongYaml = (position: number | undefined, message: string, code?: ErrorCode) => VarveError;
+
+export interface YamlFile {
+  /** Null: there is nothing in it. */
+  readonly contents: Node | null;
+  readonly wrong: WrongYaml;
+}
+
+const MAX_BYTES = 16 * 2 ** 20;
+
+/** The text for `parseYaml`. @throws VarveError INVALID_CONFIG */
+export function readYamlText(path: string): string {
+  return readTextFile(path, { maxBytes: MAX_BYTES, allowInvalid: true });
+}
+
+/** @param path for messages @throws VarveError INVALID_CONFIG with file and line */
+export function parseYaml(text: string, path: string, { isSecret = false } = {}): YamlFile {
+  const lines = new LineCounter();
+  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, uniqueKeys: true });
+  const wrong: WrongYaml = (position, message, code = 'INVALID_CONFIG') => {
+    const line = position === undefined ? '' : `:${lines.linePos(position).line}`;
+    return new VarveError(code, `${path}${line}: ${message}`);
+  };
+  // The parser's messages can quote the text, and an unquoted "!word" is a tag without a value.
+  const shown = (message: string): string =>
+    isSecret ? 'invalid YAML; put values with special characters in quotes' : message;
+  const [error] = [...document.errors, ...(isSecret ? document.warnings : [])];
+  if (error !== undefined) throw wrong(error.pos[0], `${shown(error.message)}${pasteHint(text)}`);
+  visit(document, {
+    Alias: (_key, { source, range }) => {
+      throw wrong(range?.[0], shown(`*${source}: YAML aliases are not supported; write the value itself`));
+    },
+    Scalar: (_key, { range }) => {
+      if (range && text.slice(range[0], range[1]).includes('\ufffd')) {
+        throw wrong(range[0], 'not UTF-8; save the file as UTF-8');
+      }
+    },
+  });
+  return { contents: isEmpty(document.contents) ? null : (document.contents as Node), wrong };
+}
+
+/** Causes that are hard to see, in text that was pasted from a web page or a chat. */
+function pasteHint(text: string): string {
+  if (/^```/m.test(text)) return '; remove the ``` lines';
+  const line = text.split('\n').findIndex((each) => each.split('#')[0]!.includes('\u00a0')) + 1;
+  return line === 0 ? '' : `; line ${line} has a non-breaking space, which YAML does not count as a space`;
+}
+
+/** True for a key without a value, `~` and `null`. */
+export function isEmpty(node: unknown): boolean {
+  return node === null || (isScalar(node) && node.value === null);
+}
+
+/** A name or path exactly as typed. YAML itself would read `0042` as 42, `2024.10` as 2024.1 and `1e3` as 1000. */
+export function nameOf(scalar: Scalar): string {
+  return scalar.source ?? String(scalar.value);
+}
+
+/** Any other value as text for the parsers of values.ts. YAML's number forms count: `0x10` is "16", `1e6` is "1000000". */
+export function valueText(scalar: Scalar): string {
+  return String(scalar.value ?? '');
+}

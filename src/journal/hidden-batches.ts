@@ -1,0 +1,145 @@
+/**
+ * The map between a log's own (raw) offsets and the dense offsets that clients see.
+ *
+ * Raft's control batches take one raw offset each. In a topic with dense offsets the leader stamps each of them with the number
+ * of stamped batches before it, and stamped batches are hidden from clients:
+ *
+ *   raw     0    1    2   3   4    5   6
+ *   batch   [0]  [1]  a   b   [2]  c   d        [n]: a control batch with stamp n
+ *   dense             0   1        2   3        dense = raw - hidden batches below raw
+ *
+ * The stamps are the truth: they are under the CRC, and every replica has the same ones. This class is a cache of them, kept
+ * like the configuration history (in the checkpoint row, by journal replay and by the scan of the tail) and checked against
+ * every stamp that is appended. A log without stamps has dense = raw.
+ */
+import { invariant } from '../errors.js';
+import { stampAt } from '../record/control-batch.js';
+import { baseOffsetAt } from '../record/record-batch.js';
+import { batchesOf } from './configuration-history.js';
+
+/** In a checkpoint row: how many hidden batches have been deleted, then the raw offsets of the others. */
+export type HiddenRow = readonly [deleted: number, ...offsets: number[]];
+
+export function isHiddenRow(value: unknown): value is HiddenRow {
+  if (!Array.isArray(value) || value.length === 0) return false;
+  return value.every((each, i) => Number.isSafeInteger(each) && each >= 0 && (i < 2 || each > value[i - 1]));
+}
+
+/** Translates offsets. Exact from the log's physical start on. */
+export interface OffsetTranslation {
+  /** Hidden batches up to the log end, deleted ones included. */
+  readonly count: number;
+  /** Hidden batches below a raw offset. */
+  below(raw: number): number;
+  /** The raw offset of the first hidden batch at or after this one; Infinity if there is none. */
+  nextFrom(raw: number): number;
+  /** A hidden batch maps to the dense offset of the next visible record. */
+  toDense(raw: number): number;
+  /** The raw offset of the visible record with this dense offset, or of where it will be. */
+  toRaw(dense: number): number;
+}
+
+export class HiddenBatches implements OffsetTranslation {
+  #deleted = 0;
+  /** Ascending. The batch at index i has the stamp `#deleted + i`. */
+  #offsets: number[] = [];
+
+  constructor(row?: HiddenRow) {
+    this.reset(row);
+  }
+
+  /** Empty for a log without stamps, so that its row stays as older versions wrote it. */
+  row(): { readonly hidden?: HiddenRow } {
+    return this.count === 0 ? {} : { hidden: [this.#deleted, ...this.#offsets] };
+  }
+
+  get count(): number {
+    return this.#deleted + this.#offsets.length;
+  }
+
+  below(raw: number): number {
+    return this.#deleted + this.#indexFrom(raw);
+  }
+
+  nextFrom(raw: number): number {
+    return this.#offsets[this.#indexFrom(raw)] ?? Number.POSITIVE_INFINITY;
+  }
+
+  toDense(raw: number): number {
+    return raw - this.below(raw);
+  }
+
+  toRaw(dense: number): number {
+    const offsets = this.#offsets;
+    let low = 0;
+    let high = offsets.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (offsets[middle]! - this.#deleted - middle <= dense) low = middle + 1;
+      else high = middle;
+    }
+    return dense + this.#deleted + low;
+  }
+
+  /**
+   * Checks the stamps of batches that are about to be appended.
+   * @returns whether there are any
+   * @throws VarveError INVARIANT_BROKEN if a stamp contradicts this cache
+   */
+  check(bytes: Buffer, start: number, end: number, name: string): boolean {
+    let expected = this.count;
+    // A log that lost its tail in recovery may restart beyond stamps that it never saw.
+    let mayJump = this.#offsets.length === 0;
+    for (const pos of batchesOf(bytes, start, end)) {
+      const stamp = stampAt(bytes, pos);
+      if (stamp === undefined) continue;
+      invariant(
+        stamp === expected || (mayJump && stamp > expected),
+        `${name}: the batch at offset ${baseOffsetAt(bytes, pos)} follows ${stamp} hidden batches, but this log has ${expected}`,
+      );
+      expected = stamp + 1;
+      mayJump = false;
+    }
+    return expected > this.count;
+  }
+
+  /** Notes the stamped batches in [start, end). Recovery meets some of them twice. */
+  noteBatches(bytes: Buffer, start: number, end: number): void {
+    for (const pos of batchesOf(bytes, start, end)) {
+      const stamp = stampAt(bytes, pos);
+      if (stamp === undefined || stamp < this.count) continue;
+      if (stamp > this.count) this.reset([stamp]);
+      this.#offsets.push(baseOffsetAt(bytes, pos));
+    }
+  }
+
+  /** The log now ends at `end`. */
+  truncateTo(end: number): void {
+    this.#offsets.length = this.#indexFrom(end);
+  }
+
+  /** The batches below `physicalStart` were deleted. */
+  trimStart(physicalStart: number): void {
+    this.#deleted += this.#offsets.splice(0, this.#indexFrom(physicalStart)).length;
+  }
+
+  reset([deleted, ...offsets]: HiddenRow = [0]): void {
+    this.#deleted = deleted;
+    this.#offsets = offsets;
+  }
+
+  /** Index of the first offset at or after `raw`. */
+  #indexFrom(raw: number): number {
+    const offsets = this.#offsets;
+    let high = offsets.length;
+    // Most questions are about the tail of the log.
+    if (high === 0 || offsets[high - 1]! < raw) return high;
+    let low = 0;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (offsets[middle]! < raw) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}

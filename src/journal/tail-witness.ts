@@ -1,0 +1,70 @@
+/**
+ * The tail witness: where each replicated log with a relaxed flush mode ends, kept in shared memory and updated before every
+ * acknowledgement. After a crash, a log that reaches its entry has provably kept all it acknowledged, whatever happened to the
+ * page cache or its files. A log without an entry has no proof.
+ *
+ *   0              16         32          36           40        48           56       64
+ *   | directory id | topic id | partition | last epoch | opening | generation | end    |
+ *   |              |          | u32       | i32        | f64     | f64        | f64    |
+ *
+ * One entry per log, little-endian. `opening` is that of the store's checkpoints: it keeps an entry of an earlier process from
+ * being taken for one of the last.
+ */
+import type { VolatileFile } from '../disk/disk.js';
+import { logKey } from './log-state.js';
+
+const ENTRY_BYTES = 64;
+
+export interface Tail {
+  readonly generation: number;
+  readonly end: number;
+  readonly lastEpoch: number;
+}
+
+export class TailWitness {
+  readonly #file: VolatileFile;
+  readonly #directoryId: string;
+  readonly #opening: number;
+  /** By `logKey`. A log that is reopened keeps its entry. */
+  readonly #positions = new Map<string, number>();
+
+  constructor(file: VolatileFile, directoryId: string, opening: number) {
+    this.#file = file;
+    this.#directoryId = directoryId;
+    this.#opening = opening;
+  }
+
+  /** @returns the function that updates this log's entry */
+  register(topicId: string, partition: number): (tail: Tail) => void {
+    const key = logKey(topicId, partition);
+    const position = this.#positions.get(key) ?? this.#positions.size * ENTRY_BYTES;
+    this.#positions.set(key, position);
+    const entry = Buffer.alloc(ENTRY_BYTES);
+    entry.write(this.#directoryId, 0, 'hex');
+    entry.write(topicId, 16, 'hex');
+    entry.writeUInt32LE(partition, 32);
+    entry.writeDoubleLE(this.#opening, 40);
+    return ({ lastEpoch, generation, end }) => {
+      entry.writeInt32LE(lastEpoch, 36);
+      entry.writeDoubleLE(generation, 48);
+      entry.writeDoubleLE(end, 56);
+      this.#file.write(position, entry);
+    };
+  }
+}
+
+/** The entries that the process of this opening left, by `logKey`. */
+export function readTails(file: VolatileFile, directoryId: string, opening: number): Map<string, Tail> {
+  const bytes = file.read() ?? Buffer.alloc(0);
+  const tails = new Map<string, Tail>();
+  for (let at = 0; at + ENTRY_BYTES <= bytes.length; at += ENTRY_BYTES) {
+    const entry = bytes.subarray(at, at + ENTRY_BYTES);
+    if (entry.toString('hex', 0, 16) !== directoryId || entry.readDoubleLE(40) !== opening) continue;
+    tails.set(logKey(entry.toString('hex', 16, 32), entry.readUInt32LE(32)), {
+      lastEpoch: entry.readInt32LE(36),
+      generation: entry.readDoubleLE(48),
+      end: entry.readDoubleLE(56),
+    });
+  }
+  return tails;
+}

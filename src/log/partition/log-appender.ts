@@ -1,0 +1,314 @@
+/**
+ * Appending to one log: a run of batches is checked, stamped, stored once at the log end, indexed, and submitted to the
+ * journal. All or nothing, and nothing on this path waits.
+ *
+ * What can go wrong: DISK_FULL refuses one append and changes nothing; any other failure below fails the whole store.
+ */
+import { isDiskFull, shortageOf } from '../../disk/disk-errors.js';
+import type { FlushMode } from '../../disk/disk.js';
+import { isMapped } from '../../disk/mapped-buffers.js';
+import { invariant, VarveError } from '../../errors.js';
+import { holdsConfiguration } from '../../journal/configuration-history.js';
+import { encodeLogStart, encodeReset, RecordType } from '../../journal/journal-records.js';
+import { type ControlKind, deletesAllBefore, encodeControlBatch } from '../../record/control-batch.js';
+import {
+  baseOffsetAt,
+  batchSizeAt,
+  epochAt,
+  hasProducerAt,
+  isControlAt,
+  lastOffsetAt,
+  lastOffsetDeltaAt,
+  maxTimestampAt,
+} from '../../record/record-batch.js';
+import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
+import { encodeMarker, type TransactionResult } from '../../record/transaction-marker.js';
+import type { Header } from '../../record/types.js';
+import { checkStructure } from '../../record/validate-batch.js';
+import { validateRecords } from '../../record/validate-records.js';
+import type { Segment } from '../../segment/segment.js';
+import {
+  checkEpoch,
+  checkMarkerArguments,
+  checkProduced,
+  checkReplicated,
+  checkRunArguments,
+  checkRunSize,
+  checkSizes,
+  stampProduced,
+} from './batch-run.js';
+import type { BatchTail } from '../segments/batch-tail.js';
+import type { AppendedRange } from '../log.js';
+import type { LogCursors } from './log-cursors.js';
+import { type LogGate, type LogHost, withReserve } from './log-host.js';
+import type { LogJournal } from './log-journal.js';
+import type { LogParts } from './log-parts.js';
+import type { LogSegments } from '../segments/log-segments.js';
+import type { PartitionProducers } from '../producers/partition-producers.js';
+
+/** Where a run begins. */
+interface Stored {
+  readonly segment: Segment;
+  readonly position: number;
+}
+
+export class LogAppender {
+  readonly #name: string;
+  readonly #host: LogHost;
+  readonly #gate: LogGate;
+  readonly #cursors: LogCursors;
+  readonly #journal: LogJournal;
+  readonly #segments: LogSegments;
+  readonly #producers: PartitionProducers;
+  readonly #tail: BatchTail;
+  readonly #flush: FlushMode;
+  readonly #parts: Pick<LogParts, 'options'>;
+  readonly #onStored: (baseOffset: number, mode: FlushMode) => void;
+  readonly #onCut: () => void;
+
+  /**
+   * @param onStored called whenever the log end has moved
+   * @param onCut called when an emptied log is durable as it is
+   */
+  constructor(
+    parts: LogParts,
+    tail: BatchTail,
+    onStored: (baseOffset: number, mode: FlushMode) => void,
+    onCut: () => void,
+  ) {
+    this.#name = parts.name;
+    this.#host = parts.host;
+    this.#gate = parts.gate;
+    this.#cursors = parts.cursors;
+    this.#journal = parts.journal;
+    this.#segments = parts.segments;
+    this.#producers = parts.producers;
+    this.#tail = tail;
+    this.#flush = parts.options.flush;
+    this.#parts = parts;
+    this.#onStored = onStored;
+    this.#onCut = onCut;
+  }
+
+  /** @see Log.appendProduced */
+  appendProduced(given: Uint8Array, start: number, end: number, epoch = this.#currentEpoch): AppendedRange {
+    this.#gate.checkAccepting();
+    const bytes = checkRunArguments(given, start, end, this.#name);
+    checkEpoch(epoch, this.#cursors.lastEpoch, this.#name);
+    const { queue } = this.#host;
+    if (queue.overloaded) {
+      throw new VarveError(
+        'OVERLOADED',
+        `${this.#name}: ${queue.pendingBytes} bytes are waiting for the disk, twice the limit (pendingMaxBytes); await whenWritable() before appending`,
+      );
+    }
+    if (!isMapped(bytes)) return this.#produce(bytes, start, end, epoch);
+    // A view that a read returned cannot be stamped in place.
+    const copy = Buffer.from(bytes.subarray(start, end));
+    return this.#produce(copy, 0, copy.length, epoch);
+  }
+
+  /**
+   * A batch that was built here a moment ago, of records whose keys were checked: its CRC is not computed again. However
+   * much waits for the disk, its turn has come.
+   */
+  appendBuilt(batch: Buffer): AppendedRange {
+    this.#gate.checkAccepting();
+    this.#gate.checkSpace();
+    checkStructure(batch, 0, batch.length, this.#parts.options.maxBatchBytes);
+    return this.#stampAndStore(batch, 0, batch.length, this.#currentEpoch);
+  }
+
+  /** @see Log.appendControl */
+  appendControl(
+    kind: ControlKind,
+    value: Uint8Array,
+    epoch: number,
+    hide: boolean,
+    headers?: readonly Header[],
+  ): AppendedRange {
+    this.#gate.checkAccepting();
+    this.#checkEpochOrder(epoch);
+    const baseOffset = this.#cursors.end;
+    const { count } = this.#cursors.hidden;
+    // Once a log has a stamp, every control batch gets one: so a log start batch never deletes the last stamp.
+    const stamp = hide || count > 0 ? count : undefined;
+    const batch = encodeControlBatch(kind, value, baseOffset, epoch, this.#host.environment.now(), stamp, headers);
+    this.#storeControl(batch, 0, batch.length, baseOffset + 1);
+    return { baseOffset, lastOffset: baseOffset };
+  }
+
+  /** @see Log.appendMarker */
+  appendMarker(
+    producerId: number,
+    producerEpoch: number,
+    result: TransactionResult,
+    coordinatorEpoch: number,
+    epoch = this.#currentEpoch,
+  ): AppendedRange {
+    this.#gate.checkAccepting();
+    checkMarkerArguments(producerId, producerEpoch, result, coordinatorEpoch, this.#name);
+    checkEpoch(epoch, this.#cursors.lastEpoch, this.#name);
+    this.#producers.checkMarker(producerId, producerEpoch, coordinatorEpoch, this.#name);
+    const baseOffset = this.#cursors.end;
+    const marker = { result, coordinatorEpoch };
+    const batch = encodeMarker(producerId, producerEpoch, marker, baseOffset, epoch, this.#host.environment.now());
+    this.#store(batch, 0, batch.length, baseOffset + 1, 'sync');
+    return { baseOffset, lastOffset: baseOffset };
+  }
+
+  /** @see Log.appendReplicated */
+  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number): AppendedRange {
+    this.#gate.checkAccepting();
+    checkRunSize(start, end, this.#name);
+    const { end: logEnd, lastEpoch } = this.#cursors;
+    const baseOffset = this.#holdsLogStart(bytes, start) ? baseOffsetAt(bytes, start) : logEnd;
+    const { endOffset, hasControl } = checkReplicated(bytes, start, end, baseOffset, lastEpoch, maxEpoch, this.#name);
+    // That records are deleted is told by a control batch: it is taken on a full disk, too.
+    if (hasControl) {
+      this.#storeControl(bytes, start, end, endOffset);
+    } else {
+      this.#gate.checkSpace();
+      this.#store(bytes, start, end, endOffset, this.#flush);
+    }
+    return { baseOffset, lastOffset: endOffset - 1 };
+  }
+
+  /** An empty log that was cut off or reset at its log start does not know whether a batch begins there: this one holds it. */
+  #holdsLogStart(bytes: Buffer, at: number): boolean {
+    const { list } = this.#segments;
+    const { start, end } = this.#cursors;
+    const mayExtendBack = list.all.length === 1 && list.active.length === 0 && start === end;
+    return mayExtendBack && baseOffsetAt(bytes, at) < start && lastOffsetAt(bytes, at) >= start;
+  }
+
+  /**
+   * The first batch of an empty log begins at `base`, and so does the segment that it goes on in. An append that was refused may
+   * have left one that begins elsewhere: other replicas may hold the log start in another batch.
+   * @throws VarveError DISK_FULL
+   */
+  #beginAt(base: number): void {
+    const cursors = this.#cursors;
+    const { active } = this.#segments.list;
+    if (active.length > 0 || base === active.base) return;
+    const { segment, removed } = withReserve(this.#host, () => this.#segments.reset(base, cursors.generation + 1));
+    cursors.extendBack(base);
+    // Of batches that were deleted, which the first one may overlap.
+    this.#tail.truncate(0);
+    const reset = {
+      logStart: cursors.start,
+      segment,
+      removed,
+      epochs: cursors.epochs.entries.map(({ epoch, startOffset }) => [epoch, startOffset] as const),
+      configurations: cursors.configurations.rows(),
+      ...cursors.hidden.row(),
+    };
+    const { generation, start } = cursors;
+    this.#journal.submit(RecordType.Reset, encodeReset(reset), (error) => {
+      if (error !== undefined || generation !== cursors.generation) return;
+      // A reset just before it carries an older generation: this one speaks for both.
+      cursors.truncationDurable(start);
+      this.#onCut();
+    });
+  }
+
+  get #currentEpoch(): number {
+    return Math.max(this.#cursors.lastEpoch, 0);
+  }
+
+  #checkEpochOrder(epoch: number): void {
+    const { lastEpoch } = this.#cursors;
+    invariant(epoch >= lastEpoch, `${this.#name}: epoch ${epoch} after epoch ${lastEpoch}`);
+  }
+
+  #produce(bytes: Buffer, start: number, end: number, epoch: number): AppendedRange {
+    this.#gate.checkSpace();
+    checkRunSize(start, end, this.#name);
+    this.#checkEpochOrder(epoch);
+    if (checkProduced(bytes, start, end, MAX_STORED_BATCH_BYTES)) {
+      const duplicate = this.#producers.check(bytes, start, end, this.#name);
+      if (duplicate !== undefined) return duplicate;
+    }
+    const { maxBatchBytes, cleanup } = this.#parts.options;
+    // Only now: the limit may have been higher when the log took what it has already.
+    if (end - start > maxBatchBytes) checkSizes(bytes, start, end, maxBatchBytes);
+    validateRecords(bytes, start, end, cleanup !== 'delete', this.#name);
+    return this.#stampAndStore(bytes, start, end, epoch);
+  }
+
+  #stampAndStore(bytes: Buffer, start: number, end: number, epoch: number): AppendedRange {
+    const baseOffset = this.#cursors.end;
+    const endOffset = stampProduced(bytes, start, end, baseOffset, epoch);
+    this.#store(bytes, start, end, endOffset, this.#flush);
+    return { baseOffset, lastOffset: endOffset - 1 };
+  }
+
+  /** Stores a run that has a control batch: synced, whatever the flush mode, and on a full disk too. */
+  #storeControl(bytes: Buffer, start: number, end: number, endOffset: number): void {
+    const isConfiguration = holdsConfiguration(bytes, start, end);
+    // A batch that deletes everything before it starts a new segment: otherwise it would keep the old one on disk.
+    if (deletesAllBefore(bytes, start)) withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
+    // Replay learns configurations and stamps from the journalled copy, since the segment may be deleted before a checkpoint.
+    // What follows a record of the log is not flushed directly; saying again where the log starts is such a record.
+    const { configurations, hidden, startSubmitted } = this.#cursors;
+    const hasStamp = hidden.check(bytes, start, end, this.#name);
+    if (isConfiguration || hasStamp)
+      this.#journal.submit(RecordType.LogStart, encodeLogStart(startSubmitted), () => {});
+    this.#store(bytes, start, end, endOffset, 'sync', true);
+    if (isConfiguration) configurations.noteBatches(bytes, start, end);
+  }
+
+  /** Stores a run of stamped, checked batches that starts at the log end; all or nothing. */
+  #store(
+    bytes: Buffer,
+    start: number,
+    end: number,
+    endOffset: number,
+    mode: FlushMode,
+    usesReserve = this.#gate.usesReserve,
+  ): void {
+    const baseOffset = baseOffsetAt(bytes, start);
+    this.#beginAt(baseOffset);
+    const { segment, position } = usesReserve
+      ? withReserve(this.#host, () => this.#storeBytes(bytes, start, end, endOffset))
+      : this.#storeBytes(bytes, start, end, endOffset);
+    invariant(position === segment.length, `${segment.path}: stored at ${position}, expected ${segment.length}`);
+    this.#index(segment, bytes, start, end);
+    segment.end = endOffset;
+    this.#cursors.extend(endOffset);
+    this.#journal.submitBatches(segment, position, end - start, mode);
+    this.#onStored(baseOffset, mode);
+  }
+
+  /** @throws VarveError DISK_FULL (nothing changed) */
+  #storeBytes(bytes: Buffer, start: number, end: number, endOffset: number): Stored {
+    try {
+      const segment = this.#segments.roomFor(end - start, endOffset, this.#cursors.generation);
+      return { segment, position: segment.file.append(bytes, start, end) };
+    } catch (error) {
+      if (!isDiskFull(error)) throw this.#host.fail(error);
+      if (shortageOf(error) === 'space') this.#host.noteFull();
+      throw error;
+    }
+  }
+
+  /** Indexes the batches of a run that was stored at the end of the segment. */
+  #index(segment: Segment, bytes: Buffer, start: number, end: number): void {
+    const { hidden } = this.#cursors;
+    let position = segment.length;
+    for (let pos = start; pos < end; ) {
+      const size = batchSizeAt(bytes, pos);
+      const baseOffset = baseOffsetAt(bytes, pos);
+      this.#cursors.noteEpoch(epochAt(bytes, pos), baseOffset);
+      this.#tail.push(baseOffset, segment.place + position);
+      if (hasProducerAt(bytes, pos)) this.#producers.apply(bytes, pos, hidden.count);
+      else if (isControlAt(bytes, pos)) hidden.noteBatches(bytes, pos, pos + size);
+      segment.indexes.add(position, baseOffset + lastOffsetDeltaAt(bytes, pos), maxTimestampAt(bytes, pos));
+      position += size;
+      pos += size;
+    }
+    segment.length = position;
+    segment.maxTimestamp = segment.indexes.maxTimestamp;
+    segment.dirty = true;
+  }
+}

@@ -1,0 +1,133 @@
+/**
+ * Whether the bytes of one log still are what was stored: looking for rot, what is known of it, and getting rid of it.
+ *
+ * What a read of a replicated log stumbles over is looked at at once: until its segment has been checked as a whole the log
+ * is *suspect*, then it is sound again, or damaged and the damage is known.
+ */
+import { isCompacted } from '../../segment/file-names.js';
+import type { Segment } from '../../segment/segment.js';
+import type { BatchLocator } from '../segments/batch-locator.js';
+import type { BatchTail } from '../segments/batch-tail.js';
+import type { BatchSource, DamageReport, Health, RepairReport, VerifyOptions, VerifyReport } from '../log.js';
+import type { LogCompaction } from './log-compaction.js';
+import type { LogParts } from './log-parts.js';
+import { LogRepair } from './log-repair.js';
+import { verifyLog } from '../repair/log-verification.js';
+import { damageReports } from '../recovery-report.js';
+import { Turns } from '../turns.js';
+
+export class LogHealth {
+  readonly #log: LogParts;
+  readonly #tail: BatchTail;
+  readonly #locator: BatchLocator;
+  readonly #compaction: LogCompaction;
+  readonly #onChange: () => void;
+  readonly #repairs = new Turns();
+  /** Being checked, because a read of them failed. */
+  readonly #suspects = new Set<Segment>();
+
+  constructor(log: LogParts, tail: BatchTail, locator: BatchLocator, compaction: LogCompaction, onChange: () => void) {
+    this.#log = log;
+    this.#tail = tail;
+    this.#locator = locator;
+    this.#compaction = compaction;
+    this.#onChange = onChange;
+    locator.hasDamage = this.#isDamaged;
+    if (!log.replicated) return;
+    log.segments.onFault = (segment) => {
+      this.#check(segment);
+      return true;
+    };
+  }
+
+  get state(): Health {
+    if (this.#isDamaged) return 'damaged';
+    return this.#suspects.size > 0 ? 'suspect' : 'sound';
+  }
+
+  get damaged(): readonly DamageReport[] {
+    return this.#log.segments.list.all.flatMap(({ base, damaged }) => damageReports(base, damaged));
+  }
+
+  /** @see Log.isOriginal */
+  isOriginal(offset: number): boolean {
+    return !isCompacted(this.#segmentOf(offset));
+  }
+
+  /** @see Log.verify */
+  async verify(options: VerifyOptions): Promise<VerifyReport> {
+    const { segments, host, gate } = this.#log;
+    gate.checkOpen();
+    return verifyLog(segments, options, {
+      environment: host.environment,
+      disk: host.disk,
+      epochAt: this.#epochAt,
+      checkOpen: () => gate.checkOpen(),
+      onDamage: () => this.#changed(),
+    });
+  }
+
+  /** @see Log.repair */
+  repair(source: BatchSource, signal?: AbortSignal): Promise<RepairReport> {
+    const { gate, producers, host, cursors } = this.#log;
+    return this.#repairs.run(async () => {
+      gate.checkOpen();
+      try {
+        const report = await new LogRepair(this.#log, this.#tail, this.#compaction, this.#epochAt).run(source, signal);
+        await producers.fillGaps(host.environment.now(), cursors.hidden);
+        host.repaired(this.#compaction);
+        return report;
+      } finally {
+        this.#changed();
+      }
+    });
+  }
+
+  /** A part of the log is gone, and perhaps what was damaged in it. */
+  noteCut(): void {
+    if (this.#locator.hasDamage) this.#changed();
+  }
+
+  /** @see Log.suspect */
+  suspect(offset: number): void {
+    this.#segmentOf(offset).reportFault();
+  }
+
+  #check(segment: Segment): void {
+    const { gate, segments } = this.#log;
+    // Of one that is known to be damaged, the repair will look at everything.
+    const isKnown = segment.damaged.length > 0 || this.#suspects.has(segment);
+    if (isKnown || gate.isClosed || !segments.list.all.includes(segment)) return;
+    this.#suspects.add(segment);
+    this.#changed();
+    this.verify({ at: segment.base, active: true })
+      // It was closed, or the disk failed: either is told elsewhere.
+      .catch(() => undefined)
+      .finally(() => {
+        // The file may read back correctly by now, but the mapping keeps its zeros. The repair replaces both.
+        if (segment.isPoisoned && segment.damaged.length === 0) {
+          const { base, end, length } = segment;
+          const reason = 'a page of the file could not be read';
+          segments.addDamage(segment, [{ from: 0, to: length, reason, startOffset: base, endOffset: end }]);
+        }
+        this.#suspects.delete(segment);
+        this.#changed();
+      });
+  }
+
+  get #isDamaged(): boolean {
+    return this.#log.segments.list.all.some((segment) => segment.damaged.length > 0) || this.#log.producers.hasGaps;
+  }
+
+  #segmentOf(offset: number): Segment {
+    const { list } = this.#log.segments;
+    return list.all[list.indexOf(offset)]!;
+  }
+
+  #changed(): void {
+    this.#locator.hasDamage = this.#isDamaged;
+    this.#onChange();
+  }
+
+  readonly #epochAt = (offset: number): number | undefined => this.#log.cursors.knownEpochAt(offset);
+}

@@ -1,0 +1,24 @@
+/**
+ * The parts of one open log that its operations share: appending, deletion, compaction, checkpoint rows.
+ */
+import type { LogCursors } from './log-cursors.js';
+import type { LogGate, LogHost } from './log-host.js';
+import type { LogJournal } from './log-journal.js';
+import type { LogSegments } from '../segments/log-segments.js';
+import type { LogOptions } from '../options.js';
+import type { PartitionProducers } from '../producers/partition-producers.js';
+
+export interface LogParts {
+  /** For messages: topic and partition. */
+  readonly name: string;
+  /** Replaced by `Log.reconfigure`. */
+  options: LogOptions;
+  /** Somebody else moves the high watermark and the log start. */
+  readonly replicated: boolean;
+  readonly host: LogHost;
+  readonly gate: LogGate;
+  readonly cursors: LogCursors;
+  readonly journal: LogJournal;
+  readonly segments: LogSegments;
+  readonly producers: PartitionProducers;
+}

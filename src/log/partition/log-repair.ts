@@ -1,0 +1,273 @@
+/**
+ * Mends the damaged segments of one log with batches that others hold.
+ *
+ *   1. A segment that is still written to is ended, and what was accepted is made durable.
+ *   2. The segment is read as a whole, for damage is known as it was met first: it may be wider, narrower or elsewhere.
+ *   3. A new file is written: what reads back right as it is, and for each damaged range what the source gives. Nobody refers
+ *      to the file yet.
+ *   4. It takes the place of the old segment (`swapSegments`): only now the log is less damaged.
+ *
+ * First the lost batches themselves are asked for (`OriginalParts`). The new file must then be as long as the old one, and
+ * agree with its seal where there is one, so the log is what it was before it rotted, byte for byte. (Of a segment that was
+ * cut inside damage nobody knows how long it would be.) If the seal disagrees, nothing of the old file is kept: it may have
+ * been sealed when it had rotted already, or hold what reads back right and is something else.
+ *
+ * If nobody has the batches any more as they were, because they were compacted or partly deleted, the same offsets are taken
+ * over as others hold them (compacted-parts.ts). Either way every offset keeps its epoch, and Raft cannot tell the difference.
+ *
+ * What can go wrong: nobody has what was lost, or the file changes while it is read: CORRUPT_LOG, and the segment stays as
+ * it is.
+ */
+import { isMissing } from '../../disk/disk-errors.js';
+import { invariant, VarveError } from '../../errors.js';
+import { HiddenBatches } from '../../journal/hidden-batches.js';
+import { compactedName, isCompacted, repairedName } from '../../segment/file-names.js';
+import { decodeSeal, sameSeal } from '../../segment/seal.js';
+import type { Segment } from '../../segment/segment.js';
+import type { BatchTail } from '../segments/batch-tail.js';
+import { CompactedFile } from '../compaction/compacted-file.js';
+import { CompactedParts } from '../repair/compacted-parts.js';
+import type { BatchSource, RepairReport, WantedBatches } from '../log.js';
+import { type LogCompaction, swapSegments } from './log-compaction.js';
+import type { LogParts } from './log-parts.js';
+import { type LostParts, type LostRange, OriginalParts } from '../repair/lost-parts.js';
+import { segmentBatches } from '../segments/segment-batches.js';
+import { sealPath } from '../segments/segment-sealing.js';
+import { verifySegment } from '../segments/segment-verification.js';
+
+/** Why a segment could not be replaced. */
+interface Failure {
+  readonly why: VarveError;
+  /** What reads back right of it is not what was sealed. */
+  readonly isUnlikeSeal: boolean;
+}
+
+export class LogRepair {
+  readonly #parts: LogParts;
+  readonly #tail: BatchTail;
+  readonly #compaction: LogCompaction;
+  readonly #epochAt: (offset: number) => number | undefined;
+  #batches = 0;
+  #bytes = 0;
+
+  /** @param epochAt of the record at an offset; undefined where the log start has passed it */
+  constructor(
+    parts: LogParts,
+    tail: BatchTail,
+    compaction: LogCompaction,
+    epochAt: (offset: number) => number | undefined,
+  ) {
+    this.#parts = parts;
+    this.#tail = tail;
+    this.#compaction = compaction;
+    this.#epochAt = epochAt;
+  }
+
+  /** @see Log.repair */
+  async run(others: BatchSource, signal?: AbortSignal): Promise<RepairReport> {
+    const { segments } = this.#parts;
+    const source = this.#whileOpen(others);
+    let count = 0;
+    let failure: VarveError | undefined;
+    for (const segment of segments.list.all.filter(({ damaged }) => damaged.length > 0)) {
+      signal?.throwIfAborted();
+      this.#parts.gate.checkAccepting();
+      // Deleted, or cut off, while others were mended.
+      if (!segments.list.all.includes(segment)) continue;
+      try {
+        if (await this.#mend(segment, source, signal)) count++;
+      } catch (error) {
+        if (!(error instanceof VarveError)) throw error;
+        // The log was closed and deleted, and its directory is gone.
+        if (isMissing(error.cause ?? error)) this.#parts.gate.checkOpen();
+        // Reading changes nothing, and says CORRUPT_LOG: this was a write.
+        if (error.code === 'DISK_FAILED') throw this.#parts.host.fail(error);
+        if (error.code !== 'CORRUPT_LOG') throw error;
+        failure ??= error;
+      }
+    }
+    if (failure !== undefined) throw failure;
+    return { segments: count, batches: this.#batches, bytes: this.#bytes };
+  }
+
+  /** Others may take long to answer. A log that was closed by then may be open anew, and its files are no longer ours. */
+  #whileOpen(source: BatchSource): BatchSource {
+    return {
+      batches: async (wanted, refuse) => {
+        const offered = await source.batches(wanted, refuse);
+        this.#parts.gate.checkOpen();
+        return offered;
+      },
+    };
+  }
+
+  /** @returns false when the segment changed meanwhile, or is gone */
+  async #mend(segment: Segment, source: BatchSource, signal: AbortSignal | undefined): Promise<boolean> {
+    const { cursors, journal, segments } = this.#parts;
+    if (segment.isActive) segments.roll(cursors.generation);
+    await journal.flush();
+    let lost = await this.#findLost(segment, signal);
+    if (lost === undefined) return false;
+    // For as long as it is not mended: reads and truncations go by it.
+    if (lost.length > 0) segments.replaceDamage(segment, lost);
+    let result: boolean | Failure | undefined;
+    if (!isCompacted(segment)) result = await this.#replace(segment, lost, 'original', source, signal);
+    if (typeof result === 'object' && result.isUnlikeSeal) {
+      lost = [wholeOf(segment)];
+      result = await this.#replace(segment, lost, 'original', source, signal);
+    }
+    if (typeof result !== 'boolean') result = await this.#replace(segment, lost, 'any', source, signal);
+    if (typeof result === 'boolean') return result;
+    throw result.why;
+  }
+
+  /** Undefined when the segment is gone. Ranges in order, apart from each other. */
+  async #findLost(segment: Segment, signal: AbortSignal | undefined): Promise<LostRange[] | undefined> {
+    const { host, segments } = this.#parts;
+    const found = await verifySegment(segment, {
+      environment: host.environment,
+      disk: host.disk,
+      identity: segments.identityOf(segment),
+      epochAt: this.#epochAt,
+      signal,
+      bytesPerSecond: undefined,
+      afresh: true,
+    });
+    if (found === undefined) return undefined;
+    const lost: LostRange[] = [];
+    for (const range of [...found.damaged].sort((a, b) => a.from - b.from)) {
+      const { startOffset, endOffset } = range;
+      invariant(startOffset !== undefined && endOffset !== undefined, `${segment.path}: damage without its offsets`);
+      const last = lost.at(-1);
+      const mayBeCut = !segment.sealed && range.to === segment.length;
+      if (last === undefined || range.from >= last.to) lost.push({ ...range, startOffset, endOffset, mayBeCut });
+      else if (range.to > last.to) lost[lost.length - 1] = { ...last, to: range.to, endOffset, mayBeCut };
+    }
+    return lost;
+  }
+
+  /** @returns false when the segment changed meanwhile, or is gone */
+  async #replace(
+    segment: Segment,
+    lost: readonly LostRange[],
+    form: WantedBatches['form'],
+    source: BatchSource,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean | Failure> {
+    const { gate, host, segments, options } = this.#parts;
+    gate.checkOpen();
+    const { length, end } = segment;
+    const isOriginal = form === 'original';
+    const name = segments.takeName(segment, isOriginal ? repairedName : compactedName);
+    const output = new CompactedFile(host.disk, segments.path(name), segments.identityOf(name), options);
+    // What an earlier attempt may have left must not lie behind what is written now.
+    await output.remove();
+    let isSwapped = false;
+    try {
+      const compacted = isOriginal ? undefined : new CompactedParts(this.#mendedLog(segment), output, source);
+      const parts = compacted ?? new OriginalParts(output, source, this.#epochAt);
+      const missing = await this.#write(segment, lost, parts, output, signal);
+      if (missing !== undefined) return { why: missing, isUnlikeSeal: false };
+      if (isOriginal && !(await this.#isAsSealed(segment, lost, output))) {
+        return { why: segment.corrupt(0, 'the repaired segment would not match its seal'), isUnlikeSeal: true };
+      }
+      await output.finish();
+      const repaired = { name, length: output.length, maxTimestamp: output.indexes.maxTimestamp };
+      isSwapped = await host.exclusive(async () => {
+        if (segment.length !== length || segment.end !== end) return false;
+        if (compacted !== undefined) return this.#compaction.mend(segment, repaired, compacted.compaction);
+        return swapSegments(this.#parts, this.#tail, [segment], repaired, { tombstonesRemovedTo: 0 });
+      });
+      this.#batches += parts.batches;
+      this.#bytes += parts.bytes;
+      return isSwapped;
+    } finally {
+      // Once it was swapped in the journal may name the file, whatever happens; so, too, when the store failed over it. That of a
+      // log that was closed is removed when it is opened.
+      if (!isSwapped && host.refusal === undefined && !gate.isClosed) {
+        await output.remove();
+        segments.returnName(name);
+      }
+    }
+  }
+
+  #mendedLog(segment: Segment): ConstructorParameters<typeof CompactedParts>[0] {
+    const { cursors, segments } = this.#parts;
+    const { compactedTo, tombstonesRemovedTo } = this.#compaction;
+    return {
+      start: cursors.start,
+      physicalStart: segments.list.all[0]!.base,
+      segmentBase: segment.base,
+      hidden: new HiddenBatches(cursors.hidden.row().hidden),
+      epochAt: this.#epochAt,
+      compactedTo,
+      tombstonesRemovedTo,
+    };
+  }
+
+  /** @returns why nobody has what was lost, if so */
+  async #write(
+    segment: Segment,
+    lost: readonly LostRange[],
+    parts: LostParts,
+    output: CompactedFile,
+    signal: AbortSignal | undefined,
+  ): Promise<VarveError | undefined> {
+    let position = 0;
+    let base = segment.base;
+    for (const range of lost) {
+      await this.#copy(segment, { position, base, length: range.from, end: range.startOffset }, parts, output, signal);
+      signal?.throwIfAborted();
+      try {
+        await parts.fetch(range);
+      } catch (error) {
+        if (error instanceof VarveError && error.code === 'CORRUPT_LOG') return error;
+        throw error;
+      }
+      position = range.to;
+      base = range.endOffset;
+    }
+    await this.#copy(segment, { position, base, length: segment.length, end: segment.end }, parts, output, signal);
+    parts.finish();
+    await output.write();
+    return undefined;
+  }
+
+  /** What reads back right. */
+  async #copy(
+    segment: Segment,
+    part: { readonly position: number; readonly base: number; readonly length: number; readonly end: number },
+    parts: LostParts,
+    output: CompactedFile,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    if (part.position === part.length) return;
+    for await (const batch of segmentBatches(this.#parts.host.disk, { path: segment.path, ...part })) {
+      parts.keep(batch);
+      signal?.throwIfAborted();
+      await output.writeSome();
+    }
+  }
+
+  /**
+   * True, too, where no seal can speak for what was kept.
+   * @throws VarveError CORRUPT_LOG when it would be of another length
+   */
+  async #isAsSealed(segment: Segment, lost: readonly LostRange[], output: CompactedFile): Promise<boolean> {
+    const { length } = segment;
+    const last = lost.at(-1);
+    if (output.length !== length && last?.mayBeCut !== true) {
+      throw segment.corrupt(0, `the repaired segment would have ${output.length} bytes, not ${length}`);
+    }
+    const isAllLost = last !== undefined && last.from === 0 && last.to === length;
+    if (!segment.sealed || isAllLost) return true;
+    const bytes = await this.#parts.host.disk.readFile(sealPath(segment)).catch(() => undefined);
+    const seal = bytes && decodeSeal(bytes);
+    return seal === undefined || seal.length !== length || sameSeal(seal, output.seal);
+  }
+}
+
+function wholeOf({ base, end, length, sealed }: Segment): LostRange {
+  const reason = 'the segment does not match its seal';
+  return { from: 0, to: length, startOffset: base, endOffset: end, reason, mayBeCut: !sealed };
+}

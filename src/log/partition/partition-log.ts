@@ -1,0 +1,741 @@
+/**
+ * One partition's log on one node (the contract is in log.ts). Truncation, deletion, the high watermark and closing are
+ * here; the rest is delegated:
+ *
+ *   log-cursors      start, end and durable offsets     log-journal      journal records and their durability
+ *   log-appender     appends                            log-reader       reads
+ *   log-compaction   swaps in compacted segments        log-health       finds and repairs corruption
+ *   unsynced-tail    proves that no tail was lost       read-check       verifies batches as they are read
+ *
+ * An append is checked, stamped, copied once into the mapped segment, and handed to the journal; the journal's ticket
+ * goes into the store's commit queue, which moves `durable` when the ticket is on disk. Nothing on this path waits.
+ *
+ * Invariants besides those of the cursors: segments join end to end; bytes of a segment are written once; a truncation's
+ * record is in the journal before any byte of the new history.
+ *
+ * What can go wrong: DISK_FULL refuses one append and changes nothing; anything else below fails the whole store
+ * (DISK_FAILED): appends are refused from then on, reads go on.
+ */
+import { crashPoint } from '../../crash-points.js';
+import type { FlushMode } from '../../disk/disk.js';
+import { isDiskFull } from '../../disk/disk-errors.js';
+import { invariant, VarveError } from '../../errors.js';
+import type { Configuration } from '../../journal/configuration-history.js';
+import type { OffsetTranslation } from '../../journal/hidden-batches.js';
+import {
+  encodeHardState,
+  encodeLogStart,
+  encodeReset,
+  encodeTruncation,
+  RecordType,
+} from '../../journal/journal-records.js';
+import type { LogState } from '../../journal/log-state.js';
+import type { EpochEnd, HardState } from '../../raft/types.js';
+import type { TransactionResult } from '../../record/transaction-marker.js';
+import type { Compression, Header, RecordInput } from '../../record/types.js';
+import { BatchLocator } from '../segments/batch-locator.js';
+import { checkHardState } from './batch-run.js';
+import { BatchTail } from '../segments/batch-tail.js';
+import type { CommitTarget } from './commit-queue.js';
+import type { CompactionReport } from '../compaction-report.js';
+import { EmbeddedAppends } from './embedded-appends.js';
+import type {
+  AbortedRange,
+  AppendedRange,
+  BatchSource,
+  ControlKind,
+  DamageReport,
+  Health,
+  Log,
+  LogProducers,
+  ReadLimit,
+  ReadOptions,
+  ReadResult,
+  ReadViewsResult,
+  RecoveryReport,
+  RepairReport,
+  VerifyOptions,
+  VerifyReport,
+} from '../log.js';
+import { LogAppender } from './log-appender.js';
+import { LogCompaction } from './log-compaction.js';
+import { LogCursors } from './log-cursors.js';
+import { LogGate, type LogHost, withReserve } from './log-host.js';
+import { LogJournal } from './log-journal.js';
+import type { LogParts } from './log-parts.js';
+import { LogHealth } from './log-health.js';
+import { checkOffset, LogReader } from './log-reader.js';
+import type { LogSegments } from '../segments/log-segments.js';
+import type { LogOptions } from '../options.js';
+import { liveOptions } from '../resolved-options.js';
+import type { PartitionProducers, SnapshotWork } from '../producers/partition-producers.js';
+import { retentionPoint } from '../segments/retention.js';
+import { ReadCheck } from './read-check.js';
+import { UnsyncedTail } from './unsynced-tail.js';
+
+/** So that deletions do not crowd out a checkpoint, which waits for them. */
+const MAX_DELETED_SEGMENTS_PER_TURN = 32;
+
+export interface PartitionLogParts {
+  readonly host: LogHost;
+  readonly state: LogState;
+  readonly directory: string;
+  readonly segments: LogSegments;
+  readonly producers: PartitionProducers;
+  readonly options: LogOptions;
+  readonly replicated: boolean;
+  readonly usesReserve: boolean;
+  readonly recovery: RecoveryReport;
+  /** Makes everything of the log durable in its own files and takes its state over. */
+  readonly close: (log: PartitionLog) => Promise<void>;
+  /** Deletes the log, which takes nothing any more. */
+  readonly remove: () => Promise<void>;
+}
+
+export class PartitionLog implements Log, CommitTarget {
+  readonly topic: string;
+  readonly partition: number;
+  readonly topicId: string;
+  readonly name: string;
+  readonly directory: string;
+  options: LogOptions;
+  readonly segments: LogSegments;
+  readonly producers: PartitionProducers;
+  readonly compaction: LogCompaction;
+  onProgress: (() => void) | undefined;
+  onHealth: (() => void) | undefined;
+  onClosed: (() => void) | undefined;
+  listedForCommit = false;
+
+  readonly #parts: LogParts;
+  readonly #host: LogHost;
+  readonly #gate: LogGate;
+  readonly #cursors: LogCursors;
+  readonly #journal: LogJournal;
+  readonly #tail = new BatchTail();
+  readonly #locator: BatchLocator;
+  readonly #health: LogHealth;
+  /** Only for a replicated log, which can be repaired. */
+  readonly #readCheck: ReadCheck | undefined;
+  readonly #reader: LogReader;
+  readonly #appender: LogAppender;
+  readonly #embedded: EmbeddedAppends;
+  /** Only for a replicated log with a relaxed flush mode. */
+  readonly #unsyncedTail: UnsyncedTail | undefined;
+  readonly #recovery: RecoveryReport;
+  readonly #close: (log: PartitionLog) => Promise<void>;
+  readonly #remove: () => Promise<void>;
+  /** It is its own majority: what is durable (`flush: 'sync'`) or written (otherwise) is committed. */
+  readonly #commits: 'durable' | 'written' | undefined;
+  #hardState: HardState;
+  #closing: Promise<void> | undefined;
+
+  constructor({
+    host,
+    state,
+    directory,
+    segments,
+    producers,
+    options,
+    replicated,
+    usesReserve,
+    recovery,
+    close,
+    remove,
+  }: PartitionLogParts) {
+    const { topic, partition, topicId, term, vote, forgot } = state;
+    this.topic = topic;
+    this.partition = partition;
+    this.topicId = topicId;
+    this.name = `${topic}-${partition}`;
+    this.directory = directory;
+    this.options = options;
+    this.segments = segments;
+    this.producers = producers;
+    const { name } = this;
+    this.#host = host;
+    this.#gate = new LogGate(name, host, usesReserve);
+    this.#cursors = new LogCursors(name, state, producers.highWatermark);
+    this.#journal = new LogJournal(host, state, this.#cursors, this, replicated);
+    this.#parts = {
+      name,
+      options,
+      replicated,
+      host,
+      gate: this.#gate,
+      cursors: this.#cursors,
+      journal: this.#journal,
+      segments,
+      producers,
+    };
+    this.#locator = new BatchLocator(segments.list, this.#tail);
+    this.compaction = new LogCompaction(this.#parts, this.#tail, state);
+    this.#health = new LogHealth(this.#parts, this.#tail, this.#locator, this.compaction, () => {
+      // The end of a transaction may have been in what was damaged.
+      this.#reader.wake();
+      this.onHealth?.();
+    });
+    this.#readCheck = replicated ? new ReadCheck(this.#parts, this.#locator) : undefined;
+    this.#reader = new LogReader(this, segments.list, this.#locator, host.environment, this.#readCheck);
+    this.#appender = new LogAppender(
+      this.#parts,
+      this.#tail,
+      (baseOffset, mode) => this.#stored(baseOffset, mode),
+      () => this.committed(),
+    );
+    this.#embedded = new EmbeddedAppends({
+      name,
+      options,
+      queue: host.queue,
+      environment: host.environment,
+      append: (batch) => this.#appender.appendBuilt(batch),
+    });
+    this.#unsyncedTail =
+      replicated && options.flush !== 'sync'
+        ? new UnsyncedTail(this.#parts, host.witness.register(topicId, partition), () => this.committed())
+        : undefined;
+    this.#recovery = recovery;
+    this.#close = close;
+    this.#remove = remove;
+    this.#commits = replicated ? undefined : options.flush === 'sync' ? 'durable' : 'written';
+    this.#hardState = { term, vote, ...(forgot !== undefined && { forgot }) };
+  }
+
+  get recovery(): RecoveryReport {
+    const { rebuiltIndexes } = this.segments;
+    if (rebuiltIndexes === 0) return this.#recovery;
+    return { ...this.#recovery, rebuiltIndexes: this.#recovery.rebuiltIndexes + rebuiltIndexes };
+  }
+
+  // ---- cursors ----
+
+  get start(): number {
+    return this.#cursors.start;
+  }
+
+  get end(): number {
+    return this.#cursors.end;
+  }
+
+  get written(): number {
+    return this.#cursors.written;
+  }
+
+  get durable(): number {
+    return this.#cursors.durable;
+  }
+
+  get generation(): number {
+    return this.#cursors.generation;
+  }
+
+  get highWatermark(): number {
+    return this.#cursors.highWatermark;
+  }
+
+  get lastStableOffset(): number {
+    return Math.max(this.producers.lastStableOffset, this.#cursors.start);
+  }
+
+  get lastEpoch(): number {
+    return this.#cursors.lastEpoch;
+  }
+
+  get configurations(): readonly Configuration[] {
+    return this.#cursors.configurations.entries;
+  }
+
+  get hidden(): OffsetTranslation {
+    return this.#cursors.hidden;
+  }
+
+  get producerState(): LogProducers {
+    return this.producers;
+  }
+
+  // ---- Raft's view ----
+
+  get hardState(): HardState {
+    return this.#hardState;
+  }
+
+  get physicalStart(): number {
+    const { start, end } = this.#cursors;
+    const { list } = this.segments;
+    return start < end ? list.all[list.indexOf(start)]!.base : end;
+  }
+
+  get sizeBytes(): number {
+    return this.segments.list.all.reduce((bytes, { length }) => bytes + length, 0);
+  }
+
+  baseOf(offset: number): number {
+    return this.#locator.baseOf(offset);
+  }
+
+  epochAt(offset: number): number {
+    return this.#cursors.epochs.epochAt(offset);
+  }
+
+  endForEpoch(epoch: number): EpochEnd {
+    const { epochs, start, end } = this.#cursors;
+    return epochs.endForEpoch(epoch, start, end);
+  }
+
+  span(start: number, maxBytes: number): { readonly end: number; readonly bytes: number } {
+    this.#locator.extend(start, maxBytes, this.#cursors.end);
+    return { end: this.#locator.next, bytes: this.#locator.to - this.#locator.from };
+  }
+
+  // ---- replication ----
+
+  saveHardState(state: HardState, done: () => void): void {
+    this.#gate.checkAccepting();
+    checkHardState(state, done, this.name);
+    const { term, vote } = this.#hardState;
+    invariant(
+      state.term > term || (state.term === term && (vote === 0 || vote === state.vote)),
+      `${this.name}: hard state goes from term ${term}, vote ${vote} to term ${state.term}, vote ${state.vote}`,
+    );
+    this.#hardState = {
+      term: state.term,
+      vote: state.vote,
+      ...(state.forgot !== undefined && { forgot: state.forgot }),
+    };
+    this.#journal.submit(RecordType.HardState, encodeHardState(state), (error) => {
+      if (error === undefined) done();
+    });
+    if (state.vote !== 0) crashPoint('vote');
+  }
+
+  appendProduced(bytes: Uint8Array, start: number, end: number, epoch?: number): AppendedRange {
+    return this.#appender.appendProduced(bytes, start, end, epoch);
+  }
+
+  appendControl(
+    kind: ControlKind,
+    value: Uint8Array,
+    epoch: number,
+    hide = false,
+    headers?: readonly Header[],
+  ): AppendedRange {
+    return this.#appender.appendControl(kind, value, epoch, hide, headers);
+  }
+
+  appendMarker(
+    producerId: number,
+    producerEpoch: number,
+    result: TransactionResult,
+    coordinatorEpoch: number,
+    epoch?: number,
+  ): AppendedRange {
+    return this.#appender.appendMarker(producerId, producerEpoch, result, coordinatorEpoch, epoch);
+  }
+
+  appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number): AppendedRange {
+    return this.#appender.appendReplicated(bytes, start, end, maxEpoch);
+  }
+
+  /**
+   * A truncation or reset begins a new generation. Its record is in the journal before any byte of the new history, and until
+   * it is durable nothing above the cut counts as written (log-cursors.ts).
+   */
+  truncate(to: number): void {
+    const { name, host, gate, cursors, segments, producers } = this.#parts;
+    gate.checkAccepting();
+    const { start, end, highWatermark } = cursors;
+    if (to >= end) return;
+    invariant(to >= start, `${name}: truncation at ${to} below the log start ${start}`);
+    const cut = segments.cutOf(to);
+    invariant(cut >= highWatermark, `${name}: truncation at ${cut} below the high watermark ${highWatermark}`);
+    const truncation = withReserve(host, () => segments.truncate(cut, cursors.generation + 1));
+    cursors.truncate(cut);
+    this.#tail.truncate(cut);
+    producers.truncate(cut);
+    this.#submitCut(RecordType.Truncation, encodeTruncation(truncation), cut);
+    this.#afterCut(cut);
+  }
+
+  reset(logStart: number, prevEpoch: number, configuration: Configuration | undefined, hiddenBelow = 0): void {
+    const { name, gate, cursors } = this.#parts;
+    gate.checkAccepting();
+    invariant(
+      logStart >= cursors.highWatermark && logStart >= cursors.start,
+      `${name}: reset to ${logStart}, below the high watermark ${cursors.highWatermark}`,
+    );
+    this.#empty(logStart, prevEpoch, configuration, hiddenBelow);
+  }
+
+  async giveUp(members?: Uint8Array): Promise<void> {
+    const { gate, host, producers } = this.#parts;
+    gate.checkAccepting();
+    this.#empty(0, -1, members && { offset: 0, value: Buffer.from(members) }, 0);
+    // Behind a checkpoint that is under way, which may write one of them.
+    await host.exclusive(() => producers.removeFiles());
+  }
+
+  #empty(logStart: number, prevEpoch: number, configuration: Configuration | undefined, hiddenBelow: number): void {
+    const { host, cursors, segments, producers } = this.#parts;
+    const epochs = prevEpoch < 0 ? [] : [{ epoch: prevEpoch, startOffset: Math.max(0, logStart - 1) }];
+    const configurations =
+      configuration === undefined ? [] : [[configuration.offset, configuration.value.toString('base64')] as const];
+    const { segment, removed } = withReserve(host, () => segments.reset(logStart, cursors.generation + 1));
+    cursors.reset(logStart, epochs, configurations, hiddenBelow);
+    this.#tail.truncate(0);
+    producers.reset(logStart);
+    const rows = epochs.map(({ epoch, startOffset }) => [epoch, startOffset] as const);
+    const payload = encodeReset({ logStart, segment, removed, epochs: rows, configurations, ...cursors.hidden.row() });
+    this.#submitCut(RecordType.Reset, payload, logStart);
+    this.#afterCut(0);
+  }
+
+  #submitCut(type: number, payload: Uint8Array, end: number): void {
+    const { cursors, journal } = this.#parts;
+    const { generation } = cursors;
+    journal.submit(type, payload, (error) => {
+      if (error !== undefined || generation !== cursors.generation) return;
+      cursors.truncationDurable(end);
+      this.committed();
+    });
+  }
+
+  /** Everything from `offset` on is gone. */
+  #afterCut(offset: number): void {
+    this.#embedded.truncate(offset);
+    this.compaction.noteCut(offset);
+    this.#reader.wakeAll();
+    this.#health.noteCut();
+  }
+
+  advanceHighWatermark(to: number): void {
+    if (!this.#cursors.advanceHighWatermark(to)) return;
+    this.producers.commit(to);
+    this.#reader.wake();
+  }
+
+  async saveHighWatermark(): Promise<void> {
+    this.#gate.checkAccepting();
+    const { startSubmitted, highWatermark } = this.#cursors;
+    // Repeating the log start changes nothing else, and every release can replay that record.
+    await this.#journal.record(RecordType.LogStart, encodeLogStart(startSubmitted), highWatermark);
+  }
+
+  /**
+   *   1. The producer state of the segments to delete is saved in a snapshot.
+   *   2. A journal record says where the log starts: durable before anything is deleted.
+   *   3. The log start moves, and whole segments below it are deleted. Views of them stay valid.
+   *
+   * An embedded log takes step 1 first. A replicated log takes step 2 first, in the turn of the call, because its order
+   * relative to the high watermark matters.
+   */
+  async deleteBefore(offset: number): Promise<void> {
+    const { name, gate, host, cursors, journal, segments, producers, replicated } = this.#parts;
+    gate.checkAccepting();
+    checkOffset(offset, name);
+    const { start, highWatermark } = cursors;
+    if (!Number.isInteger(offset) || offset < 0 || offset > highWatermark) {
+      throw new VarveError(
+        'OFFSET_OUT_OF_RANGE',
+        `${name}: deleteBefore(${offset}): expected an offset from ${start} to the high watermark ${highWatermark}`,
+      );
+    }
+    if (offset <= start) return;
+    if (!replicated) {
+      await host.exclusive(async () => {
+        gate.checkOpen();
+        await this.#saveProducersBefore(offset);
+      });
+      gate.checkOpen();
+    }
+    cursors.startSubmitted = Math.max(cursors.startSubmitted, offset);
+    const { resets } = cursors;
+    // In a log that was emptied meanwhile, what lies below that offset are other records.
+    const isObsolete = (): boolean => offset <= cursors.start || resets !== cursors.resets;
+    await journal.record(RecordType.LogStart, encodeLogStart(offset));
+    await host.exclusive(async () => {
+      // What was closed meanwhile is left as its checkpoint row says it is; the next opening deletes.
+      gate.checkOpen();
+      if (replicated && !isObsolete()) await this.#saveProducersBefore(offset);
+      if (isObsolete()) return;
+      const { list } = segments;
+      cursors.moveStart(offset, list.all[list.indexOf(offset)]!.base);
+      this.#reader.wakeBelowStart();
+      await segments.removeBelow(offset);
+      await producers.removeBelow(segments.list.all[0]!.base);
+      this.#health.noteCut();
+    });
+    host.spaceFreed();
+  }
+
+  /** What the segments below `offset` say of producers must be in a snapshot before they go. */
+  async #saveProducersBefore(offset: number): Promise<void> {
+    const { host, segments, producers } = this.#parts;
+    const { list } = segments;
+    try {
+      await producers.saveBefore(list.all[list.indexOf(offset)]!.base, host.journal);
+    } catch (error) {
+      // Deleting is what helps; until the next checkpoint a crash would forget producers that wrote only there.
+      if (!isDiskFull(error)) throw host.fail(error);
+    }
+  }
+
+  reconfigure(wanted: LogOptions): void {
+    invariant(this.#parts.replicated, `${this.name}: an embedded log keeps its options`);
+    const options = liveOptions(this.options, wanted);
+    this.options = options;
+    this.#parts.options = options;
+    this.segments.reconfigure(options);
+    // Retention deletes only rolled segments, and whoever lowers it may be waiting at a full disk.
+    if (this.#host.refusal === undefined) this.rollIfDue();
+  }
+
+  retentionPoint(maxSegments?: number): number {
+    return retentionPoint(
+      this.segments.list.all,
+      this.options,
+      this.#cursors,
+      this.#host.environment.now(),
+      maxSegments,
+    );
+  }
+
+  get throttled(): boolean {
+    return this.#host.queue.throttledFor(this.options.flush);
+  }
+
+  whenWritable(): Promise<void> {
+    return this.#host.queue.whenWritable(this.options.flush);
+  }
+
+  // ---- reading ----
+
+  viewsFrom(offset: number, maxBytes: number, limit: ReadLimit = 'committed'): ReadViewsResult {
+    this.checkOpen();
+    return this.#reader.viewsFrom(offset, maxBytes, limit);
+  }
+
+  warm(offset: number, maxBytes: number): Promise<void> | undefined {
+    this.checkOpen();
+    return this.#reader.warm(offset, maxBytes, 'end');
+  }
+
+  async readViews(offset: number, options?: ReadOptions): Promise<ReadViewsResult> {
+    this.checkOpen();
+    return this.#reader.readViews(offset, options);
+  }
+
+  async read(offset: number, options?: ReadOptions): Promise<ReadResult> {
+    this.checkOpen();
+    return this.#reader.read(offset, options);
+  }
+
+  async offsetForTimestamp(
+    timestamp: number,
+  ): Promise<{ readonly offset: number; readonly timestamp: number } | undefined> {
+    this.checkOpen();
+    return this.#reader.offsetForTimestamp(timestamp);
+  }
+
+  // ---- rot ----
+
+  get health(): Health {
+    return this.#health.state;
+  }
+
+  get damaged(): readonly DamageReport[] {
+    return this.#health.damaged;
+  }
+
+  async verify(options: VerifyOptions = {}): Promise<VerifyReport> {
+    return this.#health.verify(options);
+  }
+
+  suspect(offset: number): void {
+    this.#health.suspect(offset);
+  }
+
+  repair(source: BatchSource, signal?: AbortSignal): Promise<RepairReport> {
+    return this.#health.repair(source, signal);
+  }
+
+  isOriginal(offset: number): boolean {
+    return this.#health.isOriginal(offset);
+  }
+
+  // ---- embedded use ----
+
+  append(records: readonly RecordInput[], options?: { readonly compression?: Compression }): Promise<AppendedRange> {
+    return this.#embedded.append(records, options);
+  }
+
+  async flush(): Promise<void> {
+    this.#gate.checkAccepting();
+    await this.#journal.flush();
+  }
+
+  compact(): Promise<CompactionReport> {
+    return this.compaction.run();
+  }
+
+  async close(): Promise<void> {
+    if (!this.#gate.isClosed) {
+      this.#closing = this.#end(() => this.#close(this)).finally(() => {
+        this.#closing = undefined;
+      });
+    }
+    // Whoever else closes it meanwhile may open it again then, too.
+    await this.#closing;
+  }
+
+  async delete(): Promise<void> {
+    await (this.#gate.isClosed ? this.#remove() : this.#end(this.#remove));
+  }
+
+  async #end(finish: () => Promise<void>): Promise<void> {
+    this.#gate.close();
+    const error = new VarveError('CLOSED', `${this.name}: the log was closed`);
+    this.#reader.wakeAll(error);
+    try {
+      await finish();
+    } finally {
+      this.#embedded.fail(error);
+      this.onClosed?.();
+    }
+  }
+
+  // ---- for the store ----
+
+  get isClosed(): boolean {
+    return this.#gate.isClosed;
+  }
+
+  /** The journal was given nothing of this log since it was opened. */
+  get isUntouched(): boolean {
+    return this.#journal.lastTicket === 0;
+  }
+
+  /** @see ReadableLog.abortedBetween */
+  abortedBetween(from: number, to: number): Promise<readonly AbortedRange[]> {
+    return this.producers.abortedBetween(from, to);
+  }
+
+  checkOpen(): void {
+    this.#gate.checkOpen();
+  }
+
+  /** @see LogJournal.record */
+  record(type: number, payload: Uint8Array): Promise<void> {
+    return this.#journal.record(type, payload);
+  }
+
+  /**
+   * Rolls an old segment of an idle log. True when there is something for a checkpoint to do that no journal record tells
+   * of.
+   */
+  rollIfDue(): boolean {
+    // Its state may have been taken over already, and the next opening would know nothing of the new segment.
+    if (this.isClosed) return false;
+    const roll = (): void => this.segments.rollIfDue(this.generation);
+    try {
+      // On a full disk that is what frees some.
+      if (this.segments.hasExpired) withReserve(this.#host, roll);
+      else roll();
+    } catch (error) {
+      // Tried again at the next turn.
+      if (!isDiskFull(error)) throw error;
+    }
+    return this.segments.writeback.hasNews;
+  }
+
+  /** Applies retention, a bounded number of segments per turn. A replicated log is told by its leader instead. */
+  async enforceRetention(): Promise<void> {
+    if (this.#parts.replicated || this.isClosed) return;
+    const point = this.retentionPoint(MAX_DELETED_SEGMENTS_PER_TURN);
+    if (point <= this.start) return;
+    await this.deleteBefore(point).catch((error: unknown) => {
+      if (!(error instanceof VarveError) || error.code !== 'CLOSED') throw error;
+    });
+  }
+
+  /**
+   * Changes whenever `state()` may have changed, or the segments have work for a checkpoint. Cheap: an unchanged log costs
+   * a checkpoint no more than this.
+   */
+  get stateKey(): string {
+    const { cursors, journal, segments, producers } = this.#parts;
+    const versions = `${cursors.configurations.version} ${segments.writeback.version}`;
+    return `${journal.lastTicket} ${cursors.highWatermark} ${this.compaction.compactedTo} ${producers.emptyBelow} ${versions}`;
+  }
+
+  /** The log's row in a checkpoint. True of the disk once all submitted records are durable and the segments are synced. */
+  state(): LogState {
+    const cursors = this.#cursors;
+    return {
+      logStart: cursors.startSubmitted,
+      end: cursors.end,
+      hwFloor: Math.min(cursors.highWatermark, cursors.end),
+      generation: cursors.generation,
+      compactedTo: this.compaction.compactedTo,
+      tombstonesRemovedTo: this.compaction.tombstonesRemovedTo,
+      segments: this.segments.writeback.rows(),
+      epochs: cursors.epochs.entries.map(({ epoch, startOffset }) => [epoch, startOffset] as const),
+      configurations: cursors.configurations.rows(),
+      ...cursors.hidden.row(),
+      producersEmptyBelow: this.producers.emptyBelow,
+      topic: this.topic,
+      partition: this.partition,
+      topicId: this.topicId,
+      relaxed: this.#unsyncedTail?.isFlagged ?? this.options.flush !== 'sync',
+      ...this.#hardState,
+    };
+  }
+
+  /** Forgets producers that were idle for too long. @returns the snapshot that is due */
+  captureProducers(need: 'roll' | 'now'): SnapshotWork | undefined {
+    this.producers.expire(this.#host.environment.now(), this.options.producerIdExpirationMs);
+    return this.producers.capture(need);
+  }
+
+  epochFile(): Buffer {
+    return this.#cursors.epochs.toBytes();
+  }
+
+  durableUpTo(end: number, generation: number): boolean {
+    return this.#cursors.durableUpTo(end, generation);
+  }
+
+  committed(): void {
+    if (this.#commits === 'durable') {
+      this.advanceHighWatermark(this.#cursors.durable);
+      this.#embedded.resolveUpTo(this.#cursors.durable);
+    }
+    try {
+      this.onProgress?.();
+    } catch (error) {
+      // The caller's mistake must not keep other logs from learning that they are durable.
+      queueMicrotask(() => {
+        throw error;
+      });
+    }
+  }
+
+  #stored(baseOffset: number, mode: FlushMode): void {
+    this.#readCheck?.noteAppend(baseOffset);
+    this.#unsyncedTail?.noteAppend(mode);
+    if (this.#commits === 'written') this.advanceHighWatermark(this.#cursors.written);
+  }
+
+  /** The store was closed, after everything accepted became durable. */
+  storeClosed(error: Error): void {
+    this.#gate.close();
+    this.#reader.wakeAll(error);
+    this.#embedded.fail(error);
+    this.segments.close();
+    this.onClosed?.();
+  }
+
+  /** The store failed: appends that wait learn it; reads go on. */
+  storeFailed(error: Error): void {
+    this.#embedded.fail(error);
+  }
+}

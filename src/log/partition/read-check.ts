@@ -1,0 +1,108 @@
+/**
+ * Verifies the batches of a replicated log as they are read, so that no reader is given corrupted bytes and none has to report
+ * them. It checks each batch's structure and CRC, and the two fields outside the CRC: the base offset against the batch before,
+ * and the leader epoch against the epoch index.
+ *
+ * Batches that were appended a moment ago are not checked: they were verified on arrival and have not left memory. Followers and
+ * consumers that keep up read only those.
+ */
+import { scanBatches } from '../../disk/addon.js';
+import { SCAN_STRIDE } from '../../disk/batch-scan.js';
+import type { Segment } from '../../segment/segment.js';
+import type { BatchLocator } from '../segments/batch-locator.js';
+import { faultText } from '../segments/segment-scan.js';
+import { epochFault } from '../segments/segment-verification.js';
+import type { LogParts } from './log-parts.js';
+
+/** The longest time for which an appended batch is trusted. It is trusted for at least half of it. */
+export const FRESH_MS = 200;
+const ALL_BATCHES = 0x7fff_ffff;
+
+/** Every batch from `offset` on was appended at `timeMs` or later. Truncations keep that true. */
+interface AppendMark {
+  readonly offset: number;
+  readonly timeMs: number;
+}
+
+const NO_MARK: AppendMark = { offset: Number.POSITIVE_INFINITY, timeMs: Number.NEGATIVE_INFINITY };
+
+export class ReadCheck {
+  readonly #log: LogParts;
+  readonly #locator: BatchLocator;
+  #older = NO_MARK;
+  #newer = NO_MARK;
+
+  constructor(log: LogParts, locator: BatchLocator) {
+    this.#log = log;
+    this.#locator = locator;
+  }
+
+  noteAppend(baseOffset: number): void {
+    const timeMs = this.#log.host.environment.monotonic();
+    if (timeMs - this.#newer.timeMs < FRESH_MS / 2) return;
+    this.#older = this.#newer;
+    this.#newer = { offset: baseOffset, timeMs };
+  }
+
+  /**
+   * Shortens the range that the locator has just found for `offset` to its intact batches, and reports the segment of the first
+   * corrupted one.
+   * @throws VarveError CORRUPT_LOG when that is the first of the range
+   */
+  keepIntact(offset: number): void {
+    const locator = this.#locator;
+    const { from, to } = locator;
+    if (from === to || this.#isFresh(offset)) return;
+    const { list } = this.#log.segments;
+    // The walk that finds an older batch has checked its base offset.
+    let next = locator.recentBaseOf(offset);
+    for (let i = list.indexOfPlace(from), place = from; place < to; i++) {
+      const segment = list.all[i]!;
+      const length = Math.min(to, segment.place + segment.length) - place;
+      if (length <= 0) continue;
+      const intact = this.#scan(segment, place - segment.place, length, next);
+      place += intact.bytes;
+      next = intact.next;
+      if (intact.fault === undefined) continue;
+      const error = segment.corrupt(place - segment.place, intact.fault);
+      if (place === from) throw error;
+      locator.to = place;
+      locator.next = next;
+      return;
+    }
+  }
+
+  #isFresh(offset: number): boolean {
+    const oldestMs = this.#log.host.environment.monotonic() - FRESH_MS;
+    const mark = this.#older.timeMs > oldestMs ? this.#older : this.#newer;
+    return mark.timeMs > oldestMs && offset >= mark.offset;
+  }
+
+  /** @param expected base offset of the first batch; −1: any. @returns how far the batches are intact, and why no further */
+  #scan(
+    segment: Segment,
+    position: number,
+    length: number,
+    expected: number,
+  ): { bytes: number; next: number; fault: string | undefined } {
+    const { end, validEnd, batches } = scanBatches(
+      segment.view(position, length),
+      0,
+      length,
+      expected,
+      -1,
+      ALL_BATCHES,
+    );
+    let next = expected;
+    for (let at = 0; at < batches.length; at += SCAN_STRIDE) {
+      const baseOffset = batches[at + 2]!;
+      const lastOffset = batches[at + 3]!;
+      const fault = epochFault(this.#epochAt, batches[at + 4]!, baseOffset, lastOffset, segment.end);
+      if (fault !== undefined) return { bytes: batches[at]!, next: baseOffset, fault };
+      next = lastOffset + 1;
+    }
+    return { bytes: validEnd, next, fault: end === 'complete' ? undefined : faultText(end) };
+  }
+
+  readonly #epochAt = (offset: number): number | undefined => this.#log.cursors.knownEpochAt(offset);
+}

@@ -1,0 +1,70 @@
+/**
+ * Lets a replicated log with a relaxed flush mode prove after a crash that it kept what it acknowledged. There are two proofs:
+ *
+ *   - The journal's `relaxed` flag is clear. It is set durably before anything counts as written that is not durable, and cleared
+ *     once the log is idle and fully synced. The first append after that therefore waits for one fsync.
+ *   - While the flag is set, the tail witness (journal/tail-witness.ts) says where the log must end.
+ */
+import type { FlushMode } from '../../disk/disk.js';
+import { encodeRelaxed, RecordType } from '../../journal/journal-records.js';
+import type { Tail } from '../../journal/tail-witness.js';
+import type { LogParts } from './log-parts.js';
+
+/** A log is idle after one whole interval without new records. Shorter: more appends wait for an fsync. */
+export const IDLE_CHECK_MS = 3000;
+
+export class UnsyncedTail {
+  readonly #log: LogParts;
+  readonly #witness: (tail: Tail) => void;
+  readonly #onWritten: () => void;
+  #isFlagged = false;
+  #hasAppended = false;
+
+  /** @param onWritten called when `written` has moved because the flag is durable */
+  constructor(log: LogParts, witness: (tail: Tail) => void, onWritten: () => void) {
+    this.#log = log;
+    this.#witness = witness;
+    this.#onWritten = onWritten;
+    log.cursors.countsUnsynced = false;
+  }
+
+  /** For the checkpoint row. The last checkpoint of a store syncs everything, and no append follows it. */
+  get isFlagged(): boolean {
+    return this.#isFlagged && this.#log.host.refusal === undefined;
+  }
+
+  /** Batches were stored and submitted to the journal in this mode. */
+  noteAppend(mode: FlushMode): void {
+    // Control batches are synced anyway, so an election leaves an idle log unflagged.
+    if (mode === 'sync' && !this.#isFlagged) return;
+    const { cursors, journal } = this.#log;
+    this.#witness(cursors);
+    this.#hasAppended ||= mode !== 'sync';
+    if (this.#isFlagged) return;
+    this.#isFlagged = true;
+    journal.submit(RecordType.Relaxed, encodeRelaxed(true), (error) => {
+      if (error !== undefined) return;
+      cursors.countsUnsynced = true;
+      this.#awaitIdle();
+      this.#onWritten();
+    });
+  }
+
+  #awaitIdle(): void {
+    this.#hasAppended = false;
+    this.#log.host.environment.after(IDLE_CHECK_MS, () => this.#clearIfIdle()).unref();
+  }
+
+  #clearIfIdle(): void {
+    const { cursors, journal, gate, host } = this.#log;
+    if (gate.isClosed || host.refusal !== undefined) return;
+    if (this.#hasAppended || cursors.durable < cursors.end) {
+      this.#awaitIdle();
+      return;
+    }
+    cursors.countsUnsynced = false;
+    this.#isFlagged = false;
+    // A failure fails the store, which reports it.
+    journal.record(RecordType.Relaxed, encodeRelaxed(false)).catch(() => {});
+  }
+}

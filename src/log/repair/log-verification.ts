@@ -1,0 +1,63 @@
+/**
+ * `Log.verify`: one segment after the other, from the oldest; what is found is remembered at once.
+ */
+import type { Disk } from '../../disk/disk.js';
+import type { Environment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { checkOptionNames } from '../../option-names.js';
+import type { VerifyOptions, VerifyReport } from '../log.js';
+import type { LogSegments } from '../segments/log-segments.js';
+import { type DamageReport, damageReports } from '../recovery-report.js';
+import { verifySegment } from '../segments/segment-verification.js';
+
+/** The log, as far as verification needs it. */
+export interface VerifiedLog {
+  readonly environment: Environment;
+  readonly disk: Disk;
+  /** Epoch of the record at an offset; undefined where that is not known any more. */
+  epochAt(offset: number): number | undefined;
+  /** @throws VarveError CLOSED */
+  checkOpen(): void;
+  onDamage(): void;
+}
+
+/** @throws VarveError INVALID_ARGUMENT, CLOSED */
+export async function verifyLog(
+  segments: LogSegments,
+  options: VerifyOptions,
+  log: VerifiedLog,
+): Promise<VerifyReport> {
+  checkOptions(options);
+  const { signal, bytesPerSecond, active = false, at } = options;
+  const only = at === undefined ? undefined : segments.list.all[segments.list.indexOf(at)];
+  const damaged: DamageReport[] = [];
+  const resealed: number[] = [];
+  const sum = { segments: 0, batches: 0, bytes: 0 };
+  for (const segment of [...segments.list.all]) {
+    if ((segment.isActive && !active) || segment.isClosed || (only !== undefined && segment !== only)) continue;
+    signal?.throwIfAborted();
+    const identity = segments.identityOf(segment);
+    const { environment, disk } = log;
+    const epochAt = (offset: number): number | undefined => log.epochAt(offset);
+    const found = await verifySegment(segment, { environment, disk, identity, epochAt, signal, bytesPerSecond });
+    log.checkOpen();
+    // Of one that was cut off meanwhile the epochs are not known any more.
+    if (found === undefined || !segments.list.all.includes(segment)) continue;
+    sum.segments++;
+    sum.batches += found.batches;
+    sum.bytes += found.bytes;
+    if (found.seal === 'written') resealed.push(segment.base);
+    if (found.damaged.length === 0) continue;
+    segments.addDamage(segment, found.damaged);
+    log.onDamage();
+    damaged.push(...damageReports(segment.base, found.damaged));
+  }
+  return { ...sum, damaged, resealed };
+}
+
+function checkOptions(options: VerifyOptions): void {
+  checkOptionNames(options, ['signal', 'bytesPerSecond', 'active', 'at']);
+  const { bytesPerSecond } = options;
+  if (bytesPerSecond === undefined || bytesPerSecond > 0) return;
+  throw new VarveError('INVALID_ARGUMENT', `invalid bytesPerSecond ${bytesPerSecond}: expected a positive number`);
+}

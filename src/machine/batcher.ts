@@ -1,0 +1,121 @@
+/**
+ * Collects the records that are submitted in one turn of the event loop into record batches. Each is encoded and copied at
+ * once, so the caller may reuse its objects and buffers. Timestamps are left for the leader to fill in.
+ */
+import type { Environment } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { BatchBuilder } from '../record/batch-builder.js';
+import { shown } from '../shown.js';
+import { MachineRecord } from './machine-record.js';
+import { ValueWriter } from './values.js';
+
+/** A batch is closed at either limit, unless one record is larger. */
+const BATCH_BYTES = 256 * 1024;
+const BATCH_RECORDS = 2048;
+/** What a record takes in a batch besides its value, at most; so does the batch's header. */
+export const RECORD_OVERHEAD_BYTES = 64;
+
+export interface Waiter {
+  readonly resolve: (answer: unknown) => void;
+  readonly reject: (error: VarveError) => void;
+}
+
+export interface CommandBatch {
+  readonly bytes: Buffer;
+  /** One for each of its last records. */
+  readonly waiters: readonly Waiter[];
+}
+
+/** The log that the batches are for. */
+export interface BatchTarget {
+  readonly name: string;
+  readonly maxBatchBytes: number;
+}
+
+export class Batcher {
+  readonly #target: BatchTarget;
+  readonly #environment: Environment;
+  readonly #onBatch: (batch: CommandBatch) => void;
+  readonly #firstRecord: Buffer | undefined;
+  readonly #builder = new BatchBuilder();
+  readonly #writer = new ValueWriter();
+  #waiters: Waiter[] = [];
+  /** Of the open batch. */
+  #maxBytes = 0;
+  #isScheduled = false;
+
+  /** @param firstRecord the value of a record that begins every batch */
+  constructor(
+    target: BatchTarget,
+    environment: Environment,
+    onBatch: (batch: CommandBatch) => void,
+    firstRecord?: Buffer,
+  ) {
+    this.#target = target;
+    this.#environment = environment;
+    this.#onBatch = onBatch;
+    this.#firstRecord = firstRecord;
+  }
+
+  /** Rejects with INVALID_ARGUMENT or BATCH_TOO_LARGE; otherwise the receiver of the batch settles it. */
+  addCommand(command: unknown, body: Uint8Array | undefined): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      checkBody(body);
+      this.#writer.truncate(0);
+      this.#writer.byte(MachineRecord.Command);
+      this.#writer.value(command, 'command');
+      this.#add(this.#writer.take(), body, { resolve, reject });
+    });
+  }
+
+  addRecord(value: Buffer): Promise<unknown> {
+    return new Promise((resolve, reject) => this.#add(value, undefined, { resolve, reject }));
+  }
+
+  /** Closes the open batch, if it has anything. */
+  flush(): void {
+    const waiters = this.#waiters;
+    if (waiters.length === 0) return;
+    this.#waiters = [];
+    this.#onBatch({ bytes: this.#builder.finish(), waiters });
+  }
+
+  #add(value: Buffer, body: Uint8Array | undefined, waiter: Waiter): void {
+    const builder = this.#builder;
+    const bytes = value.length + (body?.length ?? 0);
+    const isFull = builder.sizeBytes + bytes + RECORD_OVERHEAD_BYTES > Math.min(BATCH_BYTES, this.#maxBytes);
+    if (isFull || builder.count >= BATCH_RECORDS) this.flush();
+    if (builder.count === 0) this.#begin();
+    if (bytes <= this.#maxBytes) builder.append(0, body, value);
+    if (Math.max(bytes, builder.sizeBytes) > this.#maxBytes) {
+      builder.clear();
+      const limit = `the topic's maxBatchBytes, ${this.#maxBytes}`;
+      throw new VarveError(
+        'BATCH_TOO_LARGE',
+        `${this.#target.name}: a command of ${bytes} bytes does not fit into ${limit}`,
+      );
+    }
+    this.#waiters.push(waiter);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#environment.nextTurn(() => {
+      this.#isScheduled = false;
+      this.flush();
+    });
+  }
+
+  #begin(): void {
+    this.#maxBytes = this.#target.maxBatchBytes;
+    if (this.#firstRecord !== undefined) this.#builder.append(0, null, this.#firstRecord);
+  }
+}
+
+/** @throws VarveError INVALID_ARGUMENT */
+function checkBody(body: unknown): void {
+  if (body === undefined || body instanceof Uint8Array) return;
+  throw new VarveError('INVALID_ARGUMENT', `invalid body ${shown(body)}: expected a Uint8Array`);
+}
+
+export function rejectAll({ waiters }: Pick<CommandBatch, 'waiters'>, error: VarveError): void {
+  for (const { reject } of waiters) reject(error);
+}

@@ -1,0 +1,114 @@
+/**
+ * Reads commands and their bodies back by offset. Finding a record means checking and walking its batch, so the positions of
+ * all records nearby are kept for a moment: reads in order then cost only their decoding.
+ */
+import { type Environment, type Timer, turn } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { shown } from '../shown.js';
+import { scanStep, warmStep } from './committed-records.js';
+import type { MachineLog } from './machine-log.js';
+import { decodeRecord, MachineRecord } from './machine-record.js';
+
+const WINDOW_BYTES = 64 * 1024;
+/** One for each place at which a machine reads in turn, such as the heads of its queues. */
+const MAX_WINDOWS = 32;
+/** Windows keep deleted segments mapped, and their CRC check ages. */
+const KEEP_MS = 1000;
+/** A long read gives the event loop a turn after this many windows. */
+const WINDOWS_PER_TURN = 16;
+const NO_BODY = Buffer.alloc(0);
+
+/** The commands of the offsets [start, end), by offset − start. */
+interface Window {
+  readonly start: number;
+  readonly end: number;
+  readonly buffers: readonly (Buffer | undefined)[];
+  /** Four for each: start and end of the value, then of the body. */
+  readonly positions: readonly number[];
+}
+
+type Extract<T> = (bytes: Buffer, positions: readonly number[], at: number) => T;
+
+const commandAt: Extract<unknown> = (bytes, positions, at) =>
+  decodeRecord(bytes.subarray(positions[at], positions[at + 1]));
+const bodyAt: Extract<Buffer> = (bytes, positions, at) =>
+  positions[at + 3]! > positions[at + 2]! ? bytes.subarray(positions[at + 2], positions[at + 3]) : NO_BODY;
+
+export class CommandReader {
+  readonly #log: MachineLog;
+  readonly #environment: Environment;
+  /** The newest first. */
+  #windows: Window[] = [];
+  #expiry: Timer | undefined;
+
+  constructor(log: MachineLog, environment: Environment) {
+    this.#log = log;
+    this.#environment = environment;
+  }
+
+  commands(offsets: Iterable<number>): Promise<unknown[]> {
+    return this.#read(offsets, commandAt);
+  }
+
+  bodies(offsets: Iterable<number>): Promise<Buffer[]> {
+    return this.#read(offsets, bodyAt);
+  }
+
+  clear(): void {
+    this.#environment.cancel(this.#expiry);
+    this.#expiry = undefined;
+    this.#windows = [];
+  }
+
+  async #read<T>(offsets: Iterable<number>, extract: Extract<T>): Promise<T[]> {
+    const { log, name } = this.#log;
+    if (typeof offsets?.[Symbol.iterator] !== 'function') {
+      throw new VarveError('INVALID_ARGUMENT', `invalid offsets ${shown(offsets)}: expected an array of offsets`);
+    }
+    const found: T[] = [];
+    let window: Window | undefined;
+    let loaded = 0;
+    // A copy: the caller's list may be part of a state that changes meanwhile.
+    for (const offset of [...offsets]) {
+      if (window === undefined || !holds(window, offset)) window = this.#windows.find((each) => holds(each, offset));
+      if (window === undefined || offset < log.start || !Number.isInteger(offset)) {
+        if (++loaded % WINDOWS_PER_TURN === 0) await turn(this.#environment);
+        await warmStep(log, offset, WINDOW_BYTES);
+        window = this.#load(offset);
+      }
+      const index = offset - window.start;
+      const bytes = window.buffers[index];
+      if (bytes === undefined)
+        throw new VarveError('INVALID_ARGUMENT', `${name}: there is no command at offset ${offset}`);
+      found.push(extract(bytes, window.positions, 4 * index));
+    }
+    return found;
+  }
+
+  #load(offset: number): Window {
+    const buffers: (Buffer | undefined)[] = [];
+    const positions: number[] = [];
+    let start = offset;
+    const end = scanStep(this.#log.log, offset, WINDOW_BYTES, (at, _time, bytes, key, keyLength, value, length) => {
+      if (buffers.length === 0) start = Math.min(at, offset);
+      // Control batches leave gaps.
+      while (start + buffers.length < at) {
+        buffers.push(undefined);
+        positions.push(0, 0, 0, 0);
+      }
+      buffers.push(length > 0 && bytes[value] === MachineRecord.Command ? bytes : undefined);
+      positions.push(value, value + length, key, key + keyLength);
+    });
+    const window = { start, end, buffers, positions };
+    this.#windows = [window, ...this.#windows.slice(0, MAX_WINDOWS - 1)];
+    if (this.#expiry === undefined) {
+      this.#expiry = this.#environment.after(KEEP_MS, () => this.clear());
+      this.#expiry.unref();
+    }
+    return window;
+  }
+}
+
+function holds({ start, end }: Window, offset: number): boolean {
+  return offset >= start && offset < end;
+}

@@ -1,0 +1,39 @@
+/**
+ * The time that a leader stamps on a machine's entries. It is the wall clock, unless that is behind the log: it was set back, or
+ * an earlier leader's was ahead. Waiting for it would stop every timer for as long, so the log's time then advances at half the
+ * speed of the monotonic clock, until the wall clock has caught up.
+ */
+import type { Environment } from '../environment.js';
+
+const SLOWDOWN = 2;
+
+export class LeaderClock {
+  readonly #environment: Environment;
+  readonly #logTime: () => number;
+  /** A time of the log, and when it was seen by the monotonic clock. */
+  #anchor = { time: 0, seenAt: 0 };
+
+  /** @param logTime of the last entry that was applied */
+  constructor(environment: Environment, logTime: () => number) {
+    this.#environment = environment;
+    this.#logTime = logTime;
+  }
+
+  now(): number {
+    return Math.max(this.#environment.now(), Math.floor(this.#extrapolated()));
+  }
+
+  /** Zero or less if `now` has reached it. */
+  msUntil(time: number): number {
+    return Math.min(time - this.#environment.now(), Math.ceil((Math.ceil(time) - this.#extrapolated()) * SLOWDOWN));
+  }
+
+  #extrapolated(): number {
+    const monotonic = this.#environment.monotonic();
+    const time = this.#logTime();
+    const extrapolated = this.#anchor.time + (monotonic - this.#anchor.seenAt) / SLOWDOWN;
+    if (this.#anchor.time > 0 && extrapolated >= time) return extrapolated;
+    this.#anchor = { time, seenAt: monotonic };
+    return time;
+  }
+}

@@ -1,0 +1,65 @@
+/**
+ * The sessions of one machine (Raft dissertation §6.3). They are part of the replicated state, so every replica applies the same
+ * requests: a session's requests are numbered from 0, and only the next one is applied. The answers to a request are kept until
+ * a later one says that they have arrived, since it may be sent again.
+ */
+import type { RequestTag, SessionKey, SessionOwner } from './machine-record.js';
+import type { SessionInfo } from './state-machine.js';
+
+/** The encoded answers; or why nothing was applied: a request before it is missing, or the session is over. */
+export type RequestOutcome = Buffer | 'gap' | 'ended';
+
+/** Plain data, as it is stored in snapshots. */
+export interface SessionRow extends SessionInfo {
+  readonly nonce: number;
+  readonly incarnation: string;
+  /** The sequence number that is applied next. */
+  next: number;
+  /** Of the last requests, oldest first. */
+  readonly answers: Buffer[];
+}
+
+export class SessionTable {
+  readonly #rows: Map<number, SessionRow>;
+
+  constructor(rows: readonly SessionRow[] = []) {
+    this.#rows = new Map(rows.map((row) => [row.id, row]));
+  }
+
+  get rows(): SessionRow[] {
+    return [...this.#rows.values()];
+  }
+
+  /** @returns the session's id: `offset`, unless this is a retry */
+  open(offset: number, [nonce, node, incarnation]: SessionOwner): number {
+    for (const row of this.#rows.values()) if (row.nonce === nonce && row.incarnation === incarnation) return row.id;
+    this.#rows.set(offset, { id: offset, node, nonce, incarnation, next: 0, answers: [] });
+    return offset;
+  }
+
+  /** @returns undefined if it has ended before */
+  end([id, nonce]: SessionKey): SessionInfo | undefined {
+    const row = this.#rows.get(id);
+    if (row?.nonce !== nonce) return undefined;
+    this.#rows.delete(id);
+    return { id, node: row.node };
+  }
+
+  /** @returns the session, if the request is to be applied and then passed to `complete` */
+  admit([id, nonce, sequence, answered]: RequestTag): SessionInfo | RequestOutcome {
+    const row = this.#rows.get(id);
+    // After an unclean recovery, the id may be another session's, and answered requests may be lost.
+    if (row === undefined || row.nonce !== nonce || answered > row.next) return 'ended';
+    row.answers.splice(0, row.answers.length - (row.next - answered));
+    if (sequence === row.next) return { id, node: row.node };
+    if (sequence > row.next) return 'gap';
+    // Without answers it is a stale copy, for which nobody waits.
+    return row.answers.at(sequence - row.next) ?? 'gap';
+  }
+
+  complete(id: number, answers: Buffer): void {
+    const row = this.#rows.get(id)!;
+    row.next++;
+    row.answers.push(answers);
+  }
+}

@@ -1,0 +1,181 @@
+/**
+ * The leader's snapshots, and the log start that follows them.
+ *
+ *   encode   the state, a slice per turn of the event loop; nothing is applied meanwhile, but commands are still committed
+ *   write    the parts, each after the one before is committed: commands are applied between them
+ *   trim     the log, up to the last whole snapshot or the oldest command that the machine still needs
+ */
+import { buggify } from '../buggify.js';
+import { type Environment, type Timer, turn } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { RECORD_OVERHEAD_BYTES } from './batcher.js';
+import type { MachineLog } from './machine-log.js';
+import { encodePart, PART_HEADER_BYTES, type SnapshotPart } from './machine-record.js';
+import type { MachineState } from './machine-state.js';
+import { SnapshotFinder } from './snapshot-search.js';
+import type { AnyStateMachine } from './state-machine.js';
+import { ValueWriter } from './values.js';
+
+/** Of a snapshot, in one record: small beside what else goes through the log. */
+const PART_BYTES = 128 * 1024;
+/** Encoded in one turn of the event loop, unless one of the machine's parts is larger. */
+const SLICE_BYTES = 32 * 1024;
+/** After one that failed; longer each time: the first parts of a snapshot may take what little space there is. */
+const RETRY_MS = { first: 1000, max: 60_000 };
+/** While the machine keeps old commands, it is asked this long after a change whether it still does. */
+const RELEASE_CHECK_MS = 1000;
+/** Failures after which another leader, or this one later, will do it. */
+const PASSING: ReadonlySet<string> = new Set(['NOT_LEADER', 'OUTCOME_UNKNOWN', 'DISK_FULL', 'OVERLOADED']);
+
+export interface SnapshotterOptions {
+  readonly log: MachineLog;
+  readonly state: MachineState<AnyStateMachine>;
+  readonly environment: Environment;
+  readonly snapshotBytes: number;
+  isLeading(): boolean;
+  /** Resolves when the record is committed and applied. */
+  append(value: Buffer): Promise<unknown>;
+  /** The state cannot be encoded. */
+  onRefusal(error: VarveError): void;
+  /** The machine must end. */
+  onFailure(error: VarveError): void;
+}
+
+export class Snapshotter {
+  /** Set while the state must not change. Never rejects. */
+  encoding: Promise<unknown> | undefined;
+  /** Why the last attempt could not encode the state. */
+  refusal: VarveError | undefined;
+  /** Applied since the last snapshot was taken or completed. */
+  commandBytes = 0;
+  readonly #options: SnapshotterOptions;
+  /** Of the records that were applied. */
+  readonly #applied = new SnapshotFinder();
+  #taking: Promise<void> | undefined;
+  /** When one may be taken again after one that failed, by the monotonic clock: encoding the state takes its time. */
+  #retryAt = 0;
+  #retryMs = RETRY_MS.first;
+  #isTrimming = false;
+  #releaseCheck: Timer | undefined;
+
+  constructor(options: SnapshotterOptions) {
+    this.#options = options;
+  }
+
+  partApplied(offset: number, part: SnapshotPart): void {
+    if (this.#applied.see(offset, part)) this.commandBytes = 0;
+  }
+
+  /** On the leader, after entries were applied: begins what is due. */
+  maintain(): void {
+    const { environment, snapshotBytes } = this.#options;
+    this.#trim();
+    const enough = Math.max(snapshotBytes, 2 * (this.#applied.found?.bytes ?? 0));
+    if (this.#taking !== undefined || this.commandBytes < enough || environment.monotonic() < this.#retryAt) return;
+    this.take().catch((error: VarveError) => {
+      if (error !== this.refusal) this.#pass(error);
+    });
+  }
+
+  stop(): void {
+    this.#options.environment.cancel(this.#releaseCheck);
+    this.#releaseCheck = undefined;
+  }
+
+  /** Resolves once a snapshot of the present state, or a later one, is committed. */
+  async take(): Promise<void> {
+    while (this.#taking !== undefined) await this.#taking.catch(() => {});
+    this.#checkLeading();
+    const { commandBytes } = this;
+    this.commandBytes = 0;
+    this.#taking = this.#write();
+    try {
+      await this.#taking;
+      this.#retryMs = RETRY_MS.first;
+    } catch (error) {
+      // It is still due.
+      this.commandBytes += commandBytes;
+      this.#retryAt = this.#options.environment.monotonic() + this.#retryMs;
+      this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.max);
+      throw error;
+    } finally {
+      this.#taking = undefined;
+    }
+  }
+
+  async #write(): Promise<void> {
+    const { state, append } = this.#options;
+    const asOf = state.next;
+    const logStart = state.releaseTo();
+    const encoded = this.#encode();
+    this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
+    const parts = await encoded;
+    for (const [index, bytes] of parts.entries()) {
+      await append(encodePart({ asOf, logStart, index, isLast: index === parts.length - 1, bytes }));
+    }
+  }
+
+  async #encode(): Promise<Buffer[]> {
+    const { log, state, environment, onRefusal } = this.#options;
+    const partBytes = Math.min(PART_BYTES, log.maxBatchBytes - PART_HEADER_BYTES - 2 * RECORD_OVERHEAD_BYTES);
+    const writer = new ValueWriter(4 * PART_BYTES);
+    const parts: Buffer[] = [];
+    let sliceEnd = SLICE_BYTES;
+    try {
+      for (const _ of state.snapshot(writer)) {
+        if (writer.length < sliceEnd && !buggify('snapshot-slice')) continue;
+        while (writer.length >= partBytes) parts.push(writer.take(partBytes));
+        sliceEnd = writer.length + SLICE_BYTES;
+        await turn(environment);
+        this.#checkLeading();
+      }
+    } catch (error) {
+      if (error instanceof VarveError && error.code === 'INVALID_ARGUMENT') {
+        this.refusal = error;
+        onRefusal(error);
+      }
+      throw error;
+    }
+    this.refusal = undefined;
+    while (writer.length > 0) parts.push(writer.take(partBytes));
+    return parts;
+  }
+
+  #checkLeading(): void {
+    const { log, isLeading } = this.#options;
+    if (!isLeading())
+      throw new VarveError('NOT_LEADER', `${log.name}: this node is not the leader of the state machine`);
+  }
+
+  #trim(): void {
+    const { log, state, environment, isLeading } = this.#options;
+    const { found } = this.#applied;
+    if (found === undefined || found.asOf <= log.log.start) return;
+    this.#deleteBefore(found.logStart);
+    if (found.logStart === found.asOf) return;
+    // A backlog may be released by so few bytes of commands that no snapshot is due.
+    this.#releaseCheck ??= environment.after(RELEASE_CHECK_MS, () => {
+      this.#releaseCheck = undefined;
+      try {
+        if (isLeading()) this.#deleteBefore(Math.min(found.asOf, state.releaseTo()));
+      } catch (error) {
+        this.#pass(error as VarveError);
+      }
+    });
+  }
+
+  #deleteBefore(offset: number): void {
+    const { log } = this.#options;
+    if (this.#isTrimming || offset <= log.log.start) return;
+    this.#isTrimming = true;
+    const done = (error?: VarveError): void => {
+      this.#isTrimming = false;
+      if (error !== undefined) this.#pass(error);
+    };
+    log.deleteBefore(offset).then(() => done(), done);
+  }
+
+  #pass(error: VarveError): void {
+    if (!PASSING.has(error.code)) this.#options.onFailure(error);
+  }
+}

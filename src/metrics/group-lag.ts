@@ -1,0 +1,92 @@
+/**
+ * The lag of consumer groups. Only the node that leads the log with a group's offsets reports it, so each series exists once in a
+ * cluster; it asks the leaders of the partitions. A scrape does not wait long for them: a topic's series is left out unless all of
+ * its partitions answered, because a partial sum would look like progress.
+ */
+import type { Node } from '../cluster/node/node.js';
+import { VarveError } from '../errors.js';
+import { inParallel } from '../in-parallel.js';
+import { LAG_READ_BYTES, lagFrom } from '../record/consumer-lag.js';
+import type { Metric, Sample } from './exposition.js';
+
+/** Prometheus gives up on a scrape after 10 s by default. */
+const WAIT_MS = 3000;
+const PARALLEL = 32;
+
+/** One group in one topic. */
+interface Series {
+  readonly group: string;
+  readonly protocol: string;
+  readonly topic: string;
+  /** Committed, by partition; 0 without a commit. */
+  readonly offsets: number[];
+  lag: number;
+  unknown: number;
+}
+
+export async function groupLagMetrics(node: Node): Promise<Metric[]> {
+  const all = seriesOf(node);
+  let isLate = false;
+  let timer: NodeJS.Timeout | undefined;
+  const deadline = new Promise((resolve) => {
+    timer = setTimeout(resolve, WAIT_MS);
+  });
+  const lookups = all.flatMap((series) => series.offsets.map((offset, index) => ({ series, offset, index })));
+  const measured = inParallel(lookups, PARALLEL, async ({ series, offset, index }) => {
+    const lag = isLate ? undefined : await lagOf(node, series.topic, index, offset);
+    if (lag === undefined) return;
+    series.lag += lag;
+    series.unknown--;
+  });
+  try {
+    await Promise.race([measured, deadline]);
+  } finally {
+    isLate = true;
+    clearTimeout(timer);
+  }
+  const labels = ({ group, protocol, topic }: Series): Sample[1] => ({ group, protocol, topic });
+  return [
+    {
+      name: 'varve_group_lag_records',
+      type: 'gauge',
+      help: 'Records of a topic after the committed offsets of a consumer group. Reported by the node that leads its offsets',
+      samples: all.filter(({ unknown }) => unknown === 0).map((series) => [series.lag, labels(series)!]),
+    },
+    {
+      name: 'varve_group_lag_unknown_partitions',
+      type: 'gauge',
+      help: 'Partitions in which the lag could not be measured; varve_group_lag_records is omitted unless this is 0',
+      samples: all.map((series) => [series.unknown, labels(series)!]),
+    },
+  ];
+}
+
+function seriesOf(node: Node): Series[] {
+  const all = new Map<string, Series>();
+  for (const { group, protocol, topic, partitions, partition, offset } of node.committedOffsets()) {
+    const key = `${protocol} ${topic} ${group}`;
+    let series = all.get(key);
+    if (series === undefined) {
+      series = { group, protocol, topic, offsets: new Array<number>(partitions).fill(0), lag: 0, unknown: partitions };
+      all.set(key, series);
+    }
+    series.offsets[partition] = offset;
+  }
+  return [...all.values()];
+}
+
+/** Undefined: the partition has no leader, or the offset is beyond its end. */
+async function lagOf(node: Node, topic: string, index: number, committed: number): Promise<number | undefined> {
+  try {
+    const partition = node.partition(topic, index, { forward: true });
+    const { offset: start } = await partition.offsetFor('start');
+    const { lag } = await lagFrom(Math.max(start, committed), async (offset) => {
+      const read = await partition.read(offset, { maxBytes: LAG_READ_BYTES });
+      return { ...read, body: Buffer.concat(read.views) };
+    });
+    return lag;
+  } catch (error) {
+    if (error instanceof VarveError) return undefined;
+    throw error;
+  }
+}

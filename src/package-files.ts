@@ -1,0 +1,39 @@
+/**
+ * Finds what cannot be bundled: Varve's package folder, which holds the addon, and the native compression packages. This
+ * file runs from src/, from dist/src/ and from inside a user's bundle, so nothing here may fail at import.
+ */
+import { readFileSync, realpathSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export interface InstalledPackage {
+  readonly root: string;
+  readonly version: string;
+}
+
+/** A CommonJS bundle has no `import.meta.url`. */
+const THIS_FILE = import.meta.url === undefined ? __filename : fileURLToPath(import.meta.url);
+
+/** Undefined in a bundle that was deployed without its node_modules. */
+export const VARVE_PACKAGE: InstalledPackage | undefined = findPackage(dirname(THIS_FILE));
+
+function findPackage(folder: string): InstalledPackage | undefined {
+  const found = packageAt(folder) ?? packageAt(join(folder, 'node_modules', 'varve'));
+  return found ?? (dirname(folder) === folder ? undefined : findPackage(dirname(folder)));
+}
+
+function packageAt(root: string): InstalledPackage | undefined {
+  try {
+    const { name, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Record<string, string>;
+    return name === 'varve' ? { root: realpathSync(root), version: version! } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** `require` at run time, which bundlers do not follow. */
+export function requireNative(id: string): unknown {
+  const from = VARVE_PACKAGE === undefined ? THIS_FILE : join(VARVE_PACKAGE.root, 'package.json');
+  return createRequire(from)(id);
+}

@@ -1,0 +1,284 @@
+/**
+ * The reserve: space kept allocated in the file `reserve`, so that a store on a full disk can still free space. It covers
+ * what must go on then: a checkpoint, the journal's next file, the first chunk of a truncation's new segment.
+ *
+ *   held ── one of these finds no space ──▶ given up ── there is space for all of it again ──▶ held
+ *
+ * Producers and leaders' batches are taken while it is held and the journal has space for its next file; otherwise they
+ * get DISK_FULL, before any of it is used. Whether there is space again is asked twice a second, and whenever the store
+ * has deleted something.
+ *
+ * A segment that cannot grow refuses its own append and nothing else; that is noted too, for whoever waits for space.
+ * So is a lack of file descriptors or address space, which counts as over when nothing has met it for half a second.
+ *
+ * On copy-on-write file systems allocated space is only a hint, and so is the reserve.
+ */
+import { SHORTAGE_TEXT, shortageOf } from '../disk/disk-errors.js';
+import type { Disk, JournalSpace, Shortage } from '../disk/disk.js';
+import type { Environment, Timer } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';
+import type { StoreOptions } from '../log/options.js';
+import { isStoreEntry, RESERVE_FILE } from './recovery/own-files.js';
+import { JOURNAL_DIRECTORY } from './recovery/data-directory.js';
+
+const ASK_AGAIN_MS = 500;
+/** More than an append ever needs: where space is short, a segment asks for no more than that. */
+const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
+/** What a segment allocates first. */
+const FIRST_CHUNK_BYTES = 64 * 1024;
+/** Checkpoint, index files, a few segments: what opening writes besides its journal file. */
+const OPENING_BYTES = 2 * 1024 * 1024;
+
+interface Waiter {
+  readonly resolve: () => void;
+  readonly reject: (error: Error) => void;
+}
+
+export interface DiskReserveParts {
+  readonly environment: Environment;
+  readonly disk: Disk;
+  /** Of the data directory, for messages. */
+  readonly path: string;
+  /** 0: none is kept. */
+  readonly bytes: number;
+  /** The disk failed in a way that is not a lack of space. */
+  readonly onFailure: (error: unknown) => void;
+  /** The journal has no space for its next file: files that are no longer needed would do. */
+  readonly onLack: () => void;
+}
+
+export class DiskReserve {
+  readonly #parts: DiskReserveParts;
+  #held = false;
+  #space: JournalSpace = 'enough';
+  #refusal: VarveError | undefined;
+  /** An append found no space for its segment when this much was free. */
+  #lackedAt: number | undefined;
+  /** Why the reserve is not held. */
+  #reserveLacks: Shortage = 'space';
+  /** `isRecent`: met since the last tick of the timer. */
+  #passing: { readonly shortage: Shortage; isRecent: boolean } | undefined;
+  readonly #waiters: Waiter[] = [];
+  #restoring: Promise<void> | undefined;
+  #timer: Timer | undefined;
+  #stopped = false;
+
+  constructor(parts: DiskReserveParts) {
+    this.#parts = parts;
+  }
+
+  /** What producers are told while the disk is full. */
+  get refusal(): VarveError | undefined {
+    return this.#refusal;
+  }
+
+  /** True while appends are refused, or the last one that needed space got none. */
+  get isFull(): boolean {
+    return this.shortage !== undefined;
+  }
+
+  /** What is lacking while `isFull`. */
+  get shortage(): Shortage | undefined {
+    if (this.#refusal !== undefined) return this.#refusedFor;
+    return this.#lackedAt === undefined ? this.#passing?.shortage : 'space';
+  }
+
+  get #refusedFor(): Shortage {
+    if (this.#space === 'enough') return this.#reserveLacks;
+    return this.#space === 'no-descriptor' ? 'descriptors' : 'space';
+  }
+
+  /** A call found no file descriptor or no address space. */
+  noteShortage(shortage: Shortage): void {
+    this.#passing = { shortage, isRecent: true };
+    this.#askAgain();
+  }
+
+  /** Resolves when there is space again, as far as can be told. */
+  whenSpace(): Promise<void> {
+    if (!this.isFull) return Promise.resolve();
+    this.#timer?.ref();
+    return new Promise((resolve, reject) => {
+      this.#waiters.push({ resolve, reject });
+      // The journal tries again for its next file by itself, but on a thread that keeps no process alive.
+      this.#askAgain();
+    });
+  }
+
+  /** A segment could not grow. */
+  noteLack(): void {
+    if (this.#lackedAt === undefined) {
+      this.#lackedAt = 0;
+      // How much is free now must be known before anything is deleted, or nobody could tell that it helped.
+      void this.restore();
+    }
+    this.#askAgain();
+  }
+
+  /** Files were deleted. */
+  noteFreed(): void {
+    if (!this.isFull || this.#stopped) return;
+    void this.restore();
+    this.#askAgain();
+  }
+
+  /** Nobody is to wait any more. */
+  fail(error: Error): void {
+    for (const { reject } of this.#waiters.splice(0)) reject(error);
+  }
+
+  /** What the journal says of its next file. */
+  set journalSpace(space: JournalSpace) {
+    this.#space = space;
+    this.#judge();
+    if (space === 'waiting') this.giveUp();
+    if (space === 'enough') void this.restore();
+    else this.#parts.onLack();
+  }
+
+  /** @returns true if there was something to give up: whoever found no space should try again */
+  giveUp(): boolean {
+    if (!this.#held || this.#parts.bytes === 0) return false;
+    this.#parts.disk.dropFile(RESERVE_FILE);
+    this.#held = false;
+    this.#judge();
+    this.#askAgain();
+    return true;
+  }
+
+  /** Runs; where that finds no space, gives the reserve up and runs once more. For what must go on when the disk is full. */
+  async lend(run: () => Promise<void>): Promise<void> {
+    try {
+      await run();
+    } catch (error) {
+      if (shortageOf(error) !== 'space' || !this.giveUp()) throw error;
+      await run();
+    }
+  }
+
+  /** Allocates it if there is space for it, and for the journal's next file before. */
+  restore(): Promise<void> {
+    if ((this.#held && this.#lackedAt === undefined) || this.#stopped) return Promise.resolve();
+    this.#restoring ??= this.#restore()
+      .catch((error: unknown) => this.#parts.onFailure(error))
+      .finally(() => {
+        this.#restoring = undefined;
+        this.#judge();
+        if (!this.#held || this.#lackedAt !== undefined) this.#askAgain();
+      });
+    return this.#restoring;
+  }
+
+  /** The store is about to close: the file stays, for the next opening. */
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#parts.environment.cancel(this.#timer);
+    await this.#restoring;
+  }
+
+  async #restore(): Promise<void> {
+    const { disk, bytes } = this.#parts;
+    const { freeBytes } = await disk.freeSpace();
+    if (this.#lackedAt !== undefined) {
+      // Whoever was refused takes another turn once anything has been freed.
+      // With so much free it was for want of something else, a quota or inodes say, which may have passed.
+      const freed = freeBytes >= PLENTY_BYTES || (this.#lackedAt > 0 && freeBytes > this.#lackedAt);
+      this.#lackedAt = freed ? undefined : Math.max(1, freeBytes);
+    }
+    if (this.#held) return;
+    if (bytes > 0) {
+      // An opening finds the one of the run before: it is no longer free, and need not be.
+      const presentBytes = (await disk.fileSize(RESERVE_FILE)) ?? 0;
+      if (freeBytes + presentBytes < bytes) this.#reserveLacks = 'space';
+      if (this.#space !== 'enough' || freeBytes + presentBytes < bytes) return;
+      try {
+        await disk.allocateFile(RESERVE_FILE, bytes);
+      } catch (error) {
+        const shortage = shortageOf(error);
+        if (shortage === undefined) throw error;
+        this.#reserveLacks = shortage;
+        return;
+      }
+    }
+    this.#held = true;
+    this.#reserveLacks = 'space';
+    // Meanwhile the journal may have come to stand still for what was just taken.
+    if (this.#space === 'waiting') this.giveUp();
+  }
+
+  #judge(): void {
+    if (this.#held && this.#space === 'enough') {
+      this.#refusal = undefined;
+      if (!this.isFull) for (const { resolve } of this.#waiters.splice(0)) resolve();
+      return;
+    }
+    const { path, bytes } = this.#parts;
+    const what = this.#held ? "the journal's next file does not fit" : `the ${bytes} bytes of the reserve do not fit`;
+    const message =
+      this.#refusedFor === 'space'
+        ? `${path}: ${SHORTAGE_TEXT.space}: ${what}. Nothing was appended, and nothing is lost; free some space (delete records, or other files), and appends resume`
+        : `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing was appended, and nothing is lost; close some connections or raise the limit (ulimit -n), and appends resume`;
+    if (this.#refusal?.message !== message) this.#refusal = new VarveError('DISK_FULL', message);
+  }
+
+  #askAgain(): void {
+    if (this.#stopped || this.#timer !== undefined) return;
+    this.#timer = this.#parts.environment.after(ASK_AGAIN_MS, () => {
+      this.#timer = undefined;
+      if (this.#passing?.isRecent) this.#passing.isRecent = false;
+      else this.#passing = undefined;
+      // Before the first attempt at the reserve there is nothing to judge.
+      if (this.#held) this.#judge();
+      void this.restore();
+      if (this.isFull) this.#askAgain();
+    });
+    // Somebody who waits for it keeps the process alive.
+    if (this.#waiters.length === 0) this.#timer.unref();
+  }
+}
+
+/** An opening on a disk that is nearly full may need the reserve of the run before. */
+export async function makeRoomForOpening(disk: Disk, { journalFileBytes, reserveBytes }: StoreOptions): Promise<void> {
+  const size = await disk.fileSize(RESERVE_FILE);
+  if (size === undefined) return;
+  const { freeBytes } = await disk.freeSpace();
+  if (reserveBytes === 0 || freeBytes < journalFileBytes + OPENING_BYTES) disk.dropFile(RESERVE_FILE);
+}
+
+/**
+ * Settings that can't fit the disk are refused before anything is touched. What the directory holds already counts as
+ * space: it may be old files of the journal, or records that can be deleted.
+ * @throws VarveError INVALID_ARGUMENT (never fits), DISK_FULL (does not fit beside what is there)
+ */
+export async function checkFits(disk: Disk, path: string, options: StoreOptions): Promise<void> {
+  const { journalFileBytes, reserveBytes } = options;
+  const needed = 2 * journalFileBytes + reserveBytes + FIRST_CHUNK_BYTES;
+  const { freeBytes, totalBytes } = await disk.freeSpace();
+  if (needed <= freeBytes) return;
+  const held = await ownBytes(disk);
+  if (needed <= freeBytes + held) return;
+  const sum = `two files of journalFileBytes (${journalFileBytes}), reserveBytes (${reserveBytes}) and a segment's first ${FIRST_CHUNK_BYTES} bytes need ${needed} bytes`;
+  if (needed > totalBytes) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `${path}: ${sum}, but the whole file system has ${totalBytes}: reduce journalFileBytes or reserveBytes, or use a larger disk`,
+    );
+  }
+  throw new VarveError(
+    'DISK_FULL',
+    `${path}: ${sum}, but the file system has ${freeBytes} bytes free and the directory holds ${held}: free some space, or reduce journalFileBytes or reserveBytes`,
+  );
+}
+
+/** Foreign directories are not entered: they may be unreadable, as lost+found is. */
+async function ownBytes(disk: Disk): Promise<number> {
+  let bytes = 0;
+  for (const { name, isDirectory } of await disk.readDirectory('')) {
+    if (name !== JOURNAL_DIRECTORY && !isStoreEntry(name)) continue;
+    const files = isDirectory ? (await disk.readDirectory(name)).filter(({ isFile }) => isFile) : undefined;
+    for (const path of files?.map((file) => `${name}/${file.name}`) ?? [name])
+      bytes += (await disk.fileSize(path)) ?? 0;
+  }
+  return bytes;
+}

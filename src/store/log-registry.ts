@@ -1,0 +1,296 @@
+/**
+ * The logs of a store, by topic id and partition: the open ones, those being opened, and of all others the state that the
+ * next checkpoint says of them.
+ */
+import type { Disk } from '../disk/disk.js';
+import { isDiskFull } from '../disk/disk-errors.js';
+import { VarveError } from '../errors.js';
+import { encodeRelaxed, RecordType } from '../journal/journal-records.js';
+import { type LogState, logKey, newLogState } from '../journal/log-state.js';
+import {
+  checkPartition,
+  checkTopicId,
+  checkTopicName,
+  logFileName,
+  partitionDirectory,
+} from '../segment/file-names.js';
+import { isLongTopic } from '../topic-name.js';
+import type { MappedSegments } from '../segment/mapped-segments.js';
+import type { Segment } from '../segment/segment.js';
+import { MAX_RUN_BYTES } from '../log/partition/batch-run.js';
+import { checkAccepting, type LogHost } from '../log/partition/log-host.js';
+import { deleteLog } from './log-removal.js';
+import { LogSegments } from '../log/segments/log-segments.js';
+import type { LogOptions } from '../log/options.js';
+import { PartitionLog } from '../log/partition/partition-log.js';
+import { PartitionProducers, type ProducersGround } from '../log/producers/partition-producers.js';
+import { cleanReport, damageReports, type RecoveryReport } from '../log/recovery-report.js';
+import { checkLogOptionNames, resolveLogOptions } from '../log/resolved-options.js';
+import type { StoreRecovery } from './recovery/store-recovery.js';
+import { writeTopicName } from './recovery/topic-name-file.js';
+
+/** Settings of one log, and who it belongs to. */
+export interface OpenLogOptions extends Partial<LogOptions> {
+  /** 32 hex digits. Default: that of the topic's logs in this directory, or a new one. */
+  readonly topicId?: string;
+  /** The high watermark is moved by whoever replicates the log; without it, the log is its own majority. Default false. */
+  readonly replicated?: boolean;
+  /**
+   * Its records are taken on a full disk too, from what is kept for that: for a small log that says what is to be deleted.
+   * Default false.
+   */
+  readonly usesReserve?: boolean;
+}
+
+/** Names one log of a store. */
+export interface LogName {
+  readonly topic: string;
+  readonly partition: number;
+  readonly topicId: string;
+}
+
+export interface LogRegistryParts {
+  readonly disk: Disk;
+  readonly host: LogHost;
+  readonly mapped: MappedSegments;
+  /** A log was opened with this state. */
+  readonly opened: (log: PartitionLog, state: LogState) => void;
+  /** A log was deleted, and its directory is gone for good. */
+  readonly deleted: (directory: string) => void;
+  /** Makes everything of the log durable in its own files. @returns its state then; undefined: the store has failed */
+  readonly makeDurable: (log: PartitionLog) => Promise<LogState | undefined>;
+}
+
+export class LogRegistry {
+  /** The logs that are open. */
+  readonly logs = new Map<string, PartitionLog>();
+  /** Of logs that are not open: their state. Of open ones: that of the last checkpoint. */
+  readonly states: Map<string, LogState>;
+  readonly #parts: LogRegistryParts;
+  readonly #opening = new Map<string, LogState>();
+  readonly #reports: Map<string, RecoveryReport>;
+  /** Their users closed or deleted them, for which there was no space: to the store they are open. */
+  readonly #kept = new Set<string>();
+  /** The journal still speaks of them. */
+  readonly #deleted = new Set<string>();
+
+  constructor(parts: LogRegistryParts, { states, reports }: StoreRecovery) {
+    this.#parts = parts;
+    this.states = states;
+    this.#reports = reports;
+  }
+
+  /** @see Store.openLog */
+  async open(topic: string, partition: number, given: OpenLogOptions): Promise<PartitionLog> {
+    checkTopicName(topic);
+    checkPartition(partition);
+    checkLogOptionNames(given);
+    if (given.topicId !== undefined) checkTopicId(given.topicId);
+    const options = resolveLogOptions(given);
+    const { host } = this.#parts;
+    checkAccepting(host);
+    const topicId = given.topicId ?? this.#topicIdOf(topic, partition);
+    const key = logKey(topicId, partition);
+    this.#checkNotOpen(key, `${topic}-${partition}`);
+    const fresh = newLogState(topic, partition, topicId);
+    this.#opening.set(key, fresh);
+    try {
+      // Before and after its turn, so that logs which are opened side by side share their syncs.
+      if (!this.states.has(key)) await this.#makeDirectory(key, fresh);
+      const { log, wasRelaxed } = await host.exclusive(() => this.#open(key, fresh, options, given));
+      // Durable before the first acknowledgement from memory, and taken back only once nothing is in memory alone.
+      // A replicated log sets the flag only while it needs it (unsynced-tail.ts).
+      const relaxed = options.flush !== 'sync' && given.replicated !== true;
+      if (relaxed !== wasRelaxed) await log.record(RecordType.Relaxed, encodeRelaxed(relaxed));
+      return log;
+    } finally {
+      this.#opening.delete(key);
+    }
+  }
+
+  /** All logs of the data directory, open or not. */
+  list(): LogName[] {
+    return Array.from(this.states.values(), ({ topic, partition, topicId }) => ({ topic, partition, topicId }));
+  }
+
+  /** @see Store.deleteLog */
+  async delete(topicId: string, partition: number): Promise<void> {
+    const { disk, host, mapped } = this.#parts;
+    const key = logKey(topicId, partition);
+    await host.exclusive(async () => {
+      checkAccepting(host);
+      const state = this.states.get(key);
+      if (state === undefined) return;
+      const log = this.logs.get(key);
+      // One that only the store still has open goes as it is. Making it durable first would take space, which may be what
+      // is to be gained.
+      if (log?.isClosed !== true) this.#checkNotOpen(key, `${state.topic}-${partition}`);
+      const directory = partitionDirectory(state.topic, partition, topicId);
+      try {
+        await deleteLog(disk, directory);
+      } catch (error) {
+        if (!isDiskFull(error)) throw host.fail(error);
+        if (log !== undefined) this.#kept.add(key);
+        throw error;
+      }
+      if (log !== undefined) this.#drop(key, log);
+      this.states.delete(key);
+      this.#deleted.add(key);
+      for (const segment of log?.segments.list.all ?? state.segments)
+        mapped.forget(`${directory}/${logFileName(segment)}`);
+      this.#parts.deleted(directory);
+      host.spaceFreed();
+    });
+  }
+
+  /** The store was closed. */
+  closed(error: Error): void {
+    for (const log of this.logs.values()) log.storeClosed(error);
+    this.logs.clear();
+  }
+
+  async #open(
+    key: string,
+    fresh: LogState,
+    options: LogOptions,
+    { replicated = false, usesReserve = false }: OpenLogOptions,
+  ): Promise<{ readonly log: PartitionLog; readonly wasRelaxed: boolean }> {
+    const { disk, host, mapped } = this.#parts;
+    checkAccepting(host);
+    // It had begun to be deleted when it was asked for.
+    if (this.#deleted.has(key)) throw wasDeleted(`${fresh.topic}-${fresh.partition}`);
+    // There may be space for it now.
+    const kept = this.logs.get(key);
+    if (kept !== undefined) await this.#close(key, kept);
+    const state = this.states.get(key) ?? fresh;
+    const { topic, partition, topicId } = fresh;
+    if (state.topic !== topic) {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `topic id ${topicId} belongs to topic '${state.topic}', not to '${topic}'`,
+      );
+    }
+    const directory = partitionDirectory(topic, partition, topicId);
+    const { environment } = host;
+    const parts = { disk, directory, options, maxRunBytes: MAX_RUN_BYTES, mapped, environment };
+    const segments = await LogSegments.open(parts, state);
+    const ground = {
+      disk,
+      directory,
+      state,
+      segments: segments.list,
+      replicated,
+      now: environment.now(),
+      // Other replicas can mend it.
+      onFault: (segment: Segment, from: number, startOffset: number) => {
+        if (!replicated || segment.isDamagedAt(from)) return;
+        const reason = 'a batch is corrupted';
+        segments.addDamage(segment, [
+          { from, to: segment.length, reason, endOffset: segment.end, ...(startOffset >= 0 && { startOffset }) },
+        ]);
+      },
+    };
+    const producers = await openProducers(ground, segments).catch((error: unknown) => {
+      segments.close();
+      throw error;
+    });
+    const damaged = segments.list.all.flatMap((segment) => damageReports(segment.base, segment.damaged));
+    const recovery = { ...(this.#reports.get(key) ?? cleanReport(state)), damaged };
+    this.#reports.delete(key);
+    const log = new PartitionLog({
+      host,
+      state,
+      directory,
+      segments,
+      producers,
+      options,
+      replicated,
+      usesReserve,
+      recovery,
+      close: (closing) => host.exclusive(() => this.#close(key, closing)),
+      remove: () => this.delete(topicId, partition),
+    });
+    this.logs.set(key, log);
+    this.#parts.opened(log, state);
+    return { log, wasRelaxed: state.relaxed };
+  }
+
+  async #close(key: string, log: PartitionLog): Promise<void> {
+    // The store was faster, or a deletion.
+    if (this.logs.get(key) !== log) return;
+    try {
+      const state = await this.#parts.makeDurable(log);
+      if (state !== undefined) this.states.set(key, state);
+    } catch (error) {
+      if (isDiskFull(error)) {
+        this.#kept.add(key);
+        throw error;
+      }
+      const failure = this.#parts.host.fail(error);
+      this.#drop(key, log);
+      throw failure;
+    }
+    this.#drop(key, log);
+  }
+
+  #drop(key: string, log: PartitionLog): void {
+    this.logs.delete(key);
+    this.#kept.delete(key);
+    log.segments.close();
+  }
+
+  #checkNotOpen(key: string, name: string): void {
+    if (this.#deleted.has(key)) throw wasDeleted(name);
+    const log = this.#kept.has(key) ? undefined : this.logs.get(key);
+    if (log?.isClosed) {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `${name} is still being closed: await that close() before opening it again`,
+      );
+    }
+    if (log !== undefined || this.#opening.has(key)) {
+      throw new VarveError('INVALID_ARGUMENT', `${name} is already open: share its handle, or close it first`);
+    }
+  }
+
+  /**
+   * From here on the store knows the log, also if opening it fails: the directory is there, and its name says the topic
+   * id.
+   */
+  async #makeDirectory(key: string, state: LogState): Promise<void> {
+    const directory = partitionDirectory(state.topic, state.partition, state.topicId);
+    await this.#parts.disk.makeDirectory(directory);
+    if (isLongTopic(state.topic)) await writeTopicName(this.#parts.disk, directory, state.topic);
+    this.states.set(key, state);
+  }
+
+  #topicIdOf(topic: string, partition: number): string {
+    const known = new Map([...this.#opening, ...this.states]);
+    const states = [...known.values()].filter((state) => state.topic === topic);
+    const same = states.filter((state) => state.partition === partition);
+    if (same.length > 1) {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        `${topic}-${partition} exists under several topic ids: specify one (topicId)`,
+      );
+    }
+    // Where this partition was deleted under the id of the others, it needs another one until the store is opened again.
+    const other = states.find(({ topicId }) => !this.#deleted.has(logKey(topicId, partition)));
+    return (same[0] ?? other)?.topicId ?? this.#parts.host.environment.randomBytes(16).toString('hex');
+  }
+}
+
+function wasDeleted(name: string): VarveError {
+  return new VarveError(
+    'INVALID_ARGUMENT',
+    `${name} was deleted: open it with a new topic id, or reopen the store first`,
+  );
+}
+
+async function openProducers(ground: ProducersGround, segments: LogSegments): Promise<PartitionProducers> {
+  const producers = await PartitionProducers.open(ground);
+  // A deletion that closing overtook.
+  await segments.removeBelow(ground.state.logStart);
+  await producers.removeBelow(segments.list.all[0]!.base);
+  return producers;
+}

@@ -1,0 +1,52 @@
+/**
+ * Deleting a whole log. Its directory gets another name, in one step: from then on there is no such log, whatever checkpoint
+ * and journal still say of it. Its files go at once; the directory stays, empty, as long as the journal may be replayed, which
+ * is until the next opening. Foreign files in it are kept.
+ */
+import type { DirectoryEntry, Disk } from '../disk/disk.js';
+import { isDiskFull } from '../disk/disk-errors.js';
+import { deletedDirectory } from '../segment/file-names.js';
+import { isLogFile } from './recovery/own-files.js';
+
+/** Leaves room for the suffix within the 255 bytes of a file name. */
+const KEPT_NAME_LENGTH = 232;
+
+/**
+ * Nobody writes to the log any more.
+ * @param directory of the log
+ * @throws VarveError DISK_FULL: it is still there
+ */
+export async function deleteLog(disk: Disk, directory: string): Promise<void> {
+  // Before there is no way back: without a file descriptor it cannot be listed, and the log is still there then.
+  const files = await disk.readDirectory(directory);
+  const deleted = deletedDirectory(directory);
+  await disk.rename(directory, deleted);
+  try {
+    await removeFiles(disk, deleted, files);
+  } catch (error) {
+    // It is deleted all the same: what is left of it goes at the next opening.
+    if (!isDiskFull(error)) throw error;
+  }
+}
+
+/**
+ * Nothing speaks of it any more. With foreign files in it, the directory gets a name that recovery ignores: under its present
+ * one it would hide a later replica of the same partition.
+ * @param deleted what a directory was renamed to
+ * @param sequence of the opening's checkpoint, which makes that name unique
+ */
+export async function removeDeleted(disk: Disk, deleted: string, sequence: number): Promise<void> {
+  const entries = await disk.readDirectory(deleted);
+  await removeFiles(disk, deleted, entries);
+  if (entries.every(isOwn)) await disk.removeDirectory(deleted);
+  else await disk.rename(deleted, `${deleted.slice(0, KEPT_NAME_LENGTH)}.${sequence}.kept`);
+}
+
+async function removeFiles(disk: Disk, directory: string, files: readonly DirectoryEntry[]): Promise<void> {
+  const paths = files.filter(isOwn).map(({ name }) => `${directory}/${name}`);
+  if (paths.length > 0) await disk.removeFiles(paths);
+}
+
+function isOwn({ name, isDirectory }: DirectoryEntry): boolean {
+  return !isDirectory && isLogFile(name);
+}

@@ -1,0 +1,487 @@
+/**
+ * A store: one data directory with one journal, and the logs in it. Starting, periodic maintenance, failure and closing are
+ * here; the rest is delegated:
+ *
+ *   store-opening   up to the first checkpoint      log-registry   which logs there are
+ *   commit-queue    who waits for the journal       checkpointer   one checkpoint
+ *   disk-reserve    space kept for a full disk      compactor      compactions, one at a time
+ *   reclaimer       space that garbage holds
+ *
+ * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, DIRECTORY_LOCKED, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL,
+ * CORRUPT_LOG (files gone) at opening. Later, the first failed write or sync latches the store: `failed` is set, appends
+ * are refused with DISK_FAILED, reads go on, nothing is tried again. Reopening finds out what is really on disk.
+ */
+import type { Journal, JournalSpace, JournalStats, SegmentStats, Shortage } from '../disk/disk.js';
+import { systemEnvironment, type Timer } from '../environment.js';
+import { VarveError } from '../errors.js';
+import type { LogState } from '../journal/log-state.js';
+import { TailWitness } from '../journal/tail-witness.js';
+import { MappedSegments } from '../segment/mapped-segments.js';
+import { Checkpointer } from './checkpointer.js';
+import { CommitQueue } from '../log/partition/commit-queue.js';
+import { Compactor } from './compactor.js';
+import { JOURNAL_DIRECTORY, writeCleanMark } from './recovery/data-directory.js';
+import { DiskReserve } from './disk-reserve.js';
+import type { Log } from '../log/log.js';
+import { checkAccepting, type LogHost } from '../log/partition/log-host.js';
+import { type LogName, LogRegistry, type OpenLogOptions } from './log-registry.js';
+import type { StoreOptions } from '../log/options.js';
+import type { PartitionLog } from '../log/partition/partition-log.js';
+import { resolveStoreOptions } from '../log/resolved-options.js';
+import { Reclaimer } from './reclaimer.js';
+import { trimSegments } from './segment-trimming.js';
+import { SideFiles } from './side-files.js';
+import { type OpenedDirectory, openDirectory, type ResolvedGround, type StoreGround } from './store-opening.js';
+import { Turns } from '../log/turns.js';
+import { isDiskFull, SHORTAGE_TEXT } from '../disk/disk-errors.js';
+import type { CompactionStats } from '../log/compaction-report.js';
+
+/** Counters of a store since it was opened. */
+export interface StoreStats {
+  readonly journal: JournalStats;
+  readonly openLogs: number;
+  /** Bytes accepted under 'sync' that are not durable yet. */
+  readonly pendingBytes: number;
+  /** Journal records that are not durable yet, whatever their mode. */
+  readonly pendingRecords: number;
+  readonly checkpoints: number;
+  /** Logs in which these checkpoints found something changed, summed up. */
+  readonly checkpointedLogs: number;
+  /** Journal bytes that no checkpoint covers yet (estimated). */
+  readonly uncoveredJournalBytes: number;
+  readonly segments: SegmentStats & {
+    /** Mapped, or with loaded indexes. */
+    readonly mapped: number;
+    /** How often a segment was mapped since the store was opened. */
+    readonly mappings: number;
+    /** How often one was dropped because there were more than `maxMappedSegments`. */
+    readonly evictions: number;
+  };
+  readonly compaction: CompactionStats;
+  /** Appends are refused with DISK_FULL at present, or the last one that needed space was. */
+  readonly full: boolean;
+  /** While `full`: the resource that is lacking. */
+  readonly shortage?: Shortage | undefined;
+}
+
+export type { LogName, OpenLogOptions } from './log-registry.js';
+export type { StoreGround } from './store-opening.js';
+
+/** An open data directory: one process has it at a time. */
+export class Store {
+  readonly clusterId: string;
+  readonly nodeId: number;
+  readonly directoryId: string;
+  /** New with every opening. */
+  readonly incarnationId: string;
+  readonly options: StoreOptions;
+  /** Called once, when the store fails. */
+  onFailure: ((error: Error) => void) | undefined;
+
+  readonly #ground: ResolvedGround;
+  readonly #turns = new Turns();
+  readonly #queue: CommitQueue;
+  readonly #mapped: MappedSegments;
+  readonly #reserve: DiskReserve;
+  readonly #reclaimer: Reclaimer;
+  readonly #journal: Journal;
+  readonly #compactor: Compactor;
+  readonly #host: LogHost;
+  readonly #registry: LogRegistry;
+  readonly #checkpointer: Checkpointer;
+  readonly #timer: Timer;
+  /** Of the layer above. @internal */
+  readonly sideFiles: SideFiles;
+  #failed: VarveError | undefined;
+  /** When the store failed, not everything that it had accepted was known to be durable. */
+  #lost = false;
+  #refusal: Error | undefined;
+  #closing: Promise<void> | undefined;
+  /** The checkpoint that waits for its turn. */
+  #queuedCheckpoint: 'none' | 'in part' | 'whole' = 'none';
+  /** While the first file of the journal is awaited. */
+  #noSpaceToStart: ((space: JournalSpace) => void) | undefined;
+
+  private constructor(ground: ResolvedGround, options: StoreOptions, { meta, found }: OpenedDirectory) {
+    const { disk, environment } = ground;
+    this.#ground = ground;
+    this.options = options;
+    this.clusterId = meta.clusterId;
+    this.nodeId = meta.nodeId;
+    this.directoryId = meta.directoryId;
+    this.incarnationId = environment.randomBytes(16).toString('hex');
+    this.#queue = new CommitQueue(options, environment.monotonic);
+    this.#mapped = new MappedSegments(options.maxMappedSegments);
+    this.#reserve = new DiskReserve({
+      environment,
+      disk,
+      path: ground.path,
+      bytes: options.reserveBytes,
+      onFailure: (error) => this.#fail(error),
+      // Its older files may have become free.
+      onLack: () => this.#queueCheckpoint(),
+    });
+    this.#reclaimer = new Reclaimer({ environment, disk, mapped: this.#mapped, isUrgent: () => this.#reserve.isFull });
+    disk.onShortage = (shortage) => {
+      this.#reserve.noteShortage(shortage);
+      if (shortage === 'address-space') this.#reclaimer.needAddressSpace();
+    };
+    this.sideFiles = new SideFiles(disk, this.#turns, this.#reserve, (error) => this.#fail(error));
+    this.#journal = disk.openJournal({
+      path: JOURNAL_DIRECTORY,
+      directoryId: Buffer.from(meta.directoryId, 'hex'),
+      firstFileNumber: found.nextJournalFile,
+      startLsn: found.journalEnd.lsn,
+      previousChecksum: found.journalEnd.checksum,
+      fileBytes: options.journalFileBytes,
+      maxGroupBytes: options.journalGroupMaxBytes,
+      // The journal begins to sync at half of the bounds, so that appends need not wait while the disk keeps up.
+      asyncMaxMs: Math.max(1, Math.floor(options.asyncMaxMs / 2)),
+      asyncMaxBytes: Math.floor(options.asyncMaxBytes / 2),
+      directFlushBytes: options.directFlushBytes,
+      relaxedDirectFlushBytes: options.relaxedDirectFlushBytes,
+      directMarkMaxMs: options.directMarkMaxMs,
+      spareFiles: found.journalFiles,
+      onDurable: (ticket, directBytes) => this.#queue.onDurable(ticket, directBytes),
+      onFailure: (error) => this.#fail(error),
+      onSpace: (space) => {
+        if (this.#noSpaceToStart !== undefined && space !== 'enough') this.#noSpaceToStart(space);
+        else this.#reserve.journalSpace = space;
+      },
+    });
+    this.#compactor = new Compactor({
+      environment,
+      disk,
+      options,
+      logs: () => [...this.#registry.logs.values()].map((log) => log.compaction),
+      fail: (error) => this.#fail(error),
+    });
+    this.#host = this.#makeHost(new TailWitness(disk.volatileFile, meta.directoryId, found.sequence));
+    this.#registry = new LogRegistry(
+      {
+        disk,
+        host: this.#host,
+        mapped: this.#mapped,
+        opened: (log, state) => this.#checkpointer.opened(log, state),
+        deleted: (directory) => this.#checkpointer.deleted(directory),
+        makeDurable: (log) => this.#makeDurable(log),
+      },
+      found,
+    );
+    this.#checkpointer = new Checkpointer({
+      environment,
+      disk,
+      journal: this.#journal,
+      queue: this.#queue,
+      directoryId: meta.directoryId,
+      bootId: ground.bootId,
+      journalLsn: found.journalEnd.lsn,
+      journalChecksum: found.journalEnd.checksum,
+      sequence: found.sequence,
+      journalFile: found.nextJournalFile,
+      logs: this.#registry.logs,
+      states: this.#registry.states,
+    });
+    this.#queue.onAlarm = () => this.#watchJournal();
+    this.#watchJournal();
+    this.#timer = environment.every(options.checkpointIntervalMs, () => this.#maintain());
+    this.#timer.unref();
+  }
+
+  /** Opens the data directory that `disk` has locked. The disk is closed when that fails. */
+  static async open(standsOn: StoreGround, given: Partial<StoreOptions> = {}): Promise<Store> {
+    const ground = { environment: systemEnvironment, ...standsOn };
+    try {
+      const options = resolveStoreOptions(given);
+      const opened = await openDirectory(ground, options);
+      const store = new Store(ground, options, opened);
+      await store.#start(opened.markStarted);
+      await store.#reserve.restore();
+      return store;
+    } catch (error) {
+      await ground.disk.close().catch(() => undefined);
+      throw error;
+    }
+  }
+
+  /** Waits for the journal's first file, and marks that it is there. @throws VarveError DISK_FULL, DISK_FAILED */
+  async #start(mark: () => Promise<void>): Promise<void> {
+    try {
+      await new Promise<void>((resolve, reject) => {
+        this.#noSpaceToStart = (space) => reject(noSpaceToStart(this.#ground.path, this.options, space));
+        this.#journal.started.then(resolve, reject);
+      });
+      this.#noSpaceToStart = undefined;
+      await this.#turns.run(mark);
+    } catch (error) {
+      this.#fail(error);
+      await this.close().catch(() => undefined);
+      throw error;
+    }
+  }
+
+  /** Why the store accepts nothing any more; undefined while it does. */
+  get failed(): Error | undefined {
+    return this.#failed;
+  }
+
+  /**
+   * Opens the log of a partition, creating it if there is none.
+   * @throws VarveError INVALID_TOPIC, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
+   */
+  openLog(topic: string, partition: number, options: OpenLogOptions = {}): Promise<Log> {
+    return this.#registry.open(topic, partition, options);
+  }
+
+  /** The logs in the data directory, open or not. */
+  listLogs(): readonly LogName[] {
+    return this.#registry.list();
+  }
+
+  /**
+   * Deletes a log and all that it holds, for good; nothing happens when there is none. One that is open is deleted by its
+   * own `delete`.
+   * @throws VarveError INVALID_ARGUMENT while it is open; DISK_FULL: it is still there; DISK_FAILED, CLOSED
+   */
+  deleteLog(topicId: string, partition: number): Promise<void> {
+    return this.#registry.delete(topicId, partition);
+  }
+
+  /** Counters since it was opened. */
+  stats(): StoreStats {
+    return {
+      journal: this.#journal.stats(),
+      openLogs: this.#registry.logs.size,
+      pendingBytes: this.#queue.pendingBytes,
+      pendingRecords: this.#queue.pendingTickets,
+      checkpoints: this.#checkpointer.count,
+      checkpointedLogs: this.#checkpointer.takenCount,
+      uncoveredJournalBytes: this.#checkpointer.uncoveredBytes,
+      segments: {
+        ...this.#ground.disk.stats(),
+        mapped: this.#mapped.count,
+        mappings: this.#mapped.mappings,
+        evictions: this.#mapped.evictions,
+      },
+      compaction: this.#compactor.stats(),
+      full: this.#reserve.isFull,
+      shortage: this.#reserve.shortage,
+    };
+  }
+
+  /** Writes a checkpoint now. @throws VarveError DISK_FAILED, CLOSED */
+  async checkpoint(): Promise<void> {
+    checkAccepting(this.#host);
+    this.#rollOldSegments();
+    await this.#turns.run(() => this.#runCheckpoint(false));
+    checkAccepting(this.#host);
+    await this.#enforceRetention();
+  }
+
+  /**
+   * Resolves when there is space again after a DISK_FULL: what was refused may be tried again.
+   * @throws VarveError DISK_FAILED, CLOSED
+   */
+  async whenSpace(): Promise<void> {
+    checkAccepting(this.#host);
+    return this.#reserve.whenSpace();
+  }
+
+  /** From now on nothing waits for space on a full disk: the store fails instead. Closing begins with it. */
+  stopWaiting(): void {
+    this.#journal.stopWaiting();
+  }
+
+  /**
+   * Makes everything accepted durable, leaves the clean mark, releases the directory. Idempotent.
+   * @throws VarveError `failed`, mostly DISK_FAILED, when not everything could be made durable: on a full disk, or because
+   *   the store had failed before. Then there is no mark, and the directory is released all the same
+   */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  /** A checkpoint is to be written soon; `in part` will do when that frees the oldest files of the journal. */
+  #queueCheckpoint(extent: 'in part' | 'whole' = 'whole'): void {
+    if (this.#refusal !== undefined) return;
+    const isQueued = this.#queuedCheckpoint !== 'none';
+    if (this.#queuedCheckpoint !== 'whole') this.#queuedCheckpoint = extent;
+    if (isQueued) return;
+    this.#turns
+      .run(async () => {
+        const inPart = this.#queuedCheckpoint === 'in part';
+        this.#queuedCheckpoint = 'none';
+        if (this.#refusal === undefined) await this.#runCheckpoint(inPart);
+      })
+      .catch((error) => this.#fail(error));
+  }
+
+  /** On every tick of the timer: rolls old segments, writes a checkpoint if anything changed, and applies retention. */
+  #maintain(): void {
+    if (this.#refusal !== undefined) return;
+    try {
+      if (this.#rollOldSegments() || !this.#checkpointer.isIdle) this.#queueCheckpoint();
+      else this.#compactor.look();
+    } catch (error) {
+      this.#fail(error);
+      return;
+    }
+    this.#enforceRetention().catch((error) => {
+      if (this.#refusal === undefined) this.#fail(error);
+    });
+  }
+
+  /** @returns whether a checkpoint has something to do even if nothing was appended */
+  #rollOldSegments(): boolean {
+    let hasWork = false;
+    for (const log of this.#registry.logs.values()) hasWork = log.rollIfDue() || hasWork;
+    return hasWork;
+  }
+
+  async #enforceRetention(): Promise<void> {
+    for (const log of [...this.#registry.logs.values()]) await log.enforceRetention();
+  }
+
+  /** Partial checkpoints are written while the journal is at least half full. When it is full, appends wait. */
+  #watchJournal(): void {
+    const queue = this.#queue;
+    const max = this.options.journalMaxBytes;
+    const uncovered = this.#checkpointer.uncoveredBytes;
+    const covered = queue.journalledBytes - uncovered;
+    queue.alarmAtBytes = uncovered < max / 2 ? covered + max / 2 : uncovered < max ? covered + max : Infinity;
+    if (uncovered >= max / 2) this.#queueCheckpoint('in part');
+    queue.journalFull = uncovered >= max;
+  }
+
+  async #runCheckpoint(inPart: boolean): Promise<void> {
+    try {
+      await this.#reserve.lend(() => this.#checkpointer.run({ inPart }));
+    } catch (error) {
+      // The old checkpoint still stands: no space is tried again when the timer says so.
+      if (!isDiskFull(error)) this.#fail(error);
+      return;
+    }
+    this.#mapped.trim();
+    this.#reclaimer.check();
+    this.#watchJournal();
+    this.#compactor.wake();
+    void this.#reserve.restore();
+  }
+
+  #makeHost(witness: TailWitness): LogHost {
+    const store = this;
+    return {
+      disk: this.#ground.disk,
+      journal: this.#journal,
+      witness,
+      queue: this.#queue,
+      environment: this.#ground.environment,
+      get refusal() {
+        return store.#refusal;
+      },
+      get full() {
+        return store.#reserve.refusal;
+      },
+      giveUpReserve: () => this.#reserve.giveUp(),
+      spaceFreed: () => {
+        this.#reclaimer.check();
+        this.#reserve.noteFreed();
+      },
+      noteFull: () => this.#reserve.noteLack(),
+      fail: (error) => this.#fail(error),
+      exclusive: (run) => this.#turns.run(run),
+      compact: (log) => this.#compactor.compact(log),
+      repaired: (log) => this.#compactor.repaired(log),
+    };
+  }
+
+  async #makeDurable(log: PartitionLog): Promise<LogState | undefined> {
+    if (this.#failed !== undefined) return undefined;
+    let state: LogState | undefined;
+    // It may use the reserve: otherwise it would fail the store.
+    await this.#reserve.lend(async () => {
+      // Whoever opens it again takes names for free that no file has: neither checkpoint may need those of set-aside files then.
+      const { writeback } = log.segments;
+      if (writeback.hasSetAside) await this.#checkpointer.run();
+      if (writeback.holdsNames) await this.#checkpointer.run();
+      state = await this.#checkpointer.closeLog(log);
+    });
+    return state;
+  }
+
+  /** The first failure counts; the store never gets better. */
+  #fail(cause: unknown): Error {
+    if (this.#failed !== undefined) return this.#failed;
+    const message = cause instanceof Error ? cause.message : String(cause);
+    const error =
+      cause instanceof VarveError && cause.code === 'INVARIANT_BROKEN'
+        ? cause
+        : new VarveError(
+            'DISK_FAILED',
+            `${this.#ground.path}: ${message}. Writes are refused, reads continue; check the disk, then reopen the store`,
+            { cause },
+          );
+    this.#failed = error;
+    this.#lost =
+      this.#queue.pendingTickets > 0 || [...this.#registry.logs.values()].some((log) => log.durable < log.end);
+    this.#refusal ??= error;
+    this.#ground.environment.cancel(this.#timer);
+    this.#compactor.halt();
+    this.#queue.fail(error);
+    this.#reserve.fail(error);
+    for (const log of this.#registry.logs.values()) log.storeFailed(error);
+    this.onFailure?.(error);
+    return error;
+  }
+
+  async #close(): Promise<void> {
+    const closed = new VarveError('CLOSED', `${this.#ground.path}: the store was closed`);
+    const accepting = this.#refusal === undefined;
+    this.#refusal ??= closed;
+    this.#ground.environment.cancel(this.#timer);
+    // Whoever has the turn may be waiting for a journal that waits for space.
+    if (this.#reserve.refusal !== undefined) this.#reserve.giveUp();
+    this.stopWaiting();
+    this.#reclaimer.stop();
+    await this.#compactor.stop();
+    this.#reserve.fail(closed);
+    await this.#reserve.stop();
+    await this.#turns.run(async () => {
+      try {
+        if (accepting) {
+          await this.#reserve.lend(() => this.#checkpointer.run({ closing: true }));
+          await this.#journal.close();
+          if (this.#failed === undefined) {
+            await writeCleanMark(this.#ground.disk, this.#checkpointer.sequence);
+            this.#ground.disk.volatileFile.remove();
+          }
+        }
+      } catch (error) {
+        throw this.#fail(error);
+      } finally {
+        this.#registry.closed(closed);
+        this.#queue.fail(closed);
+        if (accepting && this.#failed === undefined)
+          await trimSegments(this.#ground.disk, this.#registry.states.values());
+        await this.#ground.disk.close().catch((error: unknown) => {
+          if (this.#failed === undefined) throw error;
+        });
+      }
+      if (this.#lost) throw this.#failed!;
+    });
+  }
+}
+
+function noSpaceToStart(path: string, { journalFileBytes }: StoreOptions, space: JournalSpace): VarveError {
+  if (space === 'no-descriptor') {
+    return new VarveError(
+      'DISK_FULL',
+      `${path}: ${SHORTAGE_TEXT.descriptors}. Nothing is lost; raise the limit (ulimit -n), then open it again`,
+    );
+  }
+  return new VarveError(
+    'DISK_FULL',
+    `${path}: the disk is full: the journal's first file (journalFileBytes: ${journalFileBytes}) does not fit. Nothing is lost; free some space, then open it again`,
+  );
+}

@@ -1,0 +1,88 @@
+/**
+ * Frees what only garbage still holds. A view keeps its segment mapped, and a mapping keeps a deleted file's space and its own
+ * address space. Only a garbage collection can tell that nobody holds a view, and a process may not run one for hours, so this
+ * class requests it.
+ *
+ * A collection stops the process. They take at most 1% of its time unless the store is short of something, and become rarer
+ * while a reader really holds a view.
+ */
+import type { Disk } from '../disk/disk.js';
+import type { Environment, Timer } from '../environment.js';
+import type { MappedSegments } from '../segment/mapped-segments.js';
+
+const POLL_MS = 250;
+const PAUSE_MAX_MS = 60_000;
+const PAUSE_PER_COLLECTION_MS = 100;
+
+export interface ReclaimerParts {
+  readonly environment: Environment;
+  readonly disk: Pick<Disk, 'stats' | 'reclaim'>;
+  readonly mapped: Pick<MappedSegments, 'trim'>;
+  /** The store is refusing requests for lack of something. */
+  readonly isUrgent: () => boolean;
+}
+
+export class Reclaimer {
+  readonly #parts: ReclaimerParts;
+  #timer: Timer | undefined;
+  #stopped = false;
+  #needsAddressSpace = false;
+  /** At the last check. */
+  #pinnedBytes = 0;
+  /** When the last collection ended, by the monotonic clock. */
+  #collectedAt = Number.NEGATIVE_INFINITY;
+  #collectionMs = 0;
+  #pauseMs = POLL_MS;
+
+  constructor(parts: ReclaimerParts) {
+    this.#parts = parts;
+  }
+
+  /** Segments may have been deleted. */
+  check(): void {
+    const { pinnedDeletedBytes } = this.#parts.disk.stats();
+    if (pinnedDeletedBytes > this.#pinnedBytes) this.#pauseMs = POLL_MS;
+    this.#pinnedBytes = pinnedDeletedBytes;
+    if (this.#stopped || this.#timer !== undefined || !this.#hasWork) return;
+    this.#timer = this.#parts.environment.after(POLL_MS, () => {
+      this.#timer = undefined;
+      this.#pinnedBytes = Math.min(this.#pinnedBytes, this.#parts.disk.stats().pinnedDeletedBytes);
+      if (this.#hasWork && this.#isDue) this.#collect();
+      this.check();
+    });
+    this.#timer.unref();
+  }
+
+  /** A segment could not be mapped: all others are unmapped, as far as they can be. */
+  needAddressSpace(): void {
+    if (!this.#needsAddressSpace) this.#pauseMs = POLL_MS;
+    this.#needsAddressSpace = true;
+    this.check();
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#parts.environment.cancel(this.#timer);
+  }
+
+  get #hasWork(): boolean {
+    return this.#pinnedBytes > 0 || this.#needsAddressSpace;
+  }
+
+  get #isDue(): boolean {
+    const { environment, isUrgent } = this.#parts;
+    const rationMs = isUrgent() ? this.#collectionMs : PAUSE_PER_COLLECTION_MS * this.#collectionMs;
+    return environment.monotonic() - this.#collectedAt >= Math.max(this.#pauseMs, rationMs);
+  }
+
+  #collect(): void {
+    const { environment, disk, mapped } = this.#parts;
+    if (this.#needsAddressSpace) mapped.trim(0);
+    this.#needsAddressSpace = false;
+    const began = environment.monotonic();
+    disk.reclaim();
+    this.#collectedAt = environment.monotonic();
+    this.#collectionMs = this.#collectedAt - began;
+    this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MAX_MS);
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * Small files in the data directory that belong to the layer above the store, such as founding.json. Replaced as a whole,
+ * durably; what is in them is their owner's business.
+ */
+import type { Disk } from '../disk/disk.js';
+import { VarveError } from '../errors.js';
+import { META_FILE } from './recovery/data-directory.js';
+import type { DiskReserve } from './disk-reserve.js';
+import type { Turns } from '../log/turns.js';
+
+export class SideFiles {
+  readonly #disk: Disk;
+  readonly #turns: Turns;
+  readonly #reserve: DiskReserve;
+  readonly #fail: (error: unknown) => Error;
+
+  /** @param fail the disk failed, and with it the store */
+  constructor(disk: Disk, turns: Turns, reserve: DiskReserve, fail: (error: unknown) => Error) {
+    this.#disk = disk;
+    this.#turns = turns;
+    this.#reserve = reserve;
+    this.#fail = fail;
+  }
+
+  /** Undefined if there is none. */
+  async read(name: string): Promise<Buffer | undefined> {
+    return this.#disk.readFile(checkName(name));
+  }
+
+  /** Resolves when it is durable. @throws VarveError DISK_FULL, DISK_FAILED */
+  async replace(name: string, bytes: Uint8Array): Promise<void> {
+    const file = checkName(name);
+    try {
+      await this.#turns.run(() => this.#reserve.lend(() => this.#disk.replaceFile(file, bytes)));
+    } catch (error) {
+      throw error instanceof VarveError && error.code === 'DISK_FAILED' ? this.#fail(error) : error;
+    }
+  }
+}
+
+function checkName(name: string): string {
+  if (!/^[a-z]+\.json$/.test(name) || name === META_FILE) {
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid side file name "${name}": use lower-case letters and .json, and no reserved name`,
+    );
+  }
+  return name;
+}

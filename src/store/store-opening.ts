@@ -1,0 +1,108 @@
+/**
+ * Opening a data directory, up to the point where a journal may begin. Each step is durable before the next: lock (whoever
+ * made the disk holds it), meta.json, recovery, a checkpoint of what was found.
+ *
+ * The store then begins a journal file, writes that checkpoint once more and removes the clean mark (`markStarted`). Only then is
+ * a log handed out. An opening that is broken off before leaves the mark to the next one.
+ *
+ * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, CORRUPT_CHECKPOINT, CORRUPT_JOURNAL, CORRUPT_LOG (files gone),
+ * DISK_FULL, DISK_FAILED; INVALID_ARGUMENT for settings that do not fit the disk.
+ */
+import { crashPoint } from '../crash-points.js';
+import type { Disk } from '../disk/disk.js';
+import type { Environment } from '../environment.js';
+import { CHECKPOINT_FILE, type Checkpoint, encodeCheckpoint } from '../journal/checkpoint.js';
+import {
+  checkMeta,
+  checkOwner,
+  type DirectoryMeta,
+  neverFormatted,
+  readCleanMark,
+  readMeta,
+  writeMeta,
+} from './recovery/data-directory.js';
+import { checkFits, makeRoomForOpening } from './disk-reserve.js';
+import { removeDeleted } from './log-removal.js';
+import { CLEAN_FILE } from './recovery/own-files.js';
+import type { StoreOptions } from '../log/options.js';
+import { recoverStore, type StoreRecovery } from './recovery/store-recovery.js';
+
+/** What a store stands on. Real directories: store.ts; the simulator brings its own. */
+export interface StoreGround {
+  readonly disk: Disk;
+  /** For messages. */
+  readonly path: string;
+  /** The same one: the page cache has survived since (disk/boot-id.ts). '' if unknown. */
+  readonly bootId: string;
+  /** Default: the process. */
+  readonly environment?: Environment;
+}
+
+export type ResolvedGround = Required<StoreGround>;
+
+export interface OpenedDirectory {
+  readonly meta: DirectoryMeta;
+  /** What recovery found; `sequence` is that of the checkpoint which says so. */
+  readonly found: StoreRecovery;
+  /** To be called when the journal's first file is on disk. */
+  readonly markStarted: () => Promise<void>;
+}
+
+export async function openDirectory(ground: ResolvedGround, options: StoreOptions): Promise<OpenedDirectory> {
+  const { disk, path, bootId } = ground;
+  await checkFits(disk, path, options);
+  const meta = await readOrFormat(ground, options);
+  await makeRoomForOpening(disk, options);
+  const cleanMark = await readCleanMark(disk);
+  const found = await recoverStore(disk, path, meta, cleanMark, bootId);
+  crashPoint('recovery');
+  const sequence = found.sequence + 1;
+  const checkpoint: Checkpoint = {
+    sequence,
+    directoryId: meta.directoryId,
+    bootId,
+    journalFile: found.nextJournalFile,
+    journalLsn: found.journalEnd.lsn,
+    journalChecksum: found.journalEnd.checksum,
+    opening: sequence,
+    logs: [...found.states.values()],
+  };
+  // Twice, so that the one before is of this opening as well. An older one would be of no use: the files that its part
+  // of the journal names may be gone, and after an unclean stop the generations went up without a record. The second one
+  // says that the journal has begun, before anything is acknowledged: a journal that is not there then was lost.
+  const replace = (bytes: Buffer): Promise<void> => disk.replaceFile(CHECKPOINT_FILE, bytes, { keepPrevious: true });
+  await replace(encodeCheckpoint(checkpoint));
+  crashPoint('recovery');
+  await disk.removeFiles(found.leftOver);
+  return {
+    meta,
+    found: { ...found, sequence },
+    markStarted: async () => {
+      crashPoint('recovery');
+      await replace(encodeCheckpoint({ ...checkpoint, journalStarted: true }));
+      // Not earlier: an opening that is interrupted needs the same evidence again.
+      disk.volatileFile.remove();
+      if (cleanMark !== undefined) await disk.removeFiles([CLEAN_FILE]);
+      for (const directory of found.deleted) await removeDeleted(disk, directory, sequence);
+    },
+  };
+}
+
+/** Reads meta.json, or formats the directory when that is asked for. */
+async function readOrFormat(
+  { disk, path, environment }: ResolvedGround,
+  options: StoreOptions,
+): Promise<DirectoryMeta> {
+  checkOwner(options);
+  const meta = await readMeta(disk, path);
+  if (meta !== undefined) {
+    checkMeta(meta, options, path);
+    return meta;
+  }
+  if (!options.create) throw neverFormatted(path);
+  return writeMeta(disk, path, {
+    clusterId: options.clusterId ?? environment.randomBytes(16).toString('hex'),
+    nodeId: options.nodeId ?? 1,
+    directoryId: environment.randomBytes(16).toString('hex'),
+  });
+}

@@ -1,0 +1,310 @@
+// Backups of a running cluster, their verification, and restores as a new cluster.
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { fileOf } from '../../src/backup/manifest.js';
+import { ClusterClient } from '../../src/client/cluster-client.js';
+import { BatchBuilder, createBackup, Node, restoreBackup, VarveError, verifyBackup } from '../../src/main.js';
+import { FrameType } from '../../src/rpc/protocol.js';
+import { FakeCluster } from '../client/fake-cluster.js';
+import { type Overrides, startCluster, type TestCluster, until, untilVoters, withNewNode } from '../cluster/harness.js';
+import { Ledger } from '../machine/ledger.js';
+import { Authority } from '../security/authority.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { adminOf, brokersOf, consume, produce, values } from './clients.js';
+
+const records = (topic: string, ...list: string[]) => list.map((value) => ({ topic, value }));
+
+async function backUp(cluster: TestCluster, options = {}) {
+  const directory = join(temporaryDirectory(), 'backup');
+  const manifest = await createBackup({ brokers: brokersOf(...cluster.nodes), directory, ...options });
+  return { directory, manifest };
+}
+
+/** A cluster "restored" whose node 1 runs on the restored directory. */
+async function restore(directory: string, overrides: Overrides = {}, options = {}): Promise<TestCluster> {
+  const dataDirectory = join(temporaryDirectory(), 'data');
+  await restoreBackup({ directory, dataDirectory, clusterId: 'restored', ...options });
+  return startCluster(1, (id) => ({
+    clusterId: 'restored',
+    topics: [],
+    ...(id === 1 && { dataDirectory }),
+    ...overrides,
+  }));
+}
+
+/** Runs `action` just before the first request for the batches of a topic that lie after `offset`. */
+function beforeRead(topic: string, action: () => Promise<unknown>, offset = -1): void {
+  const original = ClusterClient.prototype.requestLeader;
+  onTestFinished(() => {
+    ClusterClient.prototype.requestLeader = original;
+  });
+  let hasRun = false;
+  ClusterClient.prototype.requestLeader = async function (...args) {
+    const [name, , type, header] = args;
+    const isRead = name === topic && type === FrameType.ReadLog && typeof header === 'function';
+    if (!hasRun && isRead && Number(header(this.topicIdOf(topic)!)[3]) > offset) {
+      hasRun = true;
+      await action();
+    }
+    return original.apply(this, args);
+  };
+}
+
+test('a restore has the records, offsets, timestamps, settings, committed offsets and state machines of the original', async () => {
+  const topics = [{ name: 'events' }, { name: 'ledger' }];
+  const original = await startCluster(3, { topics });
+  const [first, admin] = [original.node(1), adminOf(...original.nodes)];
+  const ledgers = original.nodes.map((node) => node.runMachine('ledger', 0, new Ledger()));
+  await admin.createTopic('dense', {
+    partitions: 2,
+    offsets: 'dense',
+    retentionBytes: 1 << 30,
+    properties: { a: 'b' },
+  });
+  await admin.createTopic('empty', { replicas: 1 });
+  await produce(first, [
+    ...records('events', 'a', 'b'),
+    ...['c', 'd', 'e'].map((value) => ({ topic: 'dense', partition: 0, value, timestamp: 1234 })),
+  ]);
+  await consume(first, 'events', 'group');
+  await produce(first, records('events', 'unread'));
+  await admin.deleteRecords('dense', 0, 1);
+  await until('a ledger leads', () => ledgers.some(({ isLeading }) => isLeading));
+  const ledger = ledgers.find(({ isLeading }) => isLeading)!;
+  await ledger.submit({ id: 1 });
+  await ledger.snapshot();
+  await ledger.submit({ id: 2 });
+
+  const { directory, manifest } = await backUp(original);
+  expect(await verifyBackup(directory)).toEqual(manifest);
+  const restored = await restore(directory, { topics });
+  const node = restored.node(1);
+  const restoredLedger = node.runMachine('ledger', 0, new Ledger());
+
+  for (const topic of ['events', 'dense', 'empty'])
+    expect(await consume(node, topic)).toEqual(await consume(first, topic));
+  expect(values(await consume(node, 'dense'))).toEqual(['d', 'e']);
+  expect(values(await consume(node, 'events', 'group'))).toEqual(['unread']);
+  await restoredLedger.whenLeading();
+  expect(restoredLedger.machine.lines).toEqual(ledger.machine.lines);
+  expect(await adminOf(node).listTopics()).toMatchObject([
+    {
+      name: 'dense',
+      settings: { offsets: 'dense', retentionBytes: 1 << 30, targetReplicas: 3 },
+      properties: { a: 'b' },
+    },
+    { name: 'empty' },
+    { name: 'events', isConfigured: true },
+    { name: 'ledger' },
+  ]);
+  // A producer id of the original would make this a duplicate.
+  expect(await produce(node, [{ topic: 'dense', partition: 0, value: 'f' }])).toEqual([3]);
+  expect(node.status()).toMatchObject({ peers: [], unknownPartitions: [] });
+
+  for (const id of [2, 3]) await withNewNode(restored, id);
+  for (const topic of ['__controller', '__positions', 'events', 'dense', 'ledger'])
+    await untilVoters(restored, [1, 2, 3], topic);
+  await untilVoters(restored, [1, 2, 3], 'dense', 1);
+  await restored.stopNode(1);
+  expect(values(await consume(restored.node(2), 'dense'))).toEqual(['d', 'e', 'f']);
+  expect(values(await consume(first, 'dense'))).toEqual(['d', 'e']);
+  expect([...original.events, ...restored.events].filter(({ details }) => details['code'] === 'WRONG_CLUSTER')).toEqual(
+    [],
+  );
+});
+
+test('a restored cluster cannot take the id of the original, nor talk to it', async () => {
+  const original = await startCluster(1);
+  await withNewNode(original, 2);
+  const { directory } = await backUp(original);
+  const dataDirectory = join(temporaryDirectory(), 'data');
+  await expect(restoreBackup({ directory, dataDirectory, clusterId: 'test' })).rejects.toMatchObject({
+    code: 'INVALID_ARGUMENT',
+  });
+  await restoreBackup({ directory, dataDirectory, clusterId: 'restored', nodeId: 2 });
+  await expect(restoreBackup({ directory, dataDirectory, clusterId: 'other' })).rejects.toMatchObject({
+    code: 'DIRECTORY_MISMATCH',
+  });
+
+  // The original's configuration, reused by mistake.
+  await original.stopNode(2);
+  await expect(original.startNode(2, { dataDirectory })).rejects.toMatchObject({ code: 'DIRECTORY_MISMATCH' });
+  const node = await original.startNode(2, { dataDirectory, clusterId: 'restored' });
+  await until('it is refused', () => original.events.some(({ details }) => details['code'] === 'WRONG_CLUSTER'));
+  expect(node.figures().connectedPeers).toBe(0);
+});
+
+test('open and aborted transactions stay invisible', async () => {
+  const original = await startCluster(1);
+  await original.leader();
+  const partition = original.node(1).partition('events', 0);
+  for (const [id, result] of [
+    [1, 'abort'],
+    [2, 'commit'],
+    [3, undefined],
+  ] as const) {
+    const builder = new BatchBuilder();
+    builder.append(1, null, `${result}`);
+    await partition.append(builder.finish({ producerId: id, producerEpoch: 0, baseSequence: 0, transactional: true }));
+    if (result) await partition.endTransaction({ producerId: id, producerEpoch: 0, coordinatorEpoch: 0, result });
+  }
+  const restored = await restore((await backUp(original)).directory);
+  await restored.leader();
+  const [before, after] = await Promise.all(
+    [partition, restored.node(1).partition('events', 0)].map((each) => each.read(0, { isolation: 'read_committed' })),
+  );
+  expect(before!.abortedTransactions).toHaveLength(1);
+  expect(after).toMatchObject({
+    abortedTransactions: before!.abortedTransactions,
+    lastStableOffset: before!.lastStableOffset,
+  });
+});
+
+test('retention can be cleared, also against the node configuration', async () => {
+  const topics = [{ name: 'events', retentionMs: 1e9, segmentMs: 1e8 }];
+  const { directory } = await backUp(await startCluster(1, { topics }));
+  const restored = await restore(directory, { topics }, { clearRetention: true });
+  expect(restored.replicas()[0]!.log.options).toMatchObject({ retentionMs: -1, segmentMs: 1e8 });
+});
+
+describe('changes during the backup', () => {
+  test('a committed offset never points beyond the end of its partition', async () => {
+    const original = await startCluster(1);
+    const node = original.node(1);
+    await produce(node, records('events', 'a'));
+    await consume(node, 'events', 'group');
+    beforeRead('events', () => produce(node, records('events', 'b')).then(() => consume(node, 'events', 'group')));
+    const restored = (await restore((await backUp(original)).directory)).node(1);
+    await produce(restored, records('events', 'c'));
+    expect(values(await consume(restored, 'events'))).toEqual(['a', 'c']);
+    expect(values(await consume(restored, 'events', 'group'))).toEqual(['c']);
+  });
+
+  test('deleted records and topics are left out, and new topics are empty', async () => {
+    const original = await startCluster(1);
+    const [node, admin] = [original.node(1), adminOf(original.node(1))];
+    await admin.createTopic('gone');
+    const offsets = await produce(node, [...records('events', 'a', 'b'), ...records('gone', 'x')]);
+    beforeRead('events', () => admin.deleteRecords('events', 0, offsets[1]!));
+    beforeRead('gone', async () => {
+      await admin.deleteTopic('gone');
+      await admin.createTopic('gone', { partitions: 2 });
+      await produce(node, records('gone', 'y'));
+    });
+    const { directory, manifest } = await backUp(original);
+    expect(readdirSync(directory).sort()).toEqual([...manifest.logs.map(fileOf), 'manifest.json'].sort());
+    const restored = (await restore(directory)).node(1);
+    expect(values(await consume(restored, 'events'))).toEqual(['b']);
+    expect(await consume(restored, 'gone')).toEqual([]);
+  });
+
+  test('compaction loses no key, also when it replaces batches between two reads', async () => {
+    const original = await startCluster(1, { topics: [{ name: 'events', cleanup: 'compact' }] });
+    const node = original.node(1);
+    const keyed = (value: string) => Array.from({ length: 6 }, (_, key) => ({ topic: 'events', key: `${key}`, value }));
+    const [first] = await produce(node, keyed('x'.repeat(900_000)));
+    beforeRead('events', () => produce(node, keyed('new')).then(() => original.replicas()[0]!.log.compact()), first);
+    const restored = await restore((await backUp(original)).directory);
+    const latest = new Map(
+      (await consume(restored.node(1), 'events')).map(({ key, value }) => [key, value!.slice(0, 3)]),
+    );
+    expect([...latest.values()]).toEqual(Array(6).fill('new'));
+  });
+
+  test('the copy continues on the next leader', async () => {
+    const original = await startCluster(3);
+    await produce(original.node(1), records('events', 'a', 'b'));
+    beforeRead('events', async () => original.stopNode(await original.leader()));
+    const restored = await restore((await backUp(original)).directory);
+    expect(values(await consume(restored.node(1), 'events'))).toEqual(['a', 'b']);
+  });
+});
+
+test('an incomplete or corrupted backup is refused, and its restore leaves nothing behind', async () => {
+  const original = await startCluster(1);
+  await produce(original.node(1), records('events', 'a', 'b'));
+  const { directory: intact, manifest } = await backUp(original);
+  const events = fileOf(manifest.logs.find(({ topic }) => topic === 'events')!);
+  const flip = (path: string, at: number) => {
+    const bytes = readFileSync(path);
+    bytes[(at + bytes.length) % bytes.length]! ^= 1;
+    writeFileSync(path, bytes);
+  };
+  const edit = (path: string) => writeFileSync(path, readFileSync(path, 'utf8').replace('"start": 0', '"start": 1'));
+  const faults: [string, (path: string) => void, RegExp][] = [
+    ['manifest.json', rmSync, /incomplete backup/],
+    ['manifest.json', (path) => truncateSync(path, 100), /manifest.json is corrupted/],
+    ['manifest.json', edit, /manifest.json is corrupted/],
+    [events, rmSync, /events-0.*ENOENT/],
+    [events, (path) => truncateSync(path, 100), /events-0.*has 100 bytes/],
+    [events, (path) => flip(path, -2), /events-0.*CRC32C/],
+    [events, (path) => flip(path, 8), /events-0.*invalid length/],
+    // The leader epoch is outside the batch's CRC.
+    [events, (path) => flip(path, 15), /events-0.*is corrupted/],
+  ];
+  for (const [file, damage, message] of faults) {
+    const [directory, dataDirectory] = [temporaryDirectory(), temporaryDirectory()];
+    cpSync(intact, directory, { recursive: true });
+    damage(join(directory, file));
+    const refusal = { code: 'INVALID_BACKUP', message: expect.stringMatching(message) };
+    await expect(verifyBackup(directory)).rejects.toMatchObject(refusal);
+    await expect(restoreBackup({ directory, dataDirectory, clusterId: 'restored' })).rejects.toMatchObject(refusal);
+    expect(readdirSync(dataDirectory)).toEqual([]);
+  }
+  await expect(verifyBackup(temporaryDirectory())).rejects.toThrow(/is not a backup/);
+  await expect(backUp(original, { directory: intact })).rejects.toThrow(/is not empty/);
+
+  const [directory, aborter] = [temporaryDirectory(), new AbortController()];
+  mkdirSync(join(directory, 'lost+found'));
+  await expect(
+    backUp(original, { directory, signal: aborter.signal, onProgress: () => aborter.abort() }),
+  ).rejects.toThrow(/aborted/);
+  await expect(verifyBackup(directory)).rejects.toThrow(/incomplete backup/);
+});
+
+test('a node does not start on an interrupted restore', async () => {
+  const original = await startCluster(1);
+  const { directory } = await backUp(original);
+  const [dataDirectory, interrupted] = [temporaryDirectory(), temporaryDirectory()];
+  const onProgress = ({ topic }: { topic: string }) =>
+    topic === 'events' && cpSync(dataDirectory, interrupted, { recursive: true });
+  await restoreBackup({ directory, dataDirectory, clusterId: 'restored', onProgress });
+  const options = {
+    nodeId: 1,
+    clusterId: 'restored',
+    dataDirectory: interrupted,
+    listen: { host: '127.0.0.1', port: 0 },
+  };
+  await expect(Node.start(options)).rejects.toThrow(/left unfinished/);
+});
+
+test('a backup needs admin on the cluster and consume on every topic', async () => {
+  const authority = new Authority();
+  const allowed: Record<string, string[]> = {
+    'CN:admin': ['admin'],
+    'CN:reader': ['consume'],
+    'CN:both': ['admin', 'consume'],
+  };
+  const original = await startCluster(1, {
+    tls: authority.node(1),
+    authorize: ({ names, operation }) => allowed[names[0]!]!.includes(operation),
+  });
+  for (const name of ['admin', 'reader']) {
+    await expect(backUp(original, { tls: authority.client(name) })).rejects.toMatchObject({ code: 'NOT_AUTHORIZED' });
+  }
+  expect((await backUp(original, { tls: authority.client('both') })).manifest.logs).toHaveLength(3);
+});
+
+test('a node that does not know the requests of a backup is named at once', async () => {
+  const old = await FakeCluster.open();
+  onTestFinished(() => old.close());
+  old.intercept = ({ type, connection }) => {
+    if (type !== FrameType.Metadata)
+      connection.close(new VarveError('PROTOCOL_ERROR', `a client sent a frame of type ${type}`));
+    return type !== FrameType.Metadata;
+  };
+  await expect(createBackup({ brokers: old.brokers, directory: temporaryDirectory() })).rejects.toThrow(
+    /node 1 is too old/,
+  );
+});

@@ -1,0 +1,104 @@
+// Clients where the addon is not: in a program bundled with esbuild, on other systems, and in a package that was never built.
+import { execFile } from 'node:child_process';
+import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { build } from 'esbuild';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { Node } from '../src/main.js';
+import { sharedDirectory, temporaryDirectory } from './temporary-directory.js';
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+const dataDirectory = sharedDirectory();
+let node: Node;
+
+beforeAll(async () => {
+  const listen = { host: '127.0.0.1', port: 0 };
+  const store = { journalFileBytes: 1 << 20, reserveBytes: 0 };
+  node = await Node.start({ nodeId: 1, clusterId: 'c', dataDirectory, listen, store, formatIfMissing: true });
+});
+afterAll(() => node.close());
+
+let topics = 0;
+
+/** Creates a topic, then writes and reads a record with each codec. */
+const roundTrips = (codecs: string[]) => `
+  import { Admin, Consumer, Producer } from 'varve';
+  (async () => {
+    const client = { brokers: ['127.0.0.1:${node.port}'] }, topic = 't${topics++}';
+    await new Admin(client).createTopic(topic);
+    const consumer = new Consumer({ ...client, topic })[Symbol.asyncIterator]();
+    for (const compression of ${JSON.stringify(codecs)}) {
+      try {
+        await new Producer({ ...client, compression }).send({ topic, value: compression.repeat(500) });
+        console.log(compression, String((await consumer.next()).value.value) === compression.repeat(500));
+      } catch (error) {
+        console.log(error.code, error.message);
+      }
+    }
+    process.exit();
+  })();`;
+
+const OPENS_STORE = `
+  import { openStore } from 'varve';
+  openStore('data', { create: true }).then((store) => store.close()).then(
+    () => console.log('opened'),
+    (error) => console.log(error.code, error.message),
+  );`;
+
+async function runBundled(
+  contents: string,
+  { format = 'esm', platform = process.platform, folder = temporaryDirectory() },
+) {
+  const outfile = join(folder, format === 'esm' ? 'program.mjs' : 'program.cjs');
+  await build({
+    ...{ stdin: { contents, resolveDir: root }, alias: { varve: './src/main.ts' }, absWorkingDir: root },
+    ...{ bundle: true, platform: 'node', format: format as 'esm', outfile, logLevel: 'error' },
+    define: { 'process.platform': JSON.stringify(platform) },
+  });
+  const { stdout } = await promisify(execFile)(process.execPath, [outfile], { cwd: folder });
+  return stdout.trim().split('\n');
+}
+
+function projectWith(install: (path: string) => void): string {
+  const folder = temporaryDirectory();
+  mkdirSync(join(folder, 'node_modules'));
+  install(join(folder, 'node_modules/varve'));
+  return folder;
+}
+
+test.each(['esm', 'cjs'])(
+  'clients work in a lone %s bundle, and a codec without its package says so',
+  async (format) => {
+    expect(await runBundled(roundTrips(['none', 'gzip', 'lz4']), { format })).toEqual([
+      'none true',
+      'gzip true',
+      expect.stringMatching(/^UNSUPPORTED_PLATFORM lz4 compression needs the native package lz4-napi/),
+    ]);
+  },
+);
+
+test.each(['darwin', 'win32'] as const)(
+  'on %s clients have every codec, and a store says why it cannot open',
+  async (platform) => {
+    const folder = projectWith((path) => symlinkSync(root, path));
+    const codecs = ['snappy', 'lz4', 'zstd'];
+    expect(await runBundled(roundTrips(codecs), { platform, folder })).toEqual(codecs.map((codec) => `${codec} true`));
+    const [refusal] = await runBundled(OPENS_STORE, { platform, folder });
+    expect(refusal).toMatch(new RegExp(`^UNSUPPORTED_PLATFORM a store or node needs .* not ${platform}-`));
+    expect(existsSync(join(folder, 'data'))).toBe(false);
+  },
+);
+
+test('a bundled store uses the package next to it, or says what is missing', async () => {
+  const unbuilt = projectWith((path) => {
+    mkdirSync(path);
+    writeFileSync(join(path, 'package.json'), '{"name":"varve"}');
+  });
+  expect(await runBundled(OPENS_STORE, { folder: projectWith((path) => symlinkSync(root, path)) })).toEqual(['opened']);
+  expect(await runBundled(OPENS_STORE, {})).toEqual([expect.stringContaining('cannot be bundled')]);
+  expect(await runBundled(OPENS_STORE, { folder: unbuilt })).toEqual([
+    expect.stringMatching(/is not built .* "node .*node_modules\/varve\/scripts\/install.mjs --force"/),
+  ]);
+});

@@ -1,0 +1,165 @@
+/** What an operator does to the replicas of a running cluster: three nodes in this process, over TCP, on disk. */
+import { rename } from 'node:fs/promises';
+import { expect, onTestFinished, test } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import type { MoveProgress } from '../../../src/client/admin/replica-moves.js';
+import type { NodeOptions } from '../../../src/cluster/node-options.js';
+import { batchOf, freePorts, startCluster, type TestCluster, until } from '../../cluster/harness.js';
+
+async function start(overrides: Partial<NodeOptions> = {}): Promise<{ cluster: TestCluster; admin: Admin }> {
+  const cluster = await startCluster(3, overrides);
+  return { cluster, admin: adminOf(cluster) };
+}
+
+function adminOf(cluster: TestCluster): Admin {
+  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  const admin = new Admin({ brokers, clusterId: 'test' });
+  onTestFinished(() => admin.close());
+  return admin;
+}
+
+test('a node whose disk was lost is taken in again for all its partitions, and its old disk is a stranger', async () => {
+  const { cluster, admin } = await start({ topics: [{ name: 'events', partitions: 2 }, { name: 'metrics' }] });
+  const [leader] = await Promise.all([cluster.leader(), cluster.leader('events', 1), cluster.leader('metrics')]);
+  await (await cluster.client(leader)).produce(batchOf('a', 'b'));
+  await cluster.settled();
+
+  const lost = leader === 3 ? 2 : 3;
+  await cluster.stopNode(lost);
+  await rename(cluster.directoryOf(lost), `${cluster.directoryOf(lost)}.old`);
+  const { directoryId } = (await cluster.startNode(lost)).status();
+  await until('the leaders are connected to it', async () => {
+    const { replicas } = await admin.describePartition('events', 0);
+    return replicas.some(({ node, state }) => node === lost && state === 'replaced');
+  });
+  expect((await admin.describePartition('events', 0)).advice).toEqual([
+    expect.stringContaining(`"varve node replace ${lost}"`),
+  ]);
+
+  for (const topic of ['__controller', '__positions']) await cluster.leader(topic);
+  const replaced = await admin.replaceNode(lost);
+  expect(replaced.map(({ topic, partition, error }) => [`${topic}-${partition}`, error]).sort()).toEqual([
+    ['__controller-0', undefined],
+    ['__positions-0', undefined],
+    ['events-0', undefined],
+    ['events-1', undefined],
+    ['metrics-0', undefined],
+  ]);
+  await cluster.settled();
+  const after = await admin.describePartition('events', 0);
+  expect(after).toMatchObject({ advice: [], replicas: [{ role: 'voter' }, { role: 'voter' }, { role: 'voter' }] });
+  expect(after.replicas[lost - 1]).toMatchObject({ node: lost, directory: directoryId, state: 'following', behind: 0 });
+
+  await cluster.stopNode(lost);
+  await rename(cluster.directoryOf(lost), `${cluster.directoryOf(lost)}.new`);
+  await rename(`${cluster.directoryOf(lost)}.old`, cluster.directoryOf(lost));
+  await cluster.startNode(lost);
+  await until('it is known for what it is', async () => {
+    return (await admin.describePartition('events', 0)).replicas[lost - 1]!.state === 'replaced';
+  });
+});
+
+test('when most data directories of a partition are gone, every command says that only those bring it back', async () => {
+  const { cluster, admin } = await start();
+  await cluster.leader();
+  for (const id of [1, 2]) {
+    await cluster.stopNode(id);
+    await rename(cluster.directoryOf(id), `${cluster.directoryOf(id)}.old`);
+  }
+  for (const id of [1, 2]) await cluster.startNode(id);
+  const reason = expect.stringMatching(/nodes 1 and 2 restarted with .* only the old directories can restore/);
+  for (const topic of ['events', '__controller', '__positions']) {
+    await until('nobody leads', async () => (await admin.describePartition(topic, 0)).leader === 0);
+  }
+  expect((await admin.describePartition('events', 0)).advice).toEqual([reason]);
+  await expect(admin.recoverUnclean('events', 0, { allow: 'longest-log' })).rejects.toMatchObject({ message: reason });
+  const replaced = await admin.replaceNode(1);
+  expect(replaced.map(({ error }) => error)).toEqual(replaced.map(() => expect.objectContaining({ message: reason })));
+  expect(replaced).toHaveLength(3);
+});
+
+/** The others are not restarted. */
+async function addNode(cluster: TestCluster, id: number): Promise<void> {
+  const [port] = await freePorts(1);
+  cluster.peers.push({ id, host: '127.0.0.1', port: port! });
+  const admin = adminOf(cluster);
+  await cluster.startNode(id);
+  await admin.addNode(id, { host: '127.0.0.1', port: port! });
+}
+
+test('a node that was not there at the founding takes the place of the leader', async () => {
+  const { cluster } = await start();
+  const client = await cluster.client(await cluster.leader());
+  await client.produce(batchOf('a'));
+  await addNode(cluster, 4);
+
+  const admin = adminOf(cluster);
+  const removed = await cluster.leader();
+  const wanted = [1, 2, 3, 4].filter((id) => id !== removed);
+  await expect(admin.moveReplicas('events', 0, [...wanted, 5])).rejects.toMatchObject({ code: 'CHANGE_FAILED' });
+  await admin.moveReplicas('events', 0, wanted);
+  expect((await admin.describePartition('events', 0)).replicas.map(({ node }) => node)).toEqual(wanted);
+  await cluster.stopNode(removed);
+  const reader = await cluster.client(await cluster.leader());
+  expect(await reader.readAll()).toEqual(['a']);
+  await reader.produce(batchOf('b'));
+  await cluster.settled();
+});
+
+test('a partition that only some nodes were started with is had by all', async () => {
+  const { cluster, admin } = await start();
+  await cluster.leader();
+  for (const id of [1, 2]) {
+    await cluster.stopNode(id);
+    await cluster.startNode(id, { topics: [{ name: 'events', partitions: 2 }] });
+  }
+  await until('node 3 has heard of it', async () => {
+    const found = await admin.describePartition('events', 1);
+    return found.replicas[2]?.state === 'following' || found.leader === 3;
+  });
+  await expect(admin.describePartition('events', 2)).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
+});
+
+test('a move goes on when the leader that began it is gone', async () => {
+  const { cluster } = await start();
+  const client = await cluster.client(await cluster.leader());
+  await client.produce(batchOf('a'));
+  await addNode(cluster, 4);
+
+  const admin = adminOf(cluster);
+  const leader = await cluster.leader();
+  const [removed, staying] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
+  const wanted = [leader, staying, 4].sort((a, b) => a - b);
+  let stopped: Promise<void> | undefined;
+  const seen: MoveProgress[] = [];
+  const onProgress = (progress: MoveProgress): void => {
+    seen.push(progress);
+    stopped ??= cluster.stopNode(leader);
+  };
+  await admin.moveReplicas('events', 0, wanted, { onProgress });
+  await stopped;
+  expect(seen[0]).toMatchObject({ learners: [{ node: 4 }] });
+  const { replicas } = await admin.describePartition('events', 0);
+  expect(replicas.map(({ node, role }) => [node, role])).toEqual(wanted.map((node) => [node, 'voter']));
+  // Of the three it needs two, and this one is none of them any more.
+  await cluster.stopNode(removed);
+  expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['a']);
+});
+
+test('the leadership is handed to the node that is named; a planned stop hands over by itself', async () => {
+  const { cluster, admin } = await start();
+  const leader = await cluster.leader();
+  const [heir, other] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
+  expect(await admin.transferLeadership('events', 0, heir)).toBe(heir);
+  // Asked again, it is so already.
+  expect(await admin.transferLeadership('events', 0, heir)).toBe(heir);
+  await expect(admin.transferLeadership('events', 0, 9)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+
+  const node = cluster.node(heir);
+  await until('it leads no more, while it runs', async () => {
+    await node.handOver();
+    return !node.replica('events', 0).isLeader;
+  });
+  await cluster.stopNode(heir);
+  expect([leader, other]).toContain(await cluster.leader());
+});

@@ -1,0 +1,95 @@
+/** Topics that an administrator makes and changes on a running cluster, while others write and read. */
+import { expect, onTestFinished, test } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { Consumer } from '../../../src/client/consumer/consumer.js';
+import { Producer } from '../../../src/client/producer/producer.js';
+import { startCluster, type TestCluster, until } from '../../cluster/harness.js';
+
+function clientsOf(cluster: TestCluster): { brokers: string[]; admin: Admin; producer: Producer } {
+  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  const [admin, producer] = [new Admin({ brokers }), new Producer({ brokers })];
+  onTestFinished(async () => {
+    await Promise.all([admin.close(), producer.close()]);
+  });
+  return { brokers, admin, producer };
+}
+
+test('a producer that was there before the topic writes to it, and a consumer reads it', async () => {
+  const cluster = await startCluster(3, { topics: [] });
+  const { brokers, admin, producer } = clientsOf(cluster);
+  await expect(producer.send({ topic: 'orders', value: 'too early' })).rejects.toMatchObject({
+    code: 'UNKNOWN_TOPIC',
+    message: expect.stringContaining('varve topic create orders'),
+  });
+  await admin.createTopic('orders', { partitions: 2, flush: 'async' });
+  const sent = producer.send({ topic: 'orders', partition: 1, value: 'a' });
+  await expect(sent).resolves.toMatchObject({ partition: 1 });
+  const consumer = new Consumer({ brokers, topic: 'orders', partition: 1 });
+  onTestFinished(() => consumer.close());
+  for await (const record of consumer) {
+    expect(record.value?.toString()).toBe('a');
+    break;
+  }
+  expect(await admin.listTopics()).toMatchObject([{ name: 'orders', partitions: 2, settings: { flush: 'async' } }]);
+});
+
+test('what is asked the wrong way, or too late, is refused with a code', async () => {
+  const cluster = await startCluster(1);
+  const { admin } = clientsOf(cluster);
+  expect(() => admin.createTopic('../../x')).toThrow(/\.\.\/x/);
+  await expect(admin.createTopic('events')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
+  await expect(admin.createTopic('x', { replicas: 2 })).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
+  await expect(admin.createTopic('x', { segmentBytes: 1 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+  await expect(admin.createTopic('x', { partition: 3 } as object)).rejects.toMatchObject({
+    code: 'INVALID_ARGUMENT',
+    message: 'unknown topic setting "partition"; did you mean "partitions"?',
+  });
+  await expect(admin.deleteTopic('x')).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  await expect(admin.alterTopic('x', {})).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  await expect(admin.describeTopics(['x'])).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  await admin.createTopic('x', { segmentMs: 1000 });
+  await expect(admin.alterTopic('x', { segmentJitterMs: 2000 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+  await expect(admin.addPartitions('x', 0)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+});
+
+test('settings change on every node while records are written, and none is lost', async () => {
+  const cluster = await startCluster(3, { topics: [] });
+  const { admin, producer } = clientsOf(cluster);
+  await admin.createTopic('orders');
+  const sent: Promise<unknown>[] = [];
+  let isOver = false;
+  const write = async (): Promise<void> => {
+    while (!isOver) await sent[sent.push(producer.send({ topic: 'orders', value: `${sent.length}` })) - 1];
+  };
+  const writing = write();
+  await until('some are written', () => sent.length > 20);
+  await admin.alterTopic('orders', { flush: 'async', retentionMs: 3_600_000 });
+  await until('all nodes have the new settings', () =>
+    cluster.nodes.every((node) => node.status().partitions.some(({ flush }) => flush === 'async')),
+  );
+  const before = sent.length;
+  await until('more are written', () => sent.length > before + 20);
+  isOver = true;
+  await writing;
+  const client = await cluster.client(await cluster.leader('orders'));
+  expect(await client.readAll('orders')).toEqual(sent.map((_, i) => `${i}`));
+});
+
+test('a configured topic gets more partitions, and stays deleted when its nodes are started with its name', async () => {
+  const cluster = await startCluster(3);
+  const { admin, producer } = clientsOf(cluster);
+  await until('it is registered', async () => (await admin.listTopics()).length > 0);
+  await admin.addPartitions('events', 3);
+  await until('it can be written', async () => {
+    const known = await admin.describeTopics(['events']);
+    return known[0]!.partitions.every(({ leader }) => leader !== 0);
+  });
+  await producer.send({ topic: 'events', partition: 2, value: 'x' });
+  await admin.deleteTopic('events');
+  for (const node of [1, 2, 3]) {
+    await cluster.stopNode(node);
+    await cluster.startNode(node);
+  }
+  expect(await admin.listTopics()).toEqual([]);
+  await until('no node has it', () => cluster.nodes.every((node) => node.status().partitions.length === 0));
+});

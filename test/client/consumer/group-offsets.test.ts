@@ -1,0 +1,191 @@
+/** What a group has stored after seeks, early restarts and control batches, and what storing it costs. */
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { PositionState } from '../../../src/controller/position-state.js';
+import { Admin, Consumer, type ConsumerOptions, Producer, type SeekTarget } from '../../../src/main.js';
+import { TestCluster, until } from '../../cluster/harness.js';
+
+let cluster: TestCluster;
+let brokers: string[];
+let admin: Admin;
+let producer: Producer;
+let topics = 0;
+
+beforeAll(async () => {
+  cluster = await TestCluster.start(1);
+  brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  admin = new Admin({ brokers });
+  producer = new Producer({ brokers });
+});
+
+afterAll(async () => {
+  await producer.close();
+  await admin.close();
+  await cluster.close();
+});
+
+/** A new topic with sparse offsets, and a group of the same name. */
+async function created(partitions = 1) {
+  const topic = `topic-${++topics}`;
+  await admin.createTopic(topic, { partitions });
+  const send = async (values: string[], partition = 0) => {
+    const sent = await Promise.all(values.map((value) => producer.send({ topic, partition, value })));
+    return sent.map(({ offset }) => offset);
+  };
+  const consumer = (options: Partial<ConsumerOptions> = {}) => {
+    const made = new Consumer({ brokers, topic, name: topic, maxWaitMs: 10, ...options });
+    onTestFinished(() => made.close());
+    return made;
+  };
+  const committed = async () => (await admin.committedPositions(topic)).map(({ offset }) => offset);
+  const end = async () => (await admin.listOffsets(topic, 0, 'latest')).offset;
+  /** A deletion of the first offset appends one. */
+  const appendControlBatch = async () =>
+    admin.deleteRecords(topic, 0, (await admin.listOffsets(topic, 0, 'earliest')).offset + 1);
+  return { topic, send, consumer, committed, end, appendControlBatch };
+}
+
+async function drain(consumer: Consumer): Promise<string[]> {
+  const values: string[] = [];
+  for (let records = await consumer.poll(); records.length > 0; records = await consumer.poll()) {
+    values.push(...records.map(({ value }) => String(value)));
+  }
+  return values;
+}
+
+test.each(['after reading', 'before the first poll'])('a commit stores each kind of seek %s', async (when) => {
+  const { send, consumer } = await created();
+  const [, , third] = await send(['a', 'b', 'c']);
+  const targets: [SeekTarget, string][] = [
+    [third!, 'c'],
+    ['latest', ''],
+    ['earliest', 'abc'],
+    [{ time: Date.now() + 3_600_000 }, ''],
+    [{ time: 0 }, 'abc'],
+    [{ offset: third!, epoch: -1 }, 'c'],
+    [{ epoch: 0 }, 'abc'],
+  ];
+  for (const [target, rest] of targets) {
+    const seeker = consumer();
+    if (when === 'after reading') await drain(seeker);
+    seeker.seek(target);
+    await seeker.commit();
+    expect((await drain(consumer())).join(''), JSON.stringify(target)).toBe(rest);
+  }
+});
+
+test('a commit that has to look up its seek neither undoes a later commit nor moves the consumer twice', async () => {
+  const { topic, send, consumer, committed } = await created();
+  const [first] = await send(['a', 'b']);
+  const seeker = consumer({ partition: 0 });
+  seeker.seek('latest');
+  await Promise.all([seeker.commit(), seeker.commit([{ topic, partition: 0, offset: first!, epoch: -1 }])]);
+  expect(await committed()).toEqual([first]);
+  const [last] = await send(['c']);
+  expect(await drain(seeker)).toEqual(['c']);
+  await seeker.commit();
+  expect(await committed()).toEqual([last! + 1]);
+});
+
+test.each(['latest', 'the present time'])('a group that began at %s misses nothing across a restart', async (kind) => {
+  const { topic, send, consumer } = await created(2);
+  await producer.send({ topic, partition: 0, value: 'old', timestamp: 1000 });
+  const from = (): SeekTarget => (kind === 'latest' ? 'latest' : { time: Date.now() + 1 });
+  const first = consumer({ from: from() });
+  expect(await drain(first)).toEqual([]);
+  await first.close();
+  await send(['a'], 0);
+  await send(['b'], 1);
+  expect((await drain(consumer({ from: from() }))).sort()).toEqual(['a', 'b']);
+});
+
+test('a group that began at latest reads a partition that was added while it was stopped from the start', async () => {
+  const { topic, send, consumer } = await created();
+  await send(['old']);
+  await drain(consumer({ from: 'latest' }));
+  await admin.addPartitions(topic, 2);
+  await send(['new'], 1);
+  expect(await drain(consumer({ from: 'latest' }))).toEqual(['new']);
+});
+
+test('an offset given as `from` is not stored: its owner keeps the position', async () => {
+  const { send, consumer, committed } = await created();
+  const [, second] = await send(['a', 'b']);
+  expect(await drain(consumer({ from: second! }))).toEqual(['b']);
+  expect(await committed()).toEqual([]);
+});
+
+test.each(['run', 'iteration'])('with %s, the committed offset follows control batches to the end', async (how) => {
+  const { send, consumer, committed, end, appendControlBatch } = await created();
+  await send(['a', 'b']);
+  await appendControlBatch();
+  const reader = consumer();
+  const iterate = async () => {
+    for await (const _ of reader) await reader.commit();
+  };
+  const running = how === 'run' ? reader.run({ eachBatch() {} }) : iterate();
+  for (let round = 0; round < 2; round++) {
+    await until('the lag is 0', async () => (await committed())[0] === (await end()));
+    if (round === 0) await appendControlBatch();
+  }
+  expect(await committed()).toEqual([reader.position]);
+  await reader.close();
+  await running;
+});
+
+test('control batches never carry the committed offset past a record that was not committed', async () => {
+  const { topic, send, consumer, committed, appendControlBatch } = await created(2);
+  const [, second] = await send(['a', 'b']);
+  const reader = consumer();
+  await drain(reader);
+  await reader.commit([{ topic, partition: 0, offset: second!, epoch: -1 }]);
+  await appendControlBatch();
+  await drain(reader);
+  // Commits are ordered: this one resolves after any that happened unasked.
+  await reader.commit([{ topic, partition: 1, offset: 0, epoch: -1 }]);
+  expect((await committed())[0]).toBe(second);
+});
+
+test('a commit sends the partitions that moved, and a group starts with a few requests', async () => {
+  const partitions = 60;
+  const { send, consumer, committed } = await created(partitions);
+  const sent = await Promise.all(Array.from({ length: partitions }, (_, partition) => send(['a'], partition)));
+  const apply = vi.spyOn(PositionState.prototype, 'apply');
+  onTestFinished(() => apply.mockRestore());
+  const stop = new AbortController();
+  let batches = 0;
+  await consumer().run({ signal: stop.signal, eachBatch: () => void (++batches === partitions && stop.abort()) });
+  expect(await committed()).toEqual(sent.map(([offset]) => offset! + 1));
+  const requests = apply.mock.calls.flatMap(([command]) => ('changes' in command ? [command.changes] : []));
+  expect(requests.filter((changes) => changes[0]![4] === -1)).toHaveLength(1);
+  expect(requests.flat().length).toBeLessThan(15 * partitions);
+});
+
+test('a stopped group that had read every record resumes after the control batches beyond it are deleted', async () => {
+  const { topic, send, consumer, end, appendControlBatch } = await created();
+  const [, last] = await send(['a', 'b']);
+  const first = consumer();
+  await drain(first);
+  await first.commit();
+  await first.close();
+  await appendControlBatch();
+  // Each round deletes the batch that announced the previous one.
+  for (let round = 0; round < 3; round++) await admin.deleteRecords(topic, 0, await end());
+  await cluster.stopNode(1);
+  await cluster.startNode(1);
+  await send(['c']);
+  expect(await drain(consumer())).toEqual(['c']);
+  await expect(consumer({ name: 'behind', from: last! }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+});
+
+test('a record that was deleted between control batches is never passed over', async () => {
+  const { topic, send, consumer, end, appendControlBatch } = await created();
+  const [read] = await send(['a']);
+  await appendControlBatch();
+  const [unread] = await send(['b']);
+  await appendControlBatch();
+  await admin.deleteRecords(topic, 0, await end());
+  for (const from of [read! + 1, unread!]) {
+    await expect(consumer({ from }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+  }
+  expect(await drain(consumer({ from: unread! + 1 }))).toEqual([]);
+});

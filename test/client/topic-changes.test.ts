@@ -1,0 +1,269 @@
+// Clients of topics that are deleted, created again or given more partitions.
+import { randomUUID } from 'node:crypto';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Accumulator } from '../../src/client/producer/accumulator.js';
+import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
+import { VarveError } from '../../src/errors.js';
+import { Admin, Consumer, Producer } from '../../src/main.js';
+import { FrameType } from '../../src/rpc/protocol.js';
+import { batchOf, startCluster, type TestCluster, until } from '../cluster/harness.js';
+import { FakeCluster, FakePartition } from './fake-cluster.js';
+import { refused, ScriptedTransport } from './scripted-transport.js';
+
+/**
+ * A topic was deleted. Its consumer was told, sought the start, and had nothing to read until somebody made the topic anew. There it
+ * went on, but what it committed was still for the deleted topic, of which nothing is kept: each commit succeeded, and the next
+ * consumer of that name was given everything again.
+ */
+test('a consumer that sought the start while there was no topic commits in the next one', async () => {
+  const cluster = await startCluster(1, { topics: [] });
+  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  const [admin, producer] = [new Admin({ brokers }), new Producer({ brokers })];
+  const consumer = new Consumer({ brokers, topic: 'orders', partition: 0, name: 'billing', maxWaitMs: 50 });
+  onTestFinished(async () => {
+    await Promise.all([admin.close(), producer.close(), consumer.close()]);
+  });
+  const read = async (): Promise<string> => {
+    for (;;) {
+      const [record] = await consumer.poll();
+      if (record !== undefined) return String(record.value);
+    }
+  };
+  await admin.createTopic('orders');
+  await producer.send({ topic: 'orders', value: 'old' });
+  expect(await read()).toBe('old');
+  await consumer.commit();
+
+  await admin.deleteTopic('orders');
+  await expect(read()).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  consumer.seek('earliest');
+  await admin.createTopic('orders');
+  await expect
+    .poll(() => producer.send({ topic: 'orders', value: 'new' }).then(() => 'ok', String), { timeout: 60_000 })
+    .toBe('ok');
+  expect(await read()).toBe('new');
+  await consumer.commit();
+  expect(await admin.committedPositions('billing')).toMatchObject([{ topic: 'orders', partition: 0 }]);
+});
+
+/**
+ * A topic was deleted, and another one got its name. Requests named it by its name alone: what was still on its way to the old
+ * one ended up in the new one, a consumer went on in the new one at its old position, and a late deletion deleted what was new.
+ */
+describe('late request of a deleted topic', () => {
+  async function create(cluster: TestCluster): Promise<string> {
+    const topicId = randomUUID().replaceAll('-', '');
+    await cluster.command({ type: 'create-topic', name: 'orders', topicId, partitions: 1, replicas: 0, settings: {} });
+    return topicId;
+  }
+
+  test('what was meant for a deleted topic does not reach the next one of its name', async () => {
+    const cluster = await startCluster(1, { topics: [] });
+    const before = await create(cluster);
+    const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+    const producer = new Producer({ brokers });
+    const consumer = new Consumer({ brokers, topic: 'orders', partition: 0, from: 'earliest', maxWaitMs: 10 });
+    onTestFinished(async () => {
+      await Promise.all([producer.close(), consumer.close()]);
+    });
+    const read = async (): Promise<string> => {
+      for (;;) {
+        const [record] = await consumer.poll();
+        if (record !== undefined) return String(record.value);
+      }
+    };
+    await producer.send({ topic: 'orders', value: 'old' });
+    expect(await read()).toBe('old');
+
+    await cluster.command({ type: 'delete-topic', topicId: before });
+    const topicId = await create(cluster);
+    // Whoever only knows the name means the topic that has it now.
+    await producer.send({ topic: 'orders', value: 'new' });
+    const { connection } = await cluster.client(1);
+    const late = batchOf('late');
+    const produce = async (id: string): Promise<unknown> => {
+      const parts = [['orders', 0, late.length, id]];
+      const { header } = await connection.request(FrameType.Produce, [-1, 30_000, parts], [late]);
+      return (header as [[string][]])[0][0]![0];
+    };
+    expect(await produce(before)).toBe('NOT_LEADER');
+    await expect(connection.request(FrameType.Fetch, ['orders', 0, 0, 1000, 0, 0, before])).rejects.toMatchObject({
+      code: 'NOT_LEADER',
+    });
+    for (const [type, value] of [
+      [FrameType.DeleteRecords, 1],
+      [FrameType.ListOffsets, -1],
+      [FrameType.EndOfEpoch, 1],
+    ] as const) {
+      await expect(connection.request(type, ['orders', 0, value, before])).rejects.toMatchObject({
+        code: 'NOT_LEADER',
+      });
+    }
+
+    await expect(read()).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+    consumer.seek('earliest');
+    expect(await read()).toBe('new');
+    expect(await produce(topicId)).toBe('');
+  });
+
+  test('records that a deleted topic may have are not sent to the next one of its name', async () => {
+    const transport = new ScriptedTransport();
+    let topicId = 'first';
+    const ids = { topicIdOf: () => topicId, initProducerId: async () => 7 };
+    const accumulator = new Accumulator(
+      { ...resolveBatchingOptions({}), requestTimeoutMs: 60_000 },
+      Object.assign(transport, ids),
+    );
+    const send = (value: string): Promise<string> =>
+      new Promise((resolve) => {
+        accumulator.append(accumulator.queue('t', 0), { value }, (error) =>
+          resolve(error === null ? 'stored' : (error as VarveError).code),
+        );
+      });
+    const outcome = send('perhaps there');
+    const first = await transport.nextRequest();
+    expect(first.parts[0]!.topicId).toBe('first');
+    first.resolve([refused('OUTCOME_UNKNOWN')]);
+    const recovery = await transport.nextRecovery();
+    topicId = 'second';
+    recovery.resolve();
+    expect(await outcome).toBe('OUTCOME_UNKNOWN');
+    void send('new');
+    const second = await transport.nextRequest();
+    expect(second.parts[0]!.topicId).toBe('second');
+    expect(await second.values).toEqual([[['new']]]);
+  });
+});
+
+/**
+ * A node was killed a moment after a topic had been made, or lost its disk, and was back before the others had elected somebody else.
+ * To clients it was still the leader, and it said that there is no such topic, which was taken for the last word: records were
+ * refused, and consumers ended.
+ */
+test('a leader that has not heard of a topic does not speak for the others', async () => {
+  const cluster = await FakeCluster.open(2);
+  onTestFinished(() => cluster.close());
+  const forgotten = new VarveError('UNKNOWN_TOPIC', 'there is no topic "t"');
+  cluster.intercept = ({ type, node, connection, correlationId }) => {
+    if (type === FrameType.Produce && node.id === 1) {
+      connection.reply(FrameType.ProduceReply, correlationId, [[[forgotten.code, forgotten.message, -1, -1]]]);
+      cluster.partition().moveTo(2);
+      return true;
+    }
+    if (type !== FrameType.Fetch || node.id !== 2) return false;
+    connection.replyError(correlationId, forgotten);
+    cluster.partition().moveTo(1);
+    return true;
+  };
+  const producer = new Producer({ brokers: cluster.brokers });
+  onTestFinished(() => producer.close());
+  expect(await producer.send({ topic: 't', value: 'a' })).toMatchObject({ offset: 0 });
+  const consumer = new Consumer({ brokers: cluster.brokers, topic: 't', partition: 0 });
+  onTestFinished(() => consumer.close());
+  expect(await consumer.poll()).toMatchObject([{ offset: 0 }]);
+
+  cluster.topics.delete('t');
+  await expect(producer.send({ topic: 't', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+});
+
+/**
+ * A program makes a topic for each of its jobs, and deletes it when the job is done. Its producer went on asking every node for
+ * the partitions of every topic that it had ever sent to, every five seconds.
+ */
+test('a producer does not look for partitions of topics that were deleted', async () => {
+  const cluster = await FakeCluster.open(1, { kept: 1, gone: 1 });
+  onTestFinished(() => cluster.close());
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const producer = new Producer({ brokers: cluster.brokers });
+  onTestFinished(() => producer.close());
+  for (const topic of ['kept', 'gone']) await producer.send({ topic, value: 'a' });
+  cluster.topics.delete('gone');
+  await expect(producer.send({ topic: 'gone', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+
+  const asked = (topic: string): number =>
+    cluster.seen.filter(({ type, header }) => type === FrameType.Metadata && (header[0] as string[]).includes(topic))
+      .length;
+  const look = async (): Promise<void> => {
+    const before = asked('kept');
+    vi.advanceTimersByTime(5000);
+    await until('it has looked', () => asked('kept') > before);
+    // The answers have come before this one.
+    await producer.send({ topic: 'kept', value: 'b' });
+  };
+  await look();
+  const before = asked('gone');
+  for (let i = 0; i < 3; i++) await look();
+  expect(asked('gone')).toBe(before);
+  cluster.topics.set('gone', cluster.topics.get('kept')!);
+  expect(await producer.send({ topic: 'gone', value: 'c' })).toMatchObject({ topic: 'gone' });
+});
+
+/**
+ * A topic got more partitions. The producer had heard of it when it asked for a new leader, but looks every five seconds whether
+ * there are more: until then a record for one of them failed with "TypeError: Cannot read properties of undefined".
+ */
+describe('record for a partition that was added', () => {
+  test('a record for a partition that was added is taken as soon as the producer has heard of it', async () => {
+    const cluster = await FakeCluster.open(2);
+    onTestFinished(() => cluster.close());
+    const producer = new Producer({ brokers: cluster.brokers });
+    onTestFinished(() => producer.close());
+    await producer.send({ topic: 't', value: 'a' });
+    cluster.topics.get('t')!.push(new FakePartition());
+    cluster.partition().moveTo(2);
+    await producer.send({ topic: 't', partition: 0, value: 'b' });
+    expect(await producer.send({ topic: 't', partition: 1, value: 'c' })).toMatchObject({ partition: 1, offset: 0 });
+  });
+
+  // A record for it was refused for up to five seconds, and whoever read took the word of the first node that had not heard of it.
+  test('clients that name a partition which was just added wait until the nodes have heard of it', async () => {
+    const cluster = await FakeCluster.open(1);
+    onTestFinished(() => cluster.close());
+    const options = { brokers: cluster.brokers };
+    const producer = new Producer(options);
+    onTestFinished(() => producer.close());
+    await producer.send({ topic: 't', value: 'a' });
+    const addAtSecondQuestion = (): void => {
+      const before = cluster.count(FrameType.Metadata);
+      cluster.intercept = ({ type }) => {
+        if (type !== FrameType.Metadata || cluster.count(type) < before + 2) return false;
+        cluster.intercept = undefined;
+        cluster.topics.get('t')!.push(new FakePartition());
+        return false;
+      };
+    };
+    addAtSecondQuestion();
+    const sent = ['b', 'c'].map((value) => producer.send({ topic: 't', partition: 1, value }));
+    expect(await Promise.all(sent)).toMatchObject([{ offset: 0 }, { offset: 1 }]);
+
+    addAtSecondQuestion();
+    const admin = new Admin(options);
+    onTestFinished(() => admin.close());
+    expect(await admin.listOffsets('t', 2, 'latest')).toMatchObject({ offset: 0 });
+  });
+
+  test('a record does not overtake an earlier one that waits for the same new partition', async () => {
+    const cluster = await FakeCluster.open(1);
+    onTestFinished(() => cluster.close());
+    const producer = new Producer({ brokers: cluster.brokers });
+    onTestFinished(() => producer.close());
+    await producer.send({ topic: 't', value: 'a' });
+    cluster.topics.get('t')!.push(new FakePartition());
+    const before = cluster.count(FrameType.Metadata);
+    const later = new Promise<{ readonly offset: number }>((resolve, reject) => {
+      cluster.intercept = ({ type }) => {
+        // The first answer has told of the partition; what is asked for again is the other one.
+        if (type !== FrameType.Metadata || cluster.count(type) < before + 2) return false;
+        cluster.intercept = undefined;
+        producer.send({ topic: 't', partition: 1, value: 'c' }).then(resolve, reject);
+        return false;
+      };
+    });
+    const sent = producer.send({ topic: 't', partition: 1, value: 'b' });
+    await expect(producer.send({ topic: 't', partition: 99, value: 'x' })).rejects.toMatchObject({
+      code: 'UNKNOWN_PARTITION',
+    });
+    expect([(await sent).offset, (await later).offset]).toEqual([0, 1]);
+  });
+});

@@ -1,0 +1,113 @@
+// Many groups on one event loop: those in which nothing happens get no ticks and send nothing of their own.
+import { expect, test } from 'vitest';
+import { GroupClock } from '../../../src/cluster/clock/group-clock.js';
+import type { PeerLink } from '../../../src/cluster/wire/peer-link.js';
+import type { Replica } from '../../../src/cluster/replica/replica.js';
+import { batchOf, startCluster, type TestCluster, until } from '../harness.js';
+
+const GROUPS = 50;
+
+const allRest = (cluster: TestCluster): Promise<void> =>
+  until('all groups rest', () => cluster.nodes.every((node) => node.status().awakePartitions === 0));
+
+const leaderOf = (cluster: TestCluster, partition: number): number =>
+  cluster.nodes.find((node) => node.replica('events', partition).mayRead)?.options.nodeId ?? 0;
+
+/** A follower of node 2, as far as the clock looks at it, and the clock of its node. */
+function followerOf2(): { clock: GroupClock; link: PeerLink; ticks: number[]; elapsed: () => number } {
+  const ticks: number[] = [];
+  let elapsed = 0;
+  const group = {
+    log: { topicId: 't', partition: 0 },
+    term: 1,
+    leader: 2,
+    isLeader: false,
+    isAwake: false,
+    tick: () => ticks.push(++elapsed),
+    leaderHeard: (ago: number) => {
+      elapsed = ago;
+    },
+  };
+  const replica = group as unknown as Replica;
+  const link = { id: 2, sendHeartbeat: () => {} } as unknown as PeerLink;
+  const links = new Map([[2, link]]);
+  const clock = new GroupClock({ electionTicks: 10, links, partitions: { replicas: [replica], find: () => replica } });
+  clock.connected(link);
+  return { clock, link, ticks, elapsed: () => elapsed };
+}
+
+test('a follower rests while its leader is heard on its behalf, and goes on from there when it is not', () => {
+  const { clock, link, ticks } = followerOf2();
+  clock.onHeartbeat(link, [1, 0, [['t', 0, 1]], [], []]);
+  for (let i = 0; i < 4; i++) clock.tick(0);
+  clock.onHeartbeat(link, [2, 1]);
+  for (let i = 0; i < 4; i++) clock.tick(0);
+  expect(ticks).toEqual([]);
+  // Half an election timeout.
+  for (let i = 0; i < 3; i++) clock.tick(0);
+  expect(ticks).toEqual([6, 7, 8]);
+});
+
+test('a follower whose leader gave the group up gets ticks at once', () => {
+  const { clock, link, ticks } = followerOf2();
+  clock.onHeartbeat(link, [1, 0, [['t', 0, 1]], [], []]);
+  clock.tick(0);
+  clock.onHeartbeat(link, [2, 0, [], [['t', 0]], []]);
+  clock.tick(0);
+  expect(ticks).toEqual([1]);
+});
+
+test('a leader whose heartbeat is refused for a group looks for what the peer knows', () => {
+  const lost: number[] = [];
+  const group = {
+    log: { topicId: 't', partition: 0 },
+    term: 1,
+    leader: 1,
+    isLeader: true,
+    isAwake: false,
+    quietFollowers: () => [{ id: 2, directory: 'd' }],
+    peerUnreachable: (id: number) => lost.push(id),
+  };
+  const replica = group as unknown as Replica;
+  const link = { id: 2, peer: { directory: 'd' }, sendHeartbeat: () => {} } as unknown as PeerLink;
+  const partitions = { replicas: [replica], find: () => replica };
+  const clock = new GroupClock({ electionTicks: 10, links: new Map([[2, link]]), partitions });
+  clock.connected(link);
+  clock.tick(0);
+  clock.tick(0);
+  clock.onHeartbeat(link, [1, 1, [], [], [['t', 0, 1]]]);
+  expect(lost).toEqual([2]);
+});
+
+test('idle groups rest on all nodes, and each wakes for its own records only', async () => {
+  const cluster = await startCluster(3, { topics: [{ name: 'events', partitions: GROUPS }] });
+  await allRest(cluster);
+  const terms = cluster.nodes.map((node) => node.status().partitions.map(({ term }) => term));
+
+  const client = await cluster.client(leaderOf(cluster, 7));
+  await client.produce(batchOf('a'), { partition: 7 });
+  await allRest(cluster);
+  expect(cluster.replicas('events', 7).map(({ highWatermark }) => highWatermark)).toEqual(
+    cluster.replicas('events', 7).map(({ log }) => log.end),
+  );
+
+  // Longer than any election timeout.
+  await new Promise((resolve) => setTimeout(resolve, 1000));
+  expect(cluster.nodes.map((node) => node.status().partitions.map(({ term }) => term))).toEqual(terms);
+});
+
+test('resting groups find out that their leader is gone, rest without it, and take it back', async () => {
+  const cluster = await startCluster(3, { topics: [{ name: 'events', partitions: GROUPS }] });
+  await allRest(cluster);
+  const victim = leaderOf(cluster, 0);
+  await cluster.stopNode(victim);
+  const partitions = Array.from({ length: GROUPS }, (_, partition) => partition);
+  await until('every group has a leader', () => partitions.every((partition) => leaderOf(cluster, partition) !== 0));
+  await allRest(cluster);
+
+  const client = await cluster.client(leaderOf(cluster, 0));
+  await client.produce(batchOf('b'));
+  await cluster.startNode(victim);
+  await cluster.settled();
+  await allRest(cluster);
+});

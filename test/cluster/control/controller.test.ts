@@ -1,0 +1,116 @@
+/** The controller over real nodes: any of them can be asked, all of them follow, also one whose disk is new. */
+import { randomBytes } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Controller } from '../../../src/cluster/control/controller.js';
+import { CONTROLLER_TOPIC } from '../../../src/controller/controller-state.js';
+import { VarveError } from '../../../src/errors.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { startCluster, type TestClient, type TestCluster, until } from '../harness.js';
+
+const newId = (): string => randomBytes(16).toString('hex');
+
+function creation(name: string, topicId = newId(), more: object = {}): object {
+  return { type: 'create-topic', name, topicId, partitions: 2, replicas: 0, settings: {}, ...more };
+}
+
+function create(client: TestClient, ...what: Parameters<typeof creation>): Promise<unknown> {
+  return client.connection.request(FrameType.Command, [creation(...what)]);
+}
+
+async function topicsAt(client: TestClient): Promise<string[]> {
+  const { header } = await client.connection.request(FrameType.DescribeTopics, [null]);
+  return (header[0] as [string][]).map(([name]) => name).sort();
+}
+
+async function nodesAt(cluster: TestCluster, node: number): Promise<unknown[][]> {
+  const { connection } = await cluster.client(node);
+  const { header } = await connection.request(FrameType.DescribeCluster, []).catch(() => ({ header: [] }));
+  return (header[3] as unknown[][] | undefined) ?? [];
+}
+
+/** All have said who they are, and know who leads. */
+async function ready(cluster: TestCluster): Promise<void> {
+  await until('all nodes are registered, as each of them says', async () => {
+    const known = await Promise.all(cluster.nodes.map(({ options }) => nodesAt(cluster, options.nodeId)));
+    return known.every((nodes) => nodes.length === cluster.nodes.length);
+  });
+}
+
+test('any node takes commands and answers with everything that was done before', async () => {
+  const cluster = await startCluster(3);
+  await ready(cluster);
+  const clients = await Promise.all([1, 2, 3].map((node) => cluster.client(node)));
+  const expected = ['events'];
+  for (const round of [1, 2]) {
+    for (const [i, client] of clients.entries()) {
+      const name = `t${round}${i}`;
+      await create(client, name);
+      expected.push(name);
+      for (const other of clients) expect(await topicsAt(other)).toEqual([...expected].sort());
+    }
+  }
+  const { header } = await clients[0]!.connection.request(FrameType.DescribeCluster, []);
+  // No more than these commands need.
+  expect(header[2]).toBe(2);
+  await expect(create(clients[0]!, 't10')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
+});
+
+test('a topic that the nodes were started with exists before they have registered it', async () => {
+  const { submit } = Controller.prototype;
+  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
+    if (command.type !== 'adopt-topic') return submit.call(this, command);
+    return Promise.reject(new VarveError('NOT_LEADER', 'held back by the test'));
+  });
+  onTestFinished(() => held.mockRestore());
+  const cluster = await startCluster(1);
+  await ready(cluster);
+  const client = await cluster.client(1);
+  await expect(topicsAt(client)).rejects.toMatchObject({ code: 'NOT_LEADER' });
+  await expect(create(client, 'events')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
+  held.mockRestore();
+  await until('it is registered', () => topicsAt(client).then(Boolean, () => false));
+  expect(await topicsAt(client)).toEqual(['events']);
+});
+
+test('what cannot be is refused before it is in the log', async () => {
+  const cluster = await startCluster(1);
+  await ready(cluster);
+  const client = await cluster.client(1);
+  await expect(create(client, '../../x')).rejects.toMatchObject({ code: 'INVALID_TOPIC' });
+  await expect(create(client, CONTROLLER_TOPIC)).rejects.toMatchObject({ code: 'INVALID_TOPIC' });
+  await expect(create(client, 'x', newId(), { partitions: 0 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+  await expect(create(client, 'x', newId(), { replicas: 2 })).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
+  const wrong = { settings: { segmentBytes: 5 } };
+  await expect(create(client, 'x', newId(), wrong)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+  const unknown = { settings: { topicId: newId() } };
+  await expect(create(client, 'x', newId(), unknown)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+  expect(await topicsAt(client)).toEqual(['events']);
+});
+
+test.each([
+  { type: 'allocate-producer-ids' },
+  { type: 'delete-topic' },
+  { type: 'delete-topic', topicId: 'x' },
+  { type: 'constructor' },
+  { type: 'delete-topic', topicId: newId(), nodes: {} },
+])('a client that sends %j is cut off', async (command) => {
+  const cluster = await startCluster(1);
+  const { connection } = await cluster.client(1);
+  await expect(connection.request(FrameType.Command, [command])).rejects.toBeDefined();
+  await until('the connection is closed', () => !connection.isOpen);
+});
+
+test('a node with a new disk follows without being a voter, and is registered with that disk', async () => {
+  const cluster = await startCluster(3);
+  await ready(cluster);
+  await cluster.stopNode(3);
+  await cluster.command(creation('late'));
+  await rm(cluster.directoryOf(3), { recursive: true });
+  await cluster.startNode(3);
+  const { directoryId } = cluster.node(3).status();
+  await until('it is registered', async () => (await nodesAt(cluster, 3)).some((node) => node[1] === directoryId));
+  expect(await topicsAt(await cluster.client(3))).toContain('late');
+  const { voters } = cluster.node(1).replica(CONTROLLER_TOPIC, 0).membership.configuration;
+  expect(voters.map(({ directory }) => directory)).not.toContain(directoryId);
+});

@@ -1,0 +1,60 @@
+/** What becomes of a replica when its partition was moved to other nodes. */
+import { expect, test } from 'vitest';
+import { type LeftReplica, mayGo } from '../../../src/cluster/control/left-replica.js';
+import type { Configuration, Member } from '../../../src/raft/types.js';
+import { batchOf, startCluster, until, withNewNode } from '../harness.js';
+
+const member = (id: number): Member => ({ id, directory: `d${id}` });
+const of = (...ids: number[]): Configuration => ({ voters: ids.map(member), outgoing: [], learners: [] });
+const self = member(3);
+
+test.each<[string, boolean, Partial<LeftReplica>, number[]]>([
+  ['may go', true, {}, [1, 2, 4]],
+  ['stays where it is a replica', false, {}, [1, 2, 3]],
+  ['stays while it leads', false, { isLeader: true }, [1, 2, 4]],
+  ['stays when it has heard of a later term', false, { term: 6 }, [1, 2, 4]],
+  [
+    'stays when it was taken in again',
+    false,
+    { membership: { offset: 101, configuration: of(1, 2, 3), committed: false } },
+    [1, 2, 4],
+  ],
+  ['stays when it was alone once', false, { configurations: [of(3), of(1, 2, 3)] }, [1, 2, 4]],
+])('a replica %s', (_, expected, more, replicas) => {
+  const replica: LeftReplica = {
+    term: 5,
+    isLeader: false,
+    membership: { offset: 50, configuration: of(1, 2, 3), committed: true },
+    configurations: [of(1, 2, 3)],
+    ...more,
+  };
+  const placement = { term: 5, offset: 100, replicas: replicas.map((id) => [id, `d${id}`] as const) };
+  expect(mayGo(replica, placement, self)).toBe(expected);
+});
+
+test('what a node holds of a partition that was moved away is deleted, and it can have it again', async () => {
+  const cluster = await startCluster(3);
+  const client = await cluster.client(await cluster.leader());
+  for (const value of ['a', 'b', 'c']) await client.produce(batchOf(value));
+  const admin = await withNewNode(cluster, 4);
+
+  const left = await cluster.leader();
+  const others = [1, 2, 3].filter((id) => id !== left);
+  await admin.moveReplicas('events', 0, [...others, 4]);
+  const isEmpty = (): boolean => cluster.node(left).replica('events', 0).log.end === 0;
+  await until('it holds nothing', isEmpty);
+  await cluster.stopNode(left);
+  await cluster.startNode(left);
+  expect(isEmpty()).toBe(true);
+
+  await admin.moveReplicas('events', 0, [left, others[0]!]);
+  await until('it has it all', () => !cluster.node(left).replica('events', 0).isForgetful);
+  await until('it leads', () =>
+    admin.transferLeadership('events', 0, left).then(
+      (leader) => leader === left,
+      () => false,
+    ),
+  );
+  const reader = await cluster.client(left);
+  expect(await reader.readAll()).toEqual(['a', 'b', 'c']);
+});

@@ -1,0 +1,186 @@
+/** Nodes that come and go while the others run, also when some of them know only older rules. */
+import { randomUUID } from 'node:crypto';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { type NodeGround, systemGround } from '../../../src/cluster/node/node-ground.js';
+import { CONTROLLER_TOPIC } from '../../../src/controller/controller-state.js';
+import type { VarveError } from '../../../src/errors.js';
+import { notReadyBecause } from '../../../src/metrics/readiness.js';
+import { batchOf, freePorts, isNotYet, startCluster, type TestCluster, until } from '../harness.js';
+
+/** The feature level that adding nodes and moving replicas need. */
+const MEMBERSHIP_LEVEL = 3;
+
+function adminOf(cluster: TestCluster): Admin {
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  return admin;
+}
+
+/** Adds node 4, whose peers are those that were there at the founding, and itself. When this has ended, it can be moved to. */
+async function addFourth(cluster: TestCluster, admin: Admin): Promise<void> {
+  const [port] = await freePorts(1);
+  const address = { host: '127.0.0.1', port: port! };
+  cluster.peers.push({ id: 4, ...address });
+  await cluster.startNode(4);
+  await admin.addNode(4, address);
+  // Each node answers for itself who is there, and up; a client asks one after the other.
+  await until('all know that it is up', async () => {
+    const answers = await Promise.all(cluster.nodes.map(() => admin.describeCluster()));
+    return answers.every(({ nodes }) => nodes.length === 4 && nodes.every(({ isUp }) => isUp));
+  });
+}
+
+test('a node joins and takes the place of another one, which is forgotten; nobody is restarted', async () => {
+  const cluster = await startCluster(3);
+  const client = await cluster.client(await cluster.leader());
+  await client.produce(batchOf('a'));
+  const admin = adminOf(cluster);
+  await addFourth(cluster, admin);
+  const incarnations = cluster.nodes.map(({ incarnation }) => incarnation);
+
+  const moved = await admin.removeNode(1);
+  expect(moved.filter(({ error }) => error !== undefined)).toEqual([]);
+  expect(moved.map(({ topic }) => topic).sort()).toEqual(['__controller', '__positions', 'events']);
+  expect((await admin.describeCluster()).nodes.map(({ id }) => id)).toEqual([2, 3, 4]);
+  await until('nobody knows it', () => {
+    return [2, 3, 4].every((id) =>
+      cluster
+        .node(id)
+        .status()
+        .peers.every(({ nodeId }) => nodeId !== 1),
+    );
+  });
+  await until('it gets nothing any more', () => {
+    const { voters, learners } = cluster.node(4).replica(CONTROLLER_TOPIC, 0).membership.configuration;
+    return [...voters, ...learners].every(({ id }) => id !== 1);
+  });
+  expect(cluster.nodes.map(({ incarnation }) => incarnation)).toEqual(incarnations);
+
+  await cluster.stopNode(1);
+  // What was said is remembered, whatever the list of peers says.
+  await cluster.stopNode(3);
+  await cluster.startNode(3);
+  expect(
+    cluster
+      .node(3)
+      .status()
+      .peers.map(({ nodeId }) => nodeId),
+  ).toEqual([2, 4]);
+  const reader = await cluster.client(await cluster.leader());
+  expect(await reader.readAll()).toEqual(['a']);
+});
+
+test('a client that knew the cluster before a node was added moves replicas to that node', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  const admin = adminOf(cluster);
+  await admin.describePartition('events', 0);
+  await addFourth(cluster, admin);
+  await admin.moveReplicas('events', 0, [1, 2, 4]);
+  const { voters } = cluster.node(4).replica('events', 0).membership.configuration;
+  expect(voters.map(({ id }) => id).sort()).toEqual([1, 2, 4]);
+});
+
+test('a node whose partitions nobody else can take stays', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  const admin = adminOf(cluster);
+  const moved = await admin.removeNode(3);
+  expect(moved.map(({ error }) => error?.code)).toEqual(moved.map(() => 'CHANGE_FAILED'));
+  expect(moved).toHaveLength(3);
+  expect((await admin.describeCluster()).nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
+});
+
+/** Whoever was just stopped may still be taken for connected. */
+function isAskedAgain(error: unknown): false {
+  if (isNotYet(error) || (error as VarveError).code === 'UNSUPPORTED_VERSION') return false;
+  throw error;
+}
+
+test('the controller hears where a partition was moved to', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  const admin = adminOf(cluster);
+  await admin.moveReplicas('events', 0, [1, 2]);
+  // Nothing else has needed these rules.
+  await until('its rules have risen', async () => (await admin.describeCluster()).featureLevel === MEMBERSHIP_LEVEL);
+});
+
+/** Asks until somebody leads. */
+async function refusalOf(ask: () => Promise<unknown>): Promise<VarveError> {
+  let refusal: unknown;
+  await until('it is refused', async () => {
+    refusal = await ask().catch((error: unknown) => error);
+    return refusal !== undefined && !isNotYet(refusal);
+  });
+  return refusal as VarveError;
+}
+
+test('a rolling upgrade: an older node is served its level until all know the next one, and refused afterwards', async () => {
+  const ofLevel = (featureLevel: number): NodeGround => ({ ...systemGround, featureLevel });
+  const levels = [MEMBERSHIP_LEVEL, MEMBERSHIP_LEVEL - 1, MEMBERSHIP_LEVEL + 1];
+  const cluster = await startCluster(3, {}, (id) => ofLevel(levels[id - 1]!));
+  const admin = adminOf(cluster);
+  const create = (name: string): Promise<void> => {
+    const topicId = randomUUID().replaceAll('-', '');
+    return cluster.command({ type: 'create-topic', name, topicId, partitions: 1, replicas: 3, settings: {} });
+  };
+  await create('before');
+  const [port] = await freePorts(1);
+  const addNode = (): Promise<void> => admin.addNode(4, { host: '127.0.0.1', port: port! });
+  const refusal = await refusalOf(addNode);
+  expect(refusal).toMatchObject({
+    code: 'UNSUPPORTED_VERSION',
+    message: expect.stringMatching(/upgrade node 2 first/),
+  });
+  expect((await admin.describeCluster()).featureLevel).toBe(MEMBERSHIP_LEVEL - 1);
+
+  await cluster.stopNode(2);
+  await cluster.startNode(2);
+  await until('it is possible', () => addNode().then(() => true, isAskedAgain));
+  expect((await admin.describeCluster()).featureLevel).toBe(MEMBERSHIP_LEVEL);
+
+  await cluster.stopNode(2);
+  await cluster.startNode(2, { featureLevel: MEMBERSHIP_LEVEL - 1 });
+  await until('it says that it is too old', () =>
+    cluster.events.some(({ node, event, details }) => {
+      return node === 2 && event === 'machine-ended' && details['code'] === 'UNSUPPORTED_VERSION';
+    }),
+  );
+  // It may be elected all the same. Whoever asks it then is sent on, and not told that the cluster is too old.
+  await until('it leads', async () => {
+    const leader = await cluster.leader(CONTROLLER_TOPIC);
+    if (leader === 2) return true;
+    const transfer = cluster.node(leader).replica(CONTROLLER_TOPIC, 0).transferLeadership(2);
+    return transfer.then(() => true, isAskedAgain);
+  });
+  await create('after');
+  // It goes on with what it has.
+  await until('it follows', () => cluster.node(2).replica('before', 0).leader !== 0);
+});
+
+test('a node whose partitions were moved away is ready, and waits for none of them', async () => {
+  const cluster = await startCluster(3);
+  const admin = adminOf(cluster);
+  await addFourth(cluster, admin);
+  // A follower hears of the move no more than that it has begun.
+  const leaders = [await cluster.leader(), await cluster.leader('__positions')];
+  const left = [1, 2, 3].find((id) => !leaders.includes(id))!;
+  const moved = await admin.drainNode(left);
+  expect(moved.filter(({ error }) => error !== undefined)).toEqual([]);
+  const replicas = ['events', '__positions'].map((topic) => cluster.node(left).replica(topic, 0));
+  await until('it holds nothing', () => replicas[0]!.isForgetful);
+  await until('it hears nobody', () => replicas.every(({ leader }) => leader === 0));
+  const missing = (): string[] => notReadyBecause(cluster.node(left).figures());
+  await until('it is ready', () => missing().length === 0, missing);
+
+  // Three election timeouts: it asks for votes after each, and is refused. One more term that it hears of may be news.
+  const before = cluster.events.length;
+  const tick = vi.spyOn(replicas[1]!, 'tick');
+  await until('it has asked for votes in vain', () => tick.mock.calls.length >= 120);
+  const told = cluster.events.slice(before).filter(({ node, event, details }) => {
+    return node === left && event === 'leadership' && details['partition'] === '__positions-0';
+  });
+  expect(told.length).toBeLessThan(2);
+});

@@ -1,0 +1,289 @@
+// Replica placement while nodes join, disks are replaced and partitions move.
+import { randomUUID } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { ControllerDuties, type ControllerDutiesParts } from '../../../src/cluster/control/controller-duties.js';
+import { Controller } from '../../../src/cluster/control/controller.js';
+import { type NodeGround, systemGround } from '../../../src/cluster/node/node-ground.js';
+import type { Replica } from '../../../src/cluster/replica/replica.js';
+import { CONTROLLER_TOPIC, type ControllerCommand, ControllerState } from '../../../src/controller/controller-state.js';
+import type { Placement } from '../../../src/controller/placements.js';
+import { systemEnvironment } from '../../../src/environment.js';
+import { VarveError } from '../../../src/errors.js';
+import { Raft } from '../../../src/raft/raft.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { batchOf, freePorts, startCluster, until, withNewNode } from '../harness.js';
+
+/**
+ * A partition could not be moved back to a node that had it before, unless the copy took less than ten election timeouts: such a
+ * replica counts for nothing before it has everything, and that was taken for no progress.
+ */
+describe('large partition that moves back', () => {
+  const MIB = 1024 * 1024;
+  const ELECTION_MS = 200;
+
+  test('a partition moves back to a node that had it, however long the copy takes', async () => {
+    const cluster = await startCluster(3, { electionMs: ELECTION_MS });
+    const client = await cluster.client(await cluster.leader());
+    for (let i = 0; i < 10; i++) await client.produce(batchOf('x'.repeat(MIB / 2)));
+    const admin = await withNewNode(cluster, 4);
+    const left = await cluster.leader();
+    const others = [1, 2, 3].filter((id) => id !== left);
+    await admin.moveReplicas('events', 0, [...others, 4]);
+    await until('it holds nothing', () => cluster.node(left).replica('events', 0).log.end === 0);
+
+    const begunMs = performance.now();
+    await admin.moveReplicas('events', 0, [left, others[0]!], { throttle: MIB });
+    expect(performance.now() - begunMs).toBeGreaterThan(10 * ELECTION_MS);
+    expect(cluster.node(left).replica('events', 0).isForgetful).toBe(false);
+  });
+});
+
+/**
+ * While the disk of a node is replaced, a partition has two replicas of that node: the old one, which votes, and the new one, which learns.
+ * A node that came back in such a moment, and heard that the partition had been moved away from it, took both for voters, which
+ * cannot be: the whole node stopped.
+ */
+test('a node gives away what was moved to a node that gets another disk', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  const admin = await withNewNode(cluster, 4);
+  await cluster.stopNode(1);
+  await admin.moveReplicas('events', 0, [2, 3, 4]);
+  const leader = cluster.node(await cluster.leader()).replica('events', 0);
+  const { voters } = leader.membership.configuration;
+  await leader.changeMembership({ voters, learners: [{ id: 3, directory: 'd'.repeat(32) }] });
+
+  const node = await cluster.startNode(1);
+  const isStopped = (): boolean => cluster.events.some(({ event }) => event === 'fatal');
+  await until('it holds nothing', () => node.replica('events', 0).isForgetful || isStopped());
+  expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+});
+
+/**
+ * A partition was moved away from a node that was down, and had another leader later. When the node came back it asked for votes before it
+ * heard of the move, and learned the later term from those who refused. Then it kept all that it held of the partition, for good: it
+ * took what the controller knows for old news, and the later leader had nothing new to say there.
+ */
+test('what was moved away before the last election is deleted', async () => {
+  const cluster = await startCluster(3);
+  await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
+  const admin = await withNewNode(cluster, 4);
+  await cluster.stopNode(3);
+  const applied = vi.spyOn(ControllerState.prototype, 'apply');
+  onTestFinished(() => applied.mockRestore());
+  await admin.moveReplicas('events', 0, [1, 2, 4]);
+  await until('the controller knows it', () =>
+    applied.mock.calls.some(([command]) => {
+      return command.type === 'place-replicas' && command.replicas.every(([id]) => id !== 3);
+    }),
+  );
+  const next = [1, 2, 4].find((id) => !cluster.node(id).replica('events', 0).isLeader)!;
+  await admin.transferLeadership('events', 0, next);
+  const { term } = cluster.node(next).replica('events', 0);
+
+  let isDeaf = true;
+  const createCore: NodeGround['createCore'] = (options, log) => {
+    const core = new Raft(options);
+    const { step } = core;
+    if (log.topic === CONTROLLER_TOPIC) core.step = (message) => (isDeaf ? undefined : step.call(core, message));
+    return core;
+  };
+  const node = await cluster.startNode(3, {}, { ...systemGround, createCore });
+  await until('it has heard of the later term', () => node.replica('events', 0).term >= term);
+  isDeaf = false;
+  await until('it holds nothing', () => node.replica('events', 0).log.end === 0);
+  expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['a']);
+});
+
+/**
+ * The controller's log got another leader while a new node was connected that did not have that log yet. The new leader looked before it
+ * had committed anything, and not again: the node heard of no topic, and could not register, until something else had changed.
+ */
+test('a leader of the controller that is new itself gives a new node its log', async () => {
+  const [self, stranger] = [1, 4].map((id) => ({ id, directory: `directory ${id}` }));
+  const replica = {
+    isLeader: true,
+    mayRead: false,
+    membership: { offset: 1, committed: true, configuration: { voters: [self], outgoing: [], learners: [] } },
+    changeMembership: vi.fn(() => new Promise<void>(() => {})),
+  };
+  const timers: (() => void)[] = [];
+  const query = vi.fn(async () => undefined);
+  const duties = new ControllerDuties({
+    environment: { after: (_ms: number, run: () => void) => timers.push(run), cancel: () => {} },
+    options: { peers: [{ ...self, host: 'one', port: 1 }], topics: [], rack: '' },
+    self,
+    controller: { replica, state: new ControllerState(), query, submit: async () => null },
+    links: new Map([[4, { id: 4, connectedDirectory: stranger!.directory }]]),
+    addresses: { own: { host: 'one', port: 1 }, moveCommand: () => {}, advertiseCommand: () => {} },
+    configured: { all: [] },
+    founders: () => undefined,
+    onCurrent: () => {},
+    onFatal: (error: unknown) => expect.unreachable(String(error)),
+  } as unknown as ControllerDutiesParts);
+  duties.start();
+  await vi.waitUntil(() => duties.isCurrent);
+  expect(replica.changeMembership).not.toHaveBeenCalled();
+
+  replica.mayRead = true;
+  for (const run of timers) run();
+  await vi.waitFor(() =>
+    expect(replica.changeMembership).toHaveBeenCalledWith({ voters: [self], learners: [stranger] }),
+  );
+});
+
+/**
+ * A node was added whose code is too old for the rules of the controller's log. It could not follow that log, so it never said who it is;
+ * and for as long as it ran no topic could be made, since the controller waited for just that.
+ */
+test('topics are made while a node runs that is too old for them', async () => {
+  const cluster = await startCluster(3, { topics: [] });
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  const [port] = await freePorts(1);
+  const address = { host: '127.0.0.1', port: port! };
+  cluster.peers.push({ id: 4, ...address });
+  await admin.addNode(4, address);
+  await cluster.startNode(4, { featureLevel: 2 });
+  await until('it is too old', () => cluster.events.some(({ node, event }) => node === 4 && event === 'machine-ended'));
+
+  const topicId = randomUUID().replaceAll('-', '');
+  await cluster.command({ type: 'create-topic', name: 'orders', topicId, partitions: 1, replicas: 3, settings: {} });
+});
+
+/**
+ * A node that comes back with a new disk says so to the controller a moment later. A topic that was made in that moment got replicas on
+ * the old disk: a partition whose only one was there could never have a leader.
+ */
+test('no partition begins on a disk that was replaced', async () => {
+  const cluster = await startCluster(3, { topics: [] });
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  await until('all are registered', async () => (await admin.describeCluster()).nodes.length === 3);
+  await cluster.stopNode(3);
+  await rm(cluster.directoryOf(3), { recursive: true });
+  const { submit } = Controller.prototype;
+  const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
+    if (command.type !== 'register-node') return submit.call(this, command);
+    return Promise.reject(new VarveError('NOT_LEADER', 'held back by the test'));
+  });
+  onTestFinished(() => held.mockRestore());
+  await cluster.startNode(3);
+  await until('all are connected', () => cluster.nodes.every((node) => node.status().peers.every(({ data }) => data)));
+
+  const topicId = randomUUID().replaceAll('-', '');
+  const topic = { type: 'create-topic', name: 'orders', topicId, partitions: 3, replicas: 1, settings: {} };
+  const { connection } = await cluster.client(1);
+  let answer = '';
+  await until('the controller has an answer', async () => {
+    answer = await connection.request(FrameType.Command, [topic]).then(
+      () => 'made',
+      ({ message }: VarveError) => (message.includes('not registered with the controller yet') ? 'put off' : ''),
+    );
+    return answer !== '';
+  });
+  expect(answer).toBe('put off');
+  held.mockRestore();
+  await cluster.command(topic);
+  for (const partition of [0, 1, 2]) expect(await admin.waitForLeader('orders', partition)).toBeGreaterThan(0);
+});
+
+/**
+ * Partitions that are added to a topic of the configuration begin on the disks that founded the cluster, however long ago that was. When
+ * most of those had been replaced since, they could never have a leader; and partitions are never taken away.
+ */
+test('no partition is added that could never have a leader', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  for (const node of [3, 2]) {
+    await cluster.stopNode(node);
+    await rm(cluster.directoryOf(node), { recursive: true });
+    await cluster.startNode(node);
+    const replaced = await admin.replaceNode(node);
+    expect(replaced.filter(({ error }) => error !== undefined)).toEqual([]);
+  }
+  await expect(admin.addPartitions('events', 2)).rejects.toMatchObject({ code: 'CHANGE_FAILED' });
+  await admin.addPartitions('events', 1);
+});
+
+/**
+ * The leader of a partition tells the controller who the replicas are, and waits for the answer; its own copy of the controller's state
+ * may hear of that later. A node that was taken away and given back at once was so compared with the founders, of whom it is one:
+ * nobody was told that it is back, and it emptied its log again and again.
+ *
+ * Where an unclean recovery had taken the record of a membership, the next one could stand at its offset, and nobody was told of that.
+ */
+describe('placement that was not heard of yet', () => {
+  const TOPIC = { name: 't', topicId: 'ab'.repeat(16) };
+  const MEMBERS = [1, 2, 3].map((id) => ({ id, directory: `d${id}` }));
+  const [SELF] = MEMBERS as [(typeof MEMBERS)[number]];
+
+  test('who the replicas are is compared with what the controller was told last', async () => {
+    const told: Placement[] = [];
+    /** As this node has heard of it. */
+    let heard = 0;
+    let submitted = (): void => {};
+    const node = { ...SELF, host: '127.0.0.1', port: 1, rack: '' };
+    const founders = MEMBERS.map(({ id, directory }) => [id, directory] as const);
+    const controller = {
+      replica: { mayRead: false, membership: { configuration: { voters: MEMBERS, outgoing: [], learners: [] } } },
+      state: {
+        nodes: [node],
+        topics: new Map(),
+        topicOf: () => ({ ...TOPIC, partitions: [founders] }),
+        isDeleted: () => false,
+        placementOf: () => told[heard - 1],
+      },
+      query: async () => {
+        heard = told.length;
+      },
+      submit: async (command: ControllerCommand) => {
+        if (command.type === 'place-replicas') told.push(command);
+        submitted();
+        return null;
+      },
+    };
+    const duties = new ControllerDuties({
+      controller,
+      options: { topics: [], peers: [node], rack: '' },
+      configured: { all: [] },
+      self: SELF,
+      links: new Map(),
+      environment: systemEnvironment,
+      addresses: { own: { host: node.host, port: 1 }, moveCommand: () => {}, advertiseCommand: () => {} },
+      founders: () => MEMBERS,
+      onCurrent: () => {},
+      onFatal: (error: unknown) => {
+        throw error;
+      },
+    } as unknown as ControllerDutiesParts);
+    duties.start();
+    const change = (offset: number, members: typeof MEMBERS, term = 3): Promise<void> => {
+      const configuration = { voters: members, outgoing: [], learners: [] };
+      const log = { topic: TOPIC.name, topicId: TOPIC.topicId, partition: 0 };
+      const done = new Promise<void>((resolve) => {
+        submitted = resolve;
+      });
+      duties.groupChanged({
+        isLeader: true,
+        term,
+        log,
+        membership: { offset, committed: true, configuration },
+      } as unknown as Replica);
+      return done;
+    };
+    await change(952, MEMBERS.slice(0, 2));
+    await change(953, MEMBERS);
+    await change(953, MEMBERS.slice(1), 4);
+    duties.stop();
+    expect(told.map(({ offset, replicas }) => [offset, replicas.length])).toEqual([
+      [952, 2],
+      [953, 3],
+      [953, 2],
+    ]);
+  });
+});

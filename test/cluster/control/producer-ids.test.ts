@@ -1,0 +1,59 @@
+/** Producer ids: any node gives them out, each once, over changes of leader and restarts. */
+import { expect, test } from 'vitest';
+import { CONTROLLER_TOPIC } from '../../../src/controller/controller-state.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { isNotYet, startCluster, type TestCluster, until } from '../harness.js';
+
+/** As a client does: what a node cannot answer for the moment is asked again. */
+async function take(cluster: TestCluster, node: number, count: number): Promise<number[]> {
+  const { connection } = await cluster.client(node);
+  const ids: number[] = [];
+  await until(`node ${node} has given out ${count} ids`, async () => {
+    const asked = Array.from({ length: Math.min(500, count - ids.length) }, () =>
+      connection.request(FrameType.InitProducerId, []),
+    );
+    for (const answer of await Promise.allSettled(asked)) {
+      if (answer.status === 'fulfilled') ids.push(answer.value.header[0] as number);
+      else if (!isNotYet(answer.reason)) throw answer.reason;
+    }
+    return ids.length === count;
+  });
+  return ids;
+}
+
+/** Until then a node can only say that it knows no leader, and clients ask again. */
+async function leaderKnownToAll(cluster: TestCluster): Promise<number> {
+  const leader = await cluster.leader(CONTROLLER_TOPIC);
+  await until('all know the leader', () => cluster.replicas(CONTROLLER_TOPIC).every((each) => each.leader === leader));
+  return leader;
+}
+
+test('any node gives out ids, and none of them twice', async () => {
+  const cluster = await startCluster(3);
+  const first = await leaderKnownToAll(cluster);
+  const ids = (await Promise.all([1, 2, 3].map((node) => take(cluster, node, 1100)))).flat();
+  expect(new Set(ids).size).toBe(3300);
+
+  await cluster.stopNode(first);
+  await cluster.leader(CONTROLLER_TOPIC);
+  await cluster.startNode(first);
+  const second = await leaderKnownToAll(cluster);
+  const more = [...(await take(cluster, second, 1100)), ...(await take(cluster, first, 10))];
+  expect(new Set([...ids, ...more]).size).toBe(3300 + 1110);
+});
+
+test('a node alone gives them out, and begins a new block when it is started again', async () => {
+  const cluster = await startCluster(1);
+  await cluster.leader(CONTROLLER_TOPIC);
+  expect(await take(cluster, 1, 3)).toEqual([0, 1, 2]);
+  await cluster.stopNode(1);
+  await cluster.startNode(1);
+  await cluster.leader(CONTROLLER_TOPIC);
+  expect(await take(cluster, 1, 1)).toEqual([1000]);
+  expect(cluster.node(1).status()).toMatchObject({ partitions: [{ topic: 'events' }], controller: { role: 'leader' } });
+});
+
+test("no topic may have the name of the cluster's own log", async () => {
+  const named = startCluster(1, { topics: [{ name: CONTROLLER_TOPIC }] });
+  await expect(named).rejects.toMatchObject({ code: 'INVALID_TOPIC' });
+});

@@ -1,0 +1,246 @@
+// Creating and deleting topics across crashes, restarts and disk errors.
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { Producer } from '../../../src/client/producer/producer.js';
+import { ConfiguredTopics } from '../../../src/cluster/control/configured-topics.js';
+import { KnownTopics } from '../../../src/cluster/control/known-topics.js';
+import { NodeTopics, type NodeTopicsParts } from '../../../src/cluster/control/node-topics.js';
+import { type NodeGround, systemGround } from '../../../src/cluster/node/node-ground.js';
+import type { OpenPartition } from '../../../src/cluster/replica/partitions.js';
+import { ControllerState } from '../../../src/controller/controller-state.js';
+import { systemEnvironment } from '../../../src/environment.js';
+import { VarveError } from '../../../src/errors.js';
+import { Checkpointer } from '../../../src/store/checkpointer.js';
+import type { StoreOptions } from '../../../src/log/options.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { openStore, Store } from '../../../src/store/store.js';
+import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
+import { Faults, openFailing } from '../../log/failing-disk.js';
+import { batchOf, startCluster, TestCluster, until, withNewNode } from '../harness.js';
+
+/** The directory of a new topic could not be made, once. The node took that for the end of its store, and never had a replica of the topic. */
+test('a topic whose directory could not be made has one a moment later', async () => {
+  const cluster = await startCluster(1);
+  await cluster.leader();
+  const opening = vi.spyOn(Store.prototype, 'openLog').mockImplementationOnce(() => {
+    return Promise.reject(new VarveError('DISK_FAILED', 'mkdir failed: EIO'));
+  });
+  onTestFinished(() => opening.mockRestore());
+  const topicId = 'a'.repeat(32);
+  await cluster.command({ type: 'create-topic', name: 'new', topicId, partitions: 1, replicas: 1, settings: {} });
+  await until('there is a replica', () => cluster.node(1).replicas.some(({ log }) => log.topic === 'new'));
+  expect(cluster.events).toContainEqual(expect.objectContaining({ event: 'topics-delayed' }));
+});
+
+/**
+ * sim 33694: nodes removed the logs of a deleted topic, and lost their power. They came back not knowing that the deletion was committed,
+ * and began the topic a second time, from term 0, beside a replica that still had the first one.
+ */
+describe('topic deleted before a crash', () => {
+  const TOPIC_ID = 'd'.repeat(32);
+
+  test('when the logs of a topic are gone, the disk knows that its deletion is committed, even if no checkpoint fits', async () => {
+    const dataDirectory = join(temporaryDirectory(), 'node');
+    const cluster = await TestCluster.start(1, { dataDirectory, store: { checkpointIntervalMs: 3_600_000 } });
+    const node = cluster.nodes[0]!;
+    const full = vi.spyOn(Checkpointer.prototype, 'run').mockRejectedValue(new VarveError('DISK_FULL', 'no space'));
+    await cluster.command({
+      type: 'create-topic',
+      name: 'y',
+      topicId: TOPIC_ID,
+      partitions: 1,
+      replicas: 0,
+      settings: {},
+    });
+    await until('it is served', () =>
+      node.status().partitions.some(({ topic, role }) => topic === 'y' && role === 'leader'),
+    );
+    await cluster.command({ type: 'delete-topic', topicId: TOPIC_ID });
+    const { topicId, highWatermark } = node.replica('__controller', 0).log;
+    await until('it is gone', () => !existsSync(join(dataDirectory, `y-0.${TOPIC_ID}`)));
+    const image = crashImage(dataDirectory);
+    full.mockRestore();
+    await cluster.close();
+
+    const store = await openStore(image);
+    const known = (await store.openLog('__controller', 0, { topicId, replicated: true })).highWatermark;
+    await store.close();
+    expect(known).toBeGreaterThanOrEqual(highWatermark);
+  });
+});
+
+/**
+ * While any node was down, clients did not hear that a topic had been deleted: the two others said so, but the third might have known
+ * better. Records and polls failed after half a minute, and for want of an answer.
+ */
+test('most nodes are believed that a topic is gone', async () => {
+  const cluster = await startCluster(3);
+  const brokers = cluster.peers.map(({ host, port }) => `${host}:${port}`);
+  const admin = new Admin({ brokers });
+  const producer = new Producer({ brokers });
+  onTestFinished(async () => {
+    await producer.close();
+    await admin.close();
+  });
+  await admin.createTopic('short-lived', { replicas: 3 });
+  await producer.send({ topic: 'short-lived', value: 'a' });
+  await cluster.stopNode(3);
+  await admin.deleteTopic('short-lived');
+  await expect(producer.send({ topic: 'short-lived', value: 'b' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+});
+
+/**
+ * What was said to the controller last is known to be committed only once somebody leads its log again. A node that is a cluster by itself
+ * leads while it still opens its partitions; and when a topic that was made right before a crash became known in that moment, nobody looked
+ * after it: it was not served until something else changed.
+ */
+describe('topic made before a crash', () => {
+  const SELF = { id: 1, directory: 'd'.repeat(32) };
+
+  test('a topic that becomes known while others are opened at the start is opened, too', async () => {
+    const opened: string[] = [];
+    const state = new ControllerState((topicId) => {
+      known.changed(topicId);
+      topics.changed(topicId);
+    });
+    const known = new KnownTopics(state, new ConfiguredTopics({ clusterId: 'test', topics: [] }));
+    const create = (name: string, topicId: string): void => {
+      const settings = { partitions: 1, replicas: 1, settings: {}, nodes: { all: [1], up: [1] } };
+      state.apply({ type: 'create-topic', name, topicId, ...settings });
+    };
+    const partitions = {
+      ofTopic: () => [],
+      find: () => undefined,
+      open: async ({ name }: OpenPartition) => {
+        if (opened.push(name) === 1) create('last', 'b'.repeat(32));
+        return {};
+      },
+    };
+    const topics: NodeTopics = new NodeTopics({
+      environment: systemEnvironment,
+      options: { clusterId: 'test', topics: [] },
+      self: SELF,
+      store: { listLogs: () => [] },
+      state,
+      known,
+      partitions,
+      onOpened: () => {},
+      onTopics: () => {},
+      onFatal: (error: unknown) => {
+        throw error;
+      },
+    } as unknown as NodeTopicsParts);
+    state.apply({ type: 'register-node', node: { ...SELF, host: '127.0.0.1', port: 1, rack: '' } });
+    create('first', 'a'.repeat(32));
+    await topics.start();
+    await until('it is opened', () => opened.includes('last'));
+    await topics.stop();
+    expect(opened[0]).toBe('first');
+  });
+});
+
+/**
+ * A topic was named in the configuration, which was changed later: its records were to be kept for longer. When its name was taken out of
+ * the configuration, which deletes nothing, its settings were those of its first day again, and what was older by them was deleted.
+ */
+describe('topic taken out of the configuration', () => {
+  const DAY_MS = 24 * 60 * 60_000;
+
+  test('a topic that is taken out of the configuration keeps the settings that it had there last', async () => {
+    let topics = [{ name: 'events', retentionMs: DAY_MS }];
+    const cluster = await startCluster(1, () => ({ topics }));
+    const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+    onTestFinished(() => admin.close());
+    const isKeptFor = async (retentionMs: number): Promise<boolean> =>
+      (await admin.listTopics()).some(({ settings }) => settings['retentionMs'] === retentionMs);
+    await until('the topic is registered', () => isKeptFor(DAY_MS));
+
+    topics = [{ name: 'events', retentionMs: 30 * DAY_MS }];
+    await cluster.stopNode(1);
+    await cluster.startNode(1);
+    await until('the cluster knows', () => isKeptFor(30 * DAY_MS));
+
+    topics = [];
+    await cluster.stopNode(1);
+    await cluster.startNode(1);
+    expect(cluster.node(1).replica('events', 0).log.options.retentionMs).toBe(30 * DAY_MS);
+  });
+});
+
+/**
+ * A node found no space to delete the log of a topic. For as long as that was so it did nothing else about topics: it had no
+ * replicas of new ones, and it could not be started.
+ */
+test('a node that cannot delete a topic yet makes others, and starts', async () => {
+  const cluster = await startCluster(1);
+  await cluster.leader();
+  await cluster.stopNode(1);
+  const faults = new Faults();
+  const openStore = (path: string, options: Partial<StoreOptions>) => openFailing(path, faults, options);
+  const ground: NodeGround = { ...systemGround, storage: { ...systemGround.storage, openStore } };
+  await cluster.startNode(1, {}, ground);
+  const topic = { type: 'create-topic', partitions: 1, replicas: 1, settings: {} };
+  const hasReplica = (name: string): boolean => cluster.node(1).replicas.some(({ log }) => log.topic === name);
+  await cluster.command({ ...topic, name: 'old', topicId: 'a'.repeat(32) });
+  await until('it has the old one', () => hasReplica('old'));
+
+  faults.fail('rename', 'old-0', 'DISK_FULL');
+  await cluster.command({ type: 'delete-topic', topicId: 'a'.repeat(32) });
+  await cluster.command({ ...topic, name: 'new', topicId: 'b'.repeat(32) });
+  await until('it has the new one', () => hasReplica('new'));
+  await cluster.stopNode(1);
+  await cluster.startNode(1, {}, ground);
+  expect([hasReplica('old'), hasReplica('new')]).toEqual([false, true]);
+  const isDeleted = (): boolean => cluster.events.some(({ event }) => event === 'deleted');
+  expect(isDeleted()).toBe(false);
+  faults.heal();
+  await until('the old one is gone', isDeleted);
+});
+
+/**
+ * What was said to the controller last is known to be committed only once its log has a leader again. So after a power cut all nodes
+ * said for a moment that there is no such topic as one that was made right before it; and where the election took longer than the two
+ * seconds that clients wait for a new topic, they took that for final.
+ */
+test('a node that was just started does not say that there is no such topic before it can know', async () => {
+  const cluster = await startCluster(3);
+  await cluster.leader();
+  for (const { id } of cluster.peers) await cluster.stopNode(id);
+  await cluster.startNode(1);
+  const client = await cluster.client(1);
+  const ask = (...topics: string[]): Promise<unknown> => client.connection.request(FrameType.Metadata, [topics]);
+  // Alone it hears of nothing.
+  await expect(ask('orders')).rejects.toMatchObject({ code: 'NOT_LEADER' });
+  await ask('events');
+  // Who asked for several is to ask for each.
+  await expect(ask('events', 'orders')).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+  await cluster.startNode(2);
+  await cluster.knowsTopics(client);
+  await expect(ask('orders')).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
+});
+
+/**
+ * A node that gives a partition away empties its log. What it knew of the controller's log last may be gone after a crash, and so who has
+ * the partition now: then it took itself for one of those who begin it. Where replicas that forgot may elect each other
+ * (`uncleanRecovery`), two such nodes led it a second time, from offset 0 on, and the controller believed them.
+ */
+test('nodes that have given a partition away do not begin it anew after a crash', async () => {
+  const cluster = await startCluster(3, { uncleanRecovery: 'longest-log', electionMs: 200 });
+  await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
+  const admin = await withNewNode(cluster, 4);
+  await admin.moveReplicas('events', 0, [3, 4]);
+  const left = [1, 2];
+  await until('they hold nothing', () => left.every((id) => cluster.node(id).replica('events', 0).log.end === 0));
+
+  for (const id of left) await cluster.stopNode(id);
+  const forgotten = vi.spyOn(ControllerState.prototype, 'placementOf').mockReturnValue(undefined);
+  onTestFinished(() => forgotten.mockRestore());
+  for (const id of left) await cluster.startNode(id);
+  forgotten.mockRestore();
+  // Nothing tells when no leader is elected.
+  await until('ten elections could have been won', () => cluster.node(2).status().uptimeMs > 4000);
+  expect(left.map((id) => cluster.node(id).replica('events', 0).role)).toEqual(['follower', 'follower']);
+  expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['a']);
+});

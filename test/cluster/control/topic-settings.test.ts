@@ -1,0 +1,252 @@
+// Which settings of a topic apply, and when.
+import { cpSync } from 'node:fs';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { Controller } from '../../../src/cluster/control/controller.js';
+import { type NodeGround, systemGround } from '../../../src/cluster/node/node-ground.js';
+import { CONTROLLER_TOPIC, ControllerState } from '../../../src/controller/controller-state.js';
+import { VarveError } from '../../../src/errors.js';
+import { Partitions } from '../../../src/cluster/replica/partitions.js';
+import { Abstention } from '../../../src/raft/abstention.js';
+import { batchOf, startCluster, until } from '../harness.js';
+
+/**
+ * What was said to the controller last is known to be committed only once somebody leads its log again. So nodes that were killed right after
+ * a topic was altered began with the settings of before. If these keep less, a leader that was elected before that of the controller deleted,
+ * on all replicas, what was to be kept.
+ */
+describe('retention before the settings are known', () => {
+  const MIB = 2 ** 20;
+
+  test('a topic that was altered right before a crash loses nothing by its former settings', async () => {
+    let place: object = {};
+    const cluster = await startCluster(1, () => ({
+      topics: [],
+      store: { checkpointIntervalMs: 3_600_000 },
+      ...place,
+    }));
+    const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+    onTestFinished(() => admin.close());
+    const isServed = (retentionBytes: number): Promise<void> =>
+      until(`it is served, and keeps ${retentionBytes} bytes`, () =>
+        cluster.node(1).replicas.some(({ log, mayRead }) => {
+          return log.topic === 'events' && log.options.retentionBytes === retentionBytes && mayRead;
+        }),
+      );
+    const topicId = 'a'.repeat(32);
+    const settings = { retentionBytes: MIB, segmentBytes: MIB };
+    await cluster.command({ type: 'create-topic', name: 'events', topicId, partitions: 1, replicas: 1, settings });
+    await isServed(MIB);
+    await admin.alterTopic('events', { retentionBytes: 100 * MIB });
+    await isServed(100 * MIB);
+    const client = await cluster.client(1);
+    for (let i = 0; i < 8; i++) await client.produce(batchOf('x'.repeat(MIB / 2)));
+
+    // As a process that is killed leaves it.
+    const dataDirectory = `${cluster.directoryOf(1)}-killed`;
+    cpSync(cluster.directoryOf(1), dataDirectory, { recursive: true });
+    await cluster.stopNode(1);
+    place = { dataDirectory };
+    let mayLead = false;
+    const createCore: NodeGround['createCore'] = (options, log) => {
+      const core = systemGround.createCore(options, log);
+      const { hardStateDurable } = core;
+      core.hardStateDurable = (state) => {
+        if (mayLead || log.topic !== CONTROLLER_TOPIC) hardStateDurable.call(core, state);
+      };
+      return core;
+    };
+    await cluster.startNode(1, {}, { ...systemGround, createCore });
+    await isServed(MIB);
+    // Its leader has looked after retention before the controller has one.
+    mayLead = true;
+    await isServed(100 * MIB);
+    expect(cluster.node(1).replica('events', 0).log.start).toBe(0);
+  });
+});
+
+/**
+ * A replica that lost power votes for nobody but the leader that it had, until it has everything again. When the settings of the topic
+ * were changed meanwhile, that leader opened its log anew, and was as one that was started anew: while the third node was down, nobody
+ * could be elected any more.
+ */
+describe('settings changed while a replica is forgetful', () => {
+  test('a leader that would not be elected again opens its log with other settings later', async () => {
+    const cluster = await startCluster(3, { topics: [{ name: 'events', flush: 'async' }] });
+    const leader = await cluster.leader();
+    const client = await cluster.client(leader);
+    await client.produce(batchOf('a'));
+    await cluster.settled();
+    const [forgetful, down] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
+    await cluster.stopNode(down);
+    const { log } = cluster.node(forgetful).replica('events', 0);
+    const { term, vote } = log.hardState;
+    await new Promise<void>((resolve) => log.saveHardState({ term, vote, forgot: term }, resolve));
+    await cluster.stopNode(forgetful);
+    // There is much that it has to get again.
+    const copying = vi.spyOn(Abstention.prototype, 'recoverIfWhole').mockImplementation(() => {});
+    await cluster.startNode(forgetful);
+
+    // The follower is away for so long while it reopens its log that the leader steps down, and looks at the settings again.
+    const { open } = Partitions.prototype;
+    const opening = vi.spyOn(Partitions.prototype, 'open').mockImplementationOnce(async function (
+      this: Partitions,
+      partition,
+    ) {
+      await new Promise((resolve) => setTimeout(resolve, 2000));
+      return open.call(this, partition);
+    });
+    onTestFinished(() => opening.mockRestore());
+
+    const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+    await admin.alterTopic('events', { segmentBytes: 2_000_000 });
+    const settingsOn = (id: number): number => cluster.node(id).replica('events', 0).log.options.segmentBytes;
+    await until('the follower has the new settings', () => isOpen(() => settingsOn(forgetful) === 2_000_000));
+    // Nothing tells that the leader leaves its log as it is.
+    await new Promise((resolve) => setTimeout(resolve, 1500));
+    copying.mockRestore();
+    await until('records are taken again', () =>
+      cluster
+        .leader()
+        .then((id) => cluster.client(id))
+        .then((next) => next.produce(batchOf('b')))
+        .then(
+          () => true,
+          () => false,
+        ),
+    );
+    await until('the leader has the new settings, too', () => isOpen(() => settingsOn(leader) === 2_000_000));
+    expect(await (await cluster.client(await cluster.leader())).readAll()).toContain('b');
+    await admin.close();
+  });
+
+  /** While a log is opened anew, there is none. */
+  function isOpen(condition: () => boolean): boolean {
+    try {
+      return condition();
+    } catch {
+      return false;
+    }
+  }
+});
+
+/**
+ * A topic was named in the configuration, which was changed later: its records were to be kept for longer. When another setting was then
+ * altered by command, all settings went back to those of the topic's first day, and what was older by them was deleted.
+ */
+describe('settings of a configuration that was changed', () => {
+  const DAY_MS = 24 * 60 * 60_000;
+
+  test('altering one setting of a configured topic leaves the others as the configuration has them now', async () => {
+    let settings: object = { retentionMs: DAY_MS, retentionBytes: 2 ** 30 };
+    const cluster = await startCluster(1, () => ({ topics: [{ name: 'events', ...settings }] }));
+    const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+    onTestFinished(() => admin.close());
+    await until('the topic is registered', async () => (await admin.listTopics()).length === 1);
+
+    settings = { retentionMs: 30 * DAY_MS };
+    await cluster.stopNode(1);
+    await cluster.startNode(1);
+    await admin.alterTopic('events', { segmentBytes: 2 ** 20 });
+    await until('it is opened anew', () =>
+      cluster.node(1).replicas.some(({ log }) => log.topic === 'events' && log.options.segmentBytes === 2 ** 20),
+    );
+    expect(cluster.node(1).replica('events', 0).log.options).toMatchObject({
+      retentionMs: 30 * DAY_MS,
+      retentionBytes: -1,
+    });
+    await admin.alterTopic('events', { retentionMs: 2 * DAY_MS });
+    expect(await admin.describeTopics(['events'])).toMatchObject([
+      { settings: { retentionMs: 2 * DAY_MS, segmentBytes: 2 ** 20 } },
+    ]);
+  });
+});
+
+/**
+ * A topic that the configuration names takes records at once, and the controller hears of it a moment later. Whoever changed its
+ * settings in that moment was told that there is no such topic.
+ */
+test('settings of a configured topic are changed before the controller has heard of it', async () => {
+  const { submit } = Controller.prototype;
+  let isHeldBack = true;
+  vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
+    if (isHeldBack && command.type === 'adopt-topic') return Promise.reject(new VarveError('NOT_LEADER', 'not yet'));
+    return submit.call(this, command);
+  });
+  const asking = vi.spyOn(Controller.prototype, 'queryTopics');
+  onTestFinished(() => void vi.restoreAllMocks());
+  const cluster = await startCluster(3);
+  await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
+
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  const altered = admin.alterTopic('events', { retentionMs: 1_000_000 });
+  await Promise.race([altered, until('the controller was asked twice', () => asking.mock.calls.length > 1)]);
+  isHeldBack = false;
+  await altered;
+  expect(await admin.listTopics()).toMatchObject([{ name: 'events', settings: { retentionMs: 1_000_000 } }]);
+  await admin.close();
+});
+
+test('settings are applied in place: the replicas, their leader and its term stay', async () => {
+  const cluster = await startCluster(3, {
+    electionMs: 3000,
+    balanceAfterMs: 3_600_000,
+    store: { checkpointIntervalMs: 50 },
+  });
+  const leader = await cluster.leader();
+  const client = await cluster.client(leader);
+  await client.produce(batchOf('x'.repeat(4000)));
+  const replicas = cluster.replicas();
+  const { term, log } = replicas[leader - 1]!;
+  const alter = async (changes: object): Promise<void> => {
+    await cluster.node(1).cluster.alterTopic('events', changes);
+    const entries = Object.entries(changes) as [keyof typeof log.options, unknown][];
+    await until('all replicas have the settings', () =>
+      replicas.every((replica) => entries.every(([name, value]) => replica.log.options[name] === value)),
+    );
+  };
+
+  await alter({ maxBatchBytes: 2048, segmentMs: 1, retentionBytes: 0 });
+  await expect(client.produce(batchOf('x'.repeat(4000)))).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
+  await until('the segment is rolled and may be deleted', () => log.start > 0 || log.retentionPoint() > 0);
+  await alter({ cleanup: 'compact' });
+  await expect(client.produce(batchOf('no key'))).rejects.toThrow(/key/);
+  await alter({ cleanup: 'delete', maxBatchBytes: 8192 });
+  await client.produce(batchOf('x'.repeat(4000)));
+
+  for (const [index, replica] of cluster.replicas().entries()) {
+    expect(replica === replicas[index]).toBe(true);
+    expect([replica.leader, replica.term]).toEqual([leader, term]);
+  }
+});
+
+test('neither alterTopic nor the configuration gives the topic of a state machine retention', async () => {
+  const applied = vi.spyOn(ControllerState.prototype, 'apply');
+  onTestFinished(() => applied.mockRestore());
+  let settings = {};
+  const cluster = await startCluster(1, () => ({ topics: [{ name: 'events', ...settings }] }));
+  const run = () => {
+    let sum = 0;
+    const machine = { apply: (add: number) => (sum += add), snapshot: () => sum, restore: (to: number) => (sum = to) };
+    return cluster.node(1).runMachine('events', 0, machine);
+  };
+  const first = run();
+  await first.whenLeading();
+  await first.submit(42);
+  const admin = new Admin({ node: cluster.node(1) });
+  await until('the controller knows of the machine', () =>
+    applied.mock.calls.some(([{ type }]) => type === 'protect-machine'),
+  );
+  for (const changes of [{ retentionMs: 1 }, { retentionBytes: 0 }, { cleanup: 'compact' as const }]) {
+    await expect(admin.alterTopic('events', changes)).rejects.toThrow(/holds a state machine/);
+  }
+  await admin.close();
+
+  settings = { retentionMs: 1 };
+  await cluster.stopNode(1);
+  await cluster.startNode(1);
+  const second = run();
+  await second.whenLeading();
+  expect(await second.submit(1)).toBe(43);
+  expect(cluster.node(1).cluster.view.topic('events')!.settings.retentionMs).toBe(-1);
+});

@@ -1,0 +1,110 @@
+// Closing a node, its status, and its file descriptors.
+import { rm } from 'node:fs/promises';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { wholeStatus } from '../../../src/client/node-status.js';
+import { systemGround } from '../../../src/cluster/node/node-ground.js';
+import { statusPage } from '../../../src/cluster/node/status-page.js';
+import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
+import { VarveError } from '../../../src/errors.js';
+import type { StoreOptions } from '../../../src/log/options.js';
+import { PartitionLog } from '../../../src/log/partition/partition-log.js';
+import { encodeFrame, type Frame, FrameDecoder, unpackHeader } from '../../../src/rpc/frame.js';
+import { FrameType, MAX_FRAME_BYTES, type StatusHeader } from '../../../src/rpc/protocol.js';
+import { Faults, openFailing } from '../../log/failing-disk.js';
+import { batchOf, startCluster, TestCluster, until } from '../harness.js';
+
+/** Whoever waits for a node to stop learns it, also when its store could not be closed cleanly. */
+test('a node whose store cannot be closed has stopped, with the reason', async () => {
+  const cluster = await TestCluster.start(1);
+  const client = await cluster.client(await cluster.leader());
+  await client.produce(batchOf('a'));
+  const node = cluster.node(1);
+  await rm(cluster.directoryOf(1), { recursive: true });
+  const closing = node.close();
+  await expect(closing).rejects.toMatchObject({ code: 'DISK_FAILED' });
+  expect(await node.stopped).toMatchObject({ code: 'DISK_FAILED' });
+  await cluster.stopNode(1).catch(() => {});
+  await cluster.close();
+});
+
+// What a node says about itself did not fit into one answer with more than about 1,600 partitions: `varve status` failed.
+describe('status of thousands of partitions', () => {
+  const OWN = { nodeId: 1, unknownPartitions: [] } as unknown as Omit<NodeStatus, 'partitions'>;
+
+  function replicaOf(topic: string, partition: number) {
+    const status = { topic, partition, damaged: ['x'.repeat(500)] } as unknown as PartitionStatus;
+    return { log: { topic, partition }, status: () => status };
+  }
+
+  test('a node with 5,000 partitions says how each of them is', async () => {
+    const b = Array.from({ length: 4998 }, (_, i) => replicaOf('b', i));
+    const replicas = [replicaOf('c', 0), replicaOf('__controller', 0), ...b.toReversed(), replicaOf('a', 0)];
+    let requests = 0;
+    const { nodeId, partitions } = await wholeStatus((header: StatusHeader) => {
+      requests++;
+      const answers: Frame[] = [];
+      // Both refuse a header that is too large.
+      const bytes = encodeFrame(FrameType.StatusReply, 1, statusPage(OWN, replicas, header[0]), 0);
+      new FrameDecoder(MAX_FRAME_BYTES, (frame) => answers.push(frame)).push(bytes);
+      return Promise.resolve({ header: unpackHeader(answers[0]!.header), body: answers[0]!.body });
+    });
+    expect(nodeId).toBe(1);
+    expect(requests).toBeGreaterThan(1);
+    expect(partitions.map(({ topic, partition }) => `${topic}-${partition}`)).toEqual([
+      'a-0',
+      ...b.map((_, i) => `b-${i}`),
+      'c-0',
+    ]);
+  });
+});
+
+/**
+ * A node opened the log of a partition, and found no file descriptor to look into it. The log stayed open with nobody to use it, so each
+ * further attempt was told that it "is open already": the node had no replica of the partition until it was started again.
+ */
+describe('no descriptor for a log that was opened', () => {
+  /** Each in a segment of its own. */
+  const VALUES = ['a', 'b', 'c'].map((letter) => letter.repeat(600_000));
+
+  test('a partition has a replica once there is a file descriptor for its segment', async () => {
+    const cluster = await startCluster(2, { topics: [{ name: 'events', segmentBytes: 2 ** 20 }] });
+    const leader = await cluster.leader();
+    const client = await cluster.client(leader);
+    await cluster.stopNode(3 - leader);
+    // They are not committed: whoever opens the log looks through them for what waits for that.
+    await Promise.all(VALUES.map((value) => client.produce(batchOf(value), { acks: 1 })));
+    const lastOffset = cluster.node(leader).replica('events', 0).log.end - 1;
+    await cluster.stopNode(leader);
+
+    const faults = new Faults();
+    faults.fail('openSegment', `/${String(lastOffset).padStart(20, '0')}.log`, 'DISK_FULL');
+    const openStore = (path: string, options: Partial<StoreOptions>) => openFailing(path, faults, options);
+    await cluster.startNode(leader, {}, { ...systemGround, storage: { ...systemGround.storage, openStore } });
+    const hasReplica = (): boolean => cluster.node(leader).replicas.some(({ log }) => log.topic === 'events');
+    expect(hasReplica()).toBe(false);
+    faults.heal();
+    await until('there is a replica', hasReplica);
+    await cluster.startNode(3 - leader);
+    expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(VALUES);
+  });
+});
+
+/**
+ * A partition was moved away from a node that found no file descriptor (or no space) in that moment to empty its replica. It did not try
+ * again before something else had changed in the cluster: until then the disk stayed as full as it was.
+ */
+test('what was moved away goes, though there was no file descriptor at first', async () => {
+  const cluster = await startCluster(3);
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  await (await cluster.client(await cluster.leader())).produce(batchOf('a'));
+  const givingUp = vi.spyOn(PartitionLog.prototype, 'giveUp').mockImplementationOnce(() => {
+    return Promise.reject(new VarveError('DISK_FULL', 'there is no file descriptor'));
+  });
+  onTestFinished(() => givingUp.mockRestore());
+  await admin.moveReplicas('events', 0, [1, 2]);
+  await until('it was tried', () => givingUp.mock.calls.length > 0);
+  await until('what was moved away is gone', () => cluster.node(3).replica('events', 0).log.end === 0);
+  expect(cluster.node(3).status().diskFailure).toBe('');
+});

@@ -1,0 +1,176 @@
+// Corrupted replicas in each role, and how their health is reported.
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { VarveError } from '../../../src/errors.js';
+import { batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
+import { batchOf, startCluster, until, withNewNode } from '../harness.js';
+
+/**
+ * A node looks through what its logs hold above their high watermarks before it starts. When something there had rotted it did
+ * not start at all, with none of its partitions. And a batch that had rotted could not be cut off.
+ */
+test('a node starts although a batch that was never committed has rotted', async () => {
+  const cluster = await startCluster(3);
+  const leader = await cluster.leader();
+  const client = await cluster.client(leader);
+  await client.produce(batchOf('committed'));
+  await cluster.settled();
+  for (const id of [1, 2, 3]) if (id !== leader) await cluster.stopNode(id);
+  await client.produce(batchOf('by the leader alone'), { acks: 1 });
+  await cluster.stopNode(leader);
+  const data = cluster.directoryOf(leader);
+  const file = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!, `${'0'.repeat(20)}.log`);
+  const bytes = readFileSync(file);
+  bytes[bytes.indexOf('by the leader alone')]! ^= 1;
+  writeFileSync(file, bytes);
+
+  for (const id of [1, 2, 3]) await cluster.startNode(id);
+  await (await cluster.client(await cluster.leader())).produce(batchOf('after'));
+  await cluster.settled();
+  // Another leader had something else there: what rotted was cut off.
+  await until('every replica is sound', () => cluster.replicas().every(({ log }) => log.health === 'sound'));
+});
+
+/**
+ * A former leader had lost two batches: one that the others hold, and behind it one that it had written alone. The second could
+ * not be mended, since nobody had it, nor cut off, since the first could not be read: the replica stayed out for ever.
+ */
+describe('damage around another history', () => {
+  const COMMITTED = 'committed';
+  const ALONE = 'by the leader alone';
+
+  function rot(file: string): void {
+    const bytes = readFileSync(file);
+    for (const text of [COMMITTED, ALONE]) bytes[bytes.indexOf(text)]! ^= 1;
+    writeFileSync(file, bytes);
+  }
+
+  test.each([
+    ['both have rotted', rot],
+    ['their file is gone', (file: string) => rmSync(file)],
+  ])('%s: what nobody else has is cut off, and the rest is mended', async (_what, damage) => {
+    const cluster = await startCluster(3);
+    const leader = await cluster.leader();
+    const client = await cluster.client(leader);
+    await client.produce(batchOf(COMMITTED));
+    await cluster.settled();
+    for (const id of [1, 2, 3]) if (id !== leader) await cluster.stopNode(id);
+    await client.produce(batchOf(ALONE), { acks: 1 });
+    await cluster.stopNode(leader);
+    const data = cluster.directoryOf(leader);
+    const file = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!, `${'0'.repeat(20)}.log`);
+    damage(file);
+
+    for (const id of [1, 2, 3]) await cluster.startNode(id);
+    await (await cluster.client(await cluster.leader())).produce(batchOf('after'));
+    await until('every replica is sound', () => cluster.replicas().every(({ log }) => log.health === 'sound'));
+    await cluster.settled();
+  });
+});
+
+/**
+ * A leader whose core asks for what cannot be read must not stop for good: another replica leads, and once the damage was
+ * mended this one takes part as ever.
+ */
+test('a leader that cannot read what a follower needs goes on as a follower, and its node with all else', async () => {
+  const cluster = await startCluster(3, { topics: [{ name: 'events', partitions: 2 }] });
+  const leader = await cluster.leader('events', 0);
+  const node = cluster.node(leader);
+  const client = await cluster.client(leader);
+  await client.produce(batchOf('a'));
+  await cluster.settled('events', 0);
+  const { log } = node.replica('events', 0);
+  Object.defineProperty(log, 'span', {
+    configurable: true,
+    value: () => {
+      throw new VarveError('CORRUPT_LOG', 'a range is damaged');
+    },
+  });
+  await expect(client.produce(batchOf('b'))).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+  await until('it leads no more', () => !node.replica('events', 0).isLeader);
+  Reflect.deleteProperty(log, 'span');
+
+  const next = await cluster.leader('events', 0);
+  const elsewhere = await cluster.client(next);
+  await elsewhere.produce(batchOf('c'));
+  expect((await elsewhere.readAll()).filter((value) => value !== 'b')).toEqual(['a', 'c']);
+  await cluster.settled('events', 0);
+  expect(node.status().partitions.map(({ stopped }) => stopped)).toEqual(['', '']);
+  expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+});
+
+/**
+ * The only voter of a partition leads also when a part of its log is damaged. When a new replica lacked just that part, its core ended
+ * over it and began anew, 40 times a second: a partition that somebody wanted to move was lost to its producers until then.
+ */
+describe('damaged only voter', () => {
+  const SEGMENT_BYTES = 1024 * 1024;
+
+  /** One bit in the tenth batch. @returns the last offset before it */
+  function damage(file: string): number {
+    const bytes = readFileSync(file);
+    let position = 0;
+    let last = -1;
+    for (let i = 0; i < 10; i++) {
+      last = lastOffsetAt(bytes, position);
+      position += batchSizeAt(bytes, position);
+    }
+    bytes[position + 100]! ^= 1;
+    writeFileSync(file, bytes);
+    return last;
+  }
+
+  test('the only voter leads on when a new replica lacks what is damaged', async () => {
+    const cluster = await startCluster(1, { topics: [{ name: 'events', segmentBytes: SEGMENT_BYTES }] });
+    const first = await cluster.client(await cluster.leader());
+    await Promise.all(Array.from({ length: 120 }, () => first.produce(batchOf('.'.repeat(10_000)))));
+    await cluster.stopNode(1);
+    const directory = readdirSync(cluster.directoryOf(1)).find((name) => name.startsWith('events-0.'))!;
+    const last = damage(join(cluster.directoryOf(1), directory, `${'0'.repeat(20)}.log`));
+    const node = await cluster.startNode(1);
+    const client = await cluster.client(await cluster.leader());
+    const replica = node.replica('events', 0);
+    await until('the damage is known', () => replica.log.health === 'damaged');
+
+    await withNewNode(cluster, 2);
+    const { voters } = replica.membership.configuration;
+    const { directoryId } = cluster.node(2).status();
+    await replica.changeMembership({ voters, learners: [{ id: 2, directory: directoryId }] });
+    const learner = () => cluster.node(2).status().partitions[0];
+    await until('the new replica has heard of it', () => learner()?.leader === 1);
+    const { term } = replica;
+    for (let i = 0; i < 100; i++) await client.produce(batchOf(`${i}`));
+    await until('the new replica has all before the damage', () => learner()!.logEnd === last + 1);
+    expect(replica.term).toBe(term);
+  });
+});
+
+/**
+ * The end of a turn tells the core how far the log got, and then whether it is damaged. When the first one ended a joint phase, the
+ * core had a configuration to write before it could be told anything else, and the node stopped over it.
+ */
+test('a log whose health is looked at in the turn that commits a joint configuration stops nobody', async () => {
+  const cluster = await startCluster(1);
+  await cluster.leader();
+  await withNewNode(cluster, 2);
+  const replica = cluster.node(1).replica('events', 0);
+  const { log } = replica;
+  const { voters } = replica.membership.configuration;
+  const newcomer = { id: 2, directory: cluster.node(2).status().directoryId };
+  await replica.changeMembership({ voters, learners: [newcomer] });
+  const acknowledged = () => replica.status().followers[0]?.durable;
+  await until('the learner has everything', () => acknowledged() === log.end);
+
+  // The disk of the leader is the last one to have the joint configuration.
+  const tell = log.onProgress!;
+  log.onProgress = undefined;
+  const changed = replica.changeMembership({ voters: [...voters, newcomer], learners: [] });
+  await until('the new voter has the joint configuration', () => acknowledged() === log.end);
+  log.onProgress = tell;
+  log.onHealth!();
+  tell();
+  await changed;
+  expect(replica.membership.configuration).toEqual({ voters: [...voters, newcomer], outgoing: [], learners: [] });
+  expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+});

@@ -1,0 +1,187 @@
+// Damaged replicas: they say so, do not lead, and get back what they lost from any peer; no leader is needed for it.
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import type { Log } from '../../../src/log/log.js';
+import { ReadCheck } from '../../../src/log/partition/read-check.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { batchSizeAt, lastOffsetAt } from '../../../src/record/record-batch.js';
+import { batchOf, startCluster, type TestCluster, until } from '../harness.js';
+
+const MIB = 1024 * 1024;
+const TOPICS = [{ name: 'events', partitions: 1, segmentBytes: MIB }];
+const VALUE = '.'.repeat(10_000);
+
+/** About three segments of records, on every replica. */
+async function filled(): Promise<TestCluster> {
+  const cluster = await startCluster(3, { topics: TOPICS });
+  const client = await cluster.client(await cluster.leader());
+  for (let i = 0; i < 10; i++) {
+    await Promise.all(Array.from({ length: 30 }, (_, j) => client.produce(batchOf(`${30 * i + j}${VALUE}`))));
+  }
+  await cluster.settled();
+  return cluster;
+}
+
+function logFiles(cluster: TestCluster, id: number): string[] {
+  const data = cluster.directoryOf(id);
+  const directory = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!);
+  return readdirSync(directory)
+    .filter((name) => name.endsWith('.log'))
+    .sort()
+    .map((name) => join(directory, name));
+}
+
+/** One bit in the nth batch of a file. */
+function flip(file: string, nth: number): void {
+  const bytes = readFileSync(file);
+  let position = 0;
+  for (let i = 0; i < nth; i++) position += batchSizeAt(bytes, position);
+  bytes[position + 100]! ^= 1;
+  writeFileSync(file, bytes);
+}
+
+/** One bit in the batch that holds the offset. */
+function flipAt(files: readonly string[], offset: number): void {
+  const baseOf = (file: string): number => Number.parseInt(basename(file), 10);
+  const file = files.filter((path) => baseOf(path) <= offset).at(-1)!;
+  const bytes = readFileSync(file);
+  let nth = 0;
+  for (let at = 0; lastOffsetAt(bytes, at) < offset; at += batchSizeAt(bytes, at)) nth++;
+  flip(file, nth);
+}
+
+function bytesOf(log: Log): Buffer {
+  return Buffer.concat(log.viewsFrom(0, 64 * MIB, 'end').views);
+}
+
+async function allMended(cluster: TestCluster): Promise<void> {
+  await until(
+    'every replica is sound',
+    () => cluster.replicas().every(({ log }) => log.health === 'sound'),
+    () => cluster.events.filter(({ event }) => ['damaged', 'repaired', 'repair-failed'].includes(event)),
+  );
+  await cluster.leader();
+  await cluster.settled();
+  const [first, ...others] = cluster.replicas().map(({ log }) => bytesOf(log));
+  for (const other of others) expect(other.equals(first!)).toBe(true);
+}
+
+test('damage elsewhere on every replica is mended, though nobody may lead meanwhile', async () => {
+  const cluster = await filled();
+  const before = bytesOf(cluster.replicas()[0]!.log);
+  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  flip(logFiles(cluster, 1)[0]!, 5);
+  rmSync(logFiles(cluster, 2)[1]!);
+  flip(logFiles(cluster, 3).at(-1)!, 2);
+  for (const id of [1, 2, 3]) await cluster.startNode(id);
+  await until('all damage was found and mended', () => {
+    const mended = cluster.events.filter(({ event }) => event === 'repaired').map(({ node }) => node);
+    return new Set(mended).size === 3;
+  });
+  await allMended(cluster);
+  expect(bytesOf(cluster.replicas()[0]!.log).subarray(0, before.length).equals(before)).toBe(true);
+});
+
+test('replicas that were compacted apart mend each other, each damaged elsewhere', async () => {
+  const topics = [{ name: 'events', partitions: 1, segmentBytes: MIB, cleanup: 'compact' as const }];
+  const cluster = await startCluster(3, { topics });
+  const client = await cluster.client(await cluster.leader());
+  const last = new Map<string, string>();
+  for (let i = 0; i < 300; i++) {
+    const builder = new BatchBuilder();
+    const key = `${i % 200}`;
+    builder.append(i, key, `${i} ${VALUE}`);
+    last.set(key, `${i}`);
+    await client.produce(Buffer.from(builder.finish()));
+    // One of them is compacted now, another one in the end, and the third never.
+    if (i === 249) await cluster.node(1).replica('events', 0).log.compact();
+  }
+  await cluster.settled();
+  await cluster.node(2).replica('events', 0).log.compact();
+  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  for (const id of [1, 2, 3]) flipAt(logFiles(cluster, id), 100 + 25 * id);
+  await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
+  await until('all damage was found and mended', () => {
+    const mended = cluster.events.filter(({ event }) => event === 'repaired').map(({ node }) => node);
+    return new Set(mended).size === 3 && cluster.replicas().every(({ log }) => log.health === 'sound');
+  });
+  await cluster.leader();
+  await cluster.settled();
+  for (const { log } of cluster.replicas()) {
+    const found = new Map<string, string>();
+    for (const { key, value } of (await log.read(0, { maxBytes: 64 * MIB })).records) {
+      found.set(String(key), String(value).split(' ')[0]!);
+    }
+    expect(new Map([...found].sort())).toEqual(new Map([...last].sort()));
+  }
+});
+
+test('the only one that may be elected does not lead before it is mended, and then it does', async () => {
+  const cluster = await filled();
+  // Node 1 misses the end, so node 2, which has it, is the one of these two that can be elected.
+  const behind = (await cluster.leader()) === 1 ? 3 : 1;
+  await cluster.stopNode(behind);
+  const client = await cluster.client(await cluster.leader());
+  await client.produce(batchOf('the end'));
+  await cluster.settled();
+  const ahead = 2;
+  for (const id of cluster.nodes.map(({ options }) => options.nodeId)) await cluster.stopNode(id);
+  flip(logFiles(cluster, ahead)[0]!, 3);
+  cluster.events.length = 0;
+  await cluster.startNode(ahead);
+  await until('the damage is known', () => cluster.node(ahead).replica('events', 0).log.health === 'damaged');
+  expect(cluster.node(ahead).status().partitions[0]).toMatchObject({ health: 'damaged', damaged: [{ baseOffset: 3 }] });
+  await cluster.startNode(behind);
+  expect(await cluster.leader()).toBe(ahead);
+  const events = cluster.events
+    .filter(({ node, details }) => node === ahead && details['partition'] === 'events-0')
+    .map(({ event, details }) => details['role'] ?? event);
+  expect(events.indexOf('repaired')).toBeGreaterThan(events.indexOf('damaged'));
+  expect(events.indexOf('leader')).toBeGreaterThan(events.indexOf('repaired'));
+  expect(await (await cluster.client(ahead)).readAll()).toContain('the end');
+});
+
+test('a leader that finds damage hands over, and is mended; consumers read on', async () => {
+  const cluster = await filled();
+  const leader = await cluster.leader();
+  const { log } = cluster.node(leader).replica('events', 0);
+  const values = await (await cluster.client(leader)).readAll();
+  flip(logFiles(cluster, leader)[1]!, 7);
+  await log.verify();
+  await until('another node leads', () => {
+    const next = cluster.nodes.find((node) => node.replica('events', 0).mayRead);
+    return next !== undefined && next.options.nodeId !== leader;
+  });
+  expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(values);
+  await allMended(cluster);
+});
+
+test('who sends batches with a bad CRC is told, and leaves the follower to another leader', async () => {
+  const cluster = await filled();
+  const follower = (await cluster.leader()) === 1 ? 2 : 1;
+  await cluster.stopNode(follower);
+  const leader = await cluster.leader();
+  const client = await cluster.client(leader);
+  for (let i = 0; i < 5; i++) await client.produce(batchOf(`${i}${VALUE}`));
+  await cluster.settled();
+  // As if it had been appended a moment ago, when reads do not verify it.
+  const unchecked = vi.spyOn(ReadCheck.prototype, 'keepIntact').mockImplementation(() => {});
+  onTestFinished(() => unchecked.mockRestore());
+  flip(logFiles(cluster, leader).at(-1)!, countOf(cluster, leader) - 2);
+  await cluster.startNode(follower);
+  await until('the leader was told', () => cluster.events.some(({ event }) => event === 'bad-batches'));
+  await allMended(cluster);
+  expect(cluster.events.find(({ event }) => event === 'bad-batches')).toMatchObject({
+    node: leader,
+    details: { peer: follower, rottenHere: true },
+  });
+});
+
+/** Batches in the last file. */
+function countOf(cluster: TestCluster, id: number): number {
+  const bytes = readFileSync(logFiles(cluster, id).at(-1)!);
+  let count = 0;
+  for (let at = 0; at + 61 < bytes.length && bytes[at + 16] === 2; at += batchSizeAt(bytes, at)) count++;
+  return count;
+}

@@ -1,0 +1,238 @@
+// Followers that lag or catch up.
+import { afterEach, describe, expect, test } from 'vitest';
+import { PeerLink } from '../../../src/cluster/wire/peer-link.js';
+import { systemEnvironment } from '../../../src/environment.js';
+import type { Log } from '../../../src/log/log.js';
+import type { AppendRequest } from '../../../src/raft/types.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { Listener } from '../../../src/rpc/listener.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { tcpTransport } from '../../../src/rpc/transport.js';
+import { batchOf, startCluster, TestCluster, until } from '../harness.js';
+
+/**
+ * A follower that comes back is sent what it lacks of all its partitions at once, and that can be more than a connection
+ * takes. What does not fit is lost, as on any network; the connection must live, or the follower starts over for ever.
+ */
+describe('catch up of many partitions', () => {
+  const MIB = 1024 * 1024;
+  const identity = (nodeId: number) => ({
+    clusterId: 'test',
+    nodeId,
+    directoryId: `d${nodeId}`,
+    incarnation: `i${nodeId}`,
+  });
+
+  let listener: Listener;
+  let link: PeerLink;
+  afterEach(async () => {
+    link.close();
+    await listener.close();
+  });
+
+  test('a peer is sent more than its connection takes: some of it is lost, the connection is not', async () => {
+    let bytesReceived = 0;
+    listener = await Listener.open({
+      host: '127.0.0.1',
+      port: 0,
+      identity: identity(1),
+      onConnection: (connection) => {
+        connection.onFrame = ({ body }) => {
+          bytesReceived += body.length;
+        };
+      },
+    });
+    const downs: string[] = [];
+    link = new PeerLink({
+      peer: { id: 1, host: '127.0.0.1', port: listener.port },
+      self: identity(2),
+      connection: { outgoingMaxBytes: 3 * MIB },
+      environment: systemEnvironment,
+      transport: tcpTransport,
+      silenceMs: 60_000,
+      onFrame: () => {},
+      onUp: () => {},
+      onDown: (_link, channel) => downs.push(channel),
+      onRefused: () => {},
+      onNewIncarnation: () => {},
+    });
+    link.start();
+    await until('the data connection is up', () => link.isUp('data'));
+
+    const body = Buffer.alloc(MIB);
+    for (let partition = 0; partition < 8; partition++) link.send('t', partition, append(), [body], body.length);
+    link.flush();
+    await until('what fitted beside the headers has arrived', () => bytesReceived === 2 * MIB);
+    expect(downs).toEqual([]);
+
+    link.send('t', 0, append(), [body], body.length);
+    link.flush();
+    await until('what comes later arrives as well', () => bytesReceived === 3 * MIB);
+  });
+
+  function append(): AppendRequest {
+    return {
+      type: 'append',
+      from: { id: 2, directory: 'd2', incarnation: 'i2' },
+      to: { id: 1, directory: 'd1' },
+      term: 1,
+      start: 0,
+      prevEpoch: -1,
+      end: 1,
+      bytes: MIB,
+      batches: [],
+      highWatermark: 0,
+      counted: 0,
+    };
+  }
+});
+
+/**
+ * Compaction puts one empty batch in the place of many whose records are gone. A follower whose log ended among them took the
+ * leader's log for another history, and its node stopped: at every start anew. Found by the cluster simulation.
+ */
+describe('follower behind a compacted leader', () => {
+  function overwritten(value: string): Buffer {
+    const builder = new BatchBuilder();
+    builder.append(Date.now(), 'key', value);
+    return Buffer.from(builder.finish());
+  }
+
+  test('a follower catches up whose log ends where the leader has removed all records around', async () => {
+    const cluster = await startCluster(3, { topics: [{ name: 'events', cleanup: 'compact' }] });
+    const client = await cluster.client(await cluster.leader());
+    for (let i = 0; i < 10; i++) await client.produce(overwritten(`${i}`));
+    await cluster.settled();
+    const away = (await cluster.leader()) === 3 ? 2 : 3;
+    await cluster.stopNode(away);
+    const there = await cluster.client(await cluster.leader());
+    for (let i = 10; i < 30; i++) await there.produce(overwritten(`${i}`));
+    await cluster.settled();
+    for (const { log } of cluster.replicas()) await log.compact();
+
+    await cluster.startNode(away);
+    await until(
+      'it has caught up',
+      () => cluster.replicas().length === 3 && new Set(cluster.replicas().map(({ log }) => log.end)).size === 1,
+      () => cluster.events.filter(({ node, event }) => node === away && ['fatal', 'fenced'].includes(event)),
+    );
+    await cluster.settled();
+    const { log } = cluster.node(away).replica('events', 0);
+    expect((await log.read(0)).records.map(({ value }) => String(value)).at(-1)).toBe('29');
+    expect(cluster.events.filter(({ event }) => event === 'fatal' || event === 'fenced')).toEqual([]);
+  });
+});
+
+/**
+ * Under flush async a replica vouches from memory for as much as the bound allows. On a leader producers wait for a disk
+ * that is slower than that; a follower has nobody to hold back but the leader, by acknowledging what is on its disk.
+ */
+describe('follower beyond its bound', () => {
+  let cluster: TestCluster;
+  afterEach(() => cluster.close());
+
+  /** A log whose disk lags behind by more than the bound: nothing new becomes durable. */
+  function lag(log: Log): () => void {
+    const { durable } = log;
+    Object.defineProperty(log, 'throttled', { configurable: true, get: () => true });
+    Object.defineProperty(log, 'durable', { configurable: true, get: () => durable });
+    return () => {
+      Reflect.deleteProperty(log, 'throttled');
+      Reflect.deleteProperty(log, 'durable');
+    };
+  }
+
+  test('a record that only lies beyond the bound on every follower is not acknowledged under acks all', async () => {
+    cluster = await TestCluster.start(3, { topics: [{ name: 'events', flush: 'async' }] });
+    const leader = await cluster.leader();
+    const client = await cluster.client(leader);
+    await client.produce(batchOf('a'));
+    await cluster.settled();
+    const followers = cluster.nodes.filter(({ options }) => options.nodeId !== leader);
+    const mend = followers.map((node) => lag(node.replica('events', 0).log));
+
+    await expect(client.produce(batchOf('b'), { timeoutMs: 300 })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    expect(
+      followers.every(
+        (node) => node.replica('events', 0).log.end === cluster.node(leader).replica('events', 0).log.end,
+      ),
+    ).toBe(true);
+    expect(await client.readAll()).toEqual(['a']);
+
+    for (const undo of mend) undo();
+    await client.produce(batchOf('c'));
+    expect(await client.readAll()).toEqual(['a', 'b', 'c']);
+  });
+});
+
+/**
+ * A follower whose last epoch the leader had deleted altogether, while the log start lay inside a segment, was probed up and
+ * down the leader's log for ever: it never got a record again.
+ */
+test('a follower catches up although the leader knows nothing any more of the epoch in which its log ends', async () => {
+  const cluster = await startCluster(3, { topics: [{ name: 'events', segmentBytes: 1024 * 1024 }] });
+  const first = await cluster.leader();
+  await (await cluster.client(first)).produce(batchOf('before'));
+  await cluster.settled();
+  const [away, second] = [1, 2, 3].filter((id) => id !== first) as [number, number];
+  await cluster.stopNode(away);
+  await cluster.node(first).replica('events', 0).transferLeadership(second);
+  await until('the other one leads', () => cluster.node(second).replica('events', 0).mayRead);
+
+  const client = await cluster.client(second);
+  const value = 'x'.repeat(300_000);
+  let logStart = 0;
+  for (let i = 0; i < 11; i++) logStart = 1 + (await client.produce(batchOf(value)));
+  // Keeps the last segment, so that the log starts in the middle of it.
+  await client.produce(batchOf('kept'));
+  await client.connection.request(FrameType.DeleteRecords, ['events', 0, logStart]);
+  const { log } = cluster.node(second).replica('events', 0);
+  await until('the first segments are gone', () => log.physicalStart > 3);
+  expect(log.physicalStart).toBeLessThan(logStart - 1);
+
+  // A new leader looks for the place from the end of its log.
+  await cluster.node(second).replica('events', 0).transferLeadership(first);
+  await until('the first one leads again', () => cluster.node(first).replica('events', 0).mayRead);
+  await cluster.startNode(away);
+  await cluster.settled();
+  expect(cluster.node(away).replica('events', 0).log.start).toBe(logStart);
+});
+
+/**
+ * Batches that a follower lacks may have to be read from the disk before they are sent. When they were deleted meanwhile, or cut off
+ * because another node led by then, the node that wanted to send them stopped.
+ */
+test('records that are deleted while they are read for a follower are not sent, and no node stops', async () => {
+  const cluster = await startCluster(3, { topics: [{ name: 'events', segmentBytes: 1024 * 1024 }] });
+  const away = (await cluster.leader()) === 3 ? 2 : 3;
+  await cluster.stopNode(away);
+  const leader = await cluster.leader();
+  const client = await cluster.client(leader);
+  for (let i = 0; i < 30; i++) await client.produce(batchOf('.'.repeat(100_000)));
+  const replica = cluster.node(leader).replica('events', 0);
+
+  const { log } = replica;
+  let read = (): void => {};
+  let reads = 0;
+  Object.defineProperty(log, 'warm', {
+    configurable: true,
+    value: () => {
+      // The first one is for the core, which names the batches; the next one for the message that carries them.
+      if (++reads === 1) return Promise.resolve();
+      return new Promise<void>((resolve) => {
+        read = resolve;
+      });
+    },
+  });
+  await cluster.startNode(away);
+  await until('they are read', () => reads === 2);
+  Reflect.deleteProperty(log, 'warm');
+  await replica.deleteBefore(25);
+  expect(log.physicalStart).toBeGreaterThan(0);
+  read();
+
+  const fatal = () => cluster.events.filter(({ event }) => event === 'fatal');
+  const follower = cluster.node(away).replica('events', 0);
+  await until('the follower has the rest', () => fatal().length > 0 || follower.log.end === log.end);
+  expect(fatal()).toEqual([]);
+});

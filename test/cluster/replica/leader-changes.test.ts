@@ -1,0 +1,175 @@
+// Leadership transfers, and requests that overlap them.
+import { describe, expect, test } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
+import type { NodeEvent } from '../../../src/cluster/node-options.js';
+import { handOver } from '../../../src/cluster/replica/leadership-handover.js';
+import type { Replica } from '../../../src/cluster/replica/replica.js';
+import { type Environment, systemEnvironment } from '../../../src/environment.js';
+import { producedBatch } from '../../../torture/images/produced-batch.js';
+import { batchOf, startCluster, type TestCluster, until } from '../harness.js';
+
+/**
+ * Replicas of a node that is drained go to racks without one. The rack of a replica whose node was down at that moment counted as free, so
+ * that two of three came to lie where one failure takes both.
+ */
+describe('heir in the rack of a node that is down', () => {
+  const RACKS = ['a', 'b', 'c', 'b', 'a'];
+
+  test('a replica is not moved into a rack that has one on a node that is down', async () => {
+    const cluster = await startCluster(5, (id) => ({ rack: RACKS[id - 1]!, topics: [] }));
+    const topicId = 'ab'.repeat(16);
+    await cluster.command({ type: 'create-topic', name: 'orders', topicId, partitions: 1, replicas: 3, settings: {} });
+    const [{ host, port }] = cluster.peers as [(typeof cluster.peers)[number]];
+    const admin = new Admin({ brokers: [`${host}:${port}`] });
+    const nodes = async (): Promise<number[]> => {
+      const { replicas } = await admin.describePartition('orders', 0);
+      return replicas.map(({ node }) => node).sort();
+    };
+    await admin.waitForLeader('orders', 0);
+    expect(await nodes()).toEqual([1, 2, 3]);
+    await cluster.stopNode(2);
+    await until('it is known that node 2 is down', async () => {
+      return (await admin.describeCluster()).nodes.some(({ id, isUp }) => id === 2 && !isUp);
+    });
+    await admin.drainNode(1);
+    expect(await nodes()).toEqual([2, 3, 5]);
+    await admin.close();
+  });
+});
+
+/**
+ * A node that had been away for long was sent what it lacked, and taken for one that had it. So it was to lead its partitions again: these
+ * took no records for an election timeout, in vain, and after three attempts it was not asked any more. It was the same with a node that was
+ * about to stop: it handed over to one that could not take over, beside one that could.
+ */
+describe('leader to be that lacks much', () => {
+  /** Led by node 1; node 2 is preferred, and far behind, node 3 has everything. */
+  function partitionOf(asked: number[]) {
+    const follower = { voter: true, state: 'replicate', forgetful: false };
+    const followers = [
+      { ...follower, id: 2, next: 10 },
+      { ...follower, id: 3, next: 1000 },
+    ];
+    return {
+      isLeader: true,
+      mayRead: true,
+      leader: 1,
+      highWatermark: 1000,
+      membership: { configuration: { voters: [{ id: 2 }, { id: 1 }, { id: 3 }] } },
+      followers,
+      status: () => ({ followers, partition: 0, highWatermark: 1000 }),
+      transferLeadership: async (to: number) => void asked.push(to),
+    };
+  }
+
+  test('a node leads what it is preferred for once it has caught up', async () => {
+    const asked: number[] = [];
+    const partition = partitionOf(asked);
+    let look: () => void = () => {};
+    const after: Environment['after'] = (_, then) => {
+      look = then;
+      return { ref: () => undefined, unref: () => undefined };
+    };
+    const balance = new LeaderBalance({
+      environment: { ...systemEnvironment, after, cancel: () => {} },
+      afterMs: 1,
+      partitions: { replicas: [partition as unknown as Replica] },
+      onBalanced: () => {},
+    });
+    balance.peerUp(2);
+    look();
+    expect(asked).toEqual([]);
+    await new Promise((resolve) => setImmediate(resolve));
+    partition.followers[0]!.next = 1000;
+    look();
+    expect(asked).toEqual([2]);
+  });
+
+  test('who is about to stop hands over to a node that can take over', async () => {
+    const asked: number[] = [];
+    await handOver([partitionOf(asked) as unknown as Replica]);
+    expect(asked).toEqual([3]);
+  });
+});
+
+/**
+ * Nodes are preferred to lead for equal shares. Of a topic that was made by command each partition was placed one node further on, and then
+ * its replicas were turned once more by its number: of two nodes one was to lead everything, and of six two nothing.
+ */
+test('the partitions of a new topic are to be led by all nodes, for equal shares', async () => {
+  const cluster = await startCluster(2);
+  const topicId = 'ab'.repeat(16);
+  await cluster.command({ type: 'create-topic', name: 'orders', topicId, partitions: 4, replicas: 2, settings: {} });
+  const partitions = [0, 1, 2, 3];
+  for (const node of cluster.nodes) {
+    await until(
+      'its partitions are there',
+      () => node.replicas.filter(({ log }) => log.topic === 'orders').length === 4,
+    );
+    const preferred = partitions.map((each) => node.replica('orders', each).membership.configuration.voters[0]!.id);
+    expect(preferred.sort()).toEqual([1, 1, 2, 2]);
+  }
+});
+
+/**
+ * A leader that lost touch, and was replaced perhaps, does not know what an idempotent producer has stored since. It used to
+ * answer OUT_OF_ORDER_SEQUENCE to the producer's next batch, which the producer takes as final.
+ */
+test('a leader that nobody confirms refuses no batch for what its log says', async () => {
+  const cluster = await startCluster(3);
+  const leader = await cluster.leader();
+  const client = await cluster.client(leader);
+  const batch = (sequence: number, epoch = 1): Buffer => producedBatch({ producerId: 1, epoch, sequence, count: 2 });
+  await client.produce(batch(0));
+  await expect(client.produce(batch(8))).rejects.toMatchObject({ code: 'OUT_OF_ORDER_SEQUENCE' });
+  await Promise.all([1, 2, 3].filter((id) => id !== leader).map((id) => cluster.stopNode(id)));
+  const answers = await Promise.allSettled([client.produce(batch(8)), client.produce(batch(2, 0))]);
+  expect(answers).toMatchObject([{ reason: { code: 'NOT_LEADER' } }, { reason: { code: 'NOT_LEADER' } }]);
+});
+
+/**
+ * The leadership of a new cluster was handed over before its leader had committed anything. When that happened meanwhile, the
+ * leader could not write down who the members are, took that for a contradiction, and stopped.
+ */
+test('the first leader of a cluster can be asked at once to hand over', async () => {
+  let cluster: TestCluster | undefined;
+  const events: NodeEvent[] = [];
+  let asked = 0;
+  const onEvent = (event: NodeEvent): void => {
+    events.push(event);
+    if (event.event !== 'leadership' || asked > 0) return;
+    // Before any follower can have answered.
+    queueMicrotask(() => {
+      const replica = cluster?.replicas().find(({ isLeader }) => isLeader);
+      if (replica === undefined || replica.mayRead) return;
+      asked++;
+      replica.transferLeadership((replica.leader % 3) + 1).catch(() => {});
+    });
+  };
+  cluster = await startCluster(3, { onEvent });
+  await cluster.leader();
+  expect(asked).toBe(1);
+  expect(events.filter(({ event }) => event === 'fatal')).toEqual([]);
+  await cluster.settled();
+});
+
+/**
+ * New rules hold at once, also for connections that are open. But a read that waited for records had been allowed when it came, up to a
+ * minute before: whoever might consume no more was given the next records all the same.
+ */
+test('a client that may consume no more is given no records that it has waited for', async () => {
+  let mayConsume = true;
+  const cluster = await startCluster(1, { authorize: ({ operation }) => operation === 'produce' || mayConsume });
+  const client = await cluster.client(await cluster.leader());
+  const offset = await client.produce(batchOf('public'));
+  const { watchers } = cluster.node(1).replica('events', 0);
+  const before = watchers.size;
+  const read = client.fetch(offset + 1, { minBytes: 1, maxWaitMs: 60_000 });
+  read.catch(() => {});
+  await until('the read waits', () => watchers.size > before);
+  mayConsume = false;
+  cluster.node(1).reload();
+  await client.produce(batchOf('secret'));
+  await expect(read).rejects.toMatchObject({ code: 'NOT_AUTHORIZED' });
+});

@@ -1,0 +1,70 @@
+// What a core names is sent with the bytes that it meant, or not at all.
+import { expect, test } from 'vitest';
+import { MessageSender } from '../../../src/cluster/replica/message-sender.js';
+import type { AppendRequest, Message } from '../../../src/raft/types.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import type { Log } from '../../../src/log/log.js';
+import { sharedStore } from '../../log/shared-store.js';
+import { member, sender } from '../../raft/members.js';
+
+const openLog = sharedStore();
+
+/** Appends one record. @returns how long its batch is */
+function write(log: Log, value: string): number {
+  const builder = new BatchBuilder();
+  builder.append(1_700_000_000_000, 'key', value);
+  const batch = Buffer.from(builder.finish());
+  log.appendProduced(batch, 0, batch.length, 1);
+  return batch.length;
+}
+
+function appendOf(span: Pick<AppendRequest, 'start' | 'end' | 'bytes'>): AppendRequest {
+  const rest = { prevEpoch: 1, batches: [], highWatermark: 0, counted: 0 };
+  return { type: 'append', from: sender(1), to: member(2), term: 1, ...span, ...rest };
+}
+
+/** Resolves with what was sent of it. */
+function sentOf(log: Log, message: AppendRequest): Promise<readonly Message[]> {
+  return new Promise((resolve) => {
+    const sent: Message[] = [];
+    const messages = new MessageSender(
+      log,
+      (each) => sent.push(each),
+      (run) => {
+        run();
+        resolve(sent);
+      },
+    );
+    messages.send(message);
+  });
+}
+
+test('batches whose place others have taken while they were read are not sent', async () => {
+  const log = await openLog({ replicated: true });
+  const bytes = write(log, 'old');
+  let read = (): void => {};
+  Object.defineProperty(log, 'warm', {
+    value: () =>
+      new Promise<void>((resolve) => {
+        read = resolve;
+      }),
+  });
+  const sent = sentOf(log, appendOf({ start: 0, end: 1, bytes }));
+  // Another node leads by now, and its log has something else there.
+  log.truncate(0);
+  expect(write(log, 'new')).toBe(bytes);
+  read();
+  expect(await sent).toEqual([]);
+});
+
+test('a batch that compaction made of these and of others before them is not sent', async () => {
+  const log = await openLog({ replicated: true, cleanup: 'compact' });
+  for (let i = 0; i < 10; i++) write(log, `${i}`);
+  await log.flush();
+  log.advanceHighWatermark(log.end);
+  await log.compact();
+  expect(log.baseOf(5)).toBe(0);
+  Object.defineProperty(log, 'warm', { value: () => Promise.resolve() });
+  expect(await sentOf(log, appendOf({ start: 5, ...log.span(5, 1000) }))).toEqual([]);
+  expect(await sentOf(log, appendOf({ start: 0, ...log.span(0, 1000) }))).toHaveLength(1);
+});

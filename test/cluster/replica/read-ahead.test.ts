@@ -1,0 +1,82 @@
+// Replication of what has left memory: the event loop reads nothing from the disk for it.
+import { expect, test } from 'vitest';
+import { ReadAhead } from '../../../src/cluster/replica/read-ahead.js';
+import type { Log } from '../../../src/log/log.js';
+import { temporaryDirectory } from '../../log/crash-image.js';
+import { Faults, openFailing } from '../../log/failing-disk.js';
+
+const MIB = 1024 * 1024;
+const BATCHES = 60;
+
+/** Notes which offsets were read ahead when the log is asked for the batches there. */
+function watched(log: Log, asked: number[]): Pick<Log, 'span' | 'warm'> {
+  return {
+    warm: (offset, maxBytes) => log.warm(offset, maxBytes),
+    span: (start, maxBytes) => {
+      asked.push(start);
+      return log.span(start, maxBytes);
+    },
+  };
+}
+
+test('a follower far behind is passed over until a thread has read what it lacks', async () => {
+  const path = temporaryDirectory();
+  const faults = new Faults();
+  const store = await openFailing(path, faults, { create: true });
+  const log = await store.openLog('t', 0, { segmentBytes: MIB });
+  for (let i = 0; i < BATCHES; i++) await log.append([{ value: Buffer.alloc(100_000, i) }]);
+  await store.close();
+
+  const again = await openFailing(path, faults, {});
+  const cold = await again.openLog('t', 0, { segmentBytes: MIB });
+  const onLoop: unknown[] = [];
+  faults.onCall = (method, file) => {
+    if (method === 'readFileSync') onLoop.push(file);
+  };
+  const asked: number[] = [];
+  let look = (): void => {};
+  const ahead = new ReadAhead(watched(cold, asked), () => look());
+  let waits = 0;
+  for (let next = 0; next < cold.end; ) {
+    const before = asked.length;
+    const read = new Promise<void>((resolve) => {
+      look = resolve;
+    });
+    const span = ahead.span(next, MIB);
+    if (span === undefined) {
+      expect(asked.length).toBe(before);
+      expect(ahead.span(next, MIB)).toBeUndefined();
+      waits++;
+      await read;
+      continue;
+    }
+    expect(span.bytes).toBeLessThanOrEqual(MIB);
+    next = span.end;
+  }
+  expect(asked.length).toBe(6);
+  // One reading serves several messages.
+  expect(waits).toBeGreaterThan(0);
+  expect(waits).toBeLessThan(asked.length);
+  expect(onLoop).toEqual([]);
+
+  await cold.append([{ value: 'new' }]);
+  expect(ahead.span(cold.end - 1, MIB)).toMatchObject({ end: cold.end });
+  await again.close();
+});
+
+test('what cannot be read is asked for all the same, and fails there', async () => {
+  const failing = {
+    warm: () => Promise.reject(new Error('the disk failed')),
+    span: () => {
+      throw new Error('the disk failed');
+    },
+  };
+  const read = new Promise<void>((resolve) => {
+    const ahead = new ReadAhead(failing, () => {
+      expect(() => ahead.span(0, 1000)).toThrow('the disk failed');
+      resolve();
+    });
+    expect(ahead.span(0, 1000)).toBeUndefined();
+  });
+  await read;
+});

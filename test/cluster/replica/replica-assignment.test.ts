@@ -1,0 +1,71 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import type { Replica } from '../../../src/cluster/replica/replica.js';
+import { nextMembership, ReplicaAssignment } from '../../../src/cluster/replica/replica-assignment.js';
+import { type ErrorCode, VarveError } from '../../../src/errors.js';
+import { impossible, isMember, sameMembers } from '../../../src/raft/membership.js';
+import type { Configuration, Member } from '../../../src/raft/types.js';
+
+/** Some nodes, each with one of two directories. */
+const members = fc
+  .uniqueArray(fc.record({ id: fc.integer({ min: 1, max: 5 }), directory: fc.constantFrom('old', 'new') }), {
+    selector: ({ id }) => id,
+    minLength: 1,
+  })
+  .map((found): Member[] => found);
+
+const configuration = fc.tuple(members, members).map(([voters, others]): Configuration => {
+  const learners = others.filter((member) => !isMember({ voters, outgoing: [], learners: [] }, member));
+  return { voters, outgoing: [], learners };
+});
+
+test('from any replicas to any others it takes two steps, and nobody votes who was no member before', () => {
+  fc.assert(
+    fc.property(configuration, members, fc.boolean(), (present, wanted, keepsLearners) => {
+      let current = present;
+      for (let steps = 0; ; steps++) {
+        const next = nextMembership(current, wanted, keepsLearners);
+        if (next === undefined) break;
+        expect(steps).toBeLessThan(2);
+        expect(impossible({ ...next, outgoing: [] })).toBeUndefined();
+        for (const voter of next.voters) expect(isMember(current, voter)).toBe(true);
+        current = { ...next, outgoing: [] };
+      }
+      expect(sameMembers(current.voters, wanted)).toBe(true);
+      const others = present.learners.filter(({ id }) => !wanted.some((member) => member.id === id));
+      expect(current.learners).toEqual(keepsLearners ? others : []);
+    }),
+  );
+});
+
+/** What the second question is answered, so much later, when the step that the first one began has ended with this error. */
+async function toldAfter(code: ErrorCode, afterMs = 250): Promise<unknown> {
+  let nowMs = 0;
+  const voters = [{ id: 1, directory: 'old' }];
+  const assignment = new ReplicaAssignment({
+    mayRead: true,
+    host: { now: () => nowMs },
+    log: { topic: 'events' },
+    membership: { configuration: { voters, outgoing: [], learners: [] }, committed: true },
+    changeMembership: () => Promise.reject(new VarveError(code, 'refused')),
+  } as unknown as Replica);
+  const ask = (): boolean => assignment.advance([{ id: 2, directory: 'new' }]);
+  expect(ask()).toBe(false);
+  await new Promise((resolve) => setImmediate(resolve));
+  nowMs += afterMs;
+  try {
+    return ask();
+  } catch (error) {
+    return (error as VarveError).code;
+  }
+}
+
+test('what can never be is told, and what another leader can do is asked for again', async () => {
+  expect(await toldAfter('INVALID_ARGUMENT')).toBe('INVALID_ARGUMENT');
+  expect(await toldAfter('CHANGE_FAILED')).toBe('CHANGE_FAILED');
+  expect(await toldAfter('NOT_LEADER')).toBe(false);
+});
+
+test('whoever comes later is not told what became of an earlier attempt', async () => {
+  expect(await toldAfter('CHANGE_FAILED', 60_000)).toBe(false);
+});

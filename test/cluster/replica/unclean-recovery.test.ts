@@ -1,0 +1,277 @@
+// Replicas that lost data, and unclean recovery.
+import { rm } from 'node:fs/promises';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { Admin } from '../../../src/client/admin/admin.js';
+import { staticTopicId } from '../../../src/cluster/control/topic-id.js';
+import { decodeConfiguration } from '../../../src/cluster/wire/control-batches.js';
+import { openStore } from '../../../src/store/store.js';
+import { batchOf, startCluster, TestCluster, until } from '../harness.js';
+
+/**
+ * A voter whose data directory was emptied was taken for the one it had been: with a node that had missed everything it made
+ * a majority, elected it, and what two voters had acknowledged was gone.
+ */
+test('an emptied voter counts for nothing under its old name, learns under its new one, and is promoted', async () => {
+  const cluster = await TestCluster.start(3);
+  onTestFinished(() => cluster.close());
+  const leader = await cluster.leader();
+  const [behind, emptied] = [1, 2, 3].filter((id) => id !== leader) as [number, number];
+  await cluster.stopNode(behind);
+  const client = await cluster.client(leader);
+  await client.produce(batchOf('acknowledged by two'));
+  await until('the follower has it durable', () => {
+    const { log } = cluster.node(emptied).replica('events', 0);
+    return log.durable === cluster.node(leader).replica('events', 0).log.end;
+  });
+  await cluster.stopNode(emptied);
+  await cluster.stopNode(leader);
+  await rm(cluster.directoryOf(emptied), { recursive: true });
+
+  const [, stranger] = await Promise.all([cluster.startNode(behind), cluster.startNode(emptied)]);
+  await until('the emptied node knows that it is a stranger', () =>
+    cluster.events.some(({ node, event }) => node === emptied && event === 'stranger'),
+  );
+  const asked = () =>
+    cluster
+      .node(behind)
+      .status()
+      .peers.every(({ nodeId, control }) => control === (nodeId === emptied));
+  await until('the other one is connected to it alone', asked);
+  await until('it asks for votes', () => cluster.node(behind).replica('events', 0).role === 'pre-candidate');
+  // Two of three nodes are up, and hold nothing of what was acknowledged: there must be no leader, and nothing tells when.
+  const { uptimeMs } = cluster.node(behind).status();
+  await until('five elections could have been won', () => cluster.node(behind).status().uptimeMs > uptimeMs + 2000);
+  expect(cluster.replicas().some((replica) => replica.isLeader)).toBe(false);
+
+  await cluster.startNode(leader);
+  const again = await cluster.leader();
+  const reader = await cluster.client(again);
+  expect(await reader.readAll()).toEqual(['acknowledged by two']);
+
+  const replica = cluster.node(again).replica('events', 0);
+  const { voters } = replica.membership.configuration;
+  const newcomer = { id: emptied, directory: stranger.status().directoryId };
+  const old = voters.find(({ id }) => id === emptied)!;
+  expect(old.directory).not.toBe(newcomer.directory);
+  const staying = voters.filter(({ id }) => id !== emptied);
+  await replica.changeMembership({ voters: staying, learners: [newcomer] });
+  await replica.changeMembership({ voters: [...staying, newcomer], learners: [] });
+  await reader.produce(batchOf('with the new voter'));
+  await cluster.settled();
+  for (const { log } of cluster.replicas()) {
+    const stored = log.configurations.map(({ value }) => decodeConfiguration(value, 'here'));
+    expect(stored[0]!.voters).toEqual(voters);
+    expect(stored.at(-1)).toEqual({ voters: [...staying, newcomer], outgoing: [], learners: [] });
+  }
+});
+
+/**
+ * Partitions that began with one replica. Who founded the group alone and gave its log up for that of the others, after an unclean
+ * recovery, led once more by itself, from offset 0 on: two leaders took records, and a node stopped when they met in one term. And a new
+ * replica that knew more to be committed than a power cut had left of the only one took part in nothing any more: no move came to its end.
+ */
+describe('only replica that forgot', () => {
+  const NOTHING = Buffer.alloc(0);
+
+  interface Founded {
+    readonly cluster: TestCluster;
+    readonly admin: Admin;
+    /** Node that had the partition alone at first. */
+    readonly founder: number;
+    readonly others: readonly number[];
+    readonly topicId: string;
+  }
+
+  async function foundedAlone(nodes: number): Promise<Founded> {
+    const cluster = await startCluster(nodes, { topics: [] });
+    const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+    onTestFinished(() => admin.close());
+    await admin.createTopic('events', { replicas: 1, flush: 'none' });
+    const founder = await admin.waitForLeader('events', 0);
+    const others = cluster.peers.map(({ id }) => id).filter((id) => id !== founder);
+    const { topicId } = cluster.node(founder).replica('events', 0).log;
+    await (await cluster.client(founder)).produce(batchOf('kept'));
+    return { cluster, admin, founder, others, topicId };
+  }
+
+  function storedOn(cluster: TestCluster, id: number): Buffer {
+    const { log } = cluster.node(id).replica('events', 0);
+    return Buffer.concat(log.viewsFrom(0, 2 ** 20).views);
+  }
+
+  /** What a power cut may leave under flush none: the first records, and all terms and votes. */
+  async function keepsOnly(kept: Buffer, { cluster, topicId }: Founded, id: number, members?: Buffer): Promise<void> {
+    const store = await openStore(cluster.directoryOf(id));
+    const log = await store.openLog('events', 0, { topicId, replicated: true, flush: 'none' });
+    const { term, vote } = log.hardState;
+    await log.giveUp(members);
+    if (kept.length > 0) log.appendReplicated(kept, 0, kept.length, term);
+    await new Promise<void>((resolve) => log.saveHardState({ term, vote, forgot: term }, resolve));
+    await store.close();
+  }
+
+  test('who founded a group alone, and gives its log up for that of the others, follows them', async () => {
+    const founded = await foundedAlone(3);
+    const { cluster, admin, founder, others } = founded;
+    await admin.moveReplicas('events', 0, [founder, ...others]);
+    await cluster.settled();
+    const kept = storedOn(cluster, founder);
+    await (await cluster.client(await cluster.leader())).produce(batchOf('lost'));
+    await cluster.settled();
+
+    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    for (const id of others) await keepsOnly(kept, founded, id);
+    for (const id of others) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
+    await (await cluster.client(await cluster.leader())).produce(batchOf('new'));
+    await cluster.startNode(founder, { uncleanRecovery: 'longest-log' });
+    await until('it has given its log up', () =>
+      cluster.events.some(({ node, event }) => node === founder && event === 'log-given-up'),
+    );
+    await cluster.settled();
+    expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['kept', 'new']);
+    expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+  });
+
+  test('it does not lead alone either when its node is started anew before it has the log of the others', async () => {
+    const founded = await foundedAlone(3);
+    const { cluster, admin, founder, others } = founded;
+    await admin.moveReplicas('events', 0, [founder, ...others]);
+    const { value } = cluster.node(founder).replica('events', 0).log.configurations.at(-1)!;
+    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await keepsOnly(NOTHING, founded, founder, value);
+
+    const node = await cluster.startNode(founder);
+    // Nothing tells when no leader is elected.
+    await until('five elections could have been won', () => node.status().uptimeMs > 2000);
+    const { role, isForgetful } = node.replica('events', 0);
+    expect({ role, isForgetful }).toEqual({ role: 'follower', isForgetful: true });
+  });
+
+  test('a new replica that knows more to be committed than the only one has kept takes that log over', async () => {
+    const founded = await foundedAlone(2);
+    const { cluster, admin, founder, others } = founded;
+    const [newcomer] = others as [number];
+    const only = cluster.node(founder).replica('events', 0);
+    const { voters } = only.membership.configuration;
+    const { directoryId: directory } = cluster.node(newcomer).status();
+    await only.changeMembership({ voters, learners: [{ id: newcomer, directory }] });
+    const kept = storedOn(cluster, founder);
+    await (await cluster.client(founder)).produce(batchOf('lost'));
+    await until('the new replica is there', () => cluster.node(newcomer).status().partitions.length > 0);
+    await cluster.settled();
+
+    await cluster.stopNode(founder);
+    await keepsOnly(kept, founded, founder);
+    await cluster.startNode(founder);
+    await (await cluster.client(await cluster.leader())).produce(batchOf('new'));
+    await admin.moveReplicas('events', 0, [newcomer]);
+    expect(await admin.waitForLeader('events', 0)).toBe(newcomer);
+    expect(await (await cluster.client(newcomer)).readAll()).toEqual(['kept', 'new']);
+  });
+});
+
+/**
+ * After an unclean recovery a replica that had seen more committed than the new leader's log holds stopped its node, at every
+ * start anew, until its directory was deleted. On the same word of the operator it now gives its log up for the leader's.
+ */
+describe('unclean recovery below a high watermark', () => {
+  /** What a power cut may take under flush none: all records, and no term or vote. */
+  async function forgetsAll(path: string): Promise<void> {
+    const store = await openStore(path);
+    const log = await store.openLog('events', 0, { topicId: staticTopicId('test', 'events'), replicated: true });
+    const { term, vote } = log.hardState;
+    await log.giveUp();
+    await new Promise<void>((resolve) => log.saveHardState({ term, vote, forgot: term }, resolve));
+    await store.close();
+  }
+
+  test('a replica that knew more to be committed than the log that was let lead takes that log over', async () => {
+    const cluster = await startCluster(3, { topics: [{ name: 'events', flush: 'none' }] });
+    const client = await cluster.client(await cluster.leader());
+    await client.produce(batchOf('lost', 'lost too'));
+    await cluster.settled();
+    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
+
+    for (const id of [1, 2]) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
+    const reader = await cluster.client(await cluster.leader());
+    await reader.produce(batchOf('new'));
+    await cluster.startNode(3, { uncleanRecovery: 'longest-log' });
+    await until('node 3 has given its log up', () =>
+      cluster.events.some(({ node, event }) => node === 3 && event === 'log-given-up'),
+    );
+    await cluster.settled();
+    const { log } = cluster.node(3).replica('events', 0);
+    const { records } = await log.read(0);
+    expect(records.map(({ value }) => String(value))).toEqual(['new']);
+    await until('it votes and counts again', () => !cluster.node(3).status().partitions[0]!.forgetful);
+    expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+  });
+
+  /** Nodes 1 and 2 have lost the records of "events", and node 3, which has them, is down. */
+  async function offline(): Promise<TestCluster> {
+    const cluster = await startCluster(3, { topics: [{ name: 'events', flush: 'none' }] });
+    await cluster.node(1).cluster.sync();
+    await (await cluster.client(await cluster.leader())).produce(batchOf('lost', 'lost too'));
+    await cluster.settled();
+    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
+    for (const id of [1, 2]) await cluster.startNode(id);
+    await cluster.node(1).cluster.sync();
+    expect(cluster.replicas().map(({ isForgetful }) => isForgetful)).toEqual([true, true]);
+    return cluster;
+  }
+
+  test('the topic setting allows it without a restart, also for a replica that was down when it was set', async () => {
+    const cluster = await offline();
+    await cluster.node(1).cluster.alterTopic('events', { uncleanRecovery: 'longest-log' });
+    await (await cluster.client(await cluster.leader())).produce(batchOf('new'));
+    await cluster.startNode(3);
+    await until('node 3 has given its log up', () =>
+      cluster.events.some(({ node, event }) => node === 3 && event === 'log-given-up'),
+    );
+    await cluster.settled();
+    const { records } = await cluster.node(3).replica('events', 0).log.read(0);
+    expect(records.map(({ value }) => String(value))).toEqual(['new']);
+  });
+
+  test('a broker can ask for it once, while a majority is reachable', async () => {
+    const cluster = await offline();
+    const { cluster: admin } = cluster.node(1);
+    await admin.electUnclean('events', 0);
+    expect(cluster.events.filter(({ event }) => event === 'unclean-recovery')).not.toEqual([]);
+    await cluster.stopNode(2);
+    await until('it has no leader', () => cluster.node(1).partition('events', 0).leader === 0);
+    await expect(admin.electUnclean('events', 0)).rejects.toMatchObject({ code: 'NOT_ENOUGH_NODES' });
+  });
+
+  test('left out of it, it takes part in nothing until somebody says so here, too; the rest of its node goes on', async () => {
+    const topics = [{ name: 'events', flush: 'none' as const }, { name: 'others' }];
+    const cluster = await startCluster(3, { topics });
+    const client = await cluster.client(await cluster.leader());
+    await client.produce(batchOf('lost', 'lost too'));
+    await cluster.settled();
+    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
+    for (const id of [1, 2]) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
+    await (await cluster.client(await cluster.leader())).produce(batchOf('new'));
+
+    await cluster.startNode(3);
+    const wasSaid = (event: string): boolean => cluster.events.some((one) => one.node === 3 && one.event === event);
+    await until('the replica is fenced', () => wasSaid('fenced'));
+    const stateOf = (topic: string) =>
+      cluster
+        .node(3)
+        .status()
+        .partitions.find((one) => one.topic === topic)!;
+    expect(stateOf('events').stopped).toMatch(/the leader's log lacks records.*uncleanRecovery 'longest-log'/);
+    await until('the other partition has a leader here', () => stateOf('others').leader !== 0);
+    expect(stateOf('others').stopped).toBe('');
+
+    await cluster.stopNode(3);
+    await cluster.startNode(3, { uncleanRecovery: 'longest-log' });
+    await until('node 3 has given its log up', () => wasSaid('log-given-up'));
+    await cluster.settled();
+    expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+  });
+});

@@ -1,0 +1,125 @@
+/**
+ * Flattens the type declarations of a built package into facts, one for each member, parameter and union alternative, so that an
+ * addition leaves the existing facts true. Exported object types are referred to by name; others are spelled out, and may be renamed.
+ */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { API, SignatureKind, SymbolFlags } from 'typescript/unstable/sync';
+
+/** Reachable from the declarations, but only for the project's own simulator and tests. */
+const INTERNAL = new Set(['Node.start(2)', 'Store.open', 'new RunningMachine', 'BatchBuilderOptions.buffers']);
+
+/**
+ * @param entryPoints specifier → path of its declaration file
+ * @param isPinned whether the release exports a name; a type that is exported only since then is still spelled out
+ */
+export function declaredTypes(root, entryPoints, scratch, isPinned) {
+  const config = join(scratch, 'tsconfig.json');
+  const typeRoots = [join(root, 'node_modules/@types')];
+  const compilerOptions = { strict: true, module: 'nodenext', lib: ['es2023'], types: ['node'], typeRoots };
+  writeFileSync(config, JSON.stringify({ compilerOptions, files: Object.values(entryPoints) }));
+  const api = new API({ cwd: scratch });
+  try {
+    const { program, checker } = api.updateSnapshot({ openProject: config }).getProject(config);
+    const exported = Object.entries(entryPoints).flatMap(([specifier, file]) =>
+      checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file))).map((symbol) => ({
+        name: specifier === 'varve' ? symbol.name : `${specifier.slice('varve/'.length)}:${symbol.name}`,
+        symbol: symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol,
+      })),
+    );
+    return flatten(
+      checker,
+      exported.filter(({ name }) => isPinned(name)),
+      join(root, 'dist').toLowerCase(),
+    );
+  } finally {
+    api.close();
+  }
+}
+
+function flatten(checker, exported, dist) {
+  const facts = new Set();
+  const names = new Map(exported.toReversed().map(({ symbol, name }) => [symbol.id, name]));
+  const isOurs = (symbol) => symbol.declarations.some(({ path }) => path.toLowerCase().startsWith(dist));
+  const isInternal = (symbol) => checker.getJsDocTagsOfSymbol(symbol).some(({ name }) => name === 'internal');
+
+  function describe(path, type, parents = []) {
+    const name = names.get(type.getAliasSymbol()?.id) ?? names.get(type.getSymbol()?.id);
+    // Whether a union keeps its name depends on how it was declared.
+    if (name !== undefined && !type.isUnionType()) facts.add(`${path}: ${name}`);
+    else if (!parents.includes(type.id)) spellOut(path, type, [...parents, type.id]);
+  }
+
+  function spellOut(path, type, parents) {
+    const symbol = type.getSymbol();
+    if (type.isUnionType() && checker.typeToString(type) !== 'boolean') {
+      for (const each of type.getTypes()) describe(path, each, parents);
+    } else if (type.isStringLiteralType() && path.startsWith('torture:ANOMALIES.')) {
+      // Descriptions for people, which may be reworded.
+      facts.add(`${path}: string`);
+    } else if (type.isTypeParameter()) {
+      facts.add(`${path}: generic`);
+    } else if (type.isTypeReference() && !(symbol && isOurs(symbol))) {
+      // Arrays, tuples, promises and other types of the platform.
+      facts.add(`${path}: ${symbol?.name.replace('Readonly', '') ?? 'tuple'}`);
+      if (['Buffer', 'Uint8Array'].includes(symbol?.name)) return;
+      for (const [i, each] of checker.getTypeArguments(type).entries()) describe(`${path}<${i || ''}>`, each, parents);
+    } else if (
+      type.isIntersectionType() ||
+      (type.isObjectType() && (!symbol || symbol.name.startsWith('__') || isOurs(symbol)))
+    ) {
+      // A type that extends a pinned one may take its place.
+      for (const part of type.isIntersectionType()
+        ? type.getTypes()
+        : type.isClassOrInterface()
+          ? type.getBaseTypes()
+          : []) {
+        if (parents.length > 0 && names.has(part.getSymbol()?.id)) describe(path, part);
+      }
+      members(path, type, parents);
+    } else {
+      facts.add(`${path}: ${symbol?.name ?? checker.typeToString(type)}`);
+    }
+  }
+
+  function members(path, type, parents) {
+    for (const member of checker.getPropertiesOfType(type)) {
+      const memberPath = `${path}.${member.name.replace(/^__(@\w+)@\d+$/, '$1')}`;
+      if (member.name === 'prototype' || member.name.includes('#') || INTERNAL.has(memberPath)) continue;
+      if (isInternal(member) || (member.declarations.length > 0 && !isOurs(member))) continue;
+      describe(memberPath, checker.getTypeOfSymbol(member), parents);
+    }
+    for (const { valueType } of checker.getIndexInfosOfType(type)) describe(`${path}[]`, valueType, parents);
+    for (const each of checker.getSignaturesOfType(type, SignatureKind.Call)) signature(path, each, parents);
+    for (const each of checker.getSignaturesOfType(type, SignatureKind.Construct)) {
+      if (!INTERNAL.has(`new ${path}`)) signature(`new ${path}`, each, parents);
+    }
+  }
+
+  /** An optional parameter has `undefined` among its types; a new required parameter or option changes a "requires" fact. */
+  function signature(path, call, parents) {
+    const types = call.getParameters().map((parameter) => checker.getTypeOfSymbol(parameter));
+    const isOptional = (type) => type.isUnionType() && checker.isTypeAssignableTo(checker.getUndefinedType(), type);
+    facts.add(`${path} requires {${types.flatMap((type, i) => (isOptional(type) ? [] : [i + 1]))}}`);
+    for (const [i, type] of types.entries()) {
+      if (INTERNAL.has(`${path}(${i + 1})`)) continue;
+      describe(`${path}(${i + 1})`, type, parents);
+      const given = checker.getNonNullableType(type);
+      if (!/(Options|Input|ProducerRecord)$/.test(given.getSymbol()?.name ?? '')) continue;
+      const required = checker.getPropertiesOfType(given).filter(({ flags }) => !(flags & SymbolFlags.Optional));
+      facts.add(`${path}(${i + 1}) requires {${required.map(({ name }) => name).sort()}}`);
+    }
+    describe(`${path}()`, checker.getReturnTypeOfSignature(call), parents);
+  }
+
+  for (const { name, symbol } of exported) {
+    facts.add(name);
+    if (names.get(symbol.id) !== name) {
+      facts.add(`${name}: ${names.get(symbol.id)}`);
+      continue;
+    }
+    if (symbol.flags & SymbolFlags.Type) spellOut(name, checker.getDeclaredTypeOfSymbol(symbol), []);
+    if (symbol.flags & SymbolFlags.Value) spellOut(name, checker.getTypeOfSymbol(symbol), []);
+  }
+  return [...facts];
+}

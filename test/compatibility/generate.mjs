@@ -1,0 +1,60 @@
+/**
+ * Has the release write the fixtures: `node test/compatibility/generate.mjs [name…]`. Run it to cover more of the release, never
+ * to make a failing test pass. Each archive holds data directories and `expected.json`, which is what the release read back
+ * before it was closed or killed.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
+import { readCluster, startCluster, writeCluster } from './cluster-data.mjs';
+import { openEmbedded, readEmbedded, writeEmbedded } from './embedded-data.mjs';
+import { buildRelease, FIXTURES, loadPackage, ROOT } from './release.mjs';
+import { describeSurface } from './surface.mjs';
+
+const NAMES = ['embedded-clean', 'embedded-killed', 'cluster-clean', 'cluster-killed', 'surface'];
+const release = buildRelease();
+const { freePorts } = loadPackage(ROOT, './dist/harness/free-ports.js');
+
+/** Runs in a child process, which ends as the name says. */
+async function writeData(name, folder) {
+  const varve = loadPackage(release);
+  const [open, write, read] = name.startsWith('embedded')
+    ? [() => openEmbedded(varve, join(folder, 'store'), true), writeEmbedded, readEmbedded]
+    : [async () => startCluster(varve, folder, await freePorts(3), true), writeCluster, readCluster];
+  const opened = await open();
+  await write(opened);
+  writeFileSync(join(folder, 'expected.json'), JSON.stringify(await read(opened), null, 1));
+  if (name.endsWith('killed')) process.kill(process.pid, 'SIGKILL');
+  await opened.close();
+}
+
+async function generate(name, folder) {
+  if (name === 'surface') {
+    const { SETTINGS } = loadPackage(release, './dist/src/cli/settings.js');
+    const facts = await describeSurface(release, SETTINGS, folder);
+    writeFileSync(join(FIXTURES, 'surface.txt.gz'), gzipSync(Object.values(facts).flat().join('\n')));
+    return;
+  }
+  const args = [fileURLToPath(import.meta.url), '--child', name, folder];
+  const { status, signal } = spawnSync(process.execPath, args, { stdio: 'inherit' });
+  assert.equal(signal ?? status, name.endsWith('killed') ? 'SIGKILL' : 0);
+  const archive = join(FIXTURES, `${name}.tar.gz`);
+  execFileSync('tar', ['--owner=0', '--group=0', '--numeric-owner', '--sort=name', '-czf', archive, '-C', folder, '.']);
+}
+
+const args = process.argv.slice(2);
+if (args[0] === '--child') {
+  await writeData(args[1], args[2]);
+} else {
+  mkdirSync(FIXTURES, { recursive: true });
+  for (const name of args.length > 0 ? args : NAMES) {
+    assert(NAMES.includes(name), `unknown fixture "${name}"; expected one of ${NAMES.join(', ')}`);
+    const folder = mkdtempSync(join(tmpdir(), 'varve-fixture-'));
+    await generate(name, folder).finally(() => rmSync(folder, { recursive: true }));
+    console.log(`wrote ${name}`);
+  }
+}

@@ -1,0 +1,41 @@
+// A program, script or dashboard written against the release keeps working: additions pass, removals and changes fail.
+// `zcat fixtures/*/surface.txt.gz` shows what is pinned. The build in dist/ is tested, so compile first.
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
+import { beforeAll, expect, test } from 'vitest';
+import { SETTINGS } from '../../src/cli/settings.js';
+import { sharedDirectory } from '../temporary-directory.js';
+import { FIXTURES, ROOT } from './release.mjs';
+import { brokenFacts, describeSurface } from './surface.mjs';
+
+const pinned = gunzipSync(readFileSync(join(FIXTURES, 'surface.txt.gz')))
+  .toString()
+  .split('\n');
+const scratch = sharedDirectory();
+let current: Record<string, string[]>;
+
+beforeAll(async () => {
+  current = await describeSurface(ROOT, SETTINGS, scratch, new Set(pinned));
+});
+
+test.each([
+  ['exports and error codes', 'export'],
+  ['types, methods and options', 'type'],
+  ['commands and flags', 'command'],
+  ['configuration file settings', 'setting'],
+  ['HTTP routes', 'route'],
+  ['metrics', 'metric'],
+  ['JSON fields', 'json'],
+])("the release's %s are still there", (_, section) => {
+  const facts = pinned.filter((fact) => fact.startsWith(`${section} `));
+  expect(facts).not.toEqual([]);
+  expect(brokenFacts(facts, current[section])).toEqual([]);
+});
+
+test('requiring more than the release is a break, and requiring less is not', () => {
+  const release = ['f requires {1,2}'];
+  expect(brokenFacts(release, ['f requires {1}'])).toEqual([]);
+  expect(brokenFacts(release, ['f requires {1,2,3}'])).toEqual(release);
+  expect(brokenFacts(release, [])).toEqual(release);
+});

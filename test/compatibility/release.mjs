@@ -1,0 +1,39 @@
+/** The release that later versions must stay compatible with, built from git history. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export const RELEASE = '606fd5a';
+export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+export const FIXTURES = join(ROOT, 'test/compatibility/fixtures', RELEASE);
+
+/** Returns a built checkout of the release: `VARVE_RELEASE` if it is set, otherwise one that is built once and cached. */
+export function buildRelease() {
+  if (process.env.VARVE_RELEASE) return resolve(process.env.VARVE_RELEASE);
+  const folder = join(ROOT, 'node_modules/.cache', `varve-${RELEASE}`);
+  const built = join(folder, '.built');
+  if (existsSync(built)) return folder;
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+  const run = (command, ...args) =>
+    execFileSync(command, args, { cwd: folder, stdio: ['ignore', 'ignore', 'inherit'] });
+  try {
+    run('git', '-C', ROOT, 'archive', '--output', join(folder, 'source.tar'), RELEASE);
+  } catch (cause) {
+    throw new Error(`commit ${RELEASE} not found: fetch the history, or set VARVE_RELEASE to a built checkout`, {
+      cause,
+    });
+  }
+  run('tar', '-xf', 'source.tar');
+  run('npm', 'ci', '--include=dev');
+  run('npm', 'run', 'build');
+  writeFileSync(built, '');
+  return folder;
+}
+
+/** Loads `varve` or a subpath of it from a built checkout. Uses `require`, which the test runner does not transform. */
+export function loadPackage(root, specifier = 'varve') {
+  return createRequire(join(root, 'package.json'))(specifier);
+}

@@ -1,0 +1,222 @@
+// Three nodes are upgraded one by one from the release to the build in dist/, while clients of both versions produce, consume
+// and commit. Opt-in, since it builds the release from git history: UPGRADE=1 npx vitest run test/compatibility/rolling-upgrade
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { freePorts } from '../../harness/free-ports.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { inSync, lead, produce, readPartition } from './cluster-data.mjs';
+import { buildRelease, loadPackage, ROOT } from './release.mjs';
+import { CODECS, largeRecord } from './workload.mjs';
+
+const IDS = [1, 2, 3];
+const RELEASE_FEATURE_LEVEL = 3;
+const LOADED = [
+  { topic: 'sync', partition: 0 },
+  { topic: 'sync', partition: 1 },
+  { topic: 'async', partition: 0 },
+];
+const INTERNAL = ['__controller', '__positions'];
+/** Warnings that restarts cause. Any other, such as `bad-message` or `machine-ended`, fails the test. */
+const EXPECTED_WARNINGS = ['peer-down', 'recovered', 'reset', 'founding-delayed', 'topics-delayed'];
+
+/** `varve node` processes, each of which can be restarted from another checkout. */
+function nodeProcesses(folder: string, ports: number[]) {
+  const children = new Map();
+  const problems: string[] = [];
+  const peers = IDS.map((id) => `${id}@127.0.0.1:${ports[id - 1]}`).join(',');
+
+  async function start(id: number, root: string, ...extra: string[]) {
+    const flags = `node --id ${id} --cluster-id upgrade --listen 127.0.0.1:${ports[id - 1]} --peers ${peers}
+      --format-if-missing --balance-after-ms 0 --journal-file-bytes 4MiB --log-level warn`.split(/\s+/);
+    const args = [join(root, 'scripts/varve.mjs'), ...flags, '--data', join(folder, `node-${id}`), ...extra];
+    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    const exited = once(child, 'close');
+    children.set(id, { child, exited });
+    createInterface({ input: child.stderr }).on('line', (line) => {
+      if (!EXPECTED_WARNINGS.some((event) => line.includes(`"msg":"${event}"`))) problems.push(`node ${id}: ${line}`);
+    });
+    await Promise.race([once(child.stdout, 'data'), exited]);
+    expect(child.exitCode, problems.join('\n')).toBeNull();
+  }
+
+  function stop(id: number, signal: NodeJS.Signals) {
+    children.get(id).child.kill(signal);
+    return children.get(id).exited;
+  }
+
+  onTestFinished(async () => void (await Promise.all([...children.keys()].map((id) => stop(id, 'SIGKILL')))));
+  return { start, stop, problems };
+}
+
+/** One producer for each codec and a consumer group for each topic, all of one version. They stay connected throughout. */
+function startLoad({ name, varve, brokers }, acknowledged: Map<string, string>[]) {
+  const errors: unknown[] = [];
+  const consumed = LOADED.map((): string[] => []);
+  const counts = LOADED.map(() => 0);
+  const producers = CODECS.map((compression) => new varve.Producer({ brokers, compression }));
+  const consumers = ['sync', 'async'].map((topic) => new varve.Consumer({ brokers, topic, name }));
+  let producing = true;
+
+  const keepProducing = async (producer, p: number) => {
+    for (let n = 0; producing; n++) {
+      const send = async (where, i: number) => {
+        const key = `${name} ${CODECS[p]} ${n}`;
+        const { offset } = await producer.send({ ...where, key, value: key.repeat(1 + ((n * 37) % 200)) });
+        expect(acknowledged[i].get(offset), `offset ${offset} was acknowledged twice`).toBeUndefined();
+        acknowledged[i].set(offset, key);
+        counts[i]++;
+      };
+      await Promise.all([...LOADED.map(send), sleep(50)]);
+    }
+  };
+  const eachBatch = ({ topic, partition, records }) => {
+    const seen = consumed[LOADED.findIndex((each) => each.topic === topic && each.partition === partition)];
+    for (const { offset, key, value } of records) {
+      expect(value.toString().replaceAll(key.toString(), '')).toBe('');
+      seen.push(`${offset} ${key}`);
+    }
+  };
+  const record = (error: unknown) => errors.push(error);
+  const sending = Promise.all(producers.map(keepProducing)).catch(record);
+  for (const consumer of consumers) consumer.run({ eachBatch }).catch(record);
+  onTestFinished(async () => {
+    producing = false;
+    await Promise.all([...consumers, ...producers].map((client) => client.close()));
+  });
+
+  return {
+    consumed,
+    /** Resolves when more has been acknowledged and consumed on every partition. */
+    async progress() {
+      const counters = () => [...counts, ...consumed.map(({ length }) => length)];
+      const before = counters();
+      const moved = () => errors.length > 0 || counters().every((count, i) => count > before[i] + 10);
+      await vi.waitUntil(moved, 30_000);
+      expect(errors, `${name} clients`).toEqual([]);
+    },
+    async stopProducing() {
+      producing = false;
+      await sending;
+      expect(errors, `${name} clients`).toEqual([]);
+    },
+  };
+}
+
+/** Under load a log's end keeps moving, so this waits for every replica to reach where it was. */
+async function caughtUp(admin, topic: string, partition: number) {
+  const { logEnd } = await vi.waitUntil(async () => {
+    const description = await admin.describePartition(topic, partition);
+    return description.leader !== 0 && description;
+  }, 30_000);
+  await vi.waitFor(async () => {
+    const { replicas } = await admin.describePartition(topic, partition);
+    const lagging = replicas.filter((replica) => replica.logEnd < logEnd || !/leading|following/.test(replica.state));
+    expect(lagging, `replicas of ${topic}-${partition} below offset ${logEnd}`).toEqual([]);
+  }, 30_000);
+}
+
+test.runIf(process.env.UPGRADE)('a rolling upgrade from the release loses nothing', { timeout: 600_000 }, async () => {
+  const release = buildRelease();
+  const ports = await freePorts(3);
+  const brokers = ports.map((port) => `127.0.0.1:${port}`);
+  const nodes = nodeProcesses(temporaryDirectory(), ports);
+  const versions = Object.entries({ old: release, new: ROOT }).map(([name, root]) => {
+    const varve = loadPackage(root);
+    const admin = new varve.Admin({ brokers });
+    onTestFinished(() => admin.close());
+    return { name, varve, brokers, admin };
+  });
+  const [{ admin }] = versions;
+
+  await Promise.all(IDS.map((id) => nodes.start(id, release)));
+  await admin.createTopic('sync', { partitions: 2, segmentBytes: 1 << 20 });
+  await admin.createTopic('async', { flush: 'async' });
+  await admin.createTopic('trimmed', { segmentBytes: 1 << 20 });
+  const acknowledged = LOADED.map(() => new Map());
+  const loads = versions.map((version) => startLoad(version, acknowledged));
+  const replicated = [...LOADED, ...['trimmed', ...INTERNAL].map((topic) => ({ topic, partition: 0 }))];
+  const progress = async () => {
+    await Promise.all(loads.map((load) => load.progress()));
+    await Promise.all(replicated.map(({ topic, partition }) => caughtUp(admin, topic, partition)));
+    expect(nodes.problems).toEqual([]);
+  };
+  const leadAll = (id: number) =>
+    Promise.all(
+      replicated.map(async ({ topic, partition }) => {
+        while ((await admin.transferLeadership(topic, partition, id)) !== id);
+      }),
+    );
+
+  /** A majority hides one broken link, so each node leads everything in turn, and both followers must keep up. */
+  const exercise = async () => {
+    await progress();
+    for (const id of IDS) {
+      await leadAll(id);
+      const [creator, reader] = id % 2 === 0 ? versions : versions.toReversed();
+      await creator.admin.createTopic('short-lived');
+      const [offset] = await produce(creator, 'short-lived', [{ value: `led by ${id}` }]);
+      await inSync(reader.admin, 'short-lived', 0);
+      expect((await readPartition(reader, 'short-lived', 0)).records).toMatchObject([
+        { offset, value: `led by ${id}` },
+      ]);
+      await reader.admin.deleteTopic('short-lived');
+      for (const version of versions) expect(await version.admin.status(id)).toMatchObject({ nodeId: id });
+      await progress();
+    }
+  };
+
+  /** The node leads when it stops, and returns behind the log start of `trimmed`, so that `leader` has to reset it. */
+  const restart = async (id: number, signal: NodeJS.Signals, leader: number, root: string, ...flags: string[]) => {
+    await leadAll(id);
+    expect(await nodes.stop(id, signal)).toEqual(signal === 'SIGKILL' ? [null, signal] : [0, null]);
+    const offsets = await produce(versions[id % 2], 'trimmed', [...'abcdefgh'].map(largeRecord));
+    await admin.deleteRecords('trimmed', 0, offsets.at(-1));
+    await leadAll(leader);
+    await nodes.start(id, root, ...flags);
+    await exercise();
+  };
+
+  await progress();
+  // While the feature level is held, a node can go back to the release.
+  await restart(1, 'SIGTERM', 2, ROOT, '--feature-level', `${RELEASE_FEATURE_LEVEL}`);
+  await restart(2, 'SIGKILL', 1, ROOT);
+  await restart(1, 'SIGTERM', 2, release);
+  await restart(1, 'SIGKILL', 3, ROOT);
+  const toDense = () => versions[1].admin.alterTopic('sync', { offsets: 'dense' });
+  // The release does not know the setting, and newer nodes know that the release is still running.
+  await expect(toDense()).rejects.toMatchObject({
+    code: expect.stringMatching(/INVALID_ARGUMENT|UNSUPPORTED_VERSION/),
+  });
+  await restart(3, 'SIGTERM', 2, ROOT);
+  // Under load, for clients of both versions: no offset moves, and elections leave no more gaps.
+  await toDense();
+  await exercise();
+  const denseFrom = Math.max(...acknowledged[0].keys());
+  await exercise();
+
+  await Promise.all(loads.map((load) => load.stopProducing()));
+  const dense = [...acknowledged[0].keys()].filter((offset) => offset > denseFrom);
+  expect(Math.max(...dense) - denseFrom).toBe(dense.length);
+  for (const [i, { topic, partition }] of LOADED.entries()) {
+    const offsets = [...acknowledged[i].keys()].sort((a, b) => a - b);
+    const expected = offsets.map((offset) => `${offset} ${acknowledged[i].get(offset)}`);
+    for (const { consumed } of loads) await vi.waitFor(() => expect(consumed[i]).toEqual(expected), 30_000);
+    const copies = [];
+    for (const id of IDS) {
+      await lead(admin, topic, partition, id);
+      copies.push((await readPartition(versions[id % 2], topic, partition)).records);
+      expect(copies.at(-1), `${topic}-${partition} on node ${id}`).toEqual(copies[0]);
+    }
+    expect(copies[0].map(({ offset, key }) => `${offset} ${key}`)).toEqual(expected);
+    for (const { name } of versions) {
+      const isHere = (each) => each.topic === topic && each.partition === partition;
+      const committed = async () => (await admin.committedPositions(name)).find(isHere).offset;
+      await vi.waitFor(async () => expect(await committed()).toBeGreaterThan(offsets.at(-1)), 30_000);
+    }
+  }
+  expect(nodes.problems).toEqual([]);
+});

@@ -1,0 +1,126 @@
+/** Describes what programs, scripts and dashboards can rely on in a built checkout, as lines of `<section> <fact>`. */
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { declaredTypes } from './declared-types.mjs';
+import { loadPackage } from './release.mjs';
+
+const SPECIFIERS = ['varve', 'varve/torture'];
+
+/** Uses every topic setting that the release's `--topic` takes. */
+const TOPIC =
+  'events:partitions=1,flush=sync,segmentBytes=1MiB,segmentMs=600000,segmentJitterMs=0,retentionMs=-1,retentionBytes=1GiB,' +
+  'indexIntervalBytes=4KiB,maxBatchBytes=64KiB,producerIdExpirationMs=60000,cleanup=compact+delete,' +
+  'minCleanableDirtyRatio=0.5,minCompactionLagMs=0,deleteRetentionMs=1000';
+
+const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout;
+
+/**
+ * @param settings the checkout's table of configuration file settings
+ * @param pinned the release's facts; undefined when the release itself is described
+ */
+export async function describeSurface(root, settings, scratch, pinned) {
+  const manifest = loadPackage(root, 'varve/package.json');
+  const declarations = SPECIFIERS.map((name) => [name, join(root, manifest.exports[name.replace('varve', '.')].types)]);
+  const program = join(root, manifest.bin.varve);
+  const commands = await node('--require', fileURLToPath(new URL('list-commands.cjs', import.meta.url)), program);
+  const sections = {
+    export: SPECIFIERS.flatMap((specifier) => runtimeExports(specifier, loadPackage(root, specifier))),
+    type: declaredTypes(root, Object.fromEntries(declarations), scratch, (name) => pinned?.has(`type ${name}`) ?? true),
+    command: commands.trim().split('\n'),
+    setting: settings.map(({ key }) => key),
+    ...(await describeNode(root, program, join(scratch, 'data'))),
+  };
+  const labelled = ([section, facts]) => [section, [...new Set(facts)].sort().map((fact) => `${section} ${fact}`)];
+  return Object.fromEntries(Object.entries(sections).map(labelled));
+}
+
+/** The pinned facts that no longer hold. Requiring less than the release did is compatible. */
+export function brokenFacts(pinned, current) {
+  const requirement = (fact) => /^(.* requires) \{(.*)\}$/.exec(fact)?.slice(1) ?? [];
+  const [holding, required] = [new Set(current), new Map(current.map(requirement))];
+  return pinned.filter((fact) => {
+    const [path, before] = requirement(fact);
+    if (path === undefined || !required.has(path)) return !holding.has(fact);
+    return required
+      .get(path)
+      .split(',')
+      .some((name) => name !== '' && !before.split(',').includes(name));
+  });
+}
+
+/** With the values of constants, such as the error codes. The types cover the members of classes. */
+function runtimeExports(specifier, module) {
+  return Object.entries(module).flatMap(([name, value]) => {
+    const path = `${specifier} ${name}`;
+    if (typeof value === 'function') return `${path}()`;
+    if (Array.isArray(value)) return value.map((item) => `${path} ${JSON.stringify(item)}`);
+    return Object.entries(value).map(([key, item]) => `${path}.${key}${name === 'ControlKind' ? ` ${item}` : ''}`);
+  });
+}
+
+function jsonFields(path, value) {
+  if (Array.isArray(value)) return [`${path}[]`, ...value.flatMap((item) => jsonFields(`${path}[]`, item))];
+  if (value === null) return [path];
+  if (typeof value !== 'object') return [path, `${path}: ${typeof value}`];
+  return [path, ...Object.entries(value).flatMap(([key, item]) => jsonFields(`${path}.${key}`, item))];
+}
+
+/** A metric's name and type, and each label of its series. */
+function metrics(text) {
+  return text.split('\n').flatMap((line) => {
+    if (line.startsWith('# TYPE ')) return line.slice('# TYPE '.length);
+    const [, name, labels = ''] = /^(\w+)\{(.*)\}/.exec(line) ?? [];
+    return [...labels.matchAll(/(\w+)="/g)].map(([, label]) => `${name}{${label}}`);
+  });
+}
+
+/** Routes, metrics and JSON output of a running one-node cluster. */
+async function describeNode(root, program, data) {
+  const flags = `--id 1 --cluster-id surface --listen 127.0.0.1:0 --metrics-listen 127.0.0.1:0 --topic ${TOPIC}
+    --format-if-missing --journal-file-bytes 1MiB --heartbeat-ms 20 --election-ms 200 --log-level error`.split(/\s+/);
+  const child = spawn(process.execPath, [program, 'node', '--data', data, ...flags], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const exited = once(child, 'exit');
+  try {
+    const { value: line } = await createInterface({ input: child.stdout })[Symbol.asyncIterator]().next();
+    if (line === undefined) throw new Error(`"varve node" refused the release's flags: ${flags.join(' ')}`);
+    const ready = JSON.parse(line);
+    const broker = `127.0.0.1:${ready.port}`;
+    const { Admin, Producer } = loadPackage(root);
+    const [admin, producer] = [Admin, Producer].map((Client) => new Client({ brokers: [broker] }));
+    await admin.createTopic('created', { segmentBytes: 1 << 20 });
+    await producer.send({ topic: 'created', key: 'k', value: 'v', headers: [{ key: 'h', value: Buffer.from('v') }] });
+    // The node is ready once all its logs have a leader, that of the committed offsets included.
+    await Promise.all([admin.waitForLeader('events', 0), admin.consumerNames()]);
+    await Promise.all([admin.close(), producer.close()]);
+
+    const found = { route: [], metric: [], json: jsonFields('node', ready) };
+    const queries = ['status', 'cluster describe', 'topic list', 'topic describe created', 'partition list'];
+    const ask = async (query) => {
+      const output = await node(program, ...query.split(' '), '--json', '--broker', broker);
+      found.json.push(...jsonFields(query, JSON.parse(output)));
+    };
+    await Promise.all([...queries, 'partition describe created-0', 'consume created --count 1'].map(ask));
+    for (const route of ['/metrics', '/healthz', '/readyz']) {
+      for (const method of ['HEAD', 'GET']) {
+        const response = await fetch(`http://127.0.0.1:${ready.metricsPort}${route}`, { method });
+        found.route.push(`${method} ${route} ${response.status} ${response.headers.get('content-type')}`);
+        if (method === 'HEAD') continue;
+        if (route === '/metrics') found.metric = metrics(await response.text());
+        else found.json.push(...jsonFields(route, await response.json()));
+      }
+    }
+    child.kill('SIGTERM');
+    await exited;
+    found.json.push(...jsonFields('inspect', JSON.parse(await node(program, 'inspect', data, '--json'))));
+    return found;
+  } finally {
+    child.kill('SIGKILL');
+    await exited;
+  }
+}

@@ -1,0 +1,50 @@
+// The linter's import rules (biome.json, scripts/imports.grit), run on a small project with known mistakes.
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { temporaryDirectory } from './temporary-directory.js';
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+
+const ALLOWED = {
+  'src/store/ok.ts': "export * from '../log/partition/a.js';",
+  'src/queue/ok.ts': "export * from '../main.js';",
+  'src/brokers/ok.ts': "export * from '../queue/a.js';",
+};
+
+const REFUSED = {
+  'src/log/partition/upward.ts': "export type { A } from '../../store/a.js';",
+  'src/cluster/replica/sibling.ts': "await import('../node/a.js');",
+  'src/log/child.ts': "export * from './partition/a.js';",
+  'src/raft/outside.ts': "export * from '../errors.js';",
+  'src/client/storage.ts': "export * from '../store/a.js';",
+  'src/queue/internal.ts': "export * from '../log/a.js';",
+  'src/queue/broker.ts': "export * from '../brokers/a.js';",
+  'src/brokers/internal.ts': "export * from '../errors.js';",
+  'src/unlisted/a.ts': "export * from '../errors.js';",
+  'src/cli/harness.ts': "export * from '../../harness/a.js';",
+  'harness/torture.ts': "export * from '../torture/a.js';",
+  'torture/bench.ts': "export * from '../bench/a.js';",
+  'torture/test.ts': "export * from '../test/a.js';",
+  'bench/torture.ts': "export * from '../torture/checker/a.js';",
+  'src/disk/cycle-a.ts': "import './cycle-b.js';",
+  'src/disk/cycle-b.ts': "import './cycle-a.js';",
+};
+
+test('the linter refuses imports that point the wrong way or form a cycle', () => {
+  const project = temporaryDirectory();
+  for (const file of ['biome.json', 'scripts/imports.grit', '.gitignore'])
+    cpSync(join(root, file), join(project, file));
+  for (const [file, code] of Object.entries({ ...ALLOWED, ...REFUSED })) {
+    mkdirSync(dirname(join(project, file)), { recursive: true });
+    writeFileSync(join(project, file), `${code}\n`);
+  }
+  const { stdout } = spawnSync(join(root, 'node_modules/.bin/biome'), ['lint', '--reporter=github'], {
+    cwd: project,
+    encoding: 'utf8',
+  });
+  const files = [...stdout.matchAll(/^::error .*?file=([^,]+)/gm)].map(([, file]) => file!.replace(`${project}/`, ''));
+  expect(files.sort()).toEqual(Object.keys(REFUSED).sort());
+});

@@ -1,0 +1,89 @@
+// Compacted logs that are given up: what takes the place of their records is compacted as in a log that never held any.
+import { expect, test } from 'vitest';
+import { openDisk } from '../../../src/disk/native-disk.js';
+import { systemEnvironment } from '../../../src/environment.js';
+import type { Log } from '../../../src/log/log.js';
+import { openStore, type OpenLogOptions, Store } from '../../../src/store/store.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { crashImage, temporaryDirectory } from '../crash-image.js';
+
+const STORE = { create: true, journalFileBytes: 1024 * 1024, checkpointIntervalMs: 3_600_000 };
+const COMPACT: OpenLogOptions = { cleanup: 'compact', deleteRetentionMs: 0, replicated: true };
+
+/** Each in a batch of its own, all committed. */
+async function write(log: Log, records: readonly (readonly [key: string, value: string | null])[]): Promise<void> {
+  const builder = new BatchBuilder();
+  for (const [key, value] of records) {
+    builder.append(1, key, value);
+    const batch = builder.finish();
+    log.appendProduced(batch, 0, batch.length, 1);
+  }
+  await log.flush();
+  log.advanceHighWatermark(log.end);
+}
+
+test.each(['stays open', 'is killed', 'is closed'] as const)(
+  'a key that was deleted does not come back in a log that was given up before, if the store %s',
+  async (then) => {
+    const path = temporaryDirectory();
+    let store = await openStore(path, STORE);
+    let log = await store.openLog('t', 0, COMPACT);
+    await write(log, [
+      ['a', '1'],
+      ['b', '1'],
+      ['c', '1'],
+      ['d', '1'],
+    ]);
+    expect((await log.compact()).end).toBe('complete');
+    await store.checkpoint();
+    await log.giveUp();
+    await write(log, [
+      ['key', 'value'],
+      ['key', null],
+      ['a', '2'],
+      ['b', '2'],
+      ['c', '2'],
+    ]);
+    if (then !== 'stays open') {
+      const left = then === 'is killed' ? crashImage(path) : path;
+      await store.close();
+      store = await openStore(left, STORE);
+      log = await store.openLog('t', 0, COMPACT);
+      log.advanceHighWatermark(log.end);
+    }
+    // The first compaction removes what the tombstone hides, the second one the tombstone.
+    for (let i = 0; i < 2; i++) expect((await log.compact()).end).toBe('complete');
+    const { records } = await log.read(0);
+    expect(records.map(({ key, value }) => `${key} ${value}`)).toEqual(['a 2', 'b 2', 'c 2']);
+    await store.close();
+  },
+);
+
+test('a log that is given up while it is compacted does not end its store', async () => {
+  const path = temporaryDirectory();
+  let onTurn = (): void => {};
+  const environment = {
+    ...systemEnvironment,
+    nextTurn: (task: () => void) => {
+      onTurn();
+      systemEnvironment.nextTurn(task);
+    },
+  };
+  const store = await Store.open({ disk: await openDisk(path), path, bootId: '', environment }, STORE);
+  const log = await store.openLog('t', 0, COMPACT);
+  await write(log, [
+    ['a', '1'],
+    ['a', '2'],
+    ['a', '3'],
+  ]);
+  let givenUp: Promise<void> | undefined;
+  // Compaction leaves the event loop its turn before it reads the first batch.
+  onTurn = () => {
+    givenUp ??= log.giveUp();
+  };
+  expect(await log.compact()).toMatchObject({ end: 'interrupted', recordsRemoved: 2 });
+  await givenUp;
+  expect([log.end, log.compaction.compactedTo, store.failed]).toEqual([0, 0, undefined]);
+  await write(log, [['b', '1']]);
+  await store.close();
+});

@@ -1,0 +1,178 @@
+// Truncation combined with crashes and corruption.
+import { describe, expect, test } from 'vitest';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { LAST_OFFSET_DELTA_AT, MAX_TIMESTAMP_AT, stampBatch } from '../../../src/record/record-batch.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { openStore } from '../../../src/store/store.js';
+import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import type { CrashUnit } from '../../../torture/twin/twin-file.js';
+import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
+import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { replicateRecords, rotByte } from '../replicated-records.js';
+
+// Until a truncation is durable, nothing above its cut counts as written: a crash brings the old bytes back. A second
+// truncation at a higher offset, with the first still on its way to the disk, raised that limit to its own cut.
+describe('truncation before a truncation', () => {
+  function batch(): Buffer {
+    const builder = new BatchBuilder();
+    builder.append(1, null, 'x');
+    return builder.finish();
+  }
+
+  test('what follows a truncation that is not durable does not count as written after another truncation', async () => {
+    const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
+    const log = await store.openLog('events', 0, { flush: 'async', replicated: true });
+    const append = (count: number, epoch: number) => {
+      for (let i = 0; i < count; i++) {
+        const bytes = batch();
+        log.appendProduced(bytes, 0, bytes.length, epoch);
+      }
+    };
+    // The first append waits for the relaxed flag.
+    append(1, 1);
+    await log.flush();
+    append(9, 1);
+    expect(log.written).toBe(10);
+    log.truncate(5);
+    append(5, 2);
+    log.truncate(8);
+    append(1, 3);
+    expect([log.end, log.written]).toEqual([9, 5]);
+    await log.flush();
+    expect([log.end, log.written]).toEqual([9, 9]);
+    await store.close();
+  });
+});
+
+/**
+ * A header had rotted, and the batch seemed to reach beyond the offset at which the log was to be cut. Then it would have gone as a whole,
+ * though it was committed: that must never happen, and ended the node instead of being found to be damage.
+ */
+test('a committed batch that seems to reach beyond a cut is damage, and nothing is cut', async () => {
+  const path = temporaryDirectory();
+  const store = await openStore(path, { create: true });
+  const log = await store.openLog('t', 0, { replicated: true });
+  replicateRecords(log, 'one', 'two');
+  replicateRecords(log, 'one', 'two');
+  await log.flush();
+  log.advanceHighWatermark(2);
+  rotByte(path, LAST_OFFSET_DELTA_AT + 3, 9);
+  expect(() => log.truncate(2)).toThrow(expect.objectContaining({ code: 'CORRUPT_LOG' }));
+  expect([log.end, log.health]).toEqual([4, 'suspect']);
+  await store.close();
+});
+
+/**
+ * A truncation looks at the timestamps of what is left. When one of them had rotted it gave up half-way: the log ended at the cut in
+ * memory and nowhere else, the segments behind it were on their way to be deleted, and the next append ended the node.
+ */
+test('a log is cut although a timestamp before the cut has rotted', async () => {
+  const path = temporaryDirectory();
+  const store = await openStore(path, { create: true });
+  const log = await store.openLog('t', 0, { replicated: true });
+  const [size] = [0, 1, 2, 3].map(() => replicateRecords(log, 'a value'));
+  await log.flush();
+  rotByte(path, size! + MAX_TIMESTAMP_AT);
+  log.truncate(2);
+  expect(log.end).toBe(2);
+  replicateRecords(log, 'a value');
+  await log.flush();
+  await store.checkpoint();
+  log.advanceHighWatermark(3);
+  expect(await log.read(2)).toMatchObject({ records: [{ offset: 2 }] });
+  expect(await log.read(0)).toMatchObject({ records: [{ offset: 0 }], nextOffset: 1 });
+  await expect(log.read(1)).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
+  await store.close();
+});
+
+// A log was empty, in a file of its second generation. It took a batch, was truncated to nothing again, and took another one, in a new
+// file with the name that the first generation had. A power cut kept that file, and neither the truncation nor the batch before it:
+// recovery had two segments that begin at 0, and the store did not open any more.
+describe('truncation lost with what it cut', () => {
+  const scheduler = new PromptScheduler();
+
+  function batchOf(value: string, offset: number, epoch: number): Buffer {
+    const builder = new BatchBuilder();
+    builder.append(1, null, Buffer.from(value));
+    const bytes = Buffer.from(builder.finish());
+    stampBatch(bytes, 0, offset, epoch);
+    return bytes;
+  }
+
+  function open(disk: TwinDisk, bootId: string): Promise<Store> {
+    return Store.open({ disk, path: '/twin', bootId }, { create: true, checkpointIntervalMs: 3_600_000 });
+  }
+
+  test('a log whose last truncation was lost opens, with what was stored behind it', async () => {
+    const disk = new TwinDisk(new TwinFileSystem(), { scheduler });
+    const store = await open(disk, 'first boot');
+    const log = await store.openLog('events', 0, { replicated: true, flush: 'none', topicId: 'a'.repeat(32) });
+    const append = (epoch: number): void => {
+      const bytes = batchOf(`of epoch ${epoch}`, log.end, epoch);
+      log.appendReplicated(bytes, 0, bytes.length, epoch);
+    };
+    append(1);
+    log.truncate(0);
+    await store.checkpoint();
+    // The name is free once the checkpoint before it is not needed any more either.
+    log.saveHardState({ term: 1, vote: 0 }, () => {});
+    await store.checkpoint();
+    append(2);
+    log.truncate(0);
+    append(3);
+
+    const isKept = ({ kind, path }: CrashUnit): boolean =>
+      kind === 'entry' || path.endsWith('/00000000000000000000.log');
+    const left = disk.crash({ kind: 'power', choose: (count, unit) => (isKept(unit) ? count - 1 : 0) });
+    const again = await open(new TwinDisk(left, { scheduler }), 'second boot');
+    const recovered = await again.openLog('events', 0, { replicated: true, flush: 'none' });
+    expect(recovered).toMatchObject({ start: 0, end: 1 });
+    expect(recovered.viewsFrom(0, 1000, 'end').views[0]!.toString()).toContain('of epoch 3');
+    await again.close();
+  });
+});
+
+/**
+ * A log was cut in the middle of what had rotted at the end of a segment. Where in the file that is nobody can tell, so the segment stays
+ * as long as it was. After a crash it was taken for one that nobody had cut: it counted as sealed, and what had been cut off as lost.
+ */
+describe('cut inside damage before a crash', () => {
+  const LENGTH_AT = 8;
+
+  test('damage ends where the log was cut, also after a crash', async () => {
+    const path = temporaryDirectory();
+    const options = { replicated: true, segmentBytes: 2 ** 20 };
+    const store = await openStore(path, { create: true, checkpointIntervalMs: 3_600_000 });
+    const log = await store.openLog('t', 0, options);
+    const [size] = ['a', 'b', 'c'].map((value) => replicateRecords(log, value));
+    const stored = Buffer.concat(log.viewsFrom(0, 1000, 'end').views);
+    // In the next segment.
+    replicateRecords(log, 'x'.repeat(2 ** 20));
+    await store.checkpoint();
+    // Nobody can tell where the batch behind it begins.
+    rotByte(path, size! + LENGTH_AT);
+    await log.verify();
+    await store.checkpoint();
+    log.truncate(2);
+    await log.flush();
+    expect(log.damaged).toMatchObject([{ baseOffset: 1, lastOffset: 1 }]);
+    const image = crashImage(path);
+    await store.close();
+
+    const again = await openStore(image);
+    const recovered = await again.openLog('t', 0, options);
+    expect(recovered.damaged).toMatchObject([{ baseOffset: 1, lastOffset: 1 }]);
+    // Others have what is left of it as it was.
+    const bytes = stored.subarray(size, 2 * size!);
+    const offered = { bytes, compactedTo: 0, tombstonesRemovedTo: 0 };
+    await recovered.repair({
+      batches: async ({ form }, refuse) => {
+        expect([form, refuse(offered)]).toEqual(['original', undefined]);
+        return offered;
+      },
+    });
+    expect(recovered.health).toBe('sound');
+    await again.close();
+  });
+});

@@ -1,0 +1,363 @@
+// Log.repair: a damaged replica gets back what it lost from another one, and is byte for byte what it was.
+import { closeSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { VarveError } from '../../../src/errors.js';
+import { type BatchSource, ControlKind, type Log } from '../../../src/log/log.js';
+import { openStore, type Store } from '../../../src/store/store.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { batchSizeAt, stampBatch } from '../../../src/record/record-batch.js';
+import { encodeMarker } from '../../../src/record/transaction-marker.js';
+import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { Faults, openFailing } from '../failing-disk.js';
+
+const MIB = 1024 * 1024;
+const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB, checkpointIntervalMs: 3_600_000 };
+const LOG_OPTIONS = { segmentBytes: MIB, replicated: true, topicId: '00112233445566778899aabbccddeeff' };
+const RECORDS = 700;
+const PRODUCER = 7;
+
+interface Replica {
+  readonly path: string;
+  store: Store;
+  log: Log;
+}
+
+async function open(path: string): Promise<Replica> {
+  const store = await openStore(path, OPTIONS);
+  return { path, store, log: await store.openLog('t', 0, LOG_OPTIONS) };
+}
+
+/** What a leader of epochs 1 and 2 wrote: batches of one size. */
+function batches(): Buffer {
+  const all: Buffer[] = [];
+  for (let i = 0; i < RECORDS; i++) {
+    const builder = new BatchBuilder();
+    builder.append(i, null, Buffer.from(`${i}`.padEnd(4000, '.')));
+    const bytes = Buffer.from(builder.finish({ producerId: PRODUCER, producerEpoch: 0, baseSequence: i }));
+    stampBatch(bytes, 0, i, i < 100 ? 1 : 2);
+    all.push(bytes);
+  }
+  return Buffer.concat(all);
+}
+
+async function replicas(): Promise<[Replica, Replica]> {
+  const bytes = batches();
+  const size = batchSizeAt(bytes, 0);
+  const both: Replica[] = [];
+  for (let i = 0; i < 2; i++) {
+    const replica = await open(temporaryDirectory());
+    for (let at = 0; at < bytes.length; at += 20 * size) {
+      replica.log.appendReplicated(bytes, at, Math.min(at + 20 * size, bytes.length), 2);
+    }
+    await replica.log.flush();
+    replica.log.advanceHighWatermark(600);
+    both.push(replica);
+  }
+  return both as [Replica, Replica];
+}
+
+/** The segment files in order, as a checkpoint leaves them. */
+function logFiles(path: string): string[] {
+  const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+  return readdirSync(directory)
+    .filter((name) => name.endsWith('.log'))
+    .sort()
+    .map((name) => join(directory, name));
+}
+
+/** Everything that the log files hold, without the space that is allocated behind it. */
+function stored(path: string): Buffer {
+  const all = logFiles(path).map((file) => {
+    const bytes = readFileSync(file);
+    let end = 0;
+    while (end + 61 < bytes.length && bytes[end + 16] === 2) end += batchSizeAt(bytes, end);
+    return bytes.subarray(0, end);
+  });
+  return Buffer.concat(all);
+}
+
+/** One bit of the batch at this index. */
+function flip(file: string, batch: number, at: number): void {
+  const bytes = readFileSync(file);
+  bytes[batch * batchSizeAt(bytes, 0) + at]! ^= 4;
+  writeFileSync(file, bytes);
+}
+
+/** As a peer answers: whole batches of its own, a few at a time. */
+function sourceOf(log: Log, maxBytes = 30_000): BatchSource {
+  return {
+    batches: async ({ offset, end }, refuse) => {
+      const { views } = log.viewsFrom(offset, maxBytes, 'end');
+      let bytes = Buffer.concat(views);
+      // None beyond what was asked for.
+      const size = batchSizeAt(bytes, 0);
+      bytes = bytes.subarray(0, Math.min(bytes.length, (end - offset) * size));
+      const { compactedTo, tombstonesRemovedTo } = log.compaction;
+      const offered = { bytes, compactedTo, tombstonesRemovedTo };
+      expect(refuse(offered)).toBeUndefined();
+      return offered;
+    },
+  };
+}
+
+test.each([
+  ['one batch in the middle', ([, second]: string[]) => flip(second!, 30, 900), 1],
+  ['the first and the last batch', ([first]: string[]) => [0, 250].map((batch) => flip(first!, batch, 70)), 1],
+  ['a file that is gone', ([first]: string[]) => rmSync(first!), 1],
+  [
+    'a file that is cut short',
+    ([, second]: string[]) => writeFileSync(second!, readFileSync(second!).subarray(0, 9000)),
+    1,
+  ],
+  ['the last file, which is written to', (files: string[]) => flip(files.at(-1)!, 1, 1000), 1],
+  ['the last file, gone', (files: string[]) => rmSync(files.at(-1)!), 1],
+  ['a bit in every file', (files: string[]) => files.map((file) => flip(file, 3, 15)), 3],
+])('%s: repaired from a peer, byte for byte', async (_what, damage, segments) => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  damage(logFiles(rotten.path));
+  let { store, log } = await open(rotten.path);
+  await log.verify({ active: true });
+  expect(log.damaged.length).toBeGreaterThan(0);
+  expect(await log.repair(sourceOf(sound.log))).toMatchObject({ segments });
+  expect(log.damaged).toEqual([]);
+  expect((await log.verify({ active: true })).damaged).toEqual([]);
+  const after = (replica: Log): Buffer => Buffer.concat(replica.viewsFrom(0, 64 * MIB, 'end').views);
+  expect(after(log).equals(after(sound.log))).toBe(true);
+
+  // The log goes on, and is the same after any kind of stop.
+  log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
+  sound.log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
+  await log.flush();
+  const image = crashImage(rotten.path);
+  await store.close();
+  for (const path of [image, rotten.path]) {
+    ({ store, log } = await open(path));
+    expect(log.recovery.damaged).toEqual([]);
+    expect((await log.verify({ active: true })).damaged).toEqual([]);
+    expect(log.end).toBe(sound.log.end);
+    await store.close();
+    expect(stored(path).subarray(0, -100).equals(after(sound.log).subarray(0, -100))).toBe(true);
+  }
+  await sound.store.close();
+});
+
+test('a header that had rotted before its segment was sealed can be repaired: the seal does not speak for it', async () => {
+  const [sound, rotten] = await replicas();
+  const [first] = logFiles(rotten.path);
+  const position = 30 * batchSizeAt(readFileSync(first!), 0);
+  const file = openSync(first!, 'r+');
+  // In the CRC itself.
+  writeSync(file, Buffer.of(0x5a), 0, 1, position + 18);
+  closeSync(file);
+  await rotten.store.checkpoint();
+  await rotten.log.verify();
+  expect(rotten.log.damaged).toHaveLength(1);
+  await rotten.log.repair(sourceOf(sound.log));
+  expect(rotten.log.damaged).toEqual([]);
+  await rotten.store.close();
+  await sound.store.close();
+});
+
+test('damage that reaches below the log start is mended although nobody has that part any more', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  const [, second] = logFiles(rotten.path);
+  const base = Number.parseInt(second!.split('/').at(-1)!, 10);
+  const start = base + 20;
+  rmSync(second!);
+  const { store, log } = await open(rotten.path);
+  await log.verify();
+  await log.deleteBefore(start);
+  expect(log.health).toBe('damaged');
+  // As a replica answers that was emptied at the log start.
+  const all = sourceOf(sound.log);
+  const source: BatchSource = {
+    batches: async (wanted, refuse) => {
+      if (wanted.offset < start) throw new VarveError('CORRUPT_LOG', 'nobody has it');
+      return all.batches(wanted, refuse);
+    },
+  };
+  await log.repair(source);
+  expect(log.health).toBe('sound');
+  const kept = async (of: Log) => (await of.read(start, { maxBytes: 64 * MIB })).records.map(({ value }) => `${value}`);
+  expect(await kept(log)).toEqual(await kept(sound.log));
+  const image = crashImage(rotten.path);
+  await store.close();
+  for (const path of [image, rotten.path]) {
+    const again = await open(path);
+    expect((await again.log.verify({ active: true })).damaged).toEqual([]);
+    expect(await kept(again.log)).toEqual(await kept(sound.log));
+    await again.store.close();
+  }
+  await sound.store.close();
+});
+
+test('a batch whose offset rotted behind one that cannot be read is not believed', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  const [first] = logFiles(rotten.path);
+  flip(first!, 32, 900);
+  // Offset 37 for 33.
+  flip(first!, 33, 7);
+  const { store, log } = await open(rotten.path);
+  await log.verify();
+  expect(log.damaged).toMatchObject([{ baseOffset: 32 }]);
+  await log.repair(sourceOf(sound.log));
+  const all = (of: Log): Buffer => Buffer.concat(of.viewsFrom(0, 64 * MIB, 'end').views);
+  expect(all(log).equals(all(sound.log))).toBe(true);
+  await store.close();
+  await sound.store.close();
+});
+
+test('a truncation in the middle of damage keeps what can be mended, and leaves out the rest', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  // Records 640 to 660 are not committed.
+  const last = logFiles(rotten.path).at(-1)!;
+  const base = Number.parseInt(last.split('/').at(-1)!, 10);
+  for (let offset = 640; offset < 660; offset++) flip(last, offset - base, 70);
+  const { store, log } = await open(rotten.path);
+  await log.verify({ active: true });
+  expect(log.damaged).toMatchObject([{ baseOffset: 640 }]);
+  for (const replica of [log, sound.log]) replica.truncate(650);
+  sound.log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
+  const next = Buffer.concat(sound.log.viewsFrom(650, MIB, 'end').views);
+  log.appendReplicated(next, 0, next.length, 3);
+  await log.flush();
+  const image = crashImage(rotten.path);
+  await log.repair(sourceOf(sound.log));
+  expect(log).toMatchObject({ health: 'sound', end: 651 });
+  const expected = Buffer.concat(sound.log.viewsFrom(0, 64 * MIB, 'end').views);
+  expect(Buffer.concat(log.viewsFrom(0, 64 * MIB, 'end').views).equals(expected)).toBe(true);
+  await store.close();
+
+  const again = await open(image);
+  await again.log.verify({ active: true });
+  await again.log.repair(sourceOf(sound.log));
+  expect(Buffer.concat(again.log.viewsFrom(0, 64 * MIB, 'end').views).equals(expected)).toBe(true);
+  await again.store.close();
+  await sound.store.close();
+});
+
+test('what was mended above the high watermark can be cut off, also over a crash', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  flip(logFiles(rotten.path).at(-1)!, 0, 70);
+  const { store, log } = await open(rotten.path);
+  await log.verify({ active: true });
+  await log.repair(sourceOf(sound.log));
+  log.truncate(620);
+  log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
+  await log.flush();
+  const image = crashImage(rotten.path);
+  await store.close();
+  for (const path of [image, rotten.path]) {
+    const again = await open(path);
+    expect(again.log).toMatchObject({ end: 621, health: 'sound' });
+    expect((await again.log.verify({ active: true })).damaged).toEqual([]);
+    await again.store.close();
+  }
+  await sound.store.close();
+});
+
+test('producers whose batches were damaged are known again', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  const files = logFiles(rotten.path);
+  const producerFiles = readdirSync(join(files[0]!, '..')).filter((name) => name.endsWith('.snapshot'));
+  for (const name of producerFiles) rmSync(join(files[0]!, '..', name));
+  flip(files.at(-1)!, RECORDS - 1 - Number.parseInt(files.at(-1)!.split('/').at(-1)!, 10), 500);
+  const { store, log } = await open(rotten.path);
+  // Found without anybody looking for it: the batches were read for the producers.
+  expect(log.health).toBe('damaged');
+  await log.repair(sourceOf(sound.log));
+  expect(log.health).toBe('sound');
+  const builder = new BatchBuilder();
+  builder.append(1, null, Buffer.from('again'));
+  const again = Buffer.from(builder.finish({ producerId: PRODUCER, producerEpoch: 0, baseSequence: RECORDS - 1 }));
+  expect(log.appendProduced(again, 0, again.length, 2)).toMatchObject({ baseOffset: RECORDS - 1, duplicate: true });
+  await store.close();
+  await sound.store.close();
+});
+
+test('who waits for committed records gets them once the end of their transaction is mended', async () => {
+  const builder = new BatchBuilder();
+  builder.append(1, null, Buffer.from('a'));
+  const batch = Buffer.from(
+    builder.finish({ producerId: PRODUCER, producerEpoch: 0, baseSequence: 0, transactional: true }),
+  );
+  stampBatch(batch, 0, 0, 1);
+  const bytes = Buffer.concat([batch, encodeMarker(PRODUCER, 0, { result: 'commit', coordinatorEpoch: 0 }, 1, 1, 1)]);
+  const [sound, rotten] = [await open(temporaryDirectory()), await open(temporaryDirectory())];
+  for (const { log } of [sound, rotten]) {
+    log.appendReplicated(bytes, 0, bytes.length, 1);
+    await log.flush();
+    log.advanceHighWatermark(2);
+  }
+  await rotten.store.close();
+  const [file] = logFiles(rotten.path) as [string];
+  for (const name of readdirSync(join(file, '..')).filter((each) => each.endsWith('.snapshot')))
+    rmSync(join(file, '..', name));
+  flip(file, 1, 65);
+  const { store, log } = await open(rotten.path);
+  log.advanceHighWatermark(2);
+  expect([log.health, log.lastStableOffset]).toEqual(['damaged', 0]);
+  const reading = log.read(0, { isolation: 'read_committed', maxWaitMs: 3_600_000 });
+  await log.repair(sourceOf(sound.log));
+  expect((await reading).records).toMatchObject([{ offset: 0 }]);
+  await store.close();
+  await sound.store.close();
+});
+
+test('a repair ends although more is written while producers are looked for than is kept for them', async () => {
+  const [sound, rotten] = await replicas();
+  await rotten.store.close();
+  const files = logFiles(rotten.path);
+  for (const name of readdirSync(join(files[0]!, '..')).filter((each) => each.endsWith('.snapshot')))
+    rmSync(join(files[0]!, '..', name));
+  flip(files.at(-1)!, 0, 500);
+  const faults = new Faults();
+  const store = await openFailing(rotten.path, faults, OPTIONS);
+  const log = await store.openLog('t', 0, LOG_OPTIONS);
+  const builder = new BatchBuilder();
+  builder.append(1, null, Buffer.alloc(3 * MIB));
+  const bytes = Buffer.from(builder.finish({ producerId: PRODUCER, producerEpoch: 0, baseSequence: RECORDS }));
+  let readings = 0;
+  // Whenever it is read from its beginning.
+  faults.onCall = (method, path) => {
+    if (method !== 'readFile' || !files[0]!.endsWith(String(path))) return;
+    readings++;
+    for (let i = 0; i < 3; i++) {
+      stampBatch(bytes, 0, log.end, 2);
+      log.appendReplicated(bytes, 0, bytes.length, 2);
+    }
+  };
+  await log.repair(sourceOf(sound.log));
+  expect([log.health, readings]).toEqual(['sound', 1]);
+  await store.close();
+  await sound.store.close();
+});
+
+test.each([true, false])(
+  'a log that is deleted while it is mended ends the repair, and not the store; peers still have it: %s',
+  async (isThere) => {
+    const [sound, rotten] = await replicas();
+    await rotten.store.close();
+    flip(logFiles(rotten.path)[0]!, 30, 900);
+    const { store, log } = await open(rotten.path);
+    await log.verify();
+    const source: BatchSource = {
+      batches: async (wanted, refuse) => {
+        await log.delete();
+        if (isThere) return sourceOf(sound.log).batches(wanted, refuse);
+        throw new VarveError('CORRUPT_LOG', 'it was deleted there, too');
+      },
+    };
+    await expect(log.repair(source)).rejects.toMatchObject({ code: 'CLOSED' });
+    expect(store.failed).toBeUndefined();
+    await store.close();
+    await sound.store.close();
+  },
+);

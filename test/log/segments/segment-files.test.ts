@@ -1,0 +1,256 @@
+// Segment and index files that are missing, stale or belong to another log.
+import { copyFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { Trace } from '../../../src/disk/trace.js';
+import type { Log } from '../../../src/log/log.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { partitionDirectory } from '../../../src/segment/file-names.js';
+import { openStore, type Store } from '../../../src/store/store.js';
+import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { replicateRecords } from '../replicated-records.js';
+
+/**
+ * A crash between a compaction and the next checkpoint: the segments that had been replaced went at the next opening, their indexes and
+ * seals stayed for as long as the log did, and so did whatever had been half written. Each crash left some more.
+ */
+describe('files of segments that are gone', () => {
+  async function open(path: string): Promise<{ store: Store; log: Log }> {
+    const store = await openStore(path, { create: true, checkpointIntervalMs: 3_600_000 });
+    return { store, log: await store.openLog('t', 0, { cleanup: 'compact' }) };
+  }
+
+  function directoryOf(path: string): string {
+    return join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+  }
+
+  test('an opening after a crash removes all files of segments that are gone', async () => {
+    const path = temporaryDirectory();
+    const { store, log } = await open(path);
+    for (let round = 0; round < 2; round++) {
+      for (let i = 0; i < 3; i++) await log.append([{ key: 'the same', value: `${round} ${i}` }]);
+      expect(await log.compact()).toMatchObject({ end: 'complete', segmentsAfter: 1 });
+    }
+    const image = crashImage(path);
+    await store.close();
+    writeFileSync(join(directoryOf(image), '00000000000000000003.snapshot.tmp'), 'half wr');
+
+    const again = await open(image);
+    expect((await again.log.read(0)).records.map(({ value }) => String(value))).toEqual(['1 2']);
+    await again.store.close();
+    const stem = '00000000000000000000.1000000000002';
+    expect(readdirSync(directoryOf(image)).sort()).toEqual([
+      `${stem}.index`,
+      `${stem}.log`,
+      `${stem}.seal`,
+      `${stem}.timeindex`,
+      'leader-epoch-checkpoint',
+    ]);
+  });
+});
+
+/**
+ * A sealed segment whose index was missing got a new one in memory, and was to be sealed again by the next checkpoint. But
+ * nothing of what that checkpoint compares had changed: the log was passed over, and the timer began another one for ever.
+ */
+describe('index made anew is saved', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000 };
+
+  test('an index that was made anew is written by the next checkpoint, which is the last one of an idle store', async () => {
+    const path = temporaryDirectory();
+    const first = await openStore(path, OPTIONS);
+    const filled = await first.openLog('t', 0, { segmentBytes: MIB });
+    while (filled.end < 40) await filled.append([{ value: 'x'.repeat(100_000) }]);
+    await first.close();
+
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0, { segmentBytes: MIB });
+    await store.checkpoint();
+    const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+    const index = join(directory, '00000000000000000000.index');
+    expect(existsSync(index)).toBe(true);
+    rmSync(index);
+    expect((await log.read(3)).records[0]?.offset).toBe(3);
+    expect(log.recovery.rebuiltIndexes).toBe(1);
+    await store.checkpoint();
+    expect(existsSync(index)).toBe(true);
+    const { checkpointedLogs } = store.stats();
+    await store.checkpoint();
+    expect(store.stats().checkpointedLogs).toBe(checkpointedLogs);
+    await store.close();
+  });
+});
+
+// An older version of a .timeindex is right as far as it goes. The log took its last entry for the largest timestamp, and lookups
+// beyond it found nothing.
+describe('older time index', () => {
+  const OPTIONS = { create: true, journalFileBytes: 1024 * 1024, journalMaxBytes: 4 * 1024 * 1024 };
+  // Shorter segments are closed without index files.
+  const LOG_OPTIONS = { indexIntervalBytes: 64 };
+
+  test('a time index that lacks its last entries is made anew', async () => {
+    const path = temporaryDirectory();
+    const append = async (timestamp: number): Promise<void> => {
+      const store = await openStore(path, OPTIONS);
+      const log = await store.openLog('t', 0, LOG_OPTIONS);
+      await log.append([{ value: 'x', timestamp }]);
+      await store.close();
+    };
+    await append(1000);
+    const file = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!, `${'0'.repeat(20)}.timeindex`);
+    const older = readFileSync(file);
+    await append(2000);
+    writeFileSync(file, older);
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0, LOG_OPTIONS);
+    expect(await log.offsetForTimestamp(1500)).toEqual({ offset: 1, timestamp: 2000 });
+    await store.close();
+    expect(readFileSync(file)).not.toEqual(older);
+  });
+});
+
+/**
+ * Records dated before what is kept: each append found the segment being written expired and began a new one, so that a
+ * backfill made a file per batch. What is expired is rolled by the clock's turn, when retention can delete it.
+ */
+describe('old timestamps', () => {
+  const OPTIONS = { create: true, journalFileBytes: 1024 * 1024, checkpointIntervalMs: 3_600_000 };
+
+  test('a backfill of records that are older than retentionMs shares segments', async () => {
+    const path = temporaryDirectory();
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0, { retentionMs: 3_600_000 });
+    for (let i = 0; i < 20; i++) await log.append([{ timestamp: 1000 + i, value: 'old' }]);
+    const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+    const files = readdirSync(directory).filter((name) => name.endsWith('.log'));
+    expect(files).toHaveLength(1);
+    await store.checkpoint();
+    expect([log.start, log.end]).toEqual([20, 20]);
+    await store.close();
+  });
+});
+
+/**
+ * The file of a log's first segment was gone when the log was opened, and with it, as the store took it, its name. A replica that began
+ * again at 0 gave that name to its new segment. The next checkpoint then removed the old segment's file: the one that the new
+ * records were in.
+ */
+test('a segment whose file is gone keeps its name until it is removed itself', async () => {
+  const path = temporaryDirectory();
+  const open = () => openStore(path, { create: true, checkpointIntervalMs: 3_600_000 });
+  let store = await open();
+  let log = await store.openLog('t', 0, { replicated: true });
+  replicateRecords(log, 'lost', 'lost');
+  log.advanceHighWatermark(2);
+  await store.close();
+  const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+  for (const file of readdirSync(directory)) if (file.endsWith('.log')) rmSync(join(directory, file));
+
+  store = await open();
+  log = await store.openLog('t', 0, { replicated: true });
+  expect(log.health).toBe('damaged');
+  await log.giveUp();
+  replicateRecords(log, 'a', 'b', 'c', 'd', 'e');
+  await log.flush();
+  await store.checkpoint();
+  expect((await log.verify({ active: true })).damaged).toEqual([]);
+  await store.close();
+
+  store = await open();
+  log = await store.openLog('t', 0, { replicated: true });
+  expect(log).toMatchObject({ health: 'sound', start: 0, end: 5 });
+  await store.close();
+});
+
+// With a whole other segment in place of the one that the durable mark is in, recovery ran past the places that checkpoint and
+// journal know, since its batches check out, went back to the next one, and ended with INVARIANT_BROKEN: no opening any more.
+describe('segment of another log', () => {
+  const KIB = 1024;
+  const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000 };
+  const FIRST = '00000000000000000000.log';
+  const ID = { large: 'aa'.repeat(16), small: 'bb'.repeat(16) };
+
+  const fileOf = (path: string, name: 'large' | 'small'): string =>
+    join(path, partitionDirectory(name, 0, ID[name]), FIRST);
+
+  test('the segment of another log is damage, as far as anything knows better', async () => {
+    const directory = join(temporaryDirectory(), 'store');
+    const store = await openStore(directory, OPTIONS);
+    const large = await store.openLog('large', 0, { topicId: ID.large });
+    const small = await store.openLog('small', 0, { topicId: ID.small });
+    // More offsets in fewer bytes.
+    for (let i = 0; i < 5; i++) await large.append([{ value: Buffer.alloc(8 * KIB) }]);
+    for (let i = 0; i < 50; i++) await small.append([{ value: Buffer.alloc(200) }]);
+    await store.checkpoint();
+    const path = crashImage(directory);
+    await store.close();
+    copyFileSync(fileOf(path, 'small'), fileOf(path, 'large'));
+
+    const again = await openStore(path, OPTIONS);
+    const log = await again.openLog('large', 0, { topicId: ID.large });
+    expect(log.end).toBe(5);
+    expect(log.recovery.damaged).toMatchObject([{ endPosition: log.recovery.durableMark!.position }]);
+    expect(await log.append([{ value: 'goes on behind it' }])).toMatchObject({ baseOffset: 5 });
+    await again.close();
+  });
+});
+
+// A log that was closed is opened by what its checkpoint row says, without a look at its batches. With the segment of another log in
+// place, as long and with more offsets, the indexes were made of offsets beyond the end, and the first append broke an invariant.
+describe('segment of another log of equal length', () => {
+  const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000 };
+  const ID = { few: 'aa'.repeat(16), many: 'bb'.repeat(16) };
+  const BATCHES = 100;
+
+  function batchOf(...sizes: number[]): Buffer {
+    const builder = new BatchBuilder();
+    for (const size of sizes) builder.append(1, null, Buffer.alloc(size, 'x'));
+    return Buffer.from(builder.finish());
+  }
+
+  test('the segment of another log that is as long breaks no invariant', async () => {
+    const one = batchOf(200);
+    const two = Array.from({ length: 200 }, (_, size) => batchOf(50, size)).find(
+      ({ length }) => length === one.length,
+    )!;
+    const path = join(temporaryDirectory(), 'store');
+    const store = await openStore(path, OPTIONS);
+    const few = await store.openLog('few', 0, { topicId: ID.few });
+    const many = await store.openLog('many', 0, { topicId: ID.many });
+    for (let i = 0; i < BATCHES; i++) {
+      few.appendProduced(Buffer.from(one), 0, one.length, 0);
+      many.appendProduced(Buffer.from(two), 0, two.length, 0);
+    }
+    expect([few.end, many.end]).toEqual([BATCHES, 2 * BATCHES]);
+    await store.close();
+
+    const [to, from] = (['few', 'many'] as const).map((name) => join(path, partitionDirectory(name, 0, ID[name])));
+    for (const name of readdirSync(to!)) if (/index$/.test(name)) rmSync(join(to!, name));
+    const [segment] = readdirSync(to!).filter((name) => name.endsWith('.log'));
+    copyFileSync(join(from!, segment!), join(to!, segment!));
+
+    const again = await openStore(path, OPTIONS);
+    const log = await again.openLog('few', 0, { topicId: ID.few });
+    expect(log.end).toBe(BATCHES);
+    // Far enough for the next entries of the indexes.
+    for (let i = 0; i < 3; i++) {
+      expect(await log.append([{ value: Buffer.alloc(5000) }])).toMatchObject({ baseOffset: BATCHES + i });
+    }
+    await again.close();
+  });
+});
+
+// A segment that could not be created for another reason than space refused one append with DISK_FAILED ("nothing is accepted
+// until reopened"), and the next append was accepted.
+test('an I/O error at the creation of a segment fails the store', async () => {
+  const trace = new Trace();
+  const store = await openStore(temporaryDirectory(), { create: true, trace });
+  const log = await store.openLog('t', 0, { segmentBytes: 1024 * 1024 });
+  for (let i = 0; i < 10; i++) await log.append([{ value: Buffer.alloc(100_000, 'x') }]);
+  trace.fail({ error: 'EIO', call: 1, kinds: ['create'], path: '.log' });
+  await expect(log.append([{ value: Buffer.alloc(100_000, 'x') }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
+  expect(store.failed).toMatchObject({ code: 'DISK_FAILED' });
+  await expect(log.append([{ value: 'small' }])).rejects.toBe(store.failed);
+  await store.close();
+});

@@ -1,0 +1,46 @@
+// Options and limits of decoding.
+import { describe, expect, test } from 'vitest';
+import { BatchBuilder } from '../../src/record/batch-builder.js';
+import { decodeBatch, decodeBatchAsync, type DecodeOptions } from '../../src/record/decode.js';
+import type { DecompressionLimits } from '../../src/record/limits.js';
+
+/**
+ * Whoever gave `decodeBatch` only one of the limits of decompression had none at all: the others were undefined, and nothing is larger than
+ * what comes of reckoning with them. A few bytes of a stranger could fill the memory of a program that meant to be careful.
+ */
+test.each(['gzip', 'snappy', 'lz4', 'zstd'] as const)(
+  'one limit alone holds, the others are the defaults: %s',
+  async (codec) => {
+    const builder = new BatchBuilder();
+    builder.append(0, null, Buffer.alloc(100_000));
+    const batch = await builder.finishCompressed(codec);
+    const decoded = (limits: Partial<DecompressionLimits>) => decodeBatchAsync(batch, 0, batch.length, { limits });
+    await expect(decoded({ maxBytes: 50_000 })).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
+    await expect(decoded({ maxRatio: 2, ratioFreeBytes: 1000 })).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
+    expect(await decoded({ maxRatio: 2 })).toHaveLength(1);
+    if (codec === 'zstd') return;
+    expect(() => decodeBatch(batch, 0, batch.length, { limits: { maxBytes: 50_000 } })).toThrow('would decompress');
+  },
+);
+
+/**
+ * A program in JavaScript asked `decodeBatch` for `checkCRC`, and the option is called `checkCrc`: nobody said so, and rotten batches were
+ * decoded. Likewise a limit of decompression that was no number was none.
+ */
+describe('misspelled options of decoding', () => {
+  const WRONG: readonly (readonly [string, object])[] = [
+    ['there is no option "checkCRC"', { checkCRC: true }],
+    ['there is no option "maxbytes"', { limits: { maxbytes: 1000 } }],
+    ["maxBytes '1MiB': expected a non-negative number", { limits: { maxBytes: '1MiB' } }],
+  ];
+
+  test.each(WRONG)('decoding refuses options that would do nothing: %s', async (message, options) => {
+    const builder = new BatchBuilder();
+    builder.append(0, null, Buffer.alloc(10_000));
+    const batch = await builder.finishCompressed('lz4');
+    expect(() => decodeBatch(batch, 0, batch.length, options as DecodeOptions)).toThrow(message);
+    expect(
+      decodeBatch(batch, 0, batch.length, { checkCrc: true, copy: true, limits: { maxBytes: 10_100 } }),
+    ).toHaveLength(1);
+  });
+});

@@ -1,0 +1,64 @@
+// The reserve of a full disk, on a disk that is nothing but a number: what it does when space comes and goes at the wrong moment.
+import { expect, test } from 'vitest';
+import type { Disk } from '../../src/disk/disk.js';
+import { systemEnvironment } from '../../src/environment.js';
+import { DiskReserve } from '../../src/store/disk-reserve.js';
+
+const RESERVE_BYTES = 100;
+
+/** `free` can be set; `onAllocated` runs when the reserve has been allocated, before anybody is told. */
+function smallDisk(free: number, onAllocated: () => void = () => {}) {
+  const disk = {
+    free,
+    freeSpace: async () => ({ freeBytes: disk.free, totalBytes: 1000, blockBytes: 1 }),
+    fileSize: async () => undefined,
+    allocateFile: async (_path: string, bytes: number) => {
+      disk.free -= bytes;
+      onAllocated();
+    },
+    dropFile: () => {
+      disk.free += RESERVE_BYTES;
+    },
+    stats: () => ({ pinnedDeletedBytes: 0 }),
+  };
+  return disk;
+}
+
+function reserveOn(disk: ReturnType<typeof smallDisk>): DiskReserve {
+  return new DiskReserve({
+    environment: systemEnvironment,
+    disk: disk as unknown as Disk,
+    path: 'there',
+    bytes: RESERVE_BYTES,
+    onFailure: (error) => {
+      throw error;
+    },
+    onLack: () => {},
+  });
+}
+
+test('whoever deletes something as soon as an append found no space is told that there is some', async () => {
+  const disk = smallDisk(110);
+  const reserve = reserveOn(disk);
+  await reserve.restore();
+  reserve.noteLack();
+  const space = reserve.whenSpace();
+  // Deleting takes a sync of the journal first.
+  await new Promise((resolve) => setImmediate(resolve));
+  disk.free += 500;
+  reserve.noteFreed();
+  await space;
+  expect(reserve.isFull).toBe(false);
+  await reserve.stop();
+});
+
+test('a journal that stands still for want of space gets the reserve, also when that was just being allocated', async () => {
+  const disk = smallDisk(110, () => {
+    reserve.journalSpace = 'waiting';
+  });
+  const reserve = reserveOn(disk);
+  await reserve.restore();
+  expect(disk.free).toBe(110);
+  expect(reserve.refusal).toMatchObject({ code: 'DISK_FULL' });
+  await reserve.stop();
+});

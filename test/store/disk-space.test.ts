@@ -1,0 +1,265 @@
+// Opening and closing on a full disk, and the disk reserve.
+import { mkdirSync, readdirSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, expect, test, vi } from 'vitest';
+import { bootId } from '../../src/disk/boot-id.js';
+import { openDisk } from '../../src/disk/native-disk.js';
+import { Trace } from '../../src/disk/trace.js';
+import { DiskReserve, type DiskReserveParts } from '../../src/store/disk-reserve.js';
+import { Store } from '../../src/store/partition-store.js';
+import { openStore } from '../../src/store/store.js';
+import { TwinDisk } from '../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../torture/twin/twin-file-system.js';
+import { PromptScheduler } from '../../torture/twin/twin-schedulers.js';
+import { batchOf, TestCluster } from '../cluster/harness.js';
+import { leave, noSmallDisk, smallDisk } from '../disk/small-disk.js';
+import { powerCutImage, temporaryDirectory } from '../log/crash-image.js';
+import { Faults, openFailing } from '../log/failing-disk.js';
+import { withFreeBytes } from '../log/free-bytes.js';
+
+// A journal that has no space for its next file waits for it. Closing waited for the journal, and nothing told it that
+// nobody would come and make space: a store, and a node that got SIGTERM, never ended.
+describe('close on a full disk', () => {
+  const KIB = 1024;
+  const DISK_BYTES = 6144 * KIB;
+  /** Without a reserve: with one, there would be space. */
+  const OPTIONS = { create: true, journalFileBytes: 64 * KIB, checkpointIntervalMs: 3_600_000, reserveBytes: 0 };
+  const VALUE = 'x'.repeat(20 * KIB);
+  /** More than the journal file at hand and the next two take. */
+  const COUNT = 16;
+
+  test.skipIf(noSmallDisk)('a store closes while its journal waits for space, and says what was lost', async () => {
+    const path = await smallDisk(DISK_BYTES);
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    // The segment has grown by more than the appends below need.
+    while (log.end < 50) await log.append([{ value: VALUE }]);
+    await leave(path, 16 * KIB);
+    const appends = Array.from({ length: COUNT }, () => log.append([{ value: VALUE }]));
+    const settled = Promise.allSettled(appends);
+    await appends[0];
+    await expect(store.close()).rejects.toMatchObject({ code: 'DISK_FAILED', cause: { code: 'DISK_FULL' } });
+    const results = await settled;
+    const acknowledged = results.filter(({ status }) => status === 'fulfilled').length;
+    expect(acknowledged).toBeLessThan(COUNT);
+    for (const result of results.slice(acknowledged)) {
+      expect(result).toMatchObject({ status: 'rejected', reason: { name: 'VarveError', code: 'DISK_FAILED' } });
+    }
+
+    await rm(join(path, 'ballast'));
+    const again = await openStore(path, OPTIONS);
+    const found = await again.openLog('t', 0);
+    expect(found.recovery.clean).toBe(false);
+    expect(found.recovery.damaged).toEqual([]);
+    expect(found.end).toBeGreaterThanOrEqual(50 + acknowledged);
+    await again.close();
+  });
+
+  test.skipIf(noSmallDisk)('a node stops while its journal waits for space', async () => {
+    const dataDirectory = join(await smallDisk(DISK_BYTES), 'node');
+    const cluster = await TestCluster.start(1, {
+      dataDirectory,
+      store: { journalFileBytes: 64 * KIB, reserveBytes: 0 },
+    });
+    const client = await cluster.client(await cluster.leader());
+    for (let i = 0; i < 50; i++) await client.produce(batchOf(VALUE));
+    await leave(join(dataDirectory, '..'), 16 * KIB);
+    const produced = Array.from({ length: COUNT }, () => client.produce(batchOf(VALUE)));
+    const settled = Promise.allSettled(produced);
+    await produced[0];
+    await expect(cluster.node(1).close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    expect((await settled).some(({ status }) => status === 'rejected')).toBe(true);
+    await cluster.stopNode(1).catch(() => {});
+    await cluster.close();
+  });
+
+  test('a store that is closed with much to do does all of it when there is space', async () => {
+    const path = `${temporaryDirectory()}/store`;
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    const appends = Array.from({ length: 50 }, () => log.append([{ value: VALUE }]));
+    await Promise.all([...appends, store.close()]);
+
+    const again = await openStore(path, OPTIONS);
+    const found = await again.openLog('t', 0);
+    expect(found.recovery.clean).toBe(true);
+    expect(found.end).toBe(50);
+    await again.close();
+  });
+});
+
+/**
+ * Closing one log found no space for its index file, and the whole store failed, though the reserve is kept for just that:
+ * a checkpoint of the same log would have used it.
+ */
+describe('closing a log on a full disk', () => {
+  test('closing a log on a full disk uses the reserve, and the store goes on', async () => {
+    const path = `${temporaryDirectory()}/store`;
+    mkdirSync(path);
+    const faults = new Faults();
+    const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
+    // Short segments are closed without index files.
+    const log = await store.openLog('t', 0, { indexIntervalBytes: 64 });
+    const other = await store.openLog('other', 0);
+    await log.append([{ value: 'a' }]);
+    faults.fail('replaceFiles', '.index', 'DISK_FULL');
+    let given = false;
+    faults.onCall = (method, file) => {
+      if (method !== 'dropFile' || file !== 'reserve') return;
+      given = true;
+      faults.heal();
+    };
+    await log.close();
+    expect(given).toBe(true);
+    expect(store.failed).toBeUndefined();
+    await store.whenSpace();
+    await other.append([{ value: 'b' }]);
+    await store.checkpoint();
+
+    // What the second attempt called durable is in the segment.
+    const image = powerCutImage(path, () => false);
+    const recovered = await openStore(image);
+    expect((await recovered.openLog('t', 0)).end).toBe(1);
+    await recovered.close();
+    const again = await store.openLog('t', 0);
+    expect((await again.read(0)).records.map(({ value }) => String(value))).toEqual(['a']);
+    await store.close();
+  });
+
+  test('a log that there is no space to close stays with the store, which goes on; with space it can be opened again', async () => {
+    const path = `${temporaryDirectory()}/store`;
+    mkdirSync(path);
+    const faults = new Faults();
+    const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
+    const log = await store.openLog('t', 0);
+    const other = await store.openLog('other', 0);
+    await log.append([{ value: 'a' }]);
+    faults.fail('replaceFile', 't-0', 'DISK_FULL');
+    await expect(log.close()).rejects.toMatchObject({ code: 'DISK_FULL' });
+    await expect(log.append([{ value: 'b' }])).rejects.toMatchObject({ code: 'CLOSED' });
+    await expect(store.openLog('t', 0)).rejects.toMatchObject({ code: 'DISK_FULL' });
+    await store.whenSpace();
+    await other.append([{ value: 'b' }]);
+
+    const image = await openStore(powerCutImage(path, () => false));
+    expect((await image.openLog('t', 0)).end).toBe(1);
+    await image.close();
+    faults.heal();
+    // Only one of them gets it.
+    const opened = await Promise.allSettled([store.openLog('t', 0), store.openLog('t', 0)]);
+    expect(opened).toMatchObject([{ value: { end: 1 } }, { reason: { code: 'INVALID_ARGUMENT' } }]);
+    expect([store.stats().openLogs, store.failed]).toEqual([2, undefined]);
+    await store.close();
+  });
+});
+
+// Opening waits for the journal's first file. On a disk that has no space for it, the journal waits for space: opening must
+// not wait with it, and what the disk holds must open once there is some.
+test.each([
+  ['ENOSPC', 'DISK_FULL'],
+  ['EIO', 'DISK_FAILED'],
+] as const)('a first journal file that meets %s fails the opening with %s', async (errno, code) => {
+  const fileSystem = new TwinFileSystem();
+  let fails = true;
+  const open = (): Promise<Store> => {
+    const disk = new TwinDisk(fileSystem, {
+      scheduler: new PromptScheduler(),
+      faults: ({ operation, path }) => (fails && operation === 'create' && path.endsWith('.wal') ? errno : undefined),
+    });
+    return Store.open({ disk, path: '/store', bootId: '' }, { create: true, journalFileBytes: 64 * 1024 });
+  };
+  await expect(open()).rejects.toMatchObject({ code });
+  await expect(open()).rejects.toMatchObject({ code });
+  fails = false;
+  const store = await open();
+  const log = await store.openLog('t', 0);
+  await log.append([{ value: 'x' }]);
+  expect(log.end).toBe(1);
+  await store.close();
+});
+
+// Opening a new log met a full disk after its directory had been made. The store forgot the topic id that is in the
+// directory's name: the next attempt made up another one and a second directory, and after a restart the partition existed
+// under two ids and could not be opened without saying which was meant.
+test('a new log that met a full disk is the same log at the next attempt', async () => {
+  const directory = `${temporaryDirectory()}/store`;
+  mkdirSync(directory);
+  const faults = new Faults();
+  const store = await openFailing(directory, faults, { create: true });
+  faults.fail('createSegment', 'events-0', 'DISK_FULL');
+  await expect(store.openLog('events', 0)).rejects.toMatchObject({ code: 'DISK_FULL' });
+  faults.heal();
+  const log = await store.openLog('events', 0);
+  await log.append([{ value: 'a' }]);
+  await store.close();
+  expect(readdirSync(directory).filter((name) => name.startsWith('events-'))).toHaveLength(1);
+
+  const reopened = await openStore(directory);
+  expect((await reopened.openLog('events', 0)).end).toBe(1);
+  await reopened.close();
+});
+
+/**
+ * A store was opened again on a disk with less free space than it keeps for a full one. What the run before had kept was still there, and
+ * was taken for used: the store wanted as much once more, and refused all records until somebody freed it.
+ */
+describe('reserve of the run before', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 8 * MIB, reserveBytes: 16 * MIB };
+
+  test('a store takes records whose reserve is there already, however little is free besides', async () => {
+    const path = temporaryDirectory();
+    await (await openStore(path, OPTIONS)).close();
+
+    const disk = withFreeBytes(await openDisk(path), 12 * MIB);
+    const store = await Store.open({ disk, path, bootId: bootId(path) }, OPTIONS);
+    const log = await store.openLog('t', 0);
+    expect(await log.append([{ value: 'a' }])).toMatchObject({ baseOffset: 0 });
+    expect(store.stats().full).toBe(false);
+    await store.close();
+  });
+});
+
+/**
+ * An append was refused because the process had no file descriptor left, on a disk with less than 1 GiB free. `whenSpace`, which is to be
+ * awaited then, did not resolve before something was deleted, though there were descriptors again at once.
+ */
+describe('space after a lack of descriptors', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB };
+
+  test('whoever waits for space goes on when there are file descriptors again', async () => {
+    const path = temporaryDirectory();
+    await (await openStore(path, OPTIONS)).close();
+    const trace = new Trace();
+    const disk = withFreeBytes(await openDisk(path, { trace }), 100 * MIB);
+    const store = await Store.open({ disk, path, bootId: bootId(path) }, OPTIONS);
+    const log = await store.openLog('t', 0, { segmentBytes: MIB });
+    const value = Buffer.alloc(600_000, 'v');
+    await log.append([{ value }]);
+    trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'], path: '.log' });
+    await expect(log.append([{ value }])).rejects.toMatchObject({ code: 'DISK_FULL' });
+    trace.heal();
+    await store.whenSpace();
+    expect(await log.append([{ value }])).toMatchObject({ baseOffset: 1 });
+    await store.close();
+  });
+});
+
+// The soak, images 5 and 10: while only the journal's next file lacked space, no timer ran, and the journal's threads keep no process
+// alive. A program that waited for space, and for nothing else, ended with exit code 0.
+test("who waits for space keeps the process alive, also while only the journal's next file lacks it", async () => {
+  const timer = { ref: vi.fn(), unref: vi.fn() };
+  const after = vi.fn(() => timer);
+  const disk = { freeSpace: async () => ({ freeBytes: 1 }) };
+  const parts = { environment: { after }, disk, path: 'store', bytes: 0, onLack: () => {} };
+  const reserve = new DiskReserve(parts as unknown as DiskReserveParts);
+  await reserve.restore();
+  reserve.journalSpace = 'lacking';
+  const space = reserve.whenSpace();
+  expect(after).toHaveBeenCalledOnce();
+  expect(timer.unref).not.toHaveBeenCalled();
+  reserve.journalSpace = 'enough';
+  await space;
+});

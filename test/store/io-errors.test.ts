@@ -1,0 +1,396 @@
+// Failed syncs and writes, and running out of file descriptors.
+import { mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { PoweredDisk, whyNoPowerCut } from '../../harness/power/powered-disk.js';
+import type { FlushMode } from '../../src/disk/disk.js';
+import { journalFileName } from '../../src/disk/journal-format.js';
+import { openDisk } from '../../src/disk/native-disk.js';
+import { Trace, type TraceEvent } from '../../src/disk/trace.js';
+import type { Log } from '../../src/log/log.js';
+import { type LogName, openStore, type Store } from '../../src/store/store.js';
+import { batchOf, TestCluster, until } from '../cluster/harness.js';
+import { openTestJournal } from '../disk/temporary-disk.js';
+import { Faults, openFailing } from '../log/failing-disk.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+
+/**
+ * "fsyncgate" on a real disk, one that was promised more room than there is. A sync fails, the store stops, and is opened anew on the same
+ * page cache. Recovery wrote everything again from the journal, into the same pages, and synced them without an error; on ext4 none of it
+ * ever reached the disk, and with the next power cut records were gone that had been acknowledged.
+ */
+describe('bytes that a failed sync lost', async () => {
+  const missing = await whyNoPowerCut();
+  if (missing) console.warn(`skipped: ${missing}`);
+
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: 8 * MIB, reserveBytes: 0, checkpointIntervalMs: 3_600_000 };
+
+  interface Case {
+    readonly what: string;
+    readonly flush: FlushMode;
+    readonly records: number;
+    readonly bytes: number;
+    readonly segmentBytes: number;
+  }
+
+  const CASES: readonly Case[] = [
+    { what: 'records that the journal has', flush: 'sync', records: 300, bytes: 1000, segmentBytes: MIB },
+    // The page cache keeps them in long runs, which go as a whole.
+    {
+      what: 'records that only the page cache has',
+      flush: 'async',
+      records: 20,
+      bytes: 500_000,
+      segmentBytes: 32 * MIB,
+    },
+  ];
+
+  test.skipIf(missing).each(CASES)(
+    '$what are on the disk after a failed sync, a new start and another crash',
+    async (one) => {
+      const { flush, records: count, bytes, segmentBytes } = one;
+      // Large ones are mostly zeros, as is what lies behind the last record.
+      const recordOf = (number: number): Buffer => {
+        const record = Buffer.alloc(bytes);
+        record.write(`record ${number}`, bytes - 20);
+        return record;
+      };
+      const disk = await PoweredDisk.createThin(join(temporaryDirectory(), 'disk'), 128 * MIB);
+      onTestFinished(() => disk.remove());
+      const path = join(disk.path, 'data');
+      const open = async (): Promise<{ store: Store; log: Log }> => {
+        const store = await openStore(path, OPTIONS);
+        return { store, log: await store.openLog('t', 0, { flush, segmentBytes }) };
+      };
+      const { store, log } = await open();
+      await store.checkpoint();
+      await disk.sync();
+      await disk.device.shrink();
+      // The journal has its room already: it is the segments that cannot be written any more, which a relaxed log may meet at once.
+      let accepted = 0;
+      try {
+        while (accepted < count) {
+          await log.append([{ value: recordOf(accepted) }]);
+          accepted++;
+        }
+      } catch (error) {
+        expect(error).toMatchObject({ code: 'DISK_FAILED' });
+      }
+      expect(accepted).toBeGreaterThan(0);
+      await expect(store.checkpoint()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+      await store.close().catch(() => {});
+      await disk.device.grow();
+
+      const again = await open();
+      const { end } = again.log;
+      expect(end).toBeGreaterThanOrEqual(accepted);
+      await again.store.close();
+      writeFileSync('/proc/sys/vm/drop_caches', '3');
+
+      const after = await open();
+      expect(after.log).toMatchObject({ start: 0, end, health: 'sound' });
+      for (let next = 0; next < end; ) {
+        const { records, nextOffset } = await after.log.read(next);
+        for (const { offset, value } of records) expect(value!.equals(recordOf(offset)), `record ${offset}`).toBe(true);
+        expect(nextOffset).toBeGreaterThan(next);
+        next = nextOffset;
+      }
+      await after.store.close();
+    },
+  );
+});
+
+// A store that had failed with accepted records in memory alone closed as if nothing was lost.
+describe('close of a failed store', () => {
+  const OPTIONS = { create: true, asyncMaxMs: 60_000, checkpointIntervalMs: 3_600_000 };
+
+  test('closing rejects with the failure when accepted records are not durable, and lets go of the directory', async () => {
+    const path = temporaryDirectory();
+    const faults = new Faults();
+    const store = await openFailing(path, faults, OPTIONS);
+    const log = await store.openLog('t', 0, { flush: 'async' });
+    await log.append([{ value: 'a' }]);
+    await log.flush();
+    for (let i = 0; i < 10; i++) await log.append([{ value: 'b' }]);
+    faults.failJournal('fdatasync: input/output error');
+    expect(log.durable).toBeLessThan(log.end);
+    await expect(log.flush()).rejects.toBe(store.failed);
+    await expect(store.close()).rejects.toBe(store.failed);
+    await expect(store.close()).rejects.toBe(store.failed);
+
+    const again = await openStore(path, OPTIONS);
+    expect((await again.openLog('t', 0)).recovery.clean).toBe(false);
+    await again.close();
+  });
+
+  test('closing a failed store resolves when everything accepted was durable', async () => {
+    const faults = new Faults();
+    const store = await openFailing(temporaryDirectory(), faults, OPTIONS);
+    const log = await store.openLog('t', 0);
+    await log.append([{ value: 'a' }]);
+    faults.failJournal('fdatasync: input/output error');
+    expect(store.failed).toMatchObject({ code: 'DISK_FAILED' });
+    await store.close();
+    await store.close();
+  });
+
+  test('a node whose store failed with a record that is not durable ends, and says why', async () => {
+    const trace = new Trace();
+    const cluster = await TestCluster.start(1, { store: { trace } });
+    const node = cluster.node(1);
+    const client = await cluster.client(await cluster.leader());
+    await client.produce(batchOf('a'));
+    trace.fail({ error: 'EIO', call: 1, kinds: ['write'], path: '.wal' });
+    await expect(client.produce(batchOf('b'))).rejects.toMatchObject({ name: 'VarveError' });
+    await until('the node noticed', () => node.status().diskFailure !== '');
+    await expect(node.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    expect(await node.stopped).toMatchObject({ code: 'DISK_FAILED', message: node.status().diskFailure });
+    await cluster.stopNode(1).catch(() => {});
+    await cluster.close();
+  });
+});
+
+// A failed sync was told to its caller, but others went on: the directory sync of a journal file being prepared was tried a
+// second time when the file was wanted (and met the file itself: INVARIANT_BROKEN), waiters for the same directory started
+// another one, and after a failed sync of a checkpoint the journal still synced what was pending.
+describe('failed sync is never retried', () => {
+  const KIB = 1024;
+  const OPTIONS = { create: true, journalFileBytes: 64 * KIB, checkpointIntervalMs: 3_600_000 };
+
+  /** Without those of threads that had just asked whether they may. */
+  function syncsAfterLatch(events: readonly TraceEvent[]): string[] {
+    const latch = events.findIndex(({ kind }) => kind === 'latch');
+    expect(latch).toBeGreaterThan(0);
+    return events.slice(latch).flatMap(({ kind, path, asked }) => (kind === 'sync-begin' && !asked ? [path] : []));
+  }
+
+  test('the directory of a journal file that is being prepared', async () => {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+    const log = await store.openLog('t', 0);
+    await log.append([{ value: 'x' }]);
+    trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: 'journal' });
+    // Past the quarter of the file at which the next one is prepared, and past its end.
+    const appends = Array.from({ length: 12 }, () => log.append([{ value: Buffer.alloc(16 * KIB, 'x') }]));
+    for (const outcome of await Promise.allSettled(appends)) {
+      if (outcome.status === 'rejected') expect(outcome.reason).toMatchObject({ code: 'DISK_FAILED' });
+    }
+    await expect(log.append([{ value: 'y' }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    // What was not durable by then is lost, and closing says so.
+    const reason = log.durable < log.end ? store.failed : undefined;
+    expect(await store.close().catch((error: unknown) => error)).toBe(reason);
+    expect(trace.injected).toBe(1);
+    expect(syncsAfterLatch(trace.take())).toEqual([]);
+  });
+
+  test('the file of a checkpoint: the journal syncs nothing any more either', async () => {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+    const logs = [await store.openLog('t', 0), await store.openLog('t', 1)];
+    for (const log of logs) await log.append([{ value: 'x' }]);
+    trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: 'checkpoint.tmp' });
+    await expect(store.checkpoint()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    for (const log of logs) await expect(log.append([{ value: 'y' }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    await store.close();
+    expect(syncsAfterLatch(trace.take())).toEqual([]);
+  });
+});
+
+// Devices have many errors beside EIO. One that a checkpoint met while it waited for a write-back counted for nothing, and was told nowhere
+// else: the checkpoint was taken for whole, the journal was recycled, and acknowledged records were gone after the next restart.
+describe('write back that failed oddly', () => {
+  const VALUE = Buffer.alloc(500_000, 'v');
+
+  test('any error of a write-back ends the store before it relies on what was written', async () => {
+    const directory = temporaryDirectory();
+    const trace = new Trace();
+    const store = await openStore(directory, { create: true, trace, checkpointIntervalMs: 600_000 });
+    const log = await store.openLog('events', 0);
+    for (let i = 0; i < 10; i++) await log.append([{ value: VALUE }]);
+    trace.fail({ error: 'ENODATA', call: 1, kinds: ['write-back'] });
+    await expect(store.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    expect(trace.injected).toBe(1);
+
+    const again = await openStore(directory);
+    const found = await again.openLog('events', 0);
+    expect(found.recovery.clean).toBe(false);
+    expect((await found.read(0, { maxBytes: 2 ** 24 })).records).toHaveLength(10);
+    await again.close();
+  });
+});
+
+// Too many open files for a moment ended the store if a log was being closed, or segments were deleted by retention. A log that was
+// being deleted was neither there nor gone: "nothing was changed", but its directory had its new name, and the next attempt failed.
+describe('no descriptor at a bad moment', () => {
+  const value = Buffer.alloc(600_000, 'v');
+
+  /** With four segments. */
+  async function openFilled(trace: Trace): Promise<{ store: Store; log: Log }> {
+    const store = await openStore(temporaryDirectory(), { create: true, trace, journalFileBytes: 2 ** 20 });
+    const log = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
+    for (let i = 0; i < 4; i++) await log.append([{ value }]);
+    return { store, log };
+  }
+
+  test('what is deleted is deleted, though there is no file descriptor for its directory at first', async () => {
+    const trace = new Trace();
+    const { store, log } = await openFilled(trace);
+    trace.fail({ error: 'EMFILE', call: 1, kinds: ['sync-begin'], path: 'events-0' });
+    await log.deleteBefore(2);
+    expect(trace.injected).toBe(1);
+    await log.close();
+    trace.fail({ error: 'EMFILE', call: 1, kinds: ['sync-begin'] });
+    await store.deleteLog(store.listLogs()[0]!.topicId, 0);
+    expect(trace.injected).toBe(2);
+    expect(store.listLogs()).toEqual([]);
+    await store.close();
+  });
+
+  test('a log that is closed waits for a file descriptor', async () => {
+    const trace = new Trace();
+    const { store, log } = await openFilled(trace);
+    trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'] });
+    const closing = log.close();
+    await expect.poll(() => trace.injected, { timeout: 60_000 }).toBeGreaterThan(0);
+    trace.heal();
+    await closing;
+    expect(store.failed).toBe(undefined);
+    await store.close();
+  });
+
+  test('a segment that cannot be opened for want of a file descriptor is not called corrupt', async () => {
+    const faults = new Faults();
+    const store = await openFailing(temporaryDirectory(), faults, { create: true, journalFileBytes: 2 ** 20 });
+    const written = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
+    for (let i = 0; i < 4; i++) await written.append([{ value }]);
+    await written.close();
+    const log = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
+    faults.fail('openSegment', '.log', 'DISK_FULL');
+    await expect(log.read(0)).rejects.toMatchObject({ code: 'DISK_FULL' });
+    faults.heal();
+    expect((await log.read(0)).records).toHaveLength(1);
+    await store.close();
+  });
+
+  test('a log that could not be deleted for want of a file descriptor is deleted by the next attempt', async () => {
+    const faults = new Faults();
+    const store = await openFailing(temporaryDirectory(), faults, { create: true, journalFileBytes: 2 ** 20 });
+    await (await store.openLog('events', 0)).close();
+    const [{ topicId }] = store.listLogs() as [LogName];
+    faults.fail('readDirectory', 'events-0', 'DISK_FULL');
+    await expect(store.deleteLog(topicId, 0)).rejects.toMatchObject({ code: 'DISK_FULL' });
+    faults.heal();
+    await store.deleteLog(topicId, 0);
+    expect([store.listLogs(), store.failed]).toEqual([[], undefined]);
+    await store.close();
+  });
+});
+
+// Too many open files for a moment (a storm of clients, say) at a roll or a checkpoint ended a store until it was opened again.
+describe('no descriptors for a moment', () => {
+  test('a store that finds no file descriptor goes on when there is one', async () => {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), {
+      create: true,
+      trace,
+      checkpointIntervalMs: 20,
+      journalFileBytes: 2 ** 20,
+    });
+    const log = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
+    const value = Buffer.alloc(100_000, 'v');
+    let [accepted, refused] = [0, 0];
+    for (let i = 0; i < 60; i++) {
+      if (i === 10) trace.fail({ error: 'EMFILE', call: 1, repeat: true, kinds: ['create', 'open'] });
+      if (i === 40) trace.heal();
+      await log.append([{ value }]).then(
+        () => accepted++,
+        (error: { code: string }) => {
+          expect(error.code).toBe('DISK_FULL');
+          refused++;
+        },
+      );
+    }
+    expect(trace.injected).toBeGreaterThan(0);
+    expect(refused).toBeGreaterThan(0);
+    await log.whenWritable();
+    await expect
+      .poll(() => log.append([{ value }]).then(() => 'accepted', String), { timeout: 60_000 })
+      .toBe('accepted');
+    expect((await log.read(0, { maxBytes: 2 ** 24 })).records).toHaveLength(accepted + 1);
+    await store.close();
+  });
+
+  test('a segment that is begun takes a descriptor that the store itself does not use', async () => {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), { create: true, trace });
+    const log = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
+    const value = Buffer.alloc(600_000, 'v');
+    await log.append([{ value }]);
+    trace.fail({ error: 'EMFILE', call: 1, kinds: ['create'], path: '.log' });
+    await log.append([{ value }]);
+    expect(trace.injected).toBe(1);
+    await store.close();
+  });
+});
+
+// A spare that had its new name but could not be opened (too many open files, say) was forgotten: the next attempt found a
+// file of that name, took it for one in use, and the journal ended with INVARIANT_BROKEN.
+test('a spare that cannot be opened ahead of need is opened when it is needed', async () => {
+  const trace = new Trace();
+  const disk = await openDisk(temporaryDirectory(), { trace });
+  await disk.makeDirectory('journal');
+  const spareFiles = [1, 2, 3].map(journalFileName);
+  for (const name of spareFiles) await disk.writeFile(`journal/${name}`, 0, Buffer.alloc(20_480));
+  trace.fail({ error: 'EIO', call: 1, kinds: ['open'], path: journalFileName(5) });
+  const { journal, durable, failures } = await openTestJournal(disk, {
+    firstFileNumber: 4,
+    fileBytes: 20_480,
+    spareFiles,
+  });
+  const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
+  // The first group fills a quarter of the file, which is when the next one is asked for; the third does not fit any more.
+  await durable(journal.append(log, 2, 0, 0, Buffer.alloc(3000), 'sync'));
+  await expect.poll(() => trace.injected, { timeout: 60_000 }).toBe(1);
+  for (let i = 1; i < 6; i++) await durable(journal.append(log, 2, 0, 0, Buffer.alloc(3000), 'sync'));
+  expect(failures).toEqual([]);
+  expect(journal.currentFileNumber).toBe(5);
+  await journal.close();
+  await disk.close();
+});
+
+// A journal file that had been replaced by a link to it was read, kept as a spare, renamed, and could not be opened then: from
+// the second opening on the store was refused. Links are refused at once now. A directory of such a name did the same.
+describe('spare that is no file', () => {
+  const OPTIONS = { create: true, journalFileBytes: 64 * 1024 };
+
+  async function append(path: string): Promise<number> {
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    await log.append([{ value: 'a record' }]);
+    await store.close();
+    return log.end;
+  }
+
+  function firstJournalFile(path: string): string {
+    return join(path, 'journal', readdirSync(join(path, 'journal')).sort()[0]!);
+  }
+
+  test('a link in place of a journal file is refused by name, and the store opens once the file is back', async () => {
+    const path = join(temporaryDirectory(), 'store');
+    await append(path);
+    const file = firstJournalFile(path);
+    renameSync(file, `${path}.wal`);
+    symlinkSync(`${path}.wal`, file);
+    await expect(append(path)).rejects.toThrow(`open of ${file} failed: ELOOP`);
+    renameSync(`${path}.wal`, file);
+    expect([await append(path), await append(path)]).toEqual([2, 3]);
+  });
+
+  test('a directory that has the name of a journal file is left alone', async () => {
+    const path = join(temporaryDirectory(), 'store');
+    await append(path);
+    mkdirSync(join(path, 'journal', journalFileName(0)));
+    expect([await append(path), await append(path)]).toEqual([2, 3]);
+  });
+});

@@ -1,0 +1,105 @@
+// After the first failed sync, wherever it was (journal, its spare files, segments, checkpoint, indexes, directories), no
+// other sync is tried: the kernel marks pages clean after a failed one, and the next would report success for them. Each
+// thread asks before each sync.
+import { expect, test } from 'vitest';
+import { VarveError } from '../../src/errors.js';
+import { Trace, type TraceEvent } from '../../src/disk/trace.js';
+import { openStore, type Store } from '../../src/store/store.js';
+import { BatchBuilder } from '../../src/record/batch-builder.js';
+import { temporaryDirectory } from '../log/crash-image.js';
+
+const MIB = 1024 * 1024;
+const OPTIONS = {
+  create: true,
+  journalFileBytes: 256 * 1024,
+  journalMaxBytes: MIB,
+  checkpointIntervalMs: 3_600_000,
+};
+
+/** Journal rolls, segment rolls, a truncation, checkpoints, a deletion, a log that is closed, a clean close. */
+async function work(store: Store): Promise<void> {
+  const log = await store.openLog('t', 0, { segmentBytes: MIB });
+  for (let i = 0; i < 3; i++) {
+    await Promise.all(Array.from({ length: 10 }, () => log.append([{ value: 'x'.repeat(50_000) }])));
+  }
+  await store.checkpoint();
+  await log.deleteBefore(25);
+  const other = await store.openLog('t', 1, { replicated: true });
+  const builder = new BatchBuilder();
+  for (let i = 0; i < 3; i++) {
+    builder.append(1, null, 'y');
+    const batch = builder.finish();
+    other.appendProduced(batch, 0, batch.length, 1);
+  }
+  other.truncate(1);
+  await other.flush();
+  await store.checkpoint();
+  await other.close();
+  await log.append([{ value: 'z' }]);
+}
+
+const KINDS = ['journal/N.wal', 'journal', 't-0/N.log', 't-0/N.index.tmp', 't-0', 'checkpoint.tmp', ''] as const;
+const PASSES_MAX = 12;
+
+/**
+ * Syncs whose thread had not asked, and any more of the file that could not be synced. One of another file that is begun just
+ * after that may have been asked for: what it syncs is as durable as it says.
+ */
+function wrongSyncs(events: readonly TraceEvent[]): string[] {
+  const fault = events.findIndex(({ kind }) => kind === 'fault');
+  const failed = events[fault]!.path;
+  return events.flatMap(({ kind, path, asked, directory }, i) =>
+    kind === 'sync-begin' && (!asked || (i > fault && path === failed && !directory)) ? [path] : [],
+  );
+}
+
+/** Makes each sync of the workload in turn fail; adds what they were syncs of. */
+async function failEachSync(failed: Set<string>): Promise<void> {
+  for (let call = 1; ; call++) {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+    trace.fail({ error: 'EIO', call, kinds: ['sync-begin'] });
+    const outcome = await work(store)
+      .then(() => store.close())
+      .catch((error: unknown) => error);
+    const events = trace.take();
+    if (trace.injected === 0) {
+      expect(outcome).toBe(undefined);
+      return;
+    }
+    const { path } = events.find(({ kind }) => kind === 'fault')!;
+    failed.add(path.replace(/\d{20}/, 'N').replace(/\.[0-9a-f]{32}/, ''));
+    expect(outcome, path).toBeInstanceOf(VarveError);
+    expect(outcome, path).toMatchObject({ code: 'DISK_FAILED' });
+    await store.close().catch(() => {});
+    const kinds = events.map(({ kind }) => kind);
+    expect(kinds.indexOf('latch')).toBeGreaterThan(kinds.indexOf('fault'));
+    expect(wrongSyncs([...events, ...trace.take()]), `sync ${call}, of ${path}`).toEqual([]);
+  }
+}
+
+test('of all syncs of a workload, each one made to fail is the last', { timeout: 600_000 }, async () => {
+  // Which sync is the Nth depends on what shares one: a pass may step over a kind that comes once or twice.
+  const failed = new Set<string>();
+  for (let pass = 0; pass < PASSES_MAX && KINDS.some((path) => !failed.has(path)); pass++) await failEachSync(failed);
+  expect([...failed]).toEqual(expect.arrayContaining([...KINDS]));
+});
+
+test('a sync that fails while the journal makes its next file ahead of need fails the store at once', async () => {
+  const trace = new Trace();
+  const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
+  const failure = new Promise<Error>((resolve) => {
+    store.onFailure = resolve;
+  });
+  const log = await store.openLog('t', 0);
+  trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: '00000000000000000002.wal' });
+  // Its own sync, of another file, may be over before, or not be made any more.
+  const appended = await log.append([{ value: 'x'.repeat(100_000) }]).catch((error: unknown) => error);
+  if (appended instanceof Error) expect(appended).toMatchObject({ code: 'DISK_FAILED' });
+  expect(await failure).toMatchObject({
+    code: 'DISK_FAILED',
+    message: expect.stringContaining('00000000000000000002.wal'),
+  });
+  await expect(log.append([{ value: 'y' }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
+  await store.close().catch(() => {});
+});

@@ -1,0 +1,379 @@
+// Logs that are opened, closed, deleted and created again under the same name.
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { bootId } from '../../src/disk/boot-id.js';
+import type { Disk, NewFile } from '../../src/disk/disk.js';
+import { openDisk } from '../../src/disk/native-disk.js';
+import { VarveError } from '../../src/errors.js';
+import { CHECKPOINT_FILE } from '../../src/journal/checkpoint.js';
+import type { Log } from '../../src/log/log.js';
+import { Store } from '../../src/store/partition-store.js';
+import { openStore } from '../../src/store/store.js';
+import { crashImage, powerCutImage, temporaryDirectory } from '../log/crash-image.js';
+import { Faults, openFailing } from '../log/failing-disk.js';
+import { replicateRecords } from '../log/replicated-records.js';
+import { wallClock } from '../wall-clock.js';
+
+/**
+ * Two parts of a program closed the same log. The second `close()` was over before the log was closed, and opening it again was refused: one
+ * was to await that `close()` before, which one had done.
+ */
+test('whoever closes a log that is being closed waits until it is', async () => {
+  const store = await openStore(temporaryDirectory(), { create: true });
+  const log = await store.openLog('events', 0);
+  await log.append([{ value: 'a' }]);
+  const first = log.close();
+  await log.close();
+  const again = await store.openLog('events', 0);
+  expect(again.end).toBe(1);
+  await first;
+  await store.close();
+});
+
+/**
+ * What a log had under way when it was closed went on after its state had been taken over: an old segment was rolled, and
+ * segments were deleted, of which that state knew nothing. The log that was opened next could not roll (the name was
+ * taken), or missed files, and called that damage.
+ */
+describe('log that was closed meanwhile', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000 };
+  const HOUR = 3_600_000;
+
+  /** Calls `before` for every file ahead of a replacement of several. */
+  function watchedDisk(disk: Disk, before: (path: string) => void): Disk {
+    return new Proxy(disk, {
+      get(target, name: keyof Disk & string) {
+        const method = target[name] as unknown;
+        if (typeof method !== 'function') return method;
+        if (name !== 'replaceFiles') return method.bind(target);
+        return (files: readonly NewFile[]) => {
+          for (const file of files) before(file.path);
+          return target.replaceFiles(files);
+        };
+      },
+    });
+  }
+
+  test('a log that is being closed is not rolled any more', async () => {
+    const path = temporaryDirectory();
+    let now = 1_700_000_000_000;
+    let inBetween: (() => void) | undefined;
+    const disk = watchedDisk(await openDisk(path), (file) => {
+      if (!file.endsWith('.index')) return;
+      inBetween?.();
+      inBetween = undefined;
+    });
+    const store = await Store.open({ disk, path, bootId: bootId(path), environment: wallClock(() => now) }, OPTIONS);
+    const log = await store.openLog('t', 0, { segmentMs: HOUR, segmentJitterMs: 0, indexIntervalBytes: 64 });
+    await log.append([{ value: 'a' }]);
+
+    let checkpoint: Promise<void> | undefined;
+    inBetween = () => {
+      now += 2 * HOUR;
+      checkpoint = store.checkpoint();
+    };
+    await log.close();
+    expect(checkpoint).toBeDefined();
+    await checkpoint;
+    expect(logFiles(path)).toHaveLength(1);
+
+    const again = await store.openLog('t', 0, { segmentMs: HOUR, segmentJitterMs: 0 });
+    await store.checkpoint();
+    await again.append([{ value: 'b' }]);
+    expect((await again.read(0)).records.map(({ value }) => String(value))).toEqual(['a', 'b']);
+    expect(store.failed).toBeUndefined();
+    await store.close();
+  });
+
+  test('a deletion that closing the log overtakes leaves nothing missing', async () => {
+    const path = temporaryDirectory();
+    const store = await Store.open({ disk: await openDisk(path), path, bootId: bootId(path) }, OPTIONS);
+    const options = { segmentBytes: 2 * MIB };
+    const log = await store.openLog('t', 0, options);
+    while (log.end < 60) await log.append([{ value: 'x'.repeat(100_000) }]);
+    await store.checkpoint();
+    const deletion = log.deleteBefore(45).catch((error: unknown) => error);
+    await log.close();
+    await deletion;
+
+    const again = await store.openLog('t', 0, options);
+    expect([again.start, again.end].join()).toMatch(/^(0|45),60$/);
+    expect((await again.verify()).damaged).toEqual([]);
+    await again.deleteBefore(60);
+    expect(logFiles(path)).toHaveLength(1);
+    await store.close();
+  });
+
+  function logFiles(path: string): string[] {
+    const directory = readdirSync(path).find((name) => name.startsWith('t-0.'))!;
+    return readdirSync(join(path, directory)).filter((name) => name.endsWith('.log'));
+  }
+});
+
+// A topic's first log gives it an id, and the topic's other logs take it over. Logs opened at the same time did not see
+// each other: each made up an id of its own, and one partition could even be opened twice, as two logs. From then on
+// nobody could open it without saying which was meant.
+describe('logs opened at once', () => {
+  test('the logs of a topic that are opened at once share its id', async () => {
+    const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
+    const logs = await Promise.all([0, 1, 2].map((partition) => store.openLog('events', partition)));
+    expect(new Set(logs.map((log) => log.topicId)).size).toBe(1);
+    await store.close();
+  });
+
+  test('of two attempts to open the same log at once one is refused, whether it is new or not', async () => {
+    const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
+    for (let time = 0; time < 2; time++) {
+      const attempts = [store.openLog('events', 0, { flush: 'none' }), store.openLog('events', 0, { flush: 'none' })];
+      await expect(attempts[1]).rejects.toThrow('is already open');
+      await (await attempts[0]!).close();
+    }
+    await store.close();
+  });
+});
+
+/**
+ * A truncation had removed a segment, and its log was closed and opened again. Its name counted as free then, though the checkpoint before
+ * the newest still needed the journal that says it is gone. When the newest one rotted, the new segment of that name was set aside, and
+ * records that had been synced in it alone were lost.
+ */
+describe('name used again after a log was closed', () => {
+  function open(path: string): Promise<Store> {
+    return openStore(path, { create: true, checkpointIntervalMs: 3_600_000, directFlushBytes: 4096 });
+  }
+
+  function openLog(store: Store): Promise<Log> {
+    return store.openLog('t', 0, { replicated: true, segmentBytes: 2 ** 20 });
+  }
+
+  test('the checkpoint before the newest serves although a log was closed, and a name in it used again', async () => {
+    const path = temporaryDirectory();
+    const store = await open(path);
+    const before = await openLog(store);
+    for (const value of ['a', 'b', 'c']) replicateRecords(before, value);
+    // Begins a segment at 2, which the next one removes.
+    before.truncate(2);
+    before.truncate(1);
+    await before.close();
+    const log = await openLog(store);
+    // The second one does not fit, and begins a segment at 2 again.
+    for (let i = 0; i < 2; i++) {
+      replicateRecords(log, 'x'.repeat(700_000));
+      await log.flush();
+    }
+    expect(store.stats().journal.directFlushes).toBeGreaterThan(0);
+    const image = crashImage(path);
+    await store.close();
+    const checkpoint = join(image, CHECKPOINT_FILE);
+    const bytes = readFileSync(checkpoint);
+    bytes[40]! ^= 0xff;
+    writeFileSync(checkpoint, bytes);
+
+    const storeAfter = await open(image);
+    const after = await openLog(storeAfter);
+    expect([after.end, after.recovery.damaged]).toEqual([3, []]);
+    await storeAfter.close();
+  });
+
+  test('the names of many logs are free after one more checkpoint: none of them needs its own when it is closed', async () => {
+    const store = await openStore(temporaryDirectory(), { create: true, checkpointIntervalMs: 3_600_000 });
+    const logs = await Promise.all(
+      [0, 1, 2, 3].map((partition) => store.openLog('t', partition, { replicated: true })),
+    );
+    for (const log of logs) {
+      replicateRecords(log, 'cut off');
+      log.truncate(0);
+    }
+    await store.checkpoint();
+    const before = store.stats().checkpoints;
+    for (const log of logs) await log.close();
+    expect(store.stats().checkpoints - before).toBe(1);
+    await store.close();
+  });
+});
+
+/**
+ * A truncation had removed a segment, and after the next checkpoint a new one got its name. Then that checkpoint rotted, and the one before
+ * it had to serve. The journal from there on says that the segment of this name is gone: the new one was set aside, and records that
+ * had been synced in it alone were lost.
+ */
+describe('name used again as a checkpoint rots', () => {
+  async function open(path: string): Promise<{ store: Store; log: Log }> {
+    const store = await openStore(path, { create: true, checkpointIntervalMs: 3_600_000, directFlushBytes: 4096 });
+    return { store, log: await store.openLog('t', 0, { replicated: true, segmentBytes: 2 ** 20 }) };
+  }
+
+  test('the checkpoint before the newest serves although a name was used again', async () => {
+    const path = temporaryDirectory();
+    const { store, log } = await open(path);
+    for (const value of ['a', 'b', 'c']) replicateRecords(log, value);
+    // Begins a segment at 2, which the next one removes.
+    log.truncate(2);
+    log.truncate(1);
+    await log.flush();
+    await store.checkpoint();
+    // The second one does not fit, and begins a segment at 2 again.
+    for (let i = 0; i < 2; i++) {
+      replicateRecords(log, 'x'.repeat(700_000));
+      await log.flush();
+    }
+    expect(store.stats().journal.directFlushes).toBeGreaterThan(0);
+    const image = crashImage(path);
+    await store.close();
+    const checkpoint = join(image, CHECKPOINT_FILE);
+    const bytes = readFileSync(checkpoint);
+    bytes[40]! ^= 0xff;
+    writeFileSync(checkpoint, bytes);
+
+    const after = await open(image);
+    expect([after.log.end, after.log.recovery.damaged]).toEqual([3, []]);
+    await after.store.close();
+  });
+});
+
+/**
+ * A program deleted one of several partitions of a topic, and wanted to begin it anew at once. It was refused until the store was opened again:
+ * the topic id that the store takes by itself, that of the other partitions, was the one under which the partition had been deleted.
+ */
+test('a partition that was deleted can be made anew at once, beside the others of its topic', async () => {
+  const path = temporaryDirectory();
+  const store = await openStore(path, { create: true });
+  const gone = await store.openLog('events', 0);
+  const other = await store.openLog('events', 1);
+  await gone.append([{ value: 'old' }]);
+  await other.append([{ value: 'other' }]);
+  await gone.delete();
+  const anew = await store.openLog('events', 0);
+  await anew.append([{ value: 'new' }]);
+  const image = await openStore(crashImage(path));
+  await store.close();
+  const values: (string | undefined)[] = [];
+  for (const partition of [0, 1]) {
+    const { records } = await (await image.openLog('events', partition)).read(0);
+    for (const { value } of records) values.push(value?.toString());
+  }
+  expect(values).toEqual(['new', 'other']);
+  await image.close();
+});
+
+/**
+ * A deletion is journalled before it is carried out. A checkpoint in between must say what the journal says, because it
+ * frees the journal file that said it: else files that were deleted on purpose are missed after a crash.
+ */
+describe('deletion under a checkpoint', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000 };
+  const LOG = { segmentBytes: 2 * MIB };
+
+  test('a deletion that a checkpoint overtakes holds after a crash', async () => {
+    const path = temporaryDirectory();
+    let open: () => void = () => {};
+    let gate: Promise<void> | undefined;
+    const store = await Store.open(
+      { disk: gatedDisk(await openDisk(path), () => gate), path, bootId: bootId(path) },
+      OPTIONS,
+    );
+    const log = await store.openLog('t', 0, LOG);
+    const append = async (): Promise<void> => void (await log.append([{ value: 'x'.repeat(100_000) }]));
+    while (log.end < 60) await append();
+    await store.checkpoint();
+
+    // One checkpoint is under way and the next one waits for it; the deletion comes, and its journal file is full.
+    await append();
+    gate = new Promise((resolve) => {
+      open = resolve;
+    });
+    const first = store.checkpoint();
+    const deletion = log.deleteBefore(45);
+    const second = store.checkpoint();
+    for (let i = 0; i < 30; i++) await append();
+    gate = undefined;
+    open();
+    await Promise.all([first, deletion, second]);
+    expect(log.start).toBe(45);
+    const image = powerCutImage(path, () => false);
+    await store.close();
+
+    const again = await openStore(image, OPTIONS);
+    const recovered = await again.openLog('t', 0, LOG);
+    expect(recovered.recovery.damaged).toEqual([]);
+    expect(recovered.start).toBe(45);
+    expect(recovered.end).toBe(91);
+    await again.close();
+  });
+
+  function gatedDisk(disk: Disk, gate: () => Promise<void> | undefined): Disk {
+    return new Proxy(disk, {
+      get(target, name: keyof Disk & string) {
+        const method = target[name] as unknown;
+        if (typeof method !== 'function') return method;
+        if (name !== 'replaceFile') return method.bind(target);
+        return async (...values: Parameters<Disk['replaceFile']>) => {
+          if (values[0] === CHECKPOINT_FILE) await gate();
+          return target.replaceFile(...values);
+        };
+      },
+    });
+  }
+
+  test('a deletion that closing the store overtakes leaves nothing missing', async () => {
+    const path = temporaryDirectory();
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0, LOG);
+    while (log.end < 60) await log.append([{ value: 'x'.repeat(100_000) }]);
+    const deletion = log.deleteBefore(45).catch((error: unknown) => error);
+    await store.close();
+    await deletion;
+
+    const again = await openStore(path, OPTIONS);
+    const reopened = await again.openLog('t', 0, LOG);
+    expect(reopened.start).toBe(45);
+    expect((await reopened.read(45)).records.length).toBeGreaterThan(0);
+    expect(reopened.end).toBe(60);
+    await again.close();
+  });
+});
+
+/**
+ * Opening a new log failed after its first segment had been made (too many open files): the segment's name was taken at the
+ * next attempt, which failed too, and so did all others until the store was opened again.
+ */
+describe('open log again after a failure', () => {
+  const OPTIONS = { create: true, checkpointIntervalMs: 3_600_000 };
+
+  async function storeWithFailedOpening() {
+    const path = `${temporaryDirectory()}/store`;
+    mkdirSync(path);
+    const faults = new Faults();
+    const store = await openFailing(path, faults, OPTIONS);
+    let created = false;
+    faults.onCall = (method) => {
+      if (method === 'createSegment') created = true;
+      else if (created && method === 'readDirectory') throw new VarveError('DISK_FAILED', 'too many open files');
+    };
+    await expect(store.openLog('t', 0)).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    faults.onCall = () => {};
+    return { path, store };
+  }
+
+  test('a log whose opening failed is opened at the next attempt', async () => {
+    const { store } = await storeWithFailedOpening();
+    expect(store.stats().segments).toMatchObject({ mapped: 0, mappedSegments: 0 });
+    const log = await store.openLog('t', 0);
+    await log.append([{ value: 'a' }]);
+    expect((await log.read(0)).records).toHaveLength(1);
+    await store.close();
+  });
+
+  test('a file with bytes that the store does not know is never removed', async () => {
+    const { path, store } = await storeWithFailedOpening();
+    const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+    const stranger = join(directory, '00000000000000000007.log');
+    writeFileSync(stranger, 'somebody put this here');
+    await store.openLog('t', 0);
+    expect(readdirSync(directory)).toContain('00000000000000000007.log');
+    await store.close();
+  });
+});

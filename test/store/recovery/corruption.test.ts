@@ -1,0 +1,213 @@
+// Recovery with corrupted checkpoints and leader epochs.
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { crc32c } from '../../../src/disk/addon.js';
+import { CHECKPOINT_FILE, decodeCheckpoint } from '../../../src/journal/checkpoint.js';
+import { ControlKind } from '../../../src/log/log.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { batchSizeAt } from '../../../src/record/record-batch.js';
+import { openStore } from '../../../src/store/store.js';
+import { crashImage, temporaryDirectory, volatileFileOf } from '../../log/crash-image.js';
+
+// An unclean opening raises the generation of every log, and the journal holds no record of that. So when the newest
+// checkpoint rotted right afterwards, the one before it did not fit the journal any more, and the store did not open.
+describe('checkpoint rots after a crash', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 16 * MIB, checkpointIntervalMs: 3_600_000 };
+
+  function rot(directory: string): string {
+    const file = join(directory, CHECKPOINT_FILE);
+    const bytes = readFileSync(file);
+    bytes[40] = bytes[40]! ^ 0xff;
+    writeFileSync(file, bytes);
+    return directory;
+  }
+
+  async function appendAll(path: string, count: number): Promise<string> {
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    for (let i = 0; i < count; i++) await log.append([{ value: 'x'.repeat(10_000) }]);
+    const image = crashImage(path);
+    await store.close();
+    return image;
+  }
+
+  async function endOf(path: string): Promise<number> {
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    expect(log.recovery.damaged).toEqual([]);
+    const { end } = log;
+    await store.close();
+    return end;
+  }
+
+  test('the checkpoint before the newest serves right after an unclean opening', async () => {
+    const crashed = await appendAll(temporaryDirectory(), 10);
+    expect(await endOf(rot(await appendAll(crashed, 5)))).toBe(15);
+  });
+
+  test('the checkpoint before the newest serves after a clean opening whose journal files are used again', async () => {
+    const path = temporaryDirectory();
+    await appendAll(path, 300);
+    expect(await endOf(rot(await appendAll(path, 300)))).toBe(600);
+  });
+});
+
+// A checkpoint whose checksum was right and whose content was not ended the opening with an error of JSON.parse, or later
+// with whatever the missing fields led to.
+describe('checkpoint that says nothing', () => {
+  function checkpointOf(text: string): Buffer {
+    const body = Buffer.from(text);
+    const head = Buffer.alloc(20);
+    head.write('VARVECKP', 0, 'latin1');
+    head.writeUInt32LE(1, 8);
+    head.writeUInt32LE(body.length, 12);
+    head.writeUInt32LE(crc32c(body, 0, body.length), 16);
+    return Buffer.concat([head, body]);
+  }
+
+  test.each(['', 'null', '{', '{}', '[]', '{"sequence":1,"directoryId":"","bootId":"","logs":[{}]}'])(
+    'a body of %j is CORRUPT_CHECKPOINT',
+    (body) => {
+      expect(() => decodeCheckpoint(checkpointOf(body), 'checkpoint')).toThrow(
+        expect.objectContaining({ code: 'CORRUPT_CHECKPOINT', message: expect.stringContaining('checkpoint') }),
+      );
+    },
+  );
+});
+
+/**
+ * The epoch of a batch lies outside its CRC. Behind the durable mark one that had rotted was believed: the replica took that
+ * term for its own, and looked newer than all others in the next election.
+ */
+describe('rotten epoch behind the durable mark', () => {
+  const TERM = 3;
+
+  /** A replicated log of term 3 as kill -9 leaves it: what is durable ends at 2, a batch of `epoch` follows. */
+  async function killed(flush: 'sync' | 'async', epoch: number): Promise<string> {
+    const path = temporaryDirectory();
+    const store = await openStore(path, { create: true });
+    const log = await store.openLog('t', 0, { replicated: true, flush });
+    await new Promise<void>((resolve) => log.saveHardState({ term: TERM, vote: 1 }, resolve));
+    log.appendControl(ControlKind.Configuration, Buffer.from('1,2,3'), TERM);
+    const builder = new BatchBuilder();
+    builder.append(1, null, 'x');
+    const batch = builder.finish();
+    log.appendProduced(batch, 0, batch.length, TERM);
+    await log.flush();
+    const image = crashImage(path);
+    await store.close();
+    const file = join(image, readdirSync(image).find((name) => name.startsWith('t-0.'))!, `${'0'.repeat(20)}.log`);
+    const bytes = readFileSync(file);
+    const second = batchSizeAt(bytes, 0);
+    const end = second + batchSizeAt(bytes, second);
+    bytes.copy(bytes, end, second, end);
+    bytes.writeBigInt64BE(2n, end);
+    bytes.writeInt32BE(epoch, end + 12);
+    writeFileSync(file, bytes);
+    if (flush === 'async') witnessEnd(image, 3);
+    return image;
+  }
+
+  /** As the append of the last batch would have done. */
+  function witnessEnd(image, end) {
+    const file = volatileFileOf(image);
+    const entry = file.read();
+    entry.writeDoubleLE(end, 56);
+    file.remove();
+    file.write(0, entry);
+    file.close();
+  }
+
+  test.each([
+    ['sync', TERM, 3, { term: TERM, vote: 1 }],
+    ['sync', 77, 2, { term: TERM, vote: 1 }],
+    ['async', TERM, 3, { term: TERM, vote: 1 }],
+    // It may have been acknowledged from memory.
+    ['async', 77, 2, { term: TERM, vote: 1, forgot: TERM }],
+  ] as const)(
+    'flush %s, a batch of epoch %i behind the durable mark: the log ends at %i',
+    async (flush, epoch, end, state) => {
+      const store = await openStore(await killed(flush, epoch));
+      const log = await store.openLog('t', 0, { replicated: true, flush });
+      expect(log.end).toBe(end);
+      expect(log.hardState).toEqual(state);
+      await store.close();
+    },
+  );
+});
+
+// The log's epochs are known from its start on. A batch that begins below it and has a wrong epoch was not found by verify; the
+// right one behind it was taken for the damage.
+describe('wrong epoch at the log start', () => {
+  const MIB = 1024 * 1024;
+  const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 64 * MIB };
+
+  test.each([
+    ['in', 3],
+    ['behind', 10],
+  ])('a wrong epoch is found when the log starts %s its batch', async (_where, start) => {
+    const path = temporaryDirectory();
+    let store = await openStore(path, OPTIONS);
+    let log = await store.openLog('t', 0, { segmentBytes: MIB });
+    for (let i = 0; i < 3; i++) {
+      await log.append(Array.from({ length: 10 }, () => ({ value: Buffer.alloc(50_000) })));
+    }
+    await log.deleteBefore(start);
+    await store.close();
+    const file = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!, `${'0'.repeat(20)}.log`);
+    const bytes = readFileSync(file);
+    bytes.writeInt32BE(77, 12);
+    writeFileSync(file, bytes);
+    store = await openStore(path, OPTIONS);
+    log = await store.openLog('t', 0, { segmentBytes: MIB });
+    const { damaged } = await log.verify();
+    expect(damaged.map(({ position, endPosition }) => [position, endPosition])).toEqual([[0, batchSizeAt(bytes, 0)]]);
+    expect((await log.read(10, { maxBytes: 1 })).records.length).toBe(10);
+    await store.close();
+  });
+});
+
+// The CRC of a batch does not cover its epoch. Recovery believed one that had rotted in the segment of the durable mark: the log took
+// that term, and the right batches behind it were taken for the damage. And a lookup by timestamp passed over a batch that rot
+// had made a control batch.
+describe('wrong epoch in the active segment', () => {
+  const OPTIONS = { create: true, journalFileBytes: 1024 * 1024, journalMaxBytes: 4 * 1024 * 1024 };
+
+  /** Three batches, durable in the segment; not closed cleanly. */
+  async function damagedStore(change: (bytes: Buffer, second: number) => void): Promise<[path: string, size: number]> {
+    const path = temporaryDirectory();
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    for (const timestamp of [1000, 2000, 3000]) await log.append([{ value: 'x', timestamp }]);
+    await store.close();
+    rmSync(join(path, 'clean'));
+    const file = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!, `${'0'.repeat(20)}.log`);
+    const bytes = readFileSync(file);
+    const size = batchSizeAt(bytes, 0);
+    change(bytes, size);
+    writeFileSync(file, bytes);
+    return [path, size];
+  }
+
+  test('an epoch that the log never had is damage, and no term', async () => {
+    const [path, size] = await damagedStore((bytes, second) => bytes.writeInt32BE(77, second + 12));
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    expect(log.hardState.term).toBe(0);
+    expect(log.recovery.damaged).toMatchObject([{ position: size }]);
+    expect(log.end).toBe(3);
+    expect((await log.read(0)).records.map(({ offset }) => offset)).toEqual([0]);
+    await expect(log.read(1)).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
+    await store.close();
+  });
+
+  test('a lookup by timestamp does not pass over a batch that rot made a control batch', async () => {
+    const [path] = await damagedStore((bytes, second) => bytes.writeInt16BE(0x20, second + 21));
+    const store = await openStore(path, OPTIONS);
+    const log = await store.openLog('t', 0);
+    await expect(log.offsetForTimestamp(2000)).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
+    await store.close();
+  });
+});

@@ -1,0 +1,253 @@
+// Recovery after a crash at an awkward point, including a crash during recovery.
+import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { openDisk } from '../../../src/disk/native-disk.js';
+import { VarveError } from '../../../src/errors.js';
+import type { Log } from '../../../src/log/log.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { openStore } from '../../../src/store/store.js';
+import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import type { CrashUnit } from '../../../torture/twin/twin-file.js';
+import type { TwinCall } from '../../../torture/twin/twin-process.js';
+import { PromptScheduler, SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
+import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
+import { Faults, openFailing } from '../../log/failing-disk.js';
+import { replicateRecords } from '../../log/replicated-records.js';
+
+// The journal joins neighbouring appends of a log into one record. A checkpoint captured between two appends that were
+// joined left its durable mark inside a record, and replay took that for a journal that does not join up: CORRUPT_JOURNAL
+// on a store with nothing wrong in it.
+test.each(['sync', 'async', 'none'] as const)(
+  'a checkpoint taken between joined appends opens after a crash (flush %s)',
+  async (flush) => {
+    for (let round = 0; round < 4; round++) {
+      const directory = `${temporaryDirectory()}/store`;
+      const store = await openStore(directory, { create: true, journalFileBytes: 1024 * 1024 });
+      const log = await store.openLog('events', 0, { flush });
+      const appends: Promise<unknown>[] = [];
+      const append = (count: number) => {
+        for (let i = 0; i < count; i++) appends.push(log.append([{ value: 'x'.repeat(200) }]));
+      };
+      append(50);
+      const checkpoint = store.checkpoint();
+      for (let turn = 0; turn < round; turn++) await null;
+      append(50);
+      await Promise.all([checkpoint, ...appends, log.flush()]);
+      const image = crashImage(directory);
+      await store.close();
+
+      const reopened = await openStore(image);
+      const recovered = await reopened.openLog('events', 0, { flush });
+      expect(recovered.end).toBe(100);
+      expect(recovered.recovery.damaged).toEqual([]);
+      await reopened.close();
+    }
+  },
+);
+
+// A recovery cut a torn tail off a segment and was killed before the sync. The next one found nothing to cut, so it did not
+// sync the file either. A power cut could then bring the tail back, behind a new batch as long as the one that had been torn:
+// a record that had been cut off was part of the log again.
+describe('cut by a killed recovery', () => {
+  const VALUE = 'x'.repeat(100);
+
+  function open(disk: TwinDisk, bootId: string): Promise<Store> {
+    return Store.open({ disk, path: '/twin', bootId }, { create: true, checkpointIntervalMs: 3_600_000 });
+  }
+
+  function openLog(store: Store): Promise<Log> {
+    return store.openLog('events', 0, { topicId: 'a'.repeat(32), flush: 'none' });
+  }
+
+  function isSegment(path: string): boolean {
+    return path.endsWith('.log');
+  }
+
+  test('what a killed recovery cut off does not come back', async () => {
+    const scheduler = new PromptScheduler();
+    const first = new TwinDisk(new TwinFileSystem(), { scheduler });
+    const store = await open(first, 'first boot');
+    const log = await openLog(store);
+    for (let i = 0; i < 2; i++) await log.append([{ value: VALUE }]);
+    await store.checkpoint();
+    for (let i = 0; i < 2; i++) await log.append([{ value: VALUE }]);
+    const { views } = log.viewsFrom(0, 1000, 'end');
+    const batchBytes = views[0]!.length / 4;
+    // Of the third and the fourth batch the journal has nothing, and the segment's third is torn.
+    const keepsSegments = (count: number, { kind, path }: CrashUnit): number =>
+      kind === 'entry' || isSegment(path) ? count - 1 : 0;
+    const torn = first.crash({ kind: 'power', choose: keepsSegments });
+    const path = [...torn.files().keys()].find(isSegment)!;
+    torn.file(path, 'open').rot(2 * batchBytes, Buffer.alloc(batchBytes));
+
+    const steps = new SteppedScheduler();
+    const killed = new TwinDisk(torn, { scheduler: steps });
+    void open(killed, 'second boot');
+    const isCut = (): boolean => torn.file(path, 'open').size === 2 * batchBytes;
+    while (!isCut()) {
+      await new Promise((resolve) => setImmediate(resolve));
+      expect(steps.step()).toBe(true);
+    }
+    const second = new TwinDisk(killed.crash({ kind: 'process' }), { scheduler });
+    const again = await open(second, 'second boot');
+    const recovered = await openLog(again);
+    expect(recovered.end).toBe(2);
+    await recovered.append([{ value: VALUE }]);
+    await recovered.flush();
+
+    const left = second.crash({ kind: 'power', choose: (count, { kind }) => (kind === 'entry' ? count - 1 : 0) });
+    const last = await open(new TwinDisk(left, { scheduler }), 'third boot');
+    expect((await openLog(last)).end).toBe(3);
+    await last.close();
+  });
+});
+
+/**
+ * A store was closed cleanly, and the machine restarted. If the next opening did not come to its end (it was killed, or found no space), the
+ * one after it no longer knew how the store had been left: replicas under a relaxed flush, which had lost nothing, counted as forgetful.
+ */
+describe('opening that is broken off after a clean stop', () => {
+  const OPTIONS = { create: true, journalFileBytes: 2 ** 20 };
+  const LOG = { flush: 'async', replicated: true } as const;
+
+  async function openInBoot(path: string, bootId: string): Promise<Store> {
+    return Store.open({ disk: await openDisk(path), path, bootId }, OPTIONS);
+  }
+
+  /** An opening that ends at its nth checkpoint; it writes two: before it begins the journal, and after it. */
+  async function breakOff(path: string, nth: number): Promise<void> {
+    let left = nth;
+    const faults = new Faults();
+    faults.onCall = (method, file) => {
+      if (method !== 'replaceFile' || file !== 'checkpoint' || --left > 0) return;
+      throw new VarveError('DISK_FULL', 'made to fail');
+    };
+    await expect(openFailing(path, faults, OPTIONS)).rejects.toMatchObject({ code: 'DISK_FULL' });
+  }
+
+  test.each([[[1]], [[2]], [[1, 2, 2]]])(
+    'a log that was closed cleanly has forgotten nothing after openings that end at checkpoint %j',
+    async (failing) => {
+      const path = temporaryDirectory();
+      await (await openStore(path, OPTIONS)).close();
+      const before = await openInBoot(path, 'before');
+      const log = await before.openLog('t', 0, LOG);
+      await new Promise<void>((resolve) => log.saveHardState({ term: 1, vote: 1 }, resolve));
+      replicateRecords(log, 'a');
+      await before.close();
+      for (const nth of failing) await breakOff(path, nth);
+      const store = await openInBoot(path, 'after');
+      const { recovery, hardState, end } = await store.openLog('t', 0, LOG);
+      expect([recovery.mayHaveForgotten, hardState, end]).toEqual([false, { term: 1, vote: 1 }, 1]);
+      await store.close();
+    },
+  );
+
+  test('the mark of that stop speaks for no checkpoint of a journal that has begun', async () => {
+    const path = temporaryDirectory();
+    await (await openStore(path, OPTIONS)).close();
+    const before = await openStore(path, OPTIONS);
+    const log = await before.openLog('t', 0, { flush: 'sync' });
+    await log.append([{ value: Buffer.from('a') }]);
+    const image = crashImage(path);
+    await before.close();
+    // The one before it was written before the journal began.
+    truncateSync(join(image, 'checkpoint'));
+    const store = await openStore(image, OPTIONS);
+    expect((await store.openLog('t', 0, { flush: 'sync' })).end).toBe(1);
+    await store.close();
+  });
+});
+
+/**
+ * A process was killed between the write and the sync of a journal record that replaces segments. The next opening read the record from
+ * the page cache and took the old segments away; then the power failed, and with it went the record. The checkpoint named segments that
+ * nobody had any more: everything in them was lost.
+ */
+describe('recovery on the word of an unsynced journal', () => {
+  /** Some calls never come to their end. */
+  class StallingScheduler extends PromptScheduler {
+    readonly #stalls: (call: TwinCall) => boolean;
+
+    constructor(stalls: (call: TwinCall) => boolean) {
+      super();
+      this.#stalls = stalls;
+    }
+
+    override complete(call: TwinCall, task: () => void): void {
+      if (!this.#stalls(call)) super.complete(call, task);
+    }
+  }
+
+  function diskOn(fileSystem: TwinFileSystem, stalls: (call: TwinCall) => boolean = () => false): TwinDisk {
+    return new TwinDisk(fileSystem, { scheduler: new StallingScheduler(stalls) });
+  }
+
+  function open(disk: TwinDisk): Promise<Store> {
+    return Store.open({ disk, path: '/twin', bootId: 'the same' }, { create: true, checkpointIntervalMs: 3_600_000 });
+  }
+
+  /** Until nothing more happens: what is left has stalled. */
+  async function standstill(): Promise<void> {
+    for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
+  }
+
+  test('a power cut during a recovery does not take back what it acted on', async () => {
+    let isSealed = false;
+    const killed = diskOn(new TwinFileSystem(), ({ operation, path }) => {
+      isSealed ||= operation === 'rename' && path.includes('.seal');
+      return isSealed && operation === 'sync' && path.startsWith('journal/');
+    });
+    const store = await open(killed);
+    const log = await store.openLog('t', 0, { cleanup: 'compact' });
+    for (const value of ['1', '2', '3']) await log.append([{ key: 'the same', value }]);
+    await store.checkpoint();
+    void log.compact();
+    await standstill();
+    expect(isSealed).toBe(true);
+
+    const cut = diskOn(killed.crash({ kind: 'process' }), ({ path }) => path === 'checkpoint.tmp');
+    void open(cut);
+    await standstill();
+
+    const again = await open(diskOn(cut.crash({ kind: 'power', choose: () => 0 })));
+    const recovered = await again.openLog('t', 0, { cleanup: 'compact' });
+    expect(recovered.recovery.damaged).toEqual([]);
+    expect((await recovered.read(0)).records.at(-1)).toMatchObject({ offset: 2 });
+    await again.close();
+  });
+});
+
+// Recovery ended the log before a torn batch, but left the bytes behind it in the file; only opening the log shortened
+// it, and no sync made that durable. A second power cut could bring back a whole batch that lay behind the torn one, and
+// where a new batch of the same size and count had been stored before it, it joined on: a record that had been cut off
+// was part of the log again, out of order.
+describe('torn tail is cut off the file', () => {
+  function segmentOf(directory: string): string {
+    const partition = join(directory, readdirSync(directory).find((name) => name.startsWith('events-0.'))!);
+    return join(partition, readdirSync(partition).find((name) => name.endsWith('.log'))!);
+  }
+
+  test('once the store is open, no file holds anything behind the end of its log', async () => {
+    const directory = `${temporaryDirectory()}/store`;
+    const store = await openStore(directory, { create: true });
+    const log = await store.openLog('events', 0, { flush: 'none' });
+    for (let i = 0; i < 4; i++) await log.append([{ value: 'x'.repeat(100) }]);
+    const { views } = log.viewsFrom(0, 1000, 'end');
+    const batchBytes = views[0]!.length / 4;
+    const image = crashImage(directory);
+    await store.close();
+
+    // The third batch is torn, the fourth is whole.
+    const bytes = readFileSync(segmentOf(image));
+    bytes.fill(0, 2 * batchBytes + 70, 3 * batchBytes);
+    writeFileSync(segmentOf(image), bytes);
+    const reopened = await openStore(image);
+    expect(statSync(segmentOf(image)).size).toBe(2 * batchBytes);
+    const recovered = await reopened.openLog('events', 0);
+    expect(recovered.end).toBe(2);
+    await reopened.close();
+  });
+});

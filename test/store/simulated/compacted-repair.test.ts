@@ -1,0 +1,221 @@
+/**
+ * Three replicas of a compacted log, on the twin. Each compacts at its own moments, so each holds another set of records; bits
+ * rot and files go, on every replica elsewhere; each is mended with what the others hold, and killed now and then. Whoever reads
+ * a replica from its start to its end must come to the last value of every key, and to none for a key that was deleted.
+ * COMPACTED_RUNS: how many seeds. COMPACTED_SEED: which one to begin with.
+ */
+import { expect, test } from 'vitest';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { decodeBatch } from '../../../src/record/decode.js';
+import { lastOffsetAt, stampBatch } from '../../../src/record/record-batch.js';
+import { Prng } from '../../../harness/prng.js';
+import { CompactedReplica, firstWord } from './compacted-replica.js';
+
+const runs = Number(process.env['COMPACTED_RUNS'] ?? 8);
+const firstSeed = Number(process.env['COMPACTED_SEED'] ?? 1);
+const STEPS = 60;
+const KEYS = 12;
+const DAY_MS = 86_400_000;
+
+class CompactedCluster {
+  now = 1_700_000_000_000;
+  readonly deleteRetentionMs: number;
+  readonly #random: Prng;
+  readonly #history: Buffer[] = [];
+  readonly #replicas: CompactedReplica[];
+  readonly counts = { repairs: 0, refused: 0, disjoint: 0 };
+
+  constructor(seed: number) {
+    this.#random = new Prng(seed);
+    // Where tombstones go soon, what one replica knows of a deletion another may not know any more.
+    this.deleteRetentionMs = this.#random.pick([30 * DAY_MS, 1000]);
+    this.#replicas = [1, 2, 3].map((id) => new CompactedReplica(id, this));
+  }
+
+  async run(): Promise<void> {
+    const random = this.#random;
+    for (const replica of this.#replicas) await replica.open();
+    for (let step = 0; step < STEPS; step++) {
+      this.now += random.below(800);
+      const replica = random.pick(this.#replicas);
+      const task = random.below(13);
+      if (task < 4) await this.#append(1 + random.below(25));
+      else if (task < 8) await replica.log.compact();
+      else if (task === 8) await replica.checkpoint();
+      else if (task === 9) await replica.restart(random);
+      else if (task < 12) this.#rot(replica);
+      else await this.#mend();
+    }
+    await this.#mend();
+    // What was hidden must stay so when the tombstones go.
+    for (let round = 0; round < 3; round++) {
+      this.now += 2 * this.deleteRetentionMs;
+      await this.#append(1);
+      for (const replica of this.#replicas) await replica.log.compact();
+      await this.#check();
+    }
+  }
+
+  #othersOf(replica: CompactedReplica): CompactedReplica[] {
+    return this.#replicas.filter((other) => other !== replica);
+  }
+
+  #rot(replica: CompactedReplica): void {
+    const others = this.#othersOf(replica);
+    if (this.deleteRetentionMs < DAY_MS && others.some(({ rotten }) => rotten.length > 0)) return;
+    if (replica.rot(this.#random, others) && others.every(({ rotten }) => rotten.length > 0)) this.counts.disjoint++;
+  }
+
+  async #append(count: number): Promise<void> {
+    const random = this.#random;
+    for (let i = 0; i < count; i++) {
+      const builder = new BatchBuilder();
+      const offset = this.#history.length === 0 ? 0 : lastOffsetAt(this.#history.at(-1)!, 0) + 1;
+      for (let n = random.below(3); n >= 0; n--) {
+        const key = `key ${random.below(KEYS)}`;
+        const value = `${offset}.${n} `.padEnd(random.pick([20, 20_000]), '.');
+        builder.append(this.now, key, random.chance(0.3) ? null : value);
+      }
+      const batch = Buffer.from(builder.finish());
+      stampBatch(batch, 0, offset, 1 + Math.floor(offset / 200));
+      this.#history.push(batch);
+    }
+    // One of them may be late.
+    const late = random.chance(0.3) ? random.pick(this.#replicas) : undefined;
+    for (const replica of this.#replicas) if (replica !== late) await replica.append(this.#history);
+  }
+
+  async #mend(): Promise<void> {
+    for (const replica of this.#replicas) await replica.append(this.#history);
+    for (const replica of this.#replicas) {
+      const isRotten = replica.rotten.length > 0;
+      const why = await replica.mend(this.#othersOf(replica));
+      if (why === undefined) {
+        if (isRotten) this.counts.repairs++;
+        continue;
+      }
+      expect(why).toMatch(/tombstones/);
+      this.counts.refused++;
+    }
+    await this.#check();
+  }
+
+  async #check(): Promise<void> {
+    const expected = this.#expected();
+    for (const replica of this.#replicas) {
+      await replica.append(this.#history);
+      if (replica.log.health !== 'sound') continue;
+      expect([...(await replica.fold())].sort(), `replica ${replica.id}`).toEqual(expected);
+    }
+  }
+
+  #expected(): [key: string, value: string][] {
+    const values = new Map<string, string>();
+    for (const { key, value } of this.#history.flatMap((batch) => decodeBatch(batch))) {
+      if (value === null) values.delete(String(key));
+      else values.set(String(key), firstWord(value));
+    }
+    return [...values].sort();
+  }
+}
+
+/** One record in each batch, so that an offset is the place in this list. Values of 20 kB: 50 of them fill a segment. */
+function written(keys: readonly string[], isDeleted: (offset: number) => boolean): Buffer[] {
+  return keys.map((key, offset) => {
+    const builder = new BatchBuilder();
+    builder.append(offset, key, isDeleted(offset) ? null : `${offset} `.padEnd(20_000, '.'));
+    const batch = Buffer.from(builder.finish());
+    stampBatch(batch, 0, offset, 1);
+    return batch;
+  });
+}
+
+/** Key `a` is written at 0 and deleted at 60; all else has a key of its own. */
+const DELETED_LATER = written(
+  Array.from({ length: 200 }, (_, i) => (i === 0 || i === 60 ? 'a' : `${i}`)),
+  (offset) => offset === 60,
+);
+
+async function pair(clock: { now: number; deleteRetentionMs: number }): Promise<[CompactedReplica, CompactedReplica]> {
+  const both = [new CompactedReplica(1, clock), new CompactedReplica(2, clock)] as const;
+  for (const replica of both) {
+    await replica.open();
+    await replica.append(DELETED_LATER);
+  }
+  return [...both];
+}
+
+test('what a peer gives without a tombstone that is needed here is refused', async () => {
+  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
+  const [rotten, peer] = await pair(clock);
+  await peer.log.compact();
+  clock.now += 2000;
+  // Now the tombstone itself goes, and with it all that this peer knows of the key.
+  await peer.log.compact();
+  rotten.damage(60);
+  expect(await rotten.mend([peer])).toMatch(/removed tombstones whose keys may still have older records on this node/);
+  expect((await rotten.log.read(0, { maxBytes: 1 })).records[0]).toMatchObject({ offset: 0 });
+  // A peer that was not compacted helps.
+  const other = new CompactedReplica(3, clock);
+  await other.open();
+  await other.append(DELETED_LATER);
+  expect(await rotten.mend([peer, other])).toBe(undefined);
+  expect((await rotten.fold()).has('a')).toBe(false);
+});
+
+test('what a peer gives that had a tombstone here is refused once that is gone', async () => {
+  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
+  const [rotten, peer] = await pair(clock);
+  await rotten.log.compact();
+  clock.now += 2000;
+  await rotten.log.compact();
+  rotten.damage(0);
+  expect(await rotten.mend([peer])).toMatch(/may still have records whose tombstones were removed on this node/);
+  await peer.log.compact();
+  expect(await rotten.mend([peer])).toBe(undefined);
+  expect((await rotten.fold()).has('a')).toBe(false);
+});
+
+test('what a peer had not compacted yet is compacted here before tombstones go', async () => {
+  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
+  const [rotten, peer] = await pair(clock);
+  await rotten.log.compact();
+  await rotten.checkpoint();
+  rotten.damage(0);
+  expect(await rotten.mend([peer])).toBe(undefined);
+  await rotten.kill();
+  await rotten.append(DELETED_LATER);
+  for (let pass = 0; pass < 3; pass++) {
+    await rotten.log.compact();
+    clock.now += 2000;
+    expect((await rotten.fold()).has('a')).toBe(false);
+  }
+});
+
+test('a log that could not be compacted for damage is compacted by itself once it is mended', async () => {
+  const clock = { now: 1_700_000_000_000, deleteRetentionMs: 1000 };
+  const [rotten, peer] = await pair(clock);
+  rotten.damage(1);
+  expect(await rotten.log.compact()).toMatchObject({ end: 'damaged' });
+  expect(await rotten.mend([peer])).toBe(undefined);
+  await rotten.checkpoint();
+  while (rotten.log.compaction.compactedTo === 0) await new Promise((resolve) => setImmediate(resolve));
+});
+
+test('replicas that were compacted apart mend each other, and nothing that was deleted comes back', async () => {
+  const sums = { repairs: 0, refused: 0, disjoint: 0 };
+  for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+    const cluster = new CompactedCluster(seed);
+    try {
+      await cluster.run();
+    } catch (error) {
+      const replay = `COMPACTED_SEED=${seed} COMPACTED_RUNS=1 npx vitest run test/store/simulated/compacted-repair.test.ts`;
+      throw new Error(`seed ${seed}: ${(error as Error).message}\nreplay: ${replay}`, { cause: error });
+    }
+    for (const what of ['repairs', 'refused', 'disjoint'] as const) sums[what] += cluster.counts[what];
+  }
+  if (process.env['COMPACTED_FIGURES']) console.log(sums);
+  if (runs === 1) return;
+  expect(sums.repairs).toBeGreaterThan(runs);
+  expect(sums.disjoint).toBeGreaterThan(0);
+}, 3_600_000);

@@ -1,0 +1,84 @@
+/**
+ * What a log calls durable survives a power cut at that very moment, although nothing survives that was not synced. On the twin, whose calls
+ * complete one by one: a crash can come between any two of them.
+ */
+import { expect, test } from 'vitest';
+import type { Log } from '../../../src/log/log.js';
+import { Store } from '../../../src/store/partition-store.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { stampBatch } from '../../../src/record/record-batch.js';
+import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import { PromptScheduler, SteppedScheduler } from '../../../torture/twin/twin-schedulers.js';
+
+const STEPS_MAX = 1000;
+
+class Machine {
+  readonly #steps = new SteppedScheduler();
+  readonly #disk = new TwinDisk(new TwinFileSystem(), { scheduler: this.#steps });
+
+  /** Goes on, call by call, until it is so. */
+  async until(isSo: () => boolean): Promise<void> {
+    for (let i = 0; i < STEPS_MAX; i++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      if (isSo()) return;
+      this.#steps.step();
+    }
+    expect.unreachable('it never came to that');
+  }
+
+  async log(): Promise<Log> {
+    let log: Log | undefined;
+    void open(this.#disk, 'first boot').then((opened) => {
+      log = opened;
+    });
+    await this.until(() => log !== undefined);
+    return log!;
+  }
+
+  /** The log after a power cut now. */
+  left(): Promise<Log> {
+    const fileSystem = this.#disk.crash({ kind: 'power', choose: () => 0 });
+    return open(new TwinDisk(fileSystem, { scheduler: new PromptScheduler() }), 'second boot');
+  }
+}
+
+async function open(disk: TwinDisk, bootId: string): Promise<Log> {
+  const store = await Store.open({ disk, path: '/twin', bootId }, { create: true, checkpointIntervalMs: 3_600_000 });
+  return store.openLog('events', 0, { replicated: true, topicId: 'a'.repeat(32) });
+}
+
+function append(log: Log, epoch: number): void {
+  const builder = new BatchBuilder();
+  builder.append(1, null, Buffer.from(`of epoch ${epoch}`));
+  const bytes = Buffer.from(builder.finish());
+  stampBatch(bytes, 0, log.end, epoch);
+  log.appendReplicated(bytes, 0, bytes.length, epoch);
+}
+
+test('term and vote', async () => {
+  const machine = new Machine();
+  const log = await machine.log();
+  let isSaved = false;
+  log.saveHardState({ term: 7, vote: 2 }, () => {
+    isSaved = true;
+  });
+  await machine.until(() => isSaved);
+  expect((await machine.left()).hardState).toMatchObject({ term: 7, vote: 2 });
+});
+
+test.each([0, 1, 2, 3, 4, 5, 6])(
+  'records that took the place of others, %i calls after these were appended',
+  async (calls) => {
+    const machine = new Machine();
+    const log = await machine.log();
+    append(log, 1);
+    let count = 0;
+    await machine.until(() => count++ === calls);
+    log.truncate(0);
+    append(log, 2);
+    await machine.until(() => log.durable === 1);
+    const { views } = (await machine.left()).viewsFrom(0, 1000, 'end');
+    expect(views[0]?.toString()).toContain('of epoch 2');
+  },
+);
