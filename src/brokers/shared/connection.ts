@@ -1,0 +1,369 @@
+/**
+ * One client of a broker: cuts its bytes into frames, knows who it is, and bounds the memory that it holds.
+ *
+ * A frame's length is checked before anything is allocated for it. The socket is not read while the connection's unanswered frames
+ * or unsent output exceed their limit, or while a large frame waits for room in the listener's budget.
+ */
+import type { X509Certificate } from 'node:crypto';
+import type { Socket } from 'node:net';
+import { type Address, type BrokerSecurity, type ClientAccess, VarveError } from '../../main.js';
+import type { Authenticator, SaslExchange } from './authenticator.js';
+import type { Budget } from './budget.js';
+import type { ResolvedListenerOptions } from './options.js';
+import { Output } from './output.js';
+
+/** A protocol's side of one connection. An exception or a rejection closes the connection. */
+export interface FrameHandler {
+  /** The whole length of the frame that starts at `head[0]`, or 0 if more bytes are needed to tell. */
+  frameBytes(head: Buffer): number;
+  /** The handler may keep the frame. If it returns a promise, the frame counts against the limits until that settles. */
+  onFrame(frame: Buffer): unknown;
+  /** A frame is too long. The connection closes after what is written here. */
+  onOversized?(bytes: number): void;
+  /** The listener is closing. The connection closes after what is written here. */
+  onShutdown?(): void;
+  /** Called once. No frame follows, and writes are dropped. */
+  onClose(): void;
+}
+
+/** What a listener needs to know of a protocol. */
+export interface Protocol {
+  /** The listener's name in advertised addresses, flags and metrics. */
+  readonly name: string;
+  readonly maxFrameBytes: number;
+  /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
+  readonly idleMs: number;
+  accept(connection: BrokerConnection): FrameHandler;
+}
+
+/** What the connections of a listener share. */
+export interface ConnectionHost {
+  readonly protocol: Protocol;
+  readonly options: ResolvedListenerOptions;
+  readonly security: BrokerSecurity;
+  readonly authenticator: Authenticator;
+  readonly input: Budget;
+  readonly output: Budget;
+  onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
+  /** The broker's side is closing a connection, because of this error. */
+  onError(connection: BrokerConnection, error: unknown): void;
+}
+
+/** The limit before authentication. Frames up to this size never wait for the listener's budget. */
+const SMALL_FRAME_BYTES = 64 * 1024;
+/** Charged for each unanswered frame on top of its length, so that their number is limited too. */
+const FRAME_OVERHEAD_BYTES = 4096;
+/** Time for a closing connection's last bytes. */
+const LINGER_MS = 1000;
+/** While the listener's memory is exhausted, clients that hold some and make no progress for this long are closed. */
+const STALL_UNDER_PRESSURE_MS = 5000;
+const EMPTY: Buffer = Buffer.alloc(0);
+const NO_ACCESS: ClientAccess = { allows: () => false, mayKnow: () => false, allowsSome: () => false };
+
+export class BrokerConnection {
+  readonly remote: Address;
+  readonly local: Address;
+  /** The client's verified certificate, if it has shown one. */
+  readonly certificate: X509Certificate | undefined;
+  readonly #socket: Socket;
+  readonly #host: ConnectionHost;
+  readonly #output: Output;
+  readonly #handler: FrameHandler;
+  readonly #acceptedAt: number;
+  #access = NO_ACCESS;
+  #user: string | undefined;
+  /** Received, and not yet part of a frame. */
+  #unread = EMPTY;
+  /** The frame that is being filled, or the length of one that waits for room. Its bytes are taken from the input budget. */
+  #partial: Buffer | undefined;
+  #filledBytes = 0;
+  #awaitedBytes = 0;
+  #unansweredBytes = 0;
+  #pauses = 0;
+  #isDelivering = false;
+  #isReading = true;
+  /** When bytes last arrived, or reading was resumed. */
+  #readAt = performance.now();
+  /** When the partial frame began, or reading was resumed. */
+  #frameAt = 0;
+  #hasClientEnded = false;
+  #closed = false;
+
+  /** @param acceptedAt when the TCP connection was accepted, by `performance.now()` */
+  constructor(socket: Socket, host: ConnectionHost, acceptedAt: number, certificate?: X509Certificate) {
+    this.remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 };
+    this.local = { host: socket.localAddress ?? '', port: socket.localPort ?? 0 };
+    this.certificate = certificate;
+    this.#socket = socket;
+    this.#host = host;
+    this.#acceptedAt = acceptedAt;
+    if (certificate !== undefined || host.options.allowAnonymous) this.#access = host.security.accessOf(certificate);
+    this.#output = new Output(socket, host.output, () => this.#onSent());
+    this.#handler = host.protocol.accept(this);
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    // Frames that arrived before the end are still delivered, after a pause too.
+    socket.allowHalfOpen = true;
+    socket.once('end', () => {
+      this.#hasClientEnded = true;
+      this.#deliver();
+    });
+    // 'close' follows.
+    socket.on('error', () => {});
+    socket.once('close', () => {
+      this.close();
+      this.#output.discard();
+    });
+  }
+
+  /** True after a login, and from the start for a client with a certificate or on a listener that admits anonymous clients. */
+  get isAuthenticated(): boolean {
+    return this.#access !== NO_ACCESS;
+  }
+
+  /** The name that the client has logged in with. */
+  get user(): string | undefined {
+    return this.#user;
+  }
+
+  /** Allows nothing before authentication, and is replaced by a login. */
+  get access(): ClientAccess {
+    return this.#access;
+  }
+
+  /** The SASL mechanisms on offer; none if the listener has no users. */
+  get mechanisms(): readonly string[] {
+    return this.#host.authenticator.mechanisms;
+  }
+
+  get closed(): boolean {
+    return this.#closed;
+  }
+
+  /** Whether more output is welcome. Check it before building a large response or pushing a message. */
+  get writable(): boolean {
+    return this.#output.writable;
+  }
+
+  /** Also resolves when the socket closes. */
+  whenWritable(): Promise<void> {
+    return this.#output.whenWritable();
+  }
+
+  /** Begins an exchange that logs the client in. */
+  sasl(mechanism: string): SaslExchange {
+    const exchange = this.#host.authenticator.exchange(mechanism, (user) => this.#logIn(user));
+    return {
+      get isComplete() {
+        return exchange.isComplete;
+      },
+      step: (token) => this.#reportFailure(exchange.step(token)),
+    };
+  }
+
+  /** @throws VarveError AUTHENTICATION_FAILED */
+  async login(user: string, password: string): Promise<void> {
+    await this.#reportFailure(this.#host.authenticator.checkPassword(user, password));
+    this.#logIn(user);
+  }
+
+  /** Sends the buffers without copying them: they must not change afterwards. */
+  write(bytes: Buffer | readonly Buffer[]): void {
+    if (this.#closed) return;
+    if (Buffer.isBuffer(bytes)) this.#output.add(bytes);
+    else for (const buffer of bytes) this.#output.add(buffer);
+  }
+
+  /** No frame is delivered until every `pause` has had its `resume`. */
+  pause(): void {
+    this.#pauses++;
+  }
+
+  resume(): void {
+    this.#pauses--;
+    this.#deliver();
+  }
+
+  /** Ends the connection after what has been written. @param reason an error, or what the client did wrong; it is logged */
+  close(reason?: unknown): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#unread = EMPTY;
+    this.#host.input.cancel(this.#onRoom);
+    this.#host.input.release(this.#partial?.length ?? 0);
+    this.#partial = undefined;
+    if (reason !== undefined) this.#host.onError(this, reason);
+    if (!this.#socket.destroyed) {
+      // Closing a socket with unread bytes resets it, and the client may then miss the last response.
+      this.#socket.resume();
+      if (this.#output.bytes === 0) this.#socket.end();
+      const linger = setTimeout(() => this.#socket.destroy(), LINGER_MS);
+      this.#socket.once('close', () => clearTimeout(linger));
+    }
+    try {
+      this.#handler.onClose();
+    } catch (error) {
+      this.#host.onError(this, error);
+    }
+  }
+
+  /** For the listener: closes the connection with the protocol's farewell. */
+  shutDown(): void {
+    try {
+      if (!this.#closed) this.#handler.onShutdown?.();
+      this.close();
+    } catch (error) {
+      this.close(error);
+    }
+  }
+
+  /** For the listener: closes the connection if a deadline has passed, or its user has been removed. */
+  enforceDeadlines(now: number): void {
+    const { options, protocol, authenticator, input, output } = this.#host;
+    const timeOut = (what: string): void => this.close(new VarveError('TIMEOUT', what));
+    const idleMs = protocol.idleMs || Number.POSITIVE_INFINITY;
+    const patienceMs = (budget: Budget): number => (budget.isExhausted ? STALL_UNDER_PRESSURE_MS : idleMs);
+    const silentMs = this.#isReading ? now - this.#readAt : 0;
+    const frameMs = this.#isReading ? now - this.#frameAt : 0;
+    const unsentMs = now - this.#output.progressAt;
+
+    if (!this.isAuthenticated && now - this.#acceptedAt > options.authenticationTimeoutMs) {
+      timeOut(`not authenticated within ${options.authenticationTimeoutMs} ms`);
+    } else if (this.#user !== undefined && authenticator.user(this.#user) === undefined) {
+      this.close(new VarveError('AUTHENTICATION_FAILED', 'the user has been removed'));
+    } else if (this.#partial !== undefined && (frameMs > options.frameTimeoutMs || silentMs > patienceMs(input))) {
+      timeOut('the client did not finish a frame in time');
+    } else if (this.#output.bytes > 0 && unsentMs > patienceMs(output)) {
+      timeOut('the client stopped reading');
+    } else if (this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs) > idleMs) {
+      this.close();
+    }
+  }
+
+  #logIn(user: string): void {
+    this.#user = user;
+    this.#access = this.#host.security.accessOf(user);
+  }
+
+  async #reportFailure<T>(authentication: Promise<T>): Promise<T> {
+    try {
+      return await authentication;
+    } catch (error) {
+      if (error instanceof VarveError && error.code === 'AUTHENTICATION_FAILED')
+        this.#host.onAuthenticationFailed(this, error);
+      // Clients give up when they are told that a login has failed, but retry after a lost connection.
+      else this.close(error);
+      throw error;
+    }
+  }
+
+  #onSent(): void {
+    if (!this.#closed) this.#deliver();
+    else if (this.#output.bytes === 0) this.#socket.end();
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.#closed) return;
+    this.#readAt = performance.now();
+    this.#unread = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
+    this.#deliver();
+  }
+
+  #mayRead(): boolean {
+    if (this.#closed || this.#pauses > 0 || this.#awaitedBytes > 0) return false;
+    // A frame that has its memory is read to the end, so that it gives the memory back.
+    if (this.#partial !== undefined) return true;
+    const { options, input } = this.#host;
+    const limit = this.isAuthenticated ? options.maxConnectionBytes : SMALL_FRAME_BYTES;
+    if (this.#unansweredBytes >= limit || this.#output.bytes >= limit) return false;
+    return this.#unansweredBytes === 0 || !input.isExhausted;
+  }
+
+  #deliver(): void {
+    if (this.#isDelivering) return;
+    this.#isDelivering = true;
+    try {
+      while (this.#unread.length > 0 && this.#mayRead() && this.#consume());
+    } catch (error) {
+      this.close(error);
+    }
+    this.#isDelivering = false;
+    const mayRead = this.#mayRead();
+    if (this.#hasClientEnded && this.#pauses === 0 && (mayRead || this.#unread.length === 0)) this.close();
+    if (this.#closed || mayRead === this.#isReading) return;
+    this.#isReading = mayRead;
+    this.#readAt = performance.now();
+    this.#frameAt = this.#readAt;
+    if (mayRead) this.#socket.resume();
+    else this.#socket.pause();
+  }
+
+  /** Takes one step with the unread bytes. @returns false if they are too few to tell a frame's length */
+  #consume(): boolean {
+    const unread = this.#unread;
+    const partial = this.#partial;
+    if (partial !== undefined) {
+      const copied = unread.copy(partial, this.#filledBytes);
+      this.#filledBytes += copied;
+      this.#unread = copied === unread.length ? EMPTY : unread.subarray(copied);
+      if (this.#filledBytes < partial.length) return true;
+      this.#partial = undefined;
+      this.#dispatch(partial, partial.length);
+      return true;
+    }
+
+    const bytes = this.#handler.frameBytes(unread);
+    if (bytes === 0 && unread.length <= SMALL_FRAME_BYTES) return false;
+    if (!(bytes > 0)) throw new VarveError('PROTOCOL_ERROR', 'a frame has no valid length');
+    const { protocol, input } = this.#host;
+    const limit = this.isAuthenticated ? protocol.maxFrameBytes : Math.min(protocol.maxFrameBytes, SMALL_FRAME_BYTES);
+    if (bytes > limit) {
+      this.#handler.onOversized?.(bytes);
+      throw new VarveError('FRAME_TOO_LARGE', `a frame of ${bytes} bytes exceeds the limit of ${limit}`);
+    }
+    if (bytes <= unread.length) {
+      this.#unread = bytes === unread.length ? EMPTY : unread.subarray(bytes);
+      this.#dispatch(unread.subarray(0, bytes), 0);
+    } else if (bytes <= SMALL_FRAME_BYTES) {
+      input.add(bytes);
+      this.#beginFrame(bytes);
+    } else if (input.take(bytes, this.#onRoom)) this.#beginFrame(bytes);
+    else this.#awaitedBytes = bytes;
+    return true;
+  }
+
+  readonly #onRoom = (): void => {
+    this.#beginFrame(this.#awaitedBytes);
+    this.#awaitedBytes = 0;
+    // Not from within another connection's call.
+    queueMicrotask(() => this.#deliver());
+  };
+
+  #beginFrame(bytes: number): void {
+    this.#partial = Buffer.allocUnsafe(bytes);
+    this.#filledBytes = 0;
+    this.#frameAt = performance.now();
+  }
+
+  /** @param takenBytes what the input budget counts for the frame so far */
+  #dispatch(frame: Buffer, takenBytes: number): void {
+    const { input } = this.#host;
+    try {
+      const answered = this.#handler.onFrame(frame);
+      if (!(answered instanceof Promise)) return;
+      const bytes = frame.length + FRAME_OVERHEAD_BYTES;
+      const release = (): void => {
+        this.#unansweredBytes -= bytes;
+        input.release(bytes);
+        this.#deliver();
+      };
+      this.#unansweredBytes += bytes;
+      input.add(bytes);
+      answered.then(release, (error: unknown) => {
+        this.close(error);
+        release();
+      });
+    } finally {
+      if (takenBytes > 0) input.release(takenBytes);
+    }
+  }
+}

@@ -1,0 +1,126 @@
+/** The options that every broker's listener has, and the rules that keep a listener from being open by accident. */
+import { type Address, type Node, type ServerTlsOptions, VarveError } from '../../main.js';
+
+/** Where a broker listens, whom it admits, and its limits. */
+export interface ListenerOptions {
+  /** The address to bind. Default: a free port on 127.0.0.1. */
+  readonly listen?: Address;
+  /**
+   * The address that clients are told to connect to. Default: the node's `advertise` entry for this listener, else `listen`,
+   * with the node's own advertised host in place of a wildcard.
+   */
+  readonly advertise?: Address;
+  /** Serve TLS 1.2 and 1.3 with these files; `false`: plain text. Default: the node's `tls`. */
+  readonly tls?: ServerTlsOptions | false;
+  /** Passwords by user name, in addition to the node's `usersFile`. With either, clients must authenticate. */
+  readonly users?: Readonly<Record<string, string>>;
+  /** Allow a non-loopback address without TLS. Default: the node's `allowPlaintext`. */
+  readonly allowPlaintext?: boolean;
+  /** Admit clients that do not authenticate. Default: only on loopback, and only without users and `tls.caFile`. */
+  readonly allowAnonymous?: boolean;
+  /** Default: the node's `maxConnections`. */
+  readonly maxConnections?: number;
+  /** Time from accepting a connection to the end of TLS handshake and authentication. Default 10,000. */
+  readonly authenticationTimeoutMs?: number;
+  /** Time for which a client may leave a request unfinished. Default 30,000. */
+  readonly frameTimeoutMs?: number;
+  /** Bytes of one connection's unanswered requests at which it is no longer read. Default: the node's `clientMaxInflightBytes`. */
+  readonly maxConnectionBytes?: number;
+  /** The limit for the requests of all connections together, and again for their unsent responses. Default 256 MiB. */
+  readonly maxTotalBytes?: number;
+}
+
+export interface ResolvedListenerOptions
+  extends Required<Omit<ListenerOptions, 'advertise' | 'tls' | 'users' | 'allowPlaintext'>> {
+  readonly tls: ServerTlsOptions | undefined;
+}
+
+const NAMES = Object.keys({
+  listen: 0,
+  advertise: 0,
+  tls: 0,
+  users: 0,
+  allowPlaintext: 0,
+  allowAnonymous: 0,
+  maxConnections: 0,
+  authenticationTimeoutMs: 0,
+  frameTimeoutMs: 0,
+  maxConnectionBytes: 0,
+  maxTotalBytes: 0,
+} satisfies Record<keyof ListenerOptions, 0>);
+
+/** @throws VarveError INVALID_CONFIG */
+export function resolveListenerOptions(
+  node: Node['options'],
+  name: string,
+  options: ListenerOptions,
+): ResolvedListenerOptions {
+  const invalid = (message: string): VarveError => new VarveError('INVALID_CONFIG', `${name} listener: ${message}`);
+  // A misspelled `users` or `caFile` would leave the listener open.
+  const unknown =
+    Object.keys(options).find((key) => !NAMES.includes(key)) ??
+    Object.keys(options.tls || {}).find((key) => !['certFile', 'keyFile', 'caFile'].includes(key));
+  if (unknown !== undefined) throw invalid(`there is no option "${unknown}"`);
+  const { listen = { host: '127.0.0.1', port: 0 }, allowPlaintext = node.allowPlaintext, users } = options;
+  if (typeof listen?.host !== 'string' || listen.host === '' || !isInteger(listen.port, 0, 65_535)) {
+    throw invalid(`expected an address to listen on, such as { host: '127.0.0.1', port: 9092 }`);
+  }
+  if (Object.values(users ?? {}).some((password) => typeof password !== 'string' || password === '')) {
+    throw invalid(`users: expected passwords by user name, such as { alice: 'secret' }`);
+  }
+
+  const tls = (options.tls ?? node.tls) || undefined;
+  const canAuthenticate = (users ?? node.usersFile ?? tls?.caFile) !== undefined;
+  const isLocal = isLoopback(listen.host);
+  if (tls === undefined && allowPlaintext !== true && !isLocal) {
+    throw invalid(
+      `listening on ${listen.host} without TLS exposes records and passwords. Configure a certificate (--${name}-tls-cert-file …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
+    );
+  }
+  const allowAnonymous = (options.allowAnonymous ?? (isLocal && !canAuthenticate)) === true;
+  if (!allowAnonymous && !canAuthenticate) {
+    throw invalid(
+      `listening on ${listen.host} without authentication admits everybody. Configure users (--users-file) or client certificates (--${name}-tls-ca-file), or set --${name}-allow-anonymous (allowAnonymous)`,
+    );
+  }
+
+  const limits = {
+    maxConnections: options.maxConnections ?? node.maxConnections,
+    authenticationTimeoutMs: options.authenticationTimeoutMs ?? 10_000,
+    frameTimeoutMs: options.frameTimeoutMs ?? 30_000,
+    maxConnectionBytes: options.maxConnectionBytes ?? node.clientMaxInflightBytes,
+    maxTotalBytes: options.maxTotalBytes ?? 256 * 2 ** 20,
+  };
+  for (const [key, value] of Object.entries(limits)) {
+    if (!isInteger(value, 1, Number.MAX_SAFE_INTEGER))
+      throw invalid(`${key} is ${value}; it must be a positive integer`);
+  }
+  return { listen, tls, allowAnonymous, ...limits };
+}
+
+/** @param bound the address in use @throws VarveError INVALID_CONFIG */
+export function advertisedAddress(
+  node: Node['options'],
+  name: string,
+  options: ListenerOptions,
+  bound: Address,
+): Address {
+  const given = options.advertise ?? node.advertise[name];
+  if (given !== undefined) return given;
+  const { advertise, peers, nodeId } = node;
+  const hosts = [bound.host, advertise['varve']?.host, peers.find(({ id }) => id === nodeId)?.host];
+  const host = hosts.find((each) => each !== undefined && !/^(?:0\.0\.0\.0|[0:]+)$/.test(each));
+  if (host !== undefined) return { host, port: bound.port };
+  throw new VarveError(
+    'INVALID_CONFIG',
+    `${name} listener: clients cannot connect to ${bound.host}. Set the address that they reach with --advertise ${name}=host:port`,
+  );
+}
+
+function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+}
+
+function isInteger(value: number, min: number, max: number): boolean {
+  return Number.isSafeInteger(value) && value >= min && value <= max;
+}

@@ -1,0 +1,108 @@
+/**
+ * The unsent bytes of one connection. They reach the socket in slices, so that a client that reads a large response slowly can be
+ * told from one that has stopped reading.
+ */
+import type { Socket } from 'node:net';
+import type { Budget } from './budget.js';
+
+const SLICE_BYTES = 1024 * 1024;
+/** Unsent bytes from which the connection is not writable. */
+const HIGH_WATER_BYTES = 1024 * 1024;
+
+export class Output {
+  /** When the socket last took bytes, or got some to send after having none. */
+  progressAt = performance.now();
+  readonly #socket: Socket;
+  readonly #budget: Budget;
+  readonly #onSent: () => void;
+  #queue: Buffer[] = [];
+  #bytes = 0;
+  #isSending = false;
+  #isDiscarded = false;
+  #waiters: (() => void)[] = [];
+
+  /** @param onSent called whenever the socket has taken bytes */
+  constructor(socket: Socket, budget: Budget, onSent: () => void) {
+    this.#socket = socket;
+    this.#budget = budget;
+    this.#onSent = onSent;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get writable(): boolean {
+    return this.#isDiscarded || (this.#bytes < HIGH_WATER_BYTES && !this.#budget.isExhausted);
+  }
+
+  async whenWritable(): Promise<void> {
+    while (!this.writable) {
+      await new Promise<void>((resolve) => {
+        this.#waiters.push(resolve);
+        if (this.#bytes < HIGH_WATER_BYTES && this.#budget.take(1, this.#onRoom)) this.#onRoom();
+      });
+    }
+  }
+
+  add(buffer: Buffer): void {
+    if (buffer.length === 0 || this.#isDiscarded) return;
+    if (buffer.length <= SLICE_BYTES) this.#queue.push(buffer);
+    else
+      for (let at = 0; at < buffer.length; at += SLICE_BYTES) this.#queue.push(buffer.subarray(at, at + SLICE_BYTES));
+    this.#bytes += buffer.length;
+    this.#budget.add(buffer.length);
+    if (this.#isSending) return;
+    this.#isSending = true;
+    this.progressAt = performance.now();
+    // Everything that is written in this tick goes out in one system call.
+    process.nextTick(this.#send);
+  }
+
+  /** The socket has closed. */
+  discard(): void {
+    const bytes = this.#bytes;
+    this.#isDiscarded = true;
+    this.#queue = [];
+    this.#bytes = 0;
+    this.#budget.cancel(this.#onRoom);
+    this.#budget.release(bytes);
+    this.#wake();
+  }
+
+  readonly #send = (): void => {
+    if (this.#isDiscarded) return;
+    let [count, bytes] = [0, 0];
+    while (count < this.#queue.length && bytes < SLICE_BYTES) bytes += this.#queue[count++]!.length;
+    const slice = this.#queue.splice(0, count);
+    const last = slice.pop()!;
+    this.#socket.cork();
+    for (const buffer of slice) this.#socket.write(buffer);
+    this.#socket.write(last, (error) => {
+      if (!error) this.#sent(bytes);
+    });
+    this.#socket.uncork();
+  };
+
+  #sent(bytes: number): void {
+    if (this.#isDiscarded) return;
+    this.progressAt = performance.now();
+    this.#bytes -= bytes;
+    this.#budget.release(bytes);
+    this.#isSending = this.#bytes > 0;
+    if (this.#isSending) this.#send();
+    if (this.#bytes < HIGH_WATER_BYTES) this.#wake();
+    this.#onSent();
+  }
+
+  /** The byte that was taken only showed that there is room. */
+  readonly #onRoom = (): void => {
+    this.#budget.add(-1);
+    this.#wake();
+  };
+
+  #wake(): void {
+    if (this.#waiters.length === 0) return;
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+}

@@ -1,0 +1,250 @@
+/** The listener, with a toy protocol: a frame is a 4-byte length and a body. */
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { connect, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import type { BrokerConnection } from '../../../src/brokers/shared/connection.js';
+import { BrokerListener, type ListenerOptions } from '../../../src/brokers/shared/listener.js';
+import { Node } from '../../../src/main.js';
+import { Authority } from '../../security/authority.js';
+import { sharedDirectory } from '../../temporary-directory.js';
+
+const MIB = 2 ** 20;
+const directory = sharedDirectory();
+const accessFile = join(directory, 'access.yaml');
+const authority = new Authority(sharedDirectory());
+const serverTls = authority.issue({ names: ['DNS:localhost'] });
+const until = (check: () => unknown) => vi.waitFor(check, { timeout: 30_000, interval: 5 });
+let node: Node;
+
+beforeAll(async () => {
+  writeFileSync(accessFile, 'rules:\n  - { who: [User:alice, CN:orders], may: consume, groups: billing-* }\n');
+  const listen = { host: '127.0.0.1', port: 0 };
+  const dataDirectory = join(directory, 'data');
+  node = await Node.start({ nodeId: 1, clusterId: 'test', dataDirectory, listen, formatIfMissing: true, accessFile });
+});
+afterAll(() => node.close());
+
+function frame(body: string | Buffer, length = Buffer.byteLength(body) + 4): Buffer {
+  const bytes = Buffer.concat([Buffer.alloc(4), Buffer.from(body)]);
+  bytes.writeUInt32BE(length);
+  return bytes;
+}
+
+type OnFrame = (frame: Buffer, connection: BrokerConnection) => unknown;
+
+async function serve(options: ListenerOptions = {}, onFrame: OnFrame = (bytes, connection) => connection.write(bytes)) {
+  const connections: BrokerConnection[] = [];
+  const accept = (connection: BrokerConnection) => {
+    connections.push(connection);
+    return {
+      frameBytes: (head: Buffer) => (head.length < 4 ? 0 : head.readUInt32BE(0)),
+      onFrame: (bytes: Buffer) => onFrame(bytes, connection),
+      onShutdown: () => connection.write(Buffer.from('bye')),
+      onClose: () => {},
+    };
+  };
+  const listener = await BrokerListener.open(
+    node,
+    { name: 'toy', maxFrameBytes: 8 * MIB, idleMs: 0, accept },
+    { authenticationTimeoutMs: 120_000, frameTimeoutMs: 120_000, ...options },
+  );
+  onTestFinished(() => listener.close());
+  const client = (tls?: ConnectionOptions) => {
+    const target = { host: '127.0.0.1', port: listener.port };
+    const ca = readFileSync(authority.caFile);
+    const socket: Socket = tls ? connectTls({ ...target, servername: 'localhost', ca, ...tls }) : connect(target);
+    const chunks: Buffer[] = [];
+    socket.on('data', (chunk) => chunks.push(chunk)).on('error', () => {});
+    onTestFinished(() => void socket.destroy());
+    const closed = new Promise((resolve) => socket.once('close', resolve));
+    return { socket, closed, received: () => Buffer.concat(chunks) };
+  };
+  return { listener, connections, client };
+}
+
+async function metric(name: string, code?: string): Promise<number | undefined> {
+  const { samples } = (await node.addedMetrics()).find((each) => each.name === `varve_listener_${name}`)!;
+  return samples.find(([, labels]) => labels?.['code'] === code)?.[0];
+}
+
+test.each([
+  ['TCP', {}, undefined],
+  ['TLS', { tls: { certFile: serverTls.certFile, keyFile: serverTls.keyFile } }, {}],
+])('frames arrive whole and in order over %s, however the bytes are cut', async (_, options, tls) => {
+  const { client, listener } = await serve(options);
+  const { socket, received, closed } = client(tls);
+  const bytes = Buffer.concat([frame('a'), frame(Buffer.alloc(3 * MIB, 'xyz')), frame(''), frame('last')]);
+  for (const [from, to] of [
+    [0, 2],
+    [2, 7],
+    [7, -6],
+    [-6, bytes.length],
+  ]) {
+    await new Promise((resolve) => socket.write(bytes.subarray(from, to), resolve));
+  }
+  await until(() => expect(received().equals(bytes)).toBe(true));
+  expect(await metric('request_bytes')).toBe(0);
+  expect(await metric('received_bytes_total')).toBeGreaterThanOrEqual(bytes.length);
+  await Promise.all([listener.close(), closed]);
+  expect(received().subarray(bytes.length).toString()).toBe('bye');
+});
+
+test('frames that a client sent before it hung up are delivered after a pause', async () => {
+  const seen: string[] = [];
+  const { client } = await serve({}, (bytes, connection) => {
+    seen.push(bytes.subarray(4).toString());
+    connection.pause();
+    setTimeout(() => connection.resume(), 20);
+  });
+  const { socket, closed } = client();
+  socket.end(Buffer.concat([frame('a'), frame('b'), frame('c')]));
+  await closed;
+  expect(seen).toEqual(['a', 'b', 'c']);
+});
+
+test.each([
+  ['over the limit', {}, 8 * MIB + 1],
+  ['over 64 KiB before authentication', { users: { alice: 'secret' } }, 65_537],
+])('a frame %s is refused by its length', async (_, options, length) => {
+  const { socket, closed } = (await serve(options)).client();
+  socket.write(frame('', length));
+  await closed;
+  expect(await metric('dropped_connections_total', 'FRAME_TOO_LARGE')).toBe(1);
+  expect(await metric('request_bytes')).toBe(0);
+});
+
+test.each([
+  ['does not authenticate', { users: { alice: 'secret' }, authenticationTimeoutMs: 50 }, ''],
+  ['does not begin TLS', { tls: serverTls, authenticationTimeoutMs: 50 }, ''],
+  ['does not finish a frame', { frameTimeoutMs: 50 }, frame('ab', MIB)],
+])('a client that %s is disconnected', async (_, options, bytes) => {
+  const { socket, closed } = (await serve(options)).client();
+  socket.write(bytes);
+  await closed;
+  expect(await metric('dropped_connections_total', 'TIMEOUT')).toBe(1);
+  expect(await metric('request_bytes')).toBe(0);
+});
+
+test('at the connection limit, a client that has not authenticated makes room, and one that has does not', async () => {
+  const { client, connections } = await serve({
+    users: { alice: 'secret' },
+    maxConnections: 1,
+  });
+  const silent = client();
+  await until(() => expect(connections).toHaveLength(1));
+  client();
+  await silent.closed;
+  await connections[1]!.login('alice', 'secret');
+  await client().closed;
+  expect(connections.map(({ closed }) => closed)).toEqual([true, false]);
+});
+
+test('unanswered requests hold bounded memory, per connection and in total', async () => {
+  const answers: (() => void)[] = [];
+  let [held, most, answered] = [0, 0, 0];
+  const { client } = await serve({ maxConnectionBytes: 2 * MIB, maxTotalBytes: 4 * MIB }, async () => {
+    most = Math.max(most, ++held);
+    await new Promise<void>((resolve) => answers.push(resolve));
+    held--;
+    answered++;
+  });
+  const send = () => client().socket.write(Buffer.concat(Array(8).fill(frame(Buffer.alloc(MIB)))));
+  const answerUpTo = (count: number) =>
+    until(() => {
+      answers.shift()?.();
+      expect(answered).toBe(count);
+    });
+  send();
+  await until(() => expect(held).toBe(2));
+  await answerUpTo(8);
+  expect(most).toBe(2);
+  for (let i = 0; i < 4; i++) send();
+  await until(() => expect(held).toBe(3));
+  await answerUpTo(40);
+  expect(most).toBe(3);
+  expect(await metric('request_bytes')).toBe(0);
+});
+
+test('a client that does not read holds bounded output, and gets all of it when it reads again', async () => {
+  const { client, connections } = await serve({ maxConnectionBytes: 2 * MIB }, (_, connection) =>
+    connection.write(Buffer.alloc(MIB)),
+  );
+  const { socket } = client();
+  socket.pause().write(Buffer.concat(Array(64).fill(frame(''))));
+  await until(() => expect(connections[0]?.writable).toBe(false));
+  expect(await metric('unsent_bytes')).toBeLessThanOrEqual(2 * MIB);
+  socket.resume();
+  await connections[0]!.whenWritable();
+  await until(() => expect(socket.bytesRead).toBe(64 * MIB));
+});
+
+test('when all output memory is taken, others wait, and the client that does not read is disconnected', async () => {
+  const { client, connections } = await serve({ maxTotalBytes: MIB });
+  client().socket.pause();
+  await until(() => expect(connections).toHaveLength(1));
+  client();
+  await until(() => expect(connections).toHaveLength(2));
+  const [slow, other] = connections as [BrokerConnection, BrokerConnection];
+  slow.write(Buffer.alloc(64 * MIB));
+  expect(other.writable).toBe(false);
+  for (const connection of connections) connection.enforceDeadlines(performance.now() + 6000);
+  await other.whenWritable();
+  expect([slow.closed, other.closed]).toEqual([true, false]);
+  expect(await metric('unsent_bytes')).toBe(0);
+});
+
+test('a login gives the rights of the user, and a wrong password none', async () => {
+  const { client, connections } = await serve({ users: { alice: 'secret' } });
+  client();
+  await until(() => expect(connections).toHaveLength(1));
+  const connection = connections[0]!;
+  const group = { type: 'group', name: 'billing-1' } as const;
+  for (const token of ['\0alice\0wrong', '\0nobody\0secret', 'bob\0alice\0secret', 'alice']) {
+    await expect(connection.sasl('PLAIN').step(Buffer.from(token))).rejects.toMatchObject({
+      code: 'AUTHENTICATION_FAILED',
+    });
+  }
+  expect([connection.isAuthenticated, connection.access.mayKnow(group)]).toEqual([false, false]);
+  expect(await metric('failed_logins_total')).toBe(4);
+
+  await connection.sasl('PLAIN').step(Buffer.from('\0alice\0secret'));
+  const { access } = connection;
+  expect([access.allows('consume', group), access.mayKnow(group)]).toEqual([true, true]);
+  expect([access.allows('admin', group), access.mayKnow()]).toEqual([false, false]);
+  expect(access.mayKnow({ ...group, type: 'topic' })).toBe(false);
+  expect(access.mayKnow({ ...group, type: 'queue' })).toBe(false);
+});
+
+test('with a CA, only clients with a certificate from it are served, under its names', async () => {
+  const { client, connections } = await serve({ tls: serverTls });
+  const showing = ({ certFile, keyFile }: typeof serverTls) => ({
+    cert: readFileSync(certFile),
+    key: readFileSync(keyFile),
+  });
+  await client({}).closed;
+  await client(showing(new Authority().client('orders'))).closed;
+  expect(connections).toEqual([]);
+  const { socket } = client(showing(authority.client('orders')));
+  socket.write(frame('a'));
+  await once(socket, 'data');
+  expect(connections[0]!.access.allows('consume', { type: 'group', name: 'billing-1' })).toBe(true);
+});
+
+test.each([
+  [{}, /without TLS.*--allow-plaintext/],
+  [{ users: { alice: 'secret' }, allowAnonymous: true }, /without TLS/],
+  [{ allowPlaintext: true }, /without authentication.*--toy-allow-anonymous/],
+  [{ tls: { certFile: serverTls.certFile, keyFile: serverTls.keyFile } }, /without authentication/],
+])('off loopback, a listener with %j does not open', async (options, message) => {
+  await expect(serve({ listen: { host: '0.0.0.0', port: 0 }, ...options })).rejects.toThrow(message);
+});
+
+test.each([{ user: { alice: 'secret' } }, { tls: { ...serverTls, ca: 'ca.pem' } }])(
+  'a misspelled option is refused',
+  async (options) => {
+    await expect(serve(options as ListenerOptions)).rejects.toThrow(/^toy listener: there is no option "(user|ca)"$/);
+  },
+);
