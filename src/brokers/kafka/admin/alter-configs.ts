@@ -1,0 +1,170 @@
+/**
+ * AlterConfigs, versions 0 to 2, which replaces all configs of a resource, and IncrementalAlterConfigs, versions 0 and 1
+ * (KIP-339). The changes to one resource are applied together or not at all.
+ */
+import type { RetryOptions, TopicChanges } from '../../../main.js';
+import {
+  BROKER_CONFIGS,
+  CONFIG_STORE,
+  GROUP_CONFIGS,
+  propertyOf,
+  type StoredKind,
+  storedConfigs,
+} from '../configs/broker-configs.js';
+import { type ConfigTable, type ConfigValues, excerpt, itemsOf, parseConfig } from '../configs/definition.js';
+import { checkTopicConfigs, configsOf, TOPIC_CONFIGS, topicChangesFor } from '../configs/topic-configs.js';
+import { CoordinatorTopic, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
+import { checkTopicName, topicNamed } from '../data/topics.js';
+import { AlterConfigs, IncrementalAlterConfigs } from '../protocol/apis/admin.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { ResponseOf } from '../protocol/schema.js';
+import type { Broker, RequestContext } from '../server/contract.js';
+import { type ConfigResource, checkResource, keyOf, RESOURCES } from './config-resources.js';
+import { deadlineOf, mapItems, outcomeOf, refuseInternal, repeated } from './requests.js';
+
+const SET = 0;
+const DELETE = 1;
+const APPEND = 2;
+const SUBTRACT = 3;
+
+interface Change {
+  readonly name: string;
+  readonly value: string | null;
+  /** Missing in AlterConfigs. */
+  readonly configOperation?: number;
+}
+
+interface Alteration extends ConfigResource {
+  readonly configs: readonly Change[];
+}
+
+interface Request {
+  readonly resources: readonly Alteration[];
+  readonly validateOnly: boolean;
+}
+
+type Response = ResponseOf<typeof AlterConfigs>;
+
+export function serveAlterConfigs(broker: Broker): void {
+  const failed = ({ resources }: Request, errorCode: number, errorMessage: string | null): Response => ({
+    responses: resources.map(({ resourceType, resourceName }) => ({
+      resourceType,
+      resourceName,
+      errorCode,
+      errorMessage,
+    })),
+  });
+  broker.handle(AlterConfigs, AlterConfigs.versions, alterConfigs, { failed });
+  broker.handle(IncrementalAlterConfigs, IncrementalAlterConfigs.versions, alterConfigs, { failed });
+}
+
+async function alterConfigs({ resources, validateOnly }: Request, context: RequestContext): Promise<Response> {
+  const timeLeft = deadlineOf();
+  await context.node.cluster.sync(timeLeft());
+  const duplicates = repeated(resources.map(keyOf));
+  const alter = async (alteration: Alteration): Promise<void> => {
+    if (duplicates.has(keyOf(alteration)))
+      throw new KafkaError('INVALID_REQUEST', 'Each resource must appear at most once.');
+    checkChanges(alteration.configs);
+    checkResource(alteration, 'alterConfigs', context);
+    const [topic, changes] = plan(alteration, context);
+    if (!validateOnly) await apply(topic, changes, context, timeLeft());
+  };
+  return {
+    responses: await mapItems(resources, async (alteration) => {
+      const { resourceType, resourceName } = alteration;
+      return { resourceType, resourceName, ...(await outcomeOf(() => alter(alteration))) };
+    }),
+  };
+}
+
+function checkChanges(changes: readonly Change[]): void {
+  const [twice] = repeated(changes.map(({ name }) => name));
+  if (twice !== undefined) throw new KafkaError('INVALID_REQUEST', `Duplicate config key ${twice}`);
+  for (const { name, value, configOperation = SET } of changes) {
+    if (configOperation < SET || configOperation > SUBTRACT)
+      throw new KafkaError('INVALID_REQUEST', `Unknown config operation ${configOperation}`);
+    if (value === null && configOperation !== DELETE)
+      throw new KafkaError('INVALID_REQUEST', `Null value not supported for ${name}`);
+  }
+}
+
+/** Validates an alteration. @returns the topic that stores the resource's configs, and its changes */
+function plan(alteration: Alteration, context: RequestContext): readonly [topic: string, changes: TopicChanges] {
+  const { resourceType, resourceName, configs } = alteration;
+  if (resourceType === RESOURCES.broker)
+    return [CONFIG_STORE, planStored('broker', BROKER_CONFIGS, alteration, context)];
+  if (resourceType === RESOURCES.group) return [CONFIG_STORE, planStored('group', GROUP_CONFIGS, alteration, context)];
+  if (resourceType !== RESOURCES.topic)
+    throw new KafkaError('INVALID_REQUEST', 'Varve has no broker loggers or client metrics to configure.');
+  checkTopicName(resourceName);
+  const topic = topicNamed(context, 'alterConfigs', resourceName);
+  refuseInternal(topic);
+  const wanted = changed(configsOf(topic), configs, TOPIC_CONFIGS, context);
+  return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted))];
+}
+
+function planStored(
+  kind: StoredKind,
+  table: ConfigTable,
+  alteration: Alteration,
+  context: RequestContext,
+): TopicChanges {
+  const { resourceName, configs } = alteration;
+  const current = storedConfigs(context.node.cluster.view, kind, resourceName);
+  const wanted = changed(current, configs, table, context);
+  const properties: Record<string, string | null> = {};
+  for (const name of current.keys()) if (!wanted.has(name)) properties[propertyOf(kind, resourceName, name)] = null;
+  for (const [name, text] of wanted) {
+    const definition = table.get(name);
+    if (definition === undefined) throw unalterable(kind, excerpt(name));
+    const value = parseConfig(name, definition, text);
+    if (value !== current.get(name)) properties[propertyOf(kind, resourceName, name)] = value;
+  }
+  return { properties };
+}
+
+function unalterable(kind: StoredKind, name: string): KafkaError {
+  if (kind === 'group') return new KafkaError('INVALID_CONFIG', `Unknown group config name: ${name}`);
+  const [topicConfig] = [...TOPIC_CONFIGS].find(([, { synonym }]) => synonym === name) ?? [];
+  const advice = topicConfig === undefined ? "see the node's configuration" : `set ${topicConfig} on each topic`;
+  return new KafkaError('INVALID_REQUEST', `Cannot update ${name} dynamically: ${advice}.`);
+}
+
+/** The configs after the changes, not validated yet. */
+function changed(
+  current: ConfigValues,
+  changes: readonly Change[],
+  table: ConfigTable,
+  { api }: RequestContext,
+): ConfigValues {
+  const configs = new Map(api === AlterConfigs ? [] : current);
+  for (const { name, value, configOperation = SET } of changes) {
+    if (configOperation === SET) configs.set(name, value!);
+    else if (configOperation === DELETE) configs.delete(name);
+    else {
+      const definition = table.get(name);
+      if (definition?.type !== 'list')
+        throw new KafkaError(
+          'INVALID_CONFIG',
+          `Cannot append to or subtract from ${excerpt(name)}, which is not a list.`,
+        );
+      const items = new Set(itemsOf(configs.get(name) ?? definition.default));
+      for (const item of itemsOf(value!)) items[configOperation === APPEND ? 'add' : 'delete'](item);
+      configs.set(name, [...items].join(','));
+    }
+  }
+  return configs;
+}
+
+async function apply(
+  topic: string,
+  changes: TopicChanges,
+  { node }: RequestContext,
+  options: RetryOptions,
+): Promise<void> {
+  const { properties = {}, ...settings } = changes;
+  if (Object.keys(properties).length + Object.keys(settings).length === 0) return;
+  if (topic === CONFIG_STORE) await new CoordinatorTopic(node, GROUP_TOPIC).ensure();
+  await node.cluster.alterTopic(topic, changes, options);
+}

@@ -1,0 +1,163 @@
+/**
+ * DescribeConfigs, versions 1 to 4, and ListConfigResources, versions 0 and 1.
+ *
+ *   DescribeConfigs       3   config types. No documentation is sent
+ *   ListConfigResources   0   lists only subscriptions to client metrics, of which there are none
+ */
+import type { Node } from '../../../main.js';
+import { BROKER_CONFIGS, configuredGroups, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
+import { CONFIG_TYPES, type ConfigDefinition, type ConfigValues } from '../configs/definition.js';
+import { configsOf, TOPIC_CONFIGS } from '../configs/topic-configs.js';
+import { catchUp, checkTopicName, topicNamed } from '../data/topics.js';
+import { DescribeConfigs, ListConfigResources } from '../protocol/apis/admin.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
+import type { Broker, RequestContext } from '../server/contract.js';
+import { type ConfigResource, checkResource, keyOf, RESOURCES } from './config-resources.js';
+import { mapItems, outcomeOf, requireOnCluster } from './requests.js';
+
+type Entry = Item<Item<ResponseOf<typeof DescribeConfigs>['results']>['configs']> & { readonly name: string };
+/** A value from one source; undefined if that sets none. */
+type Candidate = readonly [name: string, value: string | undefined, source: number];
+
+const SOURCES = { topic: 1, broker: 2, allBrokers: 3, static: 4, default: 5, group: 8 } as const;
+
+export function serveDescribeConfigs(broker: Broker): void {
+  broker.handle(DescribeConfigs, [1, 4], describeConfigs);
+  broker.handle(ListConfigResources, ListConfigResources.versions, listConfigResources);
+}
+
+async function describeConfigs(
+  { resources, includeSynonyms }: RequestOf<typeof DescribeConfigs>,
+  context: RequestContext,
+): Promise<ResponseOf<typeof DescribeConfigs>> {
+  await catchUp(context);
+  const describe = async (resource: Item<typeof resources>): Promise<{ configs: Entry[] }> => {
+    const keys = new Set(resource.configurationKeys);
+    const wanted = entriesOf(resource, context).filter(({ name }) => keys.size === 0 || keys.has(name));
+    return { configs: includeSynonyms ? wanted : wanted.map((each) => ({ ...each, synonyms: [] })) };
+  };
+  // Each answer is a thousand times the size of its question, so a resource that is repeated is answered once.
+  const unique = [...new Map(resources.map((resource) => [keyOf(resource), resource])).values()];
+  return {
+    results: await mapItems(unique, async (resource) => {
+      const { resourceType, resourceName } = resource;
+      return { resourceType, resourceName, ...(await outcomeOf(() => describe(resource))) };
+    }),
+  };
+}
+
+function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
+  checkResource(resource, 'describeConfigs', context);
+  const { resourceType, resourceName } = resource;
+  const { view } = context.node.cluster;
+  if (resourceType === RESOURCES.topic) {
+    checkTopicName(resourceName);
+    return topicEntries(configsOf(topicNamed(context, 'describeConfigs', resourceName)));
+  }
+  if (resourceType === RESOURCES.group) {
+    const own = storedConfigs(view, 'group', resourceName);
+    const fixed = new Map(fixedEntries(context.broker).map(({ name, value }) => [name, value!]));
+    return Array.from(GROUP_CONFIGS, ([name, { type }]) =>
+      entry(type, [name, own.get(name), SOURCES.group], [`group.${name}`, fixed.get(`group.${name}`), SOURCES.default]),
+    );
+  }
+  if (resourceType !== RESOURCES.broker) return [];
+  const shared = storedConfigs(view, 'broker', '');
+  if (resourceName === '')
+    return Array.from(shared, ([name, value]) =>
+      entry(BROKER_CONFIGS.get(name)!.type, [name, value, SOURCES.allBrokers]),
+    );
+  const own = storedConfigs(view, 'broker', resourceName);
+  const alterable = Array.from(BROKER_CONFIGS, ([name, { type, default: value }]) =>
+    entry(
+      type,
+      [name, own.get(name), SOURCES.broker],
+      [name, shared.get(name), SOURCES.allBrokers],
+      [name, value, SOURCES.default],
+    ),
+  );
+  return [...fixedEntries(context.broker), ...alterable];
+}
+
+/** @param candidates in order of precedence; the first names the config, and one has a value */
+function entry(type: ConfigDefinition['type'], ...candidates: Candidate[]): Entry {
+  const synonyms = candidates.flatMap(([name, value, source]) =>
+    value === undefined ? [] : [{ name, value, source }],
+  );
+  const { value, source } = synonyms[0]!;
+  return {
+    name: candidates[0]![0],
+    value,
+    configSource: source,
+    configType: CONFIG_TYPES[type],
+    synonyms,
+    documentation: null,
+  };
+}
+
+/** Every config of a topic on which these are set. */
+export function topicEntries(configs: ConfigValues): Entry[] {
+  return Array.from(TOPIC_CONFIGS, ([name, { type, default: value, synonym = name }]) =>
+    entry(type, [name, configs.get(name), SOURCES.topic], [synonym, value, SOURCES.default]),
+  );
+}
+
+/** The replication factor of a topic that is created without one. */
+export function defaultReplicasOf(node: Node): number {
+  return Math.min(3, node.cluster.view.nodes.length);
+}
+
+/** The node's configuration and the defaults of topics, under Kafka's names. */
+function fixedEntries({ node, options }: Broker): Entry[] {
+  const facts: readonly (readonly [string, ConfigDefinition['type'], unknown])[] = [
+    ['auto.create.topics.enable', 'boolean', options.autoCreateTopics],
+    ['broker.id', 'int', node.options.nodeId],
+    ['broker.rack', 'string', node.options.rack],
+    ['connections.max.idle.ms', 'long', options.connectionIdleMs],
+    ['default.replication.factor', 'int', defaultReplicasOf(node)],
+    ['delete.topic.enable', 'boolean', true],
+    ['fetch.max.bytes', 'int', options.fetchMaxBytes],
+    ['group.consumer.heartbeat.interval.ms', 'int', options.consumerHeartbeatIntervalMs],
+    ['group.consumer.session.timeout.ms', 'int', options.consumerSessionTimeoutMs],
+    ['group.initial.rebalance.delay.ms', 'int', options.groupInitialRebalanceDelayMs],
+    ['group.max.session.timeout.ms', 'int', options.groupMaxSessionTimeoutMs],
+    ['group.min.session.timeout.ms', 'int', options.groupMinSessionTimeoutMs],
+    ['log.dirs', 'list', node.options.dataDirectory],
+    ['node.id', 'int', node.options.nodeId],
+    ['num.partitions', 'int', options.defaultPartitions],
+    ['offsets.retention.minutes', 'int', Math.ceil(options.offsetsRetentionMs / 60_000)],
+    ['replica.lag.time.max.ms', 'long', node.options.replicaLagMs],
+    ['socket.request.max.bytes', 'int', options.maxRequestBytes],
+  ];
+  const defaults = [...TOPIC_CONFIGS.values()].flatMap(({ type, default: value, synonym }) =>
+    synonym === undefined ? [] : [entry(type, [synonym, value, SOURCES.default])],
+  );
+  const fixed = facts.map(([name, type, value]) => entry(type, [name, String(value), SOURCES.static]));
+  return [...fixed, ...defaults].map((each) => ({ ...each, readOnly: true }));
+}
+
+async function listConfigResources(
+  { resourceTypes }: RequestOf<typeof ListConfigResources>,
+  context: RequestContext,
+): Promise<ResponseOf<typeof ListConfigResources>> {
+  requireOnCluster(context, 'describeConfigs');
+  if (context.version === 0) return {};
+  await catchUp(context);
+  const { view } = context.node.cluster;
+  const brokers = view.nodes.map(({ id }) => String(id));
+  const names = new Map<number, readonly string[]>([
+    [RESOURCES.topic, view.topics.map(({ name }) => name)],
+    [RESOURCES.broker, brokers],
+    [RESOURCES.brokerLogger, brokers],
+    [RESOURCES.clientMetrics, []],
+    [RESOURCES.group, configuredGroups(view)],
+  ]);
+  const types = [...new Set(resourceTypes.length === 0 ? names.keys() : resourceTypes)];
+  if (!types.every((type) => names.has(type))) throw new KafkaError('UNSUPPORTED_VERSION');
+  return {
+    configResources: types.flatMap((resourceType) =>
+      names.get(resourceType)!.map((resourceName) => ({ resourceType, resourceName })),
+    ),
+  };
+}

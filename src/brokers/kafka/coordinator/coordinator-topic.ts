@@ -1,0 +1,121 @@
+/**
+ * The internal topic of a coordinator. Each of its partitions is a state machine, a key (a group id or a transactional id) belongs
+ * to one of them, and that partition's leader is the key's coordinator.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type AnyStateMachine, type MachineHandle, type Node, type RunningMachine, VarveError } from '../../../main.js';
+import { whenLeadersKnown } from '../data/topics.js';
+import { KafkaError } from '../protocol/errors.js';
+
+export interface CoordinatorSpec {
+  readonly name: string;
+  /** The kind of its state machine. */
+  readonly machine: string;
+}
+
+export const GROUP_TOPIC: CoordinatorSpec = { name: '__consumer_offsets', machine: 'kafka-groups' };
+export const TRANSACTION_TOPIC: CoordinatorSpec = { name: '__transaction_state', machine: 'kafka-transactions' };
+
+/** Part of the stored format, like the hash: with another number, keys would be looked up in the wrong partition. */
+export const COORDINATOR_PARTITIONS = 6;
+
+const TARGET_REPLICAS = 3;
+const CREATE_WAIT_MS = 5000;
+const LOAD_WAIT_MS = 500;
+const LOAD_POLL_MS = 10;
+
+/** Kafka's mapping: Java's `String.hashCode`, without its sign. */
+export function partitionOf(key: string): number {
+  let hash = 0;
+  for (let i = 0; i < key.length; i++) hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0;
+  return hash === -0x8000_0000 ? 0 : Math.abs(hash) % COORDINATOR_PARTITIONS;
+}
+
+/** What a client is told when a machine's `submit` or `query` has failed. Anything but a `VarveError` is returned as it is. */
+export function coordinatorError(error: unknown): unknown {
+  if (!(error instanceof VarveError)) return error;
+  if (error.code === 'BATCH_TOO_LARGE') return new KafkaError('MESSAGE_TOO_LARGE', error.message);
+  const hasMoved = ['NOT_LEADER', 'OUTCOME_UNKNOWN', 'CLOSED'].includes(error.code);
+  return new KafkaError(hasMoved ? 'NOT_COORDINATOR' : 'COORDINATOR_NOT_AVAILABLE', error.message);
+}
+
+export class CoordinatorTopic<Machine extends AnyStateMachine> {
+  readonly #node: Node;
+  readonly #spec: CoordinatorSpec;
+  #creating: Promise<void> | undefined;
+
+  constructor(node: Node, spec: CoordinatorSpec) {
+    this.#node = node;
+    this.#spec = spec;
+  }
+
+  /** As far as this node knows. */
+  get exists(): boolean {
+    return this.#node.cluster.view.topic(this.#spec.name)?.settings.machine === this.#spec.machine;
+  }
+
+  /** Creates the topic on first use. It gains replicas as the cluster grows. @throws KafkaError COORDINATOR_NOT_AVAILABLE */
+  async ensure(): Promise<void> {
+    if (this.exists && this.#creating === undefined) return;
+    this.#creating ??= this.#create().finally(() => {
+      this.#creating = undefined;
+    });
+    await this.#creating;
+  }
+
+  /** Works on any node. @throws KafkaError NOT_COORDINATOR if the topic does not exist */
+  handle(index: number): MachineHandle<Machine> {
+    if (!this.exists) throw new KafkaError('NOT_COORDINATOR');
+    return this.#node.machine<Machine>(this.#spec.name, index);
+  }
+
+  /** The partitions that this node leads, loaded or not. */
+  get led(): number[] {
+    const all = Array.from({ length: this.exists ? COORDINATOR_PARTITIONS : 0 }, (_, index) => index);
+    return all.filter((index) => this.handle(index).leader === this.#node.options.nodeId);
+  }
+
+  /**
+   * This node's machine, if it is the coordinator.
+   * @param key or the index of a partition
+   * @throws KafkaError NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS; COORDINATOR_NOT_AVAILABLE during an election
+   */
+  leading(key: string | number): RunningMachine<Machine> {
+    const { local, leader } = this.#handleOf(key);
+    if (local?.isLeading === true) return local;
+    if (leader === this.#node.options.nodeId) throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS');
+    throw new KafkaError(leader === 0 ? 'COORDINATOR_NOT_AVAILABLE' : 'NOT_COORDINATOR');
+  }
+
+  /** As `leading`, but waits a moment for a new leader to load: that is usually quicker than a client's backoff. */
+  async loaded(key: string | number): Promise<RunningMachine<Machine>> {
+    const handle = this.#handleOf(key);
+    for (let waitedMs = 0; waitedMs < LOAD_WAIT_MS; waitedMs += LOAD_POLL_MS) {
+      if (handle.local?.isLeading === true || handle.leader !== this.#node.options.nodeId) break;
+      await sleep(LOAD_POLL_MS);
+    }
+    return this.leading(key);
+  }
+
+  #handleOf(key: string | number): MachineHandle<Machine> {
+    return this.handle(typeof key === 'string' ? partitionOf(key) : key);
+  }
+
+  async #create(): Promise<void> {
+    const { name, machine } = this.#spec;
+    const topic = { machine, partitions: COORDINATOR_PARTITIONS, targetReplicas: TARGET_REPLICAS };
+    try {
+      await this.#node.cluster.createTopic(name, topic, { timeoutMs: CREATE_WAIT_MS }).catch((error: unknown) => {
+        if (!(error instanceof VarveError) || error.code !== 'TOPIC_EXISTS') throw error;
+        return this.#node.cluster.sync({ timeoutMs: CREATE_WAIT_MS });
+      });
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      throw new KafkaError('COORDINATOR_NOT_AVAILABLE', `cannot create topic "${name}": ${error.message}`);
+    }
+    if (!this.exists) {
+      throw new KafkaError('COORDINATOR_NOT_AVAILABLE', `an ordinary topic has the reserved name "${name}": delete it`);
+    }
+    await whenLeadersKnown(this.#node, name, CREATE_WAIT_MS);
+  }
+}

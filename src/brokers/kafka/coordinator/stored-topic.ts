@@ -1,0 +1,13 @@
+/** Coordinators store topic ids, so that a deleted topic is not confused with a new one of its name. */
+import type { ClusterView, TopicView } from '../../../main.js';
+
+export interface StoredTopic {
+  readonly topic: string;
+  readonly topicId: string;
+}
+
+/** Also finds a static topic that got a new id when a backup was restored. Undefined: it is deleted, or the view is behind. */
+export function storedTopic(view: ClusterView, { topic, topicId }: StoredTopic): TopicView | undefined {
+  const named = view.topic(topic);
+  return named?.topicId === topicId || named?.properties['formerIds']?.includes(topicId) ? named : undefined;
+}

@@ -1,0 +1,71 @@
+/**
+ * Fetch, versions 4 to 18. Only the leader serves a partition. Records go to the socket as the views that the log returns.
+ *
+ *   4   isolation levels      7   fetch sessions      9   leader epochs      13   topics by id      16   leader hints
+ *
+ * A fetch session (KIP-227) belongs to its connection, which has at most one. A client that reconnects is told that its session is
+ * gone, and sends a full request.
+ */
+import { randomInt } from 'node:crypto';
+import { Fetch } from '../protocol/apis/data.js';
+import { Errors } from '../protocol/errors.js';
+import type { RequestOf, ResponseOf } from '../protocol/schema.js';
+import type { Broker, ClientConnection, RequestContext } from '../server/contract.js';
+import { FetchedPartitions } from './fetched-partitions.js';
+
+/** Values of `sessionEpoch`. */
+const OPEN_SESSION = 0;
+const NO_SESSION = -1;
+const MAX_EPOCH = 0x7fff_ffff;
+
+/** The partitions that a connection is fetching: of its session, or of the one request in progress. */
+interface Fetcher {
+  partitions: FetchedPartitions | undefined;
+  /** 0: there is no session. */
+  sessionId: number;
+  nextEpoch: number;
+}
+
+function newFetcher({ closed }: ClientConnection): Fetcher {
+  const fetcher: Fetcher = { partitions: undefined, sessionId: 0, nextEpoch: 0 };
+  closed.addEventListener('abort', () => release(fetcher));
+  return fetcher;
+}
+
+function release(fetcher: Fetcher): void {
+  fetcher.partitions?.close();
+  fetcher.partitions = undefined;
+  fetcher.sessionId = 0;
+}
+
+export function serveFetch(broker: Broker): void {
+  broker.handle(Fetch, [4, 18], fetch);
+}
+
+async function fetch(request: RequestOf<typeof Fetch>, context: RequestContext): Promise<ResponseOf<typeof Fetch>> {
+  const fetcher = context.connection.state(newFetcher);
+  const { sessionEpoch } = request;
+  const usesIds = context.version >= 13;
+  const isFull = sessionEpoch === OPEN_SESSION || sessionEpoch === NO_SESSION;
+  if (isFull) {
+    release(fetcher);
+    fetcher.partitions = new FetchedPartitions(context.node, usesIds);
+    if (sessionEpoch === OPEN_SESSION) fetcher.sessionId = randomInt(1, 2 ** 31);
+  } else if (fetcher.sessionId === 0 || request.sessionId !== fetcher.sessionId) {
+    return { errorCode: Errors.FETCH_SESSION_ID_NOT_FOUND };
+  } else if (sessionEpoch !== fetcher.nextEpoch) {
+    return { errorCode: Errors.INVALID_FETCH_SESSION_EPOCH };
+  } else if (usesIds !== fetcher.partitions!.usesIds) {
+    return { errorCode: Errors.FETCH_SESSION_TOPIC_ID_ERROR };
+  }
+  fetcher.nextEpoch = sessionEpoch === MAX_EPOCH ? 1 : sessionEpoch + 1;
+  const partitions = fetcher.partitions!;
+  try {
+    partitions.update(request, context);
+    const fetched = await partitions.fetch(request, context, isFull);
+    if (!partitions.isWorthKeeping) release(fetcher);
+    return { sessionId: fetcher.sessionId, ...fetched };
+  } finally {
+    if (fetcher.sessionId === 0) release(fetcher);
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * The partitions of one fetch request or fetch session, with the client's positions. A round of a session costs as much as the
+ * partitions that have changed or failed, however many are idle.
+ */
+import type { FetchSession, Isolation, Node, Partition, PartitionRead } from '../../../main.js';
+import type { Fetch } from '../protocol/apis/data.js';
+import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
+import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
+import type { RequestContext } from '../server/contract.js';
+import { LeaderHints } from './leader-hints.js';
+import { checkLeader, isInternal, partitionOf, topicNamed, topicWithId } from './topics.js';
+
+type Request = RequestOf<typeof Fetch>;
+type Response = ResponseOf<typeof Fetch>;
+type Position = Item<Item<Request['topics']>['partitions']>;
+type Result = Item<Item<Response['responses']>['partitions']>;
+type Watermarks = Pick<PartitionRead, 'highWatermark' | 'lastStableOffset' | 'logStart'>;
+
+interface Entry {
+  /** The topic's name or id. */
+  readonly topic: string;
+  position: Position;
+  /** Undefined until it is found. */
+  partition: Partition | undefined;
+  /** As last sent; undefined after an error. */
+  sent: Watermarks | undefined;
+}
+
+/** A session with more partitions that cannot be read is closed: they are names that the client has made up, in our memory. */
+const MAX_FAILED = 10_000;
+const NO_RECORDS: readonly Buffer[] = [];
+
+export class FetchedPartitions {
+  readonly usesIds: boolean;
+  /** By topic and partition, in the order of the request. */
+  readonly #topics = new Map<string, Map<number, Entry>>();
+  /** Invariant: every entry is in one of these two. */
+  readonly #poll: FetchSession<Entry>;
+  readonly #failed = new Map<Entry, number>();
+  #isolation: Isolation = 'read_uncommitted';
+
+  constructor(node: Node, usesIds: boolean) {
+    this.usesIds = usesIds;
+    this.#poll = node.cluster.fetchSession();
+  }
+
+  get isWorthKeeping(): boolean {
+    return this.#failed.size <= MAX_FAILED;
+  }
+
+  /** Adds, moves and forgets positions as the request says, and tries the failed ones again. */
+  update(request: Request, context: RequestContext): void {
+    const isolation = request.isolationLevel === 1 ? 'read_committed' : 'read_uncommitted';
+    const stale = new Set(isolation === this.#isolation ? this.#failed.keys() : this.#entries());
+    this.#isolation = isolation;
+    for (const { topic, topicId, partitions } of request.topics) {
+      for (const position of partitions) stale.add(this.#set(this.usesIds ? topicId : topic, position));
+    }
+    for (const entry of stale) this.#watch(entry, context);
+    for (const { topic, topicId, partitions } of request.forgottenTopicsData) {
+      for (const index of partitions) this.#forget(this.usesIds ? topicId : topic, index);
+    }
+  }
+
+  /** Waits for records, and reads them. @param isFull report every partition, not only those with news */
+  async fetch(
+    request: Request,
+    context: RequestContext,
+    isFull: boolean,
+  ): Promise<Pick<Response, 'responses' | 'nodeEndpoints'>> {
+    const { minBytes, maxWaitMs, maxBytes } = request;
+    if (this.#failed.size === 0 && this.#poll.size > 0 && maxWaitMs > 0 && minBytes > 0) {
+      await this.#poll.wait({ minBytes, maxWaitMs });
+    }
+    // Slow clients may have used up the listener's memory during the wait.
+    if (!context.connection.transport.writable) await context.connection.transport.whenWritable();
+    const results = new Map<Entry, Result>();
+    for (const { key: entry, read, error } of await this.#poll.read(
+      Math.max(0, Math.min(maxBytes, context.broker.options.fetchMaxBytes)),
+    )) {
+      try {
+        // Rights and leadership may have changed since the position was set.
+        if (!context.allowed('read', 'topic', entry.partition!.topic))
+          throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
+        if (error !== undefined) throw error;
+        checkLeader(context.node, entry.partition!, entry.position.currentLeaderEpoch);
+        if (read.bytes > 0 || !isSame(entry.sent, read)) results.set(entry, this.#resultOf(entry, read));
+      } catch (error) {
+        this.#fail(entry, error);
+      }
+    }
+    const hints = new LeaderHints(context);
+    for (const [entry, errorCode] of this.#failed) {
+      const currentLeader = context.version < 16 ? undefined : hints.leaderOf(entry.partition, errorCode);
+      const partitionIndex = entry.position.partition;
+      results.set(entry, {
+        partitionIndex,
+        errorCode,
+        highWatermark: -1,
+        abortedTransactions: entry.partition ? null : [],
+        currentLeader,
+      });
+    }
+    const byTopic = new Map<string, Result[]>();
+    for (const entry of isFull ? this.#entries() : results.keys()) {
+      if (!byTopic.has(entry.topic)) byTopic.set(entry.topic, []);
+      byTopic.get(entry.topic)!.push(results.get(entry) ?? this.#resultOf(entry, unread(entry.partition!)));
+    }
+    const responses = Array.from(byTopic, ([topic, partitions]) =>
+      this.usesIds ? { topicId: topic, partitions } : { topic, partitions },
+    );
+    return { responses, nodeEndpoints: hints.endpoints };
+  }
+
+  close(): void {
+    this.#poll.close();
+    this.#failed.clear();
+    this.#topics.clear();
+  }
+
+  *#entries(): Generator<Entry> {
+    for (const entries of this.#topics.values()) yield* entries.values();
+  }
+
+  #set(topic: string, position: Position): Entry {
+    if (!this.#topics.has(topic)) this.#topics.set(topic, new Map());
+    const entries = this.#topics.get(topic)!;
+    const entry = entries.get(position.partition) ?? { topic, position, partition: undefined, sent: undefined };
+    entry.position = position;
+    entries.set(position.partition, entry);
+    return entry;
+  }
+
+  #forget(topic: string, index: number): void {
+    const entries = this.#topics.get(topic);
+    const entry = entries?.get(index);
+    if (entry === undefined) return;
+    this.#poll.delete(entry);
+    this.#failed.delete(entry);
+    entries!.delete(index);
+    if (entries!.size === 0) this.#topics.delete(topic);
+  }
+
+  #watch(entry: Entry, context: RequestContext): void {
+    const { partition: index, currentLeaderEpoch, fetchOffset, partitionMaxBytes } = entry.position;
+    try {
+      const topic = (this.usesIds ? topicWithId : topicNamed)(context, 'read', entry.topic);
+      if (isInternal(topic)) throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
+      entry.partition = partitionOf(context.node, topic, index);
+      checkLeader(context.node, entry.partition, currentLeaderEpoch);
+      if (!Number.isSafeInteger(fetchOffset)) throw new KafkaError('OFFSET_OUT_OF_RANGE');
+      this.#poll.set(entry, entry.partition, fetchOffset, {
+        maxBytes: Math.max(0, partitionMaxBytes),
+        isolation: this.#isolation,
+      });
+      this.#failed.delete(entry);
+    } catch (error) {
+      this.#fail(entry, error);
+    }
+  }
+
+  #fail(entry: Entry, error: unknown): void {
+    const errorCode = errorCodeOf(error);
+    const isIdGone =
+      this.usesIds && entry.partition?.isDeleted === true && errorCode === Errors.UNKNOWN_TOPIC_OR_PARTITION;
+    this.#failed.set(entry, isIdGone ? Errors.UNKNOWN_TOPIC_ID : errorCode);
+    this.#poll.delete(entry);
+    entry.sent = undefined;
+  }
+
+  #resultOf(entry: Entry, read: Watermarks & Pick<PartitionRead, 'views' | 'abortedTransactions'>): Result {
+    const { highWatermark, lastStableOffset, logStart } = read;
+    entry.sent = { highWatermark, lastStableOffset, logStart };
+    return {
+      partitionIndex: entry.position.partition,
+      errorCode: Errors.NONE,
+      highWatermark,
+      lastStableOffset,
+      logStartOffset: logStart,
+      abortedTransactions: this.#isolation === 'read_committed' ? read.abortedTransactions : null,
+      records: read.views,
+    };
+  }
+}
+
+/** For a partition that did not fit into the response. */
+function unread({ highWatermark, lastStableOffset, start }: Partition) {
+  return { highWatermark, lastStableOffset, logStart: start, views: NO_RECORDS, abortedTransactions: [] };
+}
+
+function isSame(sent: Watermarks | undefined, now: Watermarks): boolean {
+  return (
+    sent?.highWatermark === now.highWatermark &&
+    sent.lastStableOffset === now.lastStableOffset &&
+    sent.logStart === now.logStart
+  );
+}

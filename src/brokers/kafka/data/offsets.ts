@@ -1,0 +1,116 @@
+/**
+ * ListOffsets, versions 1 to 11, and OffsetForLeaderEpoch, versions 0 to 4. Only the leader answers, and `Partition` has a majority
+ * confirm that it still leads: an offset that is too low would make consumers rewind.
+ */
+import type { Isolation, Partition, PartitionOffset } from '../../../main.js';
+import { ListOffsets, OffsetForLeaderEpoch } from '../protocol/apis/data.js';
+import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
+import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
+import type { Broker, RequestContext } from '../server/contract.js';
+import { checkLeader, partitionOf, topicNamed } from './topics.js';
+
+type ListRequest = RequestOf<typeof ListOffsets>;
+type ListQuery = Item<Item<ListRequest['topics']>['partitions']>;
+type ListResult = Item<Item<ResponseOf<typeof ListOffsets>['topics']>['partitions']>;
+type EpochQuery = Item<Item<RequestOf<typeof OffsetForLeaderEpoch>['topics']>['partitions']>;
+type EpochResult = Item<Item<ResponseOf<typeof OffsetForLeaderEpoch>['topics']>['partitions']>;
+type Lookup = (partition: Partition, isolation: Isolation) => Promise<PartitionOffset | undefined>;
+
+/** The negative timestamps, and the version that introduced each. There is no tiered storage. */
+const SPECIAL_LOOKUPS = new Map<number, readonly [version: number, Lookup]>([
+  [-1, [1, (partition, isolation) => partition.offsetFor('end', isolation)]],
+  [-2, [1, (partition) => partition.offsetFor('start')]],
+  [-3, [7, newestRecord]],
+  [-4, [8, (partition) => partition.offsetFor('start')]],
+  [-5, [9, async () => undefined]],
+  [-6, [11, async () => undefined]],
+]);
+
+export function serveOffsets(broker: Broker): void {
+  broker.handle(ListOffsets, [1, 11], async ({ topics, isolationLevel }, context) => {
+    const isolation = isolationLevel === 1 ? 'read_committed' : 'read_uncommitted';
+    const answers = Array.from(byPartition(topics), async ([name, queries]) => {
+      const partitions = Array.from(queries, ([partitionIndex, query]) =>
+        query === undefined
+          ? { partitionIndex, errorCode: Errors.INVALID_REQUEST }
+          : listOffset(context, name, query, isolation),
+      );
+      return { name, partitions: await Promise.all(partitions) };
+    });
+    return { topics: await Promise.all(answers) };
+  });
+
+  broker.handle(OffsetForLeaderEpoch, [0, 4], async ({ topics }, context) => {
+    const answers = topics.map(async ({ topic, partitions }) => {
+      return { topic, partitions: await Promise.all(partitions.map((query) => endOfEpoch(context, topic, query))) };
+    });
+    return { topics: await Promise.all(answers) };
+  });
+}
+
+/** By topic and partition; undefined for a partition that is named more than once. */
+function byPartition(topics: ListRequest['topics']): Map<string, Map<number, ListQuery | undefined>> {
+  const found = new Map<string, Map<number, ListQuery | undefined>>();
+  for (const { name, partitions } of topics) {
+    const queries = found.get(name) ?? new Map();
+    found.set(name, queries);
+    for (const query of partitions)
+      queries.set(query.partitionIndex, queries.has(query.partitionIndex) ? undefined : query);
+  }
+  return found;
+}
+
+function ledPartition(context: RequestContext, name: string, index: number, epoch: number): Partition {
+  const partition = partitionOf(context.node, topicNamed(context, 'describe', name), index);
+  checkLeader(context.node, partition, epoch);
+  return partition;
+}
+
+async function listOffset(
+  context: RequestContext,
+  name: string,
+  query: ListQuery,
+  isolation: Isolation,
+): Promise<ListResult> {
+  const { partitionIndex, currentLeaderEpoch, timestamp } = query;
+  try {
+    const partition = ledPartition(context, name, partitionIndex, currentLeaderEpoch);
+    const found = await lookupOf(timestamp, context.version)(partition, isolation);
+    return { partitionIndex, offset: found?.offset, timestamp: found?.timestamp, leaderEpoch: found?.epoch };
+  } catch (error) {
+    return { partitionIndex, errorCode: errorCodeOf(error) };
+  }
+}
+
+function lookupOf(timestamp: number, version: number): Lookup {
+  if (timestamp >= 0)
+    return (partition, isolation) => partition.offsetFor(Math.min(timestamp, Number.MAX_SAFE_INTEGER), isolation);
+  const special = SPECIAL_LOOKUPS.get(timestamp);
+  if (special === undefined || version < special[0]) throw new KafkaError('UNSUPPORTED_VERSION');
+  return special[1];
+}
+
+/** The first record with the largest timestamp (KIP-734), by bisection: at most 53 lookups in the time index. */
+async function newestRecord(partition: Partition, isolation: Isolation): Promise<PartitionOffset | undefined> {
+  let newest = await partition.offsetFor(0, isolation);
+  for (let limit = Number.MAX_SAFE_INTEGER; newest !== undefined && newest.timestamp < limit; ) {
+    const middle = newest.timestamp + Math.ceil((limit - newest.timestamp) / 2);
+    const found = await partition.offsetFor(middle, isolation);
+    if (found === undefined) limit = middle - 1;
+    else newest = found;
+  }
+  return newest;
+}
+
+async function endOfEpoch(context: RequestContext, name: string, query: EpochQuery): Promise<EpochResult> {
+  const { partition: index, currentLeaderEpoch, leaderEpoch } = query;
+  try {
+    const partition = ledPartition(context, name, index, currentLeaderEpoch);
+    if (leaderEpoch < 0 || leaderEpoch > partition.epoch) return { partition: index };
+    const { epoch, end } = await partition.endOfEpoch(leaderEpoch);
+    // Of an epoch before the log's start, Kafka says that it ended there. -1 would make clients ask for ever.
+    return { partition: index, leaderEpoch: epoch < 0 ? leaderEpoch : epoch, endOffset: end };
+  } catch (error) {
+    return { partition: index, errorCode: errorCodeOf(error) };
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * Produce, versions 3 to 13. Only batch headers are read here: the addon validates the records, and the log stores the bytes as
+ * they came.
+ *
+ *   0-2   older message formats: advertised because librdkafka otherwise does not compress, but they close the connection
+ *   7     zstd          8    error messages          10   leader hints          13   topics by id
+ */
+import {
+  type AppendOptions,
+  type AppendResult,
+  type BatchHeader,
+  type Partition,
+  stampLogAppendTime,
+  type TopicView,
+} from '../../../main.js';
+import { produceConfigOf } from '../configs/topic-configs.js';
+import { Produce } from '../protocol/apis/data.js';
+import { errorFieldsOf, KafkaError } from '../protocol/errors.js';
+import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
+import type { Broker, RequestContext } from '../server/contract.js';
+import { LeaderHints } from './leader-hints.js';
+import { checkAgainstConfig, headerOf, RecordsError, withKeylessRecords } from './produced-batch.js';
+import { checkLeader, isInternal, partitionOf, topicNamed, topicWithId } from './topics.js';
+
+type Request = RequestOf<typeof Produce>;
+type Response = ResponseOf<typeof Produce>;
+type TopicData = Item<Request['topicData']>;
+type Result = Item<Item<Response['responses']>['partitionResponses']>;
+
+const ACKS = new Map<number, 0 | 1 | 'all'>([
+  [0, 0],
+  [1, 1],
+  [-1, 'all'],
+]);
+
+export function serveProduce(broker: Broker): void {
+  broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).run(), { pipelined: true });
+}
+
+/** One request in progress. */
+class Production {
+  readonly #request: Request;
+  readonly #context: RequestContext;
+  readonly #options: AppendOptions;
+  readonly #hints: LeaderHints;
+  /** Appends that have no result yet, and one more until all have begun. */
+  #open = 1;
+  #onSettled: (() => void) | undefined;
+  #hasFailed = false;
+
+  constructor(request: Request, context: RequestContext) {
+    this.#request = request;
+    this.#context = context;
+    this.#options = { acks: ACKS.get(request.acks) ?? 'all', timeoutMs: Math.max(1, request.timeoutMs) };
+    this.#hints = new LeaderHints(context);
+  }
+
+  run(): Promise<Response | null> {
+    if (this.#context.version < 3) throw new KafkaError('UNSUPPORTED_VERSION', 'Produce needs version 3 or later');
+    const responses = this.#request.topicData.map((data) => {
+      return { name: data.name, topicId: data.topicId, partitionResponses: this.#produceTo(data) };
+    });
+    return new Promise((resolve) => {
+      this.#onSettled = () => {
+        const isAwaited = this.#request.acks !== 0;
+        // The only way to make a producer that reads no responses refresh its metadata.
+        if (!isAwaited && this.#hasFailed) this.#context.connection.end();
+        resolve(isAwaited ? { responses, nodeEndpoints: this.#hints.endpoints } : null);
+      };
+      this.#settle();
+    });
+  }
+
+  /** @returns the results, which are filled in later */
+  #produceTo(data: TopicData): Result[] {
+    const results = data.partitionData.map(({ index }): Result => {
+      return { index, errorCode: 0, baseOffset: -1, logAppendTimeMs: -1, logStartOffset: -1, errorMessage: null };
+    });
+    try {
+      const topic = this.#topicOf(data);
+      for (const [i, { index, records }] of data.partitionData.entries())
+        this.#produce(topic, index, records, results[i]!);
+    } catch (error) {
+      for (const result of results) this.#fail(result, error);
+    }
+    return results;
+  }
+
+  #topicOf({ name, topicId }: TopicData): TopicView {
+    const context = this.#context;
+    const topic = context.version < 13 ? topicNamed(context, 'write', name) : topicWithId(context, 'write', topicId);
+    if (!ACKS.has(this.#request.acks)) throw new KafkaError('INVALID_REQUIRED_ACKS');
+    if (!isInternal(topic)) return topic;
+    throw new KafkaError('INVALID_TOPIC_EXCEPTION', `"${topic.name}" is an internal topic: clients cannot write to it`);
+  }
+
+  #produce(topic: TopicView, index: number, records: Buffer | null, result: Result): void {
+    const context = this.#context;
+    let partition: Partition | undefined;
+    try {
+      partition = partitionOf(context.node, topic, index);
+      const header = headerOf(records, context.version);
+      checkLeader(context.node, partition);
+      checkAgainstConfig(records!, header, produceConfigOf(topic));
+      const appending = this.#verifyAndAppend(topic, partition, records!, header, result);
+      this.#open++;
+      appending.then(
+        ({ baseOffset, logStart }) => {
+          result.baseOffset = baseOffset;
+          result.logStartOffset = logStart;
+          this.#settle();
+        },
+        (error: unknown) => {
+          const needsKeys = topic.settings.cleanup !== 'delete';
+          this.#fail(result, needsKeys ? withKeylessRecords(error, records!) : error, partition);
+          this.#settle();
+        },
+      );
+    } catch (error) {
+      this.#fail(result, error, partition);
+    }
+  }
+
+  #verifyAndAppend(
+    topic: TopicView,
+    partition: Partition,
+    batch: Buffer,
+    header: BatchHeader,
+    result: Result,
+  ): Promise<AppendResult> {
+    const context = this.#context;
+    const { transactionalId } = this.#request;
+    if (
+      header.isTransactional &&
+      (transactionalId === null || !context.allowed('write', 'transactionalId', transactionalId))
+    ) {
+      throw new KafkaError('TRANSACTIONAL_ID_AUTHORIZATION_FAILED');
+    }
+    const verifying =
+      header.producerId < 0 ? undefined : context.broker.hooks.verifyBatch(context, transactionalId, partition, header);
+    if (verifying === undefined) return this.#append(topic, partition, batch, result);
+    // In an object, so that later requests wait for the append to begin, not for its acknowledgement.
+    const begun = verifying.then((checkAgain) => {
+      checkAgain();
+      return { appending: this.#append(topic, partition, batch, result) };
+    });
+    context.holdNext(begun);
+    return begun.then(({ appending }) => appending);
+  }
+
+  #append(topic: TopicView, partition: Partition, batch: Buffer, result: Result): Promise<AppendResult> {
+    if (produceConfigOf(topic).timestampType === 'LogAppendTime') {
+      result.logAppendTimeMs = Date.now();
+      stampLogAppendTime(batch, result.logAppendTimeMs);
+    }
+    const appending = partition.append(batch, this.#options);
+    if (partition.throttled) this.#context.holdNext(partition.whenWritable());
+    return appending;
+  }
+
+  #fail(result: Result, error: unknown, partition?: Partition): void {
+    const { errorCode, errorMessage } = this.#explain(error);
+    this.#hasFailed = true;
+    result.errorCode = errorCode;
+    result.errorMessage = errorMessage;
+    if (error instanceof RecordsError) result.recordErrors = error.recordErrors;
+    result.logAppendTimeMs = -1;
+    result.logStartOffset = partition?.start ?? -1;
+    result.currentLeader = this.#hints.leaderOf(partition, errorCode);
+  }
+
+  /** Never throws: the other partitions of the request have their own outcomes. */
+  #explain(error: unknown): { errorCode: number; errorMessage: string } {
+    try {
+      return errorFieldsOf(error);
+    } catch {
+      const { message, stack } = error as Error;
+      this.#context.broker.event('error', 'kafka-request-failed', { message, stack });
+      return errorFieldsOf(new KafkaError('UNKNOWN_SERVER_ERROR'));
+    }
+  }
+
+  #settle(): void {
+    if (--this.#open === 0) this.#onSettled!();
+  }
+}

@@ -1,0 +1,97 @@
+/** Finds the topics and partitions that requests name, with the errors that Kafka gives. */
+import { type Node, type Partition, type TopicView, VarveError } from '../../../main.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { AclOperation, RequestContext } from '../server/contract.js';
+
+/** How long a request that only reads waits for the controller. */
+const CATCH_UP_MS = 3000;
+/** Kafka's own, and those that the coordinators and the queue engine create with their state machines. */
+const RESERVED = /^__(cluster_metadata|consumer_offsets|transaction_state|queue_shards|queue_topology)$/;
+
+export function isTopicName(name: string): boolean {
+  return /^(?!\.+$)[a-zA-Z0-9._-]{1,249}$/.test(name);
+}
+
+/** @throws KafkaError INVALID_TOPIC_EXCEPTION */
+export function checkTopicName(name: string): void {
+  if (isTopicName(name)) return;
+  const rule = 'use 1 to 249 characters of a-z, A-Z, 0-9, ".", "_" and "-", and not only dots';
+  throw new KafkaError('INVALID_TOPIC_EXCEPTION', `Topic name is invalid: ${rule}`);
+}
+
+/** Clients cannot create a topic of this name. */
+export function isReserved(name: string): boolean {
+  return RESERVED.test(name);
+}
+
+/** Brings the view up to date. @returns false if the controller cannot be reached */
+export async function catchUp({ node }: RequestContext): Promise<boolean> {
+  try {
+    await node.cluster.sync({ timeoutMs: CATCH_UP_MS });
+    return true;
+  } catch (error) {
+    if (error instanceof VarveError) return false;
+    throw error;
+  }
+}
+
+/** The log of a state machine. Clients see that it exists, but neither write nor read it: it holds what ACLs protect. */
+export function isInternal(topic: TopicView): boolean {
+  return topic.settings.machine !== undefined;
+}
+
+/** @throws KafkaError TOPIC_AUTHORIZATION_FAILED, which comes first; UNKNOWN_TOPIC_OR_PARTITION */
+export function topicNamed(context: RequestContext, operation: AclOperation, name: string): TopicView {
+  if (!context.allowed(operation, 'topic', name)) throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
+  const topic = context.node.cluster.view.topic(name);
+  if (topic === undefined) throw new KafkaError('UNKNOWN_TOPIC_OR_PARTITION');
+  return topic;
+}
+
+/** @throws KafkaError UNKNOWN_TOPIC_ID, TOPIC_AUTHORIZATION_FAILED */
+export function topicWithId(context: RequestContext, operation: AclOperation, topicId: string): TopicView {
+  const topic = context.node.cluster.view.topicById(topicId);
+  if (topic === undefined) throw new KafkaError('UNKNOWN_TOPIC_ID');
+  if (!context.allowed(operation, 'topic', topic.name)) throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
+  return topic;
+}
+
+/** @throws KafkaError UNKNOWN_TOPIC_OR_PARTITION */
+export function partitionOf(node: Node, topic: TopicView, index: number): Partition {
+  if (index < 0 || index >= topic.partitions.length) throw new KafkaError('UNKNOWN_TOPIC_OR_PARTITION');
+  return node.partition(topic.name, index);
+}
+
+/**
+ * Checks that this node leads the partition, in the epoch that the client believes in (KIP-320).
+ * @param epoch negative: any
+ * @throws KafkaError NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH
+ */
+export function checkLeader(node: Node, partition: Partition, epoch = -1): void {
+  if (partition.leader !== node.options.nodeId) throw new KafkaError('NOT_LEADER_OR_FOLLOWER');
+  if (epoch < 0 || epoch === partition.epoch) return;
+  throw new KafkaError(epoch < partition.epoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH');
+}
+
+/** Resolves when the view shows a leader for every partition of a new topic, or the topic is gone, or the time is up. */
+export function whenLeadersKnown(node: Node, name: string, timeoutMs: number): Promise<void> {
+  const { view } = node.cluster;
+  return whenInView(node, timeoutMs, () => view.topic(name)?.partitions.some(({ leader }) => leader === 0) !== true);
+}
+
+/** Resolves when a condition on the view holds, or the time is up. */
+export function whenInView({ cluster }: Node, timeoutMs: number, holds: () => boolean): Promise<void> {
+  return new Promise((resolve) => {
+    const finish = (): void => {
+      clearTimeout(timer);
+      unwatch();
+      resolve();
+    };
+    const check = (): void => {
+      if (holds()) finish();
+    };
+    const timer = setTimeout(finish, timeoutMs).unref();
+    const unwatch = cluster.watch(check);
+    check();
+  });
+}

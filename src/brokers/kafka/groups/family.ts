@@ -1,0 +1,39 @@
+/** Consumer groups under the classic protocol and under KIP-848, and their committed offsets. */
+import type { Node } from '../../../main.js';
+import { GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
+import * as apis from '../protocol/apis/groups.js';
+import { TxnOffsetCommit } from '../protocol/apis/transactions.js';
+import type { Family } from '../server/contract.js';
+import { heartbeat, joinGroup, leaveGroup, syncGroup } from './classic-protocol.js';
+import { ConsumerHeartbeats } from './consumer-protocol.js';
+import { consumerGroupDescribe, deleteGroups, describeGroups, listGroups, offsetDelete } from './group-admin.js';
+import { KafkaGroupStore } from './group-store.js';
+import { GroupMachine } from './machine/group-machine.js';
+import { failedCommit, offsetCommit, txnOffsetCommit } from './offset-commit.js';
+import { offsetFetch } from './offset-fetch.js';
+
+/** The store reads the machines, so it serves all listeners of a node, and outlives them. */
+const nodesWithStore = new WeakSet<Node>();
+
+export const groups: Family = {
+  machines: { [GROUP_TOPIC.machine]: () => new GroupMachine() },
+  start(broker) {
+    const consumers = new ConsumerHeartbeats(broker);
+    broker.handle(apis.JoinGroup, [0, 9], joinGroup);
+    broker.handle(apis.SyncGroup, [0, 5], syncGroup);
+    broker.handle(apis.Heartbeat, [0, 4], heartbeat);
+    broker.handle(apis.LeaveGroup, [0, 5], leaveGroup);
+    broker.handle(apis.ConsumerGroupHeartbeat, [0, 1], (request, context) => consumers.handle(request, context));
+    broker.handle(apis.OffsetCommit, [2, 10], offsetCommit, { failed: failedCommit });
+    broker.handle(TxnOffsetCommit, [0, 6], txnOffsetCommit, { failed: failedCommit });
+    broker.handle(apis.OffsetFetch, [1, 10], offsetFetch);
+    broker.handle(apis.OffsetDelete, [0, 0], offsetDelete);
+    broker.handle(apis.ListGroups, [0, 5], listGroups);
+    broker.handle(apis.DescribeGroups, [0, 6], describeGroups);
+    broker.handle(apis.ConsumerGroupDescribe, [0, 1], consumerGroupDescribe);
+    broker.handle(apis.DeleteGroups, [0, 3], deleteGroups);
+    if (!nodesWithStore.has(broker.node)) broker.node.addGroupStore(new KafkaGroupStore(broker.node));
+    nodesWithStore.add(broker.node);
+    broker.feature('group.version', 1);
+  },
+};

@@ -1,0 +1,156 @@
+/** One node's group coordinator: finds the leader of a group for each request, and cleans up the partitions that it leads. */
+import type { RunningMachine } from '../../../main.js';
+import { groupConfigOf } from '../configs/broker-configs.js';
+import { CoordinatorTopic, coordinatorError, GROUP_TOPIC, partitionOf } from '../coordinator/coordinator-topic.js';
+import { type StoredTopic, storedTopic } from '../coordinator/stored-topic.js';
+import { Errors, KafkaError } from '../protocol/errors.js';
+import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
+import { GroupLeader, TIMER_MAX_MS } from './group-leader.js';
+import type { GroupMachine } from './machine/group-machine.js';
+
+/** How soon a new leader starts its session timers if no request reaches it. */
+const ADOPT_INTERVAL_MS = 1000;
+const SYNC_WAIT_MS = 3000;
+
+export class GroupCoordinator {
+  readonly #broker: Broker;
+  readonly #topic: CoordinatorTopic<GroupMachine>;
+  /** The machines that have had a `GroupLeader`, by partition. */
+  readonly #adopted = new Map<number, GroupMachine>();
+
+  constructor(broker: Broker) {
+    this.#broker = broker;
+    this.#topic = new CoordinatorTopic(broker.node, GROUP_TOPIC);
+    const timers = [
+      setInterval(() => this.#loadedLeaders(), ADOPT_INTERVAL_MS).unref(),
+      setInterval(() => this.#cleanUpAll(), Math.min(broker.options.offsetsRetentionCheckMs, TIMER_MAX_MS)).unref(),
+    ];
+    broker.closing.addEventListener('abort', () => {
+      for (const timer of timers) clearInterval(timer);
+      for (const machine of this.#adopted.values()) machine.observer?.resigned();
+    });
+  }
+
+  /** @throws KafkaError a coordinator's */
+  leaderOf(groupId: string): Promise<GroupLeader> {
+    return this.#leaderAt(partitionOf(groupId));
+  }
+
+  /** Of all partitions that this node leads. @throws KafkaError a coordinator's */
+  leaders(): Promise<GroupLeader[]> {
+    return Promise.all(this.#topic.led.map((index) => this.#leaderAt(index)));
+  }
+
+  /** Call it before taking a topic for missing: this node's view may be behind. @throws KafkaError a coordinator's */
+  async syncTopics(): Promise<void> {
+    try {
+      await this.#broker.node.cluster.sync({ timeoutMs: SYNC_WAIT_MS });
+    } catch (error) {
+      throw coordinatorError(error);
+    }
+  }
+
+  /**
+   * Afterwards, the offsets of these groups have topic ids that are in this node's view, unless the topic is deleted.
+   * @returns the ids of the deleted ones
+   * @throws KafkaError a coordinator's
+   */
+  async resolveTopics(leader: GroupLeader, groupIds: Iterable<string>): Promise<string[]> {
+    const { view } = this.#broker.node.cluster;
+    const unknown = new Map<string, StoredTopic>();
+    for (const groupId of groupIds) {
+      for (const offset of leader.machine.groups.get(groupId)?.offsets.all() ?? []) {
+        if (view.topicById(offset.topicId) === undefined) unknown.set(offset.topicId, offset);
+      }
+    }
+    if (unknown.size > 0) await this.syncTopics();
+    const deleted: string[] = [];
+    const ids: [string, string][] = [];
+    for (const [before, stored] of unknown) {
+      const after = storedTopic(view, stored)?.topicId;
+      if (after === undefined) deleted.push(before);
+      else if (after !== before) ids.push([before, after]);
+    }
+    if (ids.length > 0) await leader.submit({ type: 'replace-topic-ids', ids });
+    return deleted;
+  }
+
+  async #leaderAt(index: number): Promise<GroupLeader> {
+    await this.#topic.loaded(index);
+    return this.#adopt(index, this.#topic.leading(index));
+  }
+
+  #adopt(index: number, running: RunningMachine<GroupMachine>): GroupLeader {
+    if (this.#broker.closing.aborted) throw new KafkaError('NOT_COORDINATOR');
+    const { machine } = running;
+    if (machine.observer instanceof GroupLeader) return machine.observer;
+    this.#adopted.set(index, machine);
+    const { node, options } = this.#broker;
+    return new GroupLeader(
+      running,
+      (groupId) =>
+        groupConfigOf(node.cluster.view, groupId, 'consumer.session.timeout.ms') ?? options.consumerSessionTimeoutMs,
+    );
+  }
+
+  #loadedLeaders(): GroupLeader[] {
+    return this.#topic.led.flatMap((index) => {
+      const { local } = this.#topic.handle(index);
+      return local?.isLeading === true ? [this.#adopt(index, local)] : [];
+    });
+  }
+
+  #cleanUpAll(): void {
+    for (const leader of this.#loadedLeaders()) {
+      this.#cleanUp(leader).catch((error: unknown) => {
+        // The next round tries again.
+        if (!(error instanceof KafkaError)) throw error;
+      });
+    }
+  }
+
+  async #cleanUp(leader: GroupLeader): Promise<void> {
+    const retentionMs = this.#broker.options.offsetsRetentionMs;
+    const deletedTopicIds = await this.resolveTopics(leader, leader.machine.groups.keys());
+    if (deletedTopicIds.length === 0 && !leader.machine.hasExpired(retentionMs, Date.now())) return;
+    await leader.submit({ type: 'clean-up', retentionMs, deletedTopicIds });
+  }
+}
+
+/** For `Broker.service`. */
+export function groupCoordinator(broker: Broker): GroupCoordinator {
+  return new GroupCoordinator(broker);
+}
+
+export function authorizeGroup(context: RequestContext, operation: AclOperation, groupId: string): void {
+  if (!context.allowed(operation, 'group', groupId)) throw new KafkaError('GROUP_AUTHORIZATION_FAILED');
+}
+
+/** As `leaderFor`, for the requests that refuse an empty group id. */
+export function leaderForNamed(
+  context: RequestContext,
+  operation: AclOperation,
+  groupId: string,
+): Promise<GroupLeader> {
+  authorizeGroup(context, operation, groupId);
+  if (groupId === '') throw new KafkaError('INVALID_GROUP_ID', 'the group id is empty');
+  return leaderFor(context, operation, groupId);
+}
+
+/** @throws KafkaError GROUP_AUTHORIZATION_FAILED, which comes first; a coordinator's */
+export function leaderFor(context: RequestContext, operation: AclOperation, groupId: string): Promise<GroupLeader> {
+  authorizeGroup(context, operation, groupId);
+  return context.broker.service(groupCoordinator).leaderOf(groupId);
+}
+
+/** Throws the error that a command was answered with, if any. */
+export function check(errorCode: number): void {
+  if (errorCode === Errors.NONE) return;
+  const name = (Object.keys(Errors) as (keyof typeof Errors)[]).find((each) => Errors[each] === errorCode)!;
+  throw new KafkaError(name);
+}
+
+/** As Kafka shows it. */
+export function clientHostOf(context: RequestContext): string {
+  return `/${context.connection.remote.host}`;
+}

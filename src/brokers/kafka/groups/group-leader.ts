@@ -1,0 +1,151 @@
+/**
+ * What a node keeps in memory while it leads one partition of the group machine: the members' session timers, and the requests
+ * that wait for a rebalance. A heartbeat only restarts a timer. A new leader gives every member a full session, so a change of
+ * coordinator causes no rebalance.
+ */
+import type { RunningMachine } from '../../../main.js';
+import { coordinatorError } from '../coordinator/coordinator-topic.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { GroupCommand, Leave } from './machine/commands.js';
+import type { GroupMachine, GroupObserver } from './machine/group-machine.js';
+
+/** Node.js takes a longer delay for 1 ms. */
+export const TIMER_MAX_MS = 0x7fff_ffff;
+
+interface Session {
+  readonly timer: NodeJS.Timeout;
+  readonly timeoutMs: number;
+  /** The id was issued with MEMBER_ID_REQUIRED, and has not joined yet. */
+  readonly isIssued: boolean;
+}
+
+interface Waiter {
+  readonly memberId: string;
+  readonly check: () => void;
+}
+
+export class GroupLeader implements GroupObserver {
+  readonly machine: GroupMachine;
+  readonly #running: RunningMachine<GroupMachine>;
+  readonly #consumerSessionMs: (groupId: string) => number;
+  /** By `sessionKey`. */
+  readonly #sessions = new Map<string, Session>();
+  /** By group id. */
+  readonly #waiters = new Map<string, Set<Waiter>>();
+  #hasResigned = false;
+
+  constructor(running: RunningMachine<GroupMachine>, consumerSessionMs: (groupId: string) => number) {
+    this.machine = running.machine;
+    this.#running = running;
+    this.#consumerSessionMs = consumerSessionMs;
+    this.machine.observer = this;
+    for (const [groupId, { membership }] of this.machine.groups) {
+      for (const memberId of membership.members.keys()) this.touch(groupId, memberId);
+    }
+  }
+
+  /** @throws KafkaError a coordinator's */
+  submit(command: Leave): Promise<number[]>;
+  submit(command: GroupCommand): Promise<number>;
+  submit(command: GroupCommand): Promise<number | number[]> {
+    return this.#running.submit(command).catch(rethrow);
+  }
+
+  /** Resolves when `machine` is known to be current: this node may have been replaced as leader without knowing it. */
+  confirm(): Promise<void> {
+    return this.#running.query(() => {}).catch(rethrow);
+  }
+
+  /** Restarts the member's session, if it is a member. */
+  touch(groupId: string, memberId: string): void {
+    const membership = this.machine.groups.get(groupId)?.membership;
+    if (membership?.members.has(memberId) !== true) return;
+    const timeoutMs =
+      membership.type === 'classic'
+        ? membership.members.get(memberId)!.profile.sessionTimeoutMs
+        : this.#consumerSessionMs(groupId);
+    this.#startSession(groupId, memberId, timeoutMs, false);
+  }
+
+  /** KIP-394: the id may join within the timeout. It is not replicated, so a client that never returns costs no write. */
+  issue(groupId: string, memberId: string, timeoutMs: number): void {
+    this.#startSession(groupId, memberId, timeoutMs, true);
+  }
+
+  /** @returns whether the id was issued and unused */
+  redeem(groupId: string, memberId: string): boolean {
+    const key = sessionKey(groupId, memberId);
+    const session = this.#sessions.get(key);
+    if (session?.isIssued !== true) return false;
+    clearTimeout(session.timer);
+    return this.#sessions.delete(key);
+  }
+
+  /**
+   * Resolves with the first result of `read` that is not undefined. The member's session does not expire meanwhile.
+   * @throws KafkaError NOT_COORDINATOR when the leadership or the client's connection has ended
+   */
+  waitFor<T>(groupId: string, memberId: string, closed: AbortSignal, read: () => T | undefined): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const waiters = this.#waiters.get(groupId) ?? new Set();
+      const check = (): void => {
+        const isOver = this.#hasResigned || closed.aborted;
+        const result = isOver ? undefined : read();
+        if (result === undefined && !isOver) return;
+        closed.removeEventListener('abort', check);
+        waiters.delete(waiter);
+        if (waiters.size === 0) this.#waiters.delete(groupId);
+        this.touch(groupId, memberId);
+        if (result === undefined) reject(new KafkaError('NOT_COORDINATOR'));
+        else resolve(result);
+      };
+      const waiter = { memberId, check };
+      this.#waiters.set(groupId, waiters.add(waiter));
+      closed.addEventListener('abort', check);
+      check();
+    });
+  }
+
+  membershipChanged(groupId: string): void {
+    for (const { check } of this.#waiters.get(groupId) ?? []) check();
+  }
+
+  resigned(): void {
+    this.#hasResigned = true;
+    this.machine.observer = undefined;
+    for (const { timer } of this.#sessions.values()) clearTimeout(timer);
+    this.#sessions.clear();
+    for (const groupId of this.#waiters.keys()) this.membershipChanged(groupId);
+  }
+
+  #startSession(groupId: string, memberId: string, timeoutMs: number, isIssued: boolean): void {
+    if (this.#hasResigned) return;
+    const key = sessionKey(groupId, memberId);
+    const session = this.#sessions.get(key);
+    if (session?.timeoutMs === timeoutMs) {
+      session.timer.refresh();
+      return;
+    }
+    clearTimeout(session?.timer);
+    const timer = setTimeout(() => this.#expire(groupId, memberId), Math.min(timeoutMs, TIMER_MAX_MS)).unref();
+    this.#sessions.set(key, { timer, timeoutMs, isIssued });
+  }
+
+  #expire(groupId: string, memberId: string): void {
+    this.#sessions.delete(sessionKey(groupId, memberId));
+    if (this.machine.groups.get(groupId)?.membership.members.has(memberId) !== true) return;
+    // The end of its wait starts a new session.
+    for (const waiter of this.#waiters.get(groupId) ?? []) if (waiter.memberId === memberId) return;
+    this.submit({ type: 'leave', group: groupId, members: [{ memberId, instanceId: null }] }).catch(() =>
+      this.touch(groupId, memberId),
+    );
+  }
+}
+
+function sessionKey(groupId: string, memberId: string): string {
+  return `${groupId.length} ${groupId}${memberId}`;
+}
+
+function rethrow(error: unknown): never {
+  throw coordinatorError(error);
+}

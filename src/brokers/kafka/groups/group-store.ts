@@ -1,0 +1,83 @@
+/** Kafka's groups for `varve group` and the lag metric. Any node serves these calls, by forwarding them to the coordinators. */
+import { type GroupOffset, type GroupStore, type MachineHandle, type Node, VarveError } from '../../../main.js';
+import {
+  COORDINATOR_PARTITIONS,
+  CoordinatorTopic,
+  GROUP_TOPIC,
+  partitionOf,
+} from '../coordinator/coordinator-topic.js';
+import { storedTopic } from '../coordinator/stored-topic.js';
+import { Errors } from '../protocol/errors.js';
+import type { GroupCommand } from './machine/commands.js';
+import type { GroupMachine, OffsetRow } from './machine/group-machine.js';
+
+export class KafkaGroupStore implements GroupStore {
+  readonly protocol = 'kafka';
+  readonly #node: Node;
+  readonly #topic: CoordinatorTopic<GroupMachine>;
+
+  constructor(node: Node) {
+    this.#node = node;
+    this.#topic = new CoordinatorTopic(node, GROUP_TOPIC);
+  }
+
+  async names(): Promise<string[]> {
+    const lists = Array.from(
+      { length: COORDINATOR_PARTITIONS },
+      async (_, index) => (await this.#handle(index))?.ask({}) ?? [],
+    );
+    return (await Promise.all(lists)).flat() as string[];
+  }
+
+  async offsets(group: string): Promise<GroupOffset[]> {
+    const rows = await (await this.#handle(partitionOf(group)))?.ask({ group });
+    await this.#node.cluster.sync();
+    return this.#named((rows ?? []) as OffsetRow[]);
+  }
+
+  async commit(group: string, offsets: readonly GroupOffset[]): Promise<void> {
+    await this.#topic.ensure().catch(({ message }: Error) => {
+      throw new VarveError('TIMEOUT', message);
+    });
+    await this.#node.cluster.sync();
+    const topics = offsets.map(({ topic, partition, offset }) => {
+      return {
+        topic,
+        topicId: this.#node.partition(topic, partition).topicId,
+        partitions: [[partition, offset, -1, ''] as const],
+      };
+    });
+    await this.#submit(group, { type: 'commit', group, memberId: '', instanceId: null, epoch: -1, topics });
+  }
+
+  delete(group: string): Promise<void> {
+    return this.#submit(group, { type: 'delete-group', group });
+  }
+
+  *led(): Iterable<[string, GroupOffset[]]> {
+    for (const index of this.#topic.led) {
+      const { local } = this.#topic.handle(index);
+      if (local?.isLeading !== true) continue;
+      for (const group of local.machine.groups.keys()) yield [group, this.#named(local.machine.offsetRows(group))];
+    }
+  }
+
+  async #handle(index: number): Promise<MachineHandle<GroupMachine> | undefined> {
+    if (!this.#topic.exists) await this.#node.cluster.sync();
+    return this.#topic.exists ? this.#topic.handle(index) : undefined;
+  }
+
+  async #submit(group: string, command: GroupCommand): Promise<void> {
+    const answer = await (await this.#handle(partitionOf(group)))?.submit(command);
+    if (answer !== Errors.NON_EMPTY_GROUP && answer !== Errors.UNKNOWN_MEMBER_ID) return;
+    throw new VarveError('GROUP_IN_USE', `Kafka group "${group}" has members: stop its consumers first`);
+  }
+
+  /** Kafka lets a client commit any number, also one that is no offset. */
+  #named(rows: readonly OffsetRow[]): GroupOffset[] {
+    return rows.flatMap(([topic, topicId, partition, offset]) => {
+      const exists = storedTopic(this.#node.cluster.view, { topic, topicId }) !== undefined;
+      return exists && Number.isSafeInteger(offset) && offset >= 0 ? [{ topic, partition, offset }] : [];
+    });
+  }
+}

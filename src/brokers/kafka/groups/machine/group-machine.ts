@@ -1,0 +1,313 @@
+/**
+ * The replicated state of one partition of the group coordinator: members, rebalances with their timeouts, and offsets. They share
+ * a log, so a commit is checked against the membership at its place in that log.
+ *
+ * Heartbeats are not in it. The leader tracks sessions in memory (../group-leader.ts), and submits `leave` when one expires.
+ */
+import type { Entry, PartedStateMachine } from '../../../../main.js';
+import { Errors } from '../../protocol/errors.js';
+import { ClassicGroup, type ClassicSnapshot } from './classic-group.js';
+import {
+  type CleanUp,
+  type Commit,
+  type DeleteOffsets,
+  type EndTransaction,
+  type GroupCommand,
+  keysOf,
+  type PartitionKey,
+  type Protocol,
+} from './commands.js';
+import { ConsumerGroup, type ConsumerSnapshot } from './consumer-group.js';
+import { type CommittedOffset, GroupOffsets, type OffsetsSnapshot } from './group-offsets.js';
+
+export type Membership = ClassicGroup | ConsumerGroup;
+
+export interface Group {
+  /** Changes its protocol only while it is empty. */
+  membership: Membership;
+  readonly offsets: GroupOffsets;
+  /** When its last member left; 0 if it never had one. */
+  emptiedAt: number;
+}
+
+export type OffsetRow = readonly [topic: string, topicId: string, partition: number, offset: number];
+
+/** The latest marker of a producer. */
+type Marker = readonly [producerId: number, coordinatorEpoch: number, time: number];
+
+/** Stored, like the commands. */
+export type GroupsPart =
+  | {
+      readonly type: 'group';
+      readonly id: string;
+      readonly membership: ClassicSnapshot | ConsumerSnapshot;
+      readonly offsets: OffsetsSnapshot;
+      readonly emptiedAt: number;
+    }
+  | { readonly type: 'markers'; readonly markers: readonly Marker[] };
+
+/** Told on the leader only. */
+export interface GroupObserver {
+  membershipChanged(groupId: string): void;
+  resigned(): void;
+}
+
+/** Far longer than a request or a marker can be under way. */
+const MARKER_RETENTION_MS = 24 * 3600_000;
+const MARKERS_PER_PART = 2000;
+
+export class GroupMachine implements PartedStateMachine<GroupCommand, number | number[], GroupsPart> {
+  readonly groups = new Map<string, Group>();
+  observer: GroupObserver | undefined;
+  readonly #markers = new Map<number, Marker>();
+  /** The groups in which a producer may have pending offsets. */
+  readonly #pendingIn = new Map<number, Set<string>>();
+  readonly #deadlines = new Map<string, number>();
+  /** The earliest of them; null: to be computed. */
+  #wakeAt: number | undefined | null;
+
+  classic(groupId: string): ClassicGroup | undefined {
+    const membership = this.groups.get(groupId)?.membership;
+    return membership?.type === 'classic' ? membership : undefined;
+  }
+
+  consumer(groupId: string): ConsumerGroup | undefined {
+    const membership = this.groups.get(groupId)?.membership;
+    return membership?.type === 'consumer' ? membership : undefined;
+  }
+
+  /** Whether a classic member with these protocols could join. */
+  checkProtocols(groupId: string, protocolType: string, protocols: readonly Protocol[]): number {
+    if (this.consumer(groupId)?.members.size) return Errors.INCONSISTENT_GROUP_PROTOCOL;
+    return (this.classic(groupId) ?? new ClassicGroup()).checkProtocols(protocolType, protocols);
+  }
+
+  apply(command: GroupCommand, entry: Entry): number | number[] {
+    switch (command.type) {
+      case 'commit':
+        return this.#commit(command, entry);
+      case 'end-transaction':
+        return this.#endTransaction(command, entry.time);
+      case 'delete-group':
+        return this.#deleteGroup(command.group);
+      case 'delete-offsets':
+        return this.#deleteOffsets(command);
+      case 'clean-up':
+        return this.#cleanUp(command, entry.time);
+      case 'replace-topic-ids': {
+        const ids = new Map(command.ids);
+        for (const { offsets } of this.groups.values()) offsets.replaceTopicIds(ids);
+        return Errors.NONE;
+      }
+      default:
+        return this.#changeMembership(command.group, entry, () => this.#applyToMembership(command, entry.time));
+    }
+  }
+
+  /** The offsets of a group; without one, the ids of all groups. */
+  answer({ group }: { readonly group?: string }): OffsetRow[] | string[] {
+    return group === undefined ? [...this.groups.keys()] : this.offsetRows(group);
+  }
+
+  offsetRows(groupId: string): OffsetRow[] {
+    const offsets = this.groups.get(groupId)?.offsets.committed.values() ?? [];
+    return Array.from(offsets, ({ topic, topicId, partition, offset }) => [topic, topicId, partition, offset]);
+  }
+
+  wakeAt(): number | undefined {
+    if (this.#wakeAt !== null) return this.#wakeAt;
+    let first: number | undefined;
+    for (const deadline of this.#deadlines.values()) first = Math.min(deadline, first ?? deadline);
+    this.#wakeAt = first;
+    return first;
+  }
+
+  wake(entry: Entry): void {
+    for (const [id, deadline] of [...this.#deadlines]) {
+      if (deadline > entry.time) continue;
+      this.#changeMembership(id, entry, () => this.groups.get(id)!.membership.wake(entry.time));
+    }
+  }
+
+  follow(): void {
+    this.observer?.resigned();
+  }
+
+  /** Whether a `clean-up` without deleted topics would remove anything. */
+  hasExpired(retentionMs: number, time: number): boolean {
+    for (const [, , at] of this.#markers.values()) if (at + MARKER_RETENTION_MS <= time) return true;
+    for (const group of this.groups.values()) {
+      const isExpired = expiryTest(group, retentionMs, time);
+      if (isUnused(group) || [...group.offsets.committed].some(([key, offset]) => isExpired(offset, key))) return true;
+    }
+    return false;
+  }
+
+  *snapshotParts(): Iterable<GroupsPart> {
+    for (const [id, { membership, offsets, emptiedAt }] of this.groups) {
+      yield { type: 'group', id, membership: membership.snapshot(), offsets: offsets.snapshot(), emptiedAt };
+    }
+    const markers = [...this.#markers.values()];
+    while (markers.length > 0) yield { type: 'markers', markers: markers.splice(0, MARKERS_PER_PART) };
+  }
+
+  async restoreParts(parts: AsyncIterable<GroupsPart>): Promise<void> {
+    this.clear();
+    for await (const part of parts) this.restorePart(part);
+  }
+
+  protected clear(): void {
+    for (const map of [this.groups, this.#markers, this.#pendingIn, this.#deadlines]) map.clear();
+    this.#wakeAt = null;
+  }
+
+  protected restorePart(part: GroupsPart): void {
+    if (part.type === 'markers') {
+      for (const marker of part.markers) this.#markers.set(marker[0], marker);
+      return;
+    }
+    const { id, membership: stored, emptiedAt } = part;
+    const membership = stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
+    this.groups.set(id, { membership, offsets: new GroupOffsets(part.offsets), emptiedAt });
+    for (const [producerId] of part.offsets.pending) this.#notePending(producerId, id);
+    this.#setDeadline(id, membership.deadline);
+  }
+
+  #applyToMembership(
+    command: Extract<GroupCommand, { type: 'join' | 'sync' | 'leave' | 'subscribe' | 'assign' | 'reconcile' }>,
+    time: number,
+  ): number | number[] {
+    const id = command.group;
+    switch (command.type) {
+      case 'join': {
+        if (this.consumer(id)?.members.size) return Errors.INCONSISTENT_GROUP_PROTOCOL;
+        const group = this.classic(id) ?? new ClassicGroup();
+        return group.join(command, time) || this.#adopt(id, group);
+      }
+      case 'subscribe': {
+        if (this.classic(id)?.members.size) return Errors.GROUP_ID_NOT_FOUND;
+        const group = this.consumer(id) ?? new ConsumerGroup();
+        return group.subscribe(command) || this.#adopt(id, group);
+      }
+      case 'sync':
+        return this.classic(id)?.sync(command) ?? Errors.UNKNOWN_MEMBER_ID;
+      case 'leave':
+        return (this.groups.get(id)?.membership ?? new ClassicGroup()).leave(command.members, time);
+      case 'assign':
+        return this.consumer(id)?.assign(command) ?? Errors.GROUP_ID_NOT_FOUND;
+      case 'reconcile':
+        return this.consumer(id)?.reconcile(command, time) ?? Errors.GROUP_ID_NOT_FOUND;
+      default:
+        throw new Error(`unknown command "${(command as GroupCommand).type}": upgrade this node`);
+    }
+  }
+
+  #adopt(id: string, membership: Membership): number {
+    const group = this.groups.get(id);
+    if (group === undefined) this.groups.set(id, { membership, offsets: new GroupOffsets(), emptiedAt: 0 });
+    else group.membership = membership;
+    return Errors.NONE;
+  }
+
+  #changeMembership<T>(id: string, entry: Entry, change: () => T): T {
+    const hadMembers = (this.groups.get(id)?.membership.members.size ?? 0) > 0;
+    const result = change();
+    const group = this.groups.get(id);
+    if (group === undefined) return result;
+    if (hadMembers && group.membership.members.size === 0) group.emptiedAt = entry.time;
+    this.#setDeadline(id, group.membership.deadline);
+    entry.effect(() => this.observer?.membershipChanged(id));
+    return result;
+  }
+
+  #setDeadline(id: string, deadline: number | null): void {
+    if (deadline === (this.#deadlines.get(id) ?? null)) return;
+    if (deadline === null) this.#deadlines.delete(id);
+    else this.#deadlines.set(id, deadline);
+    this.#wakeAt = null;
+  }
+
+  #commit(commit: Commit, entry: Entry): number {
+    const { group: id, transaction } = commit;
+    if (transaction !== undefined) {
+      // The transaction has ended since it was verified, so no marker would ever come for these offsets (KIP-890).
+      const [, ended = -1] = this.#markers.get(transaction.producerId) ?? [];
+      if (ended > transaction.coordinatorEpoch) return Errors.INVALID_TXN_STATE;
+    }
+    if (!this.groups.has(id)) {
+      if (commit.epoch >= 0) return Errors.GROUP_ID_NOT_FOUND;
+      this.#adopt(id, new ClassicGroup());
+    }
+    const { membership, offsets } = this.groups.get(id)!;
+    const error = membership.checkCommit(commit);
+    if (error !== Errors.NONE) return error;
+    offsets.commit(commit, entry.time, entry.offset);
+    if (transaction !== undefined) this.#notePending(transaction.producerId, id);
+    return Errors.NONE;
+  }
+
+  #notePending(producerId: number, groupId: string): void {
+    this.#pendingIn.set(producerId, (this.#pendingIn.get(producerId) ?? new Set<string>()).add(groupId));
+  }
+
+  #endTransaction({ producerId, coordinatorEpoch, result }: EndTransaction, time: number): number {
+    const [, latest = -1] = this.#markers.get(producerId) ?? [];
+    // A late duplicate must not end the producer's next transaction.
+    if (coordinatorEpoch <= latest) return Errors.NONE;
+    this.#markers.set(producerId, [producerId, coordinatorEpoch, time]);
+    for (const id of this.#pendingIn.get(producerId) ?? []) {
+      this.groups.get(id)?.offsets.endTransaction(producerId, result === 'commit');
+    }
+    this.#pendingIn.delete(producerId);
+    return Errors.NONE;
+  }
+
+  #deleteGroup(id: string): number {
+    const group = this.groups.get(id);
+    if (group === undefined) return Errors.GROUP_ID_NOT_FOUND;
+    if (group.membership.members.size > 0) return Errors.NON_EMPTY_GROUP;
+    this.groups.delete(id);
+    return Errors.NONE;
+  }
+
+  #deleteOffsets({ group: id, partitions }: DeleteOffsets): number {
+    const group = this.groups.get(id);
+    if (group === undefined) return Errors.GROUP_ID_NOT_FOUND;
+    const subscribed = group.membership.subscribedTopics();
+    if (subscribed === undefined) return Errors.NON_EMPTY_GROUP;
+    const keys = new Set(keysOf(partitions));
+    group.offsets.deleteIf(({ topic }, key) => keys.has(key) && !subscribed.has(topic));
+    return Errors.NONE;
+  }
+
+  #cleanUp({ retentionMs, deletedTopicIds }: CleanUp, time: number): number {
+    const deleted = new Set(deletedTopicIds);
+    for (const [id, group] of this.groups) {
+      const isExpired = expiryTest(group, retentionMs, time);
+      group.offsets.deleteIf((offset, key) => deleted.has(offset.topicId) || isExpired(offset, key));
+      if (isUnused(group)) this.groups.delete(id);
+    }
+    for (const [producerId, , at] of this.#markers.values()) {
+      if (at + MARKER_RETENTION_MS <= time) this.#markers.delete(producerId);
+    }
+    return Errors.NONE;
+  }
+}
+
+function isUnused({ membership, offsets }: Group): boolean {
+  return membership.members.size === 0 && offsets.isEmpty;
+}
+
+/** KIP-211: an offset is kept while the group subscribes to its topic, and for the retention after the group has become empty. */
+function expiryTest(
+  { membership, offsets, emptiedAt }: Group,
+  retentionMs: number,
+  time: number,
+): (offset: CommittedOffset, key: PartitionKey) => boolean {
+  const subscribed = membership.subscribedTopics();
+  return (offset, key) => {
+    if (subscribed === undefined || subscribed.has(offset.topic) || offsets.isPending(key)) return false;
+    if (offset.retentionMs !== null) return offset.time + offset.retentionMs <= time;
+    return Math.max(offset.time, emptiedAt) + retentionMs <= time;
+  };
+}

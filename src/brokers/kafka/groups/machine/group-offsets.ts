@@ -1,0 +1,105 @@
+/**
+ * The committed offsets of one group, and those of open transactions. They belong to a topic id, so a topic that is created again
+ * under its old name starts without any.
+ */
+import { type Commit, type PartitionKey, partitionKey } from './commands.js';
+
+export interface CommittedOffset {
+  readonly topicId: string;
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly leaderEpoch: number;
+  readonly metadata: string;
+  readonly time: number;
+  /** The log offset of its command. */
+  readonly order: number;
+  /** Null: the coordinator's. */
+  readonly retentionMs: number | null;
+}
+
+export interface OffsetsSnapshot {
+  readonly committed: readonly CommittedOffset[];
+  readonly pending: readonly (readonly [producerId: number, offsets: readonly CommittedOffset[]])[];
+}
+
+type OffsetMap = Map<PartitionKey, CommittedOffset>;
+
+export class GroupOffsets {
+  readonly committed: OffsetMap;
+  /** By producer id. */
+  readonly pending: Map<number, OffsetMap>;
+
+  constructor({ committed, pending }: OffsetsSnapshot = { committed: [], pending: [] }) {
+    this.committed = mapOf(committed);
+    this.pending = new Map(pending.map(([producerId, offsets]) => [producerId, mapOf(offsets)]));
+  }
+
+  snapshot(): OffsetsSnapshot {
+    return {
+      committed: [...this.committed.values()],
+      pending: Array.from(this.pending, ([producerId, offsets]) => [producerId, [...offsets.values()]]),
+    };
+  }
+
+  get isEmpty(): boolean {
+    return this.committed.size === 0 && this.pending.size === 0;
+  }
+
+  /** Committed and pending ones. */
+  *all(): Iterable<CommittedOffset> {
+    for (const offsets of [this.committed, ...this.pending.values()]) yield* offsets.values();
+  }
+
+  isPending(key: PartitionKey): boolean {
+    for (const offsets of this.pending.values()) if (offsets.has(key)) return true;
+    return false;
+  }
+
+  commit({ topics, transaction, retentionMs }: Commit, time: number, order: number): void {
+    let offsets = this.committed;
+    if (transaction !== undefined) {
+      offsets = this.pending.get(transaction.producerId) ?? new Map();
+      this.pending.set(transaction.producerId, offsets);
+    }
+    for (const { topicId, topic, partitions } of topics) {
+      for (const [partition, offset, leaderEpoch, metadata] of partitions) {
+        const value = { topicId, topic, partition, offset, leaderEpoch, metadata, time, order };
+        offsets.set(partitionKey(topicId, partition), { ...value, retentionMs: retentionMs ?? null });
+      }
+    }
+  }
+
+  /** As in Kafka, the offset that was written last wins, whenever its transaction ends. */
+  endTransaction(producerId: number, isCommit: boolean): void {
+    const offsets = this.pending.get(producerId);
+    this.pending.delete(producerId);
+    if (!isCommit) return;
+    for (const offset of offsets?.values() ?? []) setIfLater(this.committed, offset);
+  }
+
+  replaceTopicIds(ids: ReadonlyMap<string, string>): void {
+    for (const offsets of [this.committed, ...this.pending.values()]) {
+      for (const [key, offset] of [...offsets].filter(([, { topicId }]) => ids.has(topicId))) {
+        offsets.delete(key);
+        setIfLater(offsets, { ...offset, topicId: ids.get(offset.topicId)! });
+      }
+    }
+  }
+
+  /** Committed and pending ones alike. */
+  deleteIf(test: (offset: CommittedOffset, key: PartitionKey) => boolean): void {
+    for (const offsets of [this.committed, ...this.pending.values()]) {
+      for (const [key, offset] of offsets) if (test(offset, key)) offsets.delete(key);
+    }
+  }
+}
+
+function setIfLater(offsets: OffsetMap, offset: CommittedOffset): void {
+  const key = partitionKey(offset.topicId, offset.partition);
+  if (offset.order > (offsets.get(key)?.order ?? -1)) offsets.set(key, offset);
+}
+
+function mapOf(offsets: readonly CommittedOffset[]): OffsetMap {
+  return new Map(offsets.map((offset) => [partitionKey(offset.topicId, offset.partition), offset]));
+}

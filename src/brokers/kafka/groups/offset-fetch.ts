@@ -1,0 +1,103 @@
+/**
+ * OffsetFetch. From version 2, null stands for all topics and a group's error is in the response's own field. Version 7 adds
+ * `requireStable` (KIP-447), 8 many groups, 9 the member epoch of KIP-848, and 10 names topics by id.
+ *
+ * "No offset" makes a consumer start over, so it is only said by a confirmed leader, with a current view of the topics.
+ */
+import type { ClusterView } from '../../../main.js';
+import type { OffsetFetch } from '../protocol/apis/groups.js';
+import { Errors, errorCodeOf } from '../protocol/errors.js';
+import { type Item, type RequestOf, type ResponseOf, ZERO_UUID } from '../protocol/schema.js';
+import type { Handler, RequestContext } from '../server/contract.js';
+import { check, groupCoordinator, leaderFor } from './group-coordinator.js';
+import { listOf, type PartitionKey, partitionKey } from './machine/commands.js';
+import type { GroupOffsets } from './machine/group-offsets.js';
+
+type GroupRequest = Item<RequestOf<typeof OffsetFetch>['groups']>;
+type TopicRequest = Item<GroupRequest['topics']>;
+type GroupResponse = Item<ResponseOf<typeof OffsetFetch>['groups']>;
+type TopicResponse = Item<GroupResponse['topics']>;
+
+export const offsetFetch: Handler<typeof OffsetFetch> = async (request, context) => {
+  const { groupId, requireStable } = request;
+  const fetch = (group: GroupRequest): Promise<GroupResponse> =>
+    fetchGroup(context, group, requireStable).then(
+      (topics) => ({ groupId: group.groupId, topics }),
+      (error: unknown) => ({ groupId: group.groupId, errorCode: errorCodeOf(error) }),
+    );
+  if (context.version >= 8)
+    return { groups: await Promise.all(withoutRepeats(request.groups, (each) => each.groupId).map(fetch)) };
+  const topics = request.topics?.map((topic) => ({ ...topic, topicId: ZERO_UUID })) ?? null;
+  const response = await fetch({ groupId, memberId: null, memberEpoch: -1, topics });
+  const { errorCode } = response;
+  if (errorCode === undefined || context.version >= 2) return response;
+  return { topics: topics?.map((topic) => withoutOffsets(topic, errorCode)) };
+};
+
+async function fetchGroup(
+  context: RequestContext,
+  request: GroupRequest,
+  requireStable: boolean,
+): Promise<TopicResponse[]> {
+  const { groupId, memberId, memberEpoch: epoch } = request;
+  const { view } = context.node.cluster;
+  const leader = await leaderFor(context, 'describe', groupId);
+  await leader.confirm();
+  const coordinator = context.broker.service(groupCoordinator);
+  await coordinator.resolveTopics(leader, [groupId]);
+  if (context.version >= 10 && request.topics?.some(({ topicId }) => view.topicById(topicId) === undefined)) {
+    await coordinator.syncTopics();
+  }
+  if (memberId !== null || epoch >= 0) {
+    check(
+      leader.machine.consumer(groupId)?.checkFetch({ memberId: memberId ?? '', instanceId: null, epoch }) ??
+        Errors.NONE,
+    );
+  }
+  const offsets = leader.machine.groups.get(groupId)?.offsets;
+  const topics =
+    request.topics ?? allTopics(view, offsets).filter(({ name }) => context.allowed('describe', 'topic', name));
+  const answered = new Set<string>();
+  return topics.map((given) => {
+    const topic = context.version >= 10 ? view.topicById(given.topicId) : view.topic(given.name);
+    if (topic === undefined && context.version >= 10) return withoutOffsets(given, Errors.UNKNOWN_TOPIC_ID);
+    if (!context.allowed('describe', 'topic', topic?.name ?? given.name)) {
+      return withoutOffsets(given, Errors.TOPIC_AUTHORIZATION_FAILED);
+    }
+    if (topic === undefined || offsets === undefined) return withoutOffsets(given, Errors.NONE);
+    const keyOf = (index: number): PartitionKey => partitionKey(topic.topicId, index);
+    const partitions = withoutRepeats(given.partitionIndexes, keyOf, answered).map((partitionIndex) => {
+      const key = keyOf(partitionIndex);
+      if (requireStable && offsets.isPending(key)) return noOffset(partitionIndex, Errors.UNSTABLE_OFFSET_COMMIT);
+      const found = offsets.committed.get(key);
+      if (found === undefined) return noOffset(partitionIndex, Errors.NONE);
+      return {
+        partitionIndex,
+        committedOffset: found.offset,
+        committedLeaderEpoch: found.leaderEpoch,
+        metadata: found.metadata,
+      };
+    });
+    return { name: topic.name, topicId: topic.topicId, partitions };
+  });
+}
+
+/** A small request that repeats a group or a partition must not get a huge response. */
+function withoutRepeats<T>(items: readonly T[], keyOf: (item: T) => string, seen = new Set<string>()): T[] {
+  return items.filter((item) => !seen.has(keyOf(item)) && seen.add(keyOf(item)));
+}
+
+function allTopics(view: ClusterView, offsets: GroupOffsets | undefined): TopicRequest[] {
+  return listOf(offsets?.committed.keys() ?? []).flatMap(([topicId, partitionIndexes]) => {
+    const name = view.topicById(topicId)?.name;
+    return name === undefined ? [] : [{ name, topicId, partitionIndexes }];
+  });
+}
+
+function withoutOffsets({ name, topicId, partitionIndexes }: TopicRequest, errorCode: number): TopicResponse {
+  return { name, topicId, partitions: partitionIndexes.map((index) => noOffset(index, errorCode)) };
+}
+
+function noOffset(partitionIndex: number, errorCode: number): Item<TopicResponse['partitions']> {
+  return { partitionIndex, committedOffset: -1, metadata: '', errorCode };
+}

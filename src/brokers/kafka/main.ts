@@ -1,0 +1,9 @@
+/**
+ * Kafka's protocol on Varve: docs/KAFKA.md.
+ * @module varve/kafka
+ */
+
+export type { ListenerOptions } from '../shared/listener.js';
+export { type EmbeddedKafka, type EmbeddedKafkaOptions, startKafka } from './embedded.js';
+export { type KafkaListener, kafkaMachines, listenKafka } from './listener.js';
+export type { KafkaOptions, KafkaSettings } from './server/options.js';

@@ -1,0 +1,157 @@
+/** SASL, ACLs and SCRAM users. ../schema.ts explains the notation. */
+import { api } from '../schema.js';
+
+export const SaslHandshake = api({
+  key: 17,
+  name: 'SaslHandshake',
+  versions: [0, 1],
+  flexible: Infinity,
+  request: { mechanism: 'string' },
+  response: { errorCode: 'int16', mechanisms: 'string[]' },
+});
+
+export const SaslAuthenticate = api({
+  key: 36,
+  name: 'SaslAuthenticate',
+  versions: [0, 2],
+  flexible: 2,
+  request: { authBytes: 'bytes' },
+  response: { errorCode: 'int16', errorMessage: 'string?', authBytes: 'bytes', sessionLifetimeMs: 'int64 1+' },
+});
+
+export const DescribeAcls = api({
+  key: 29,
+  name: 'DescribeAcls',
+  versions: [0, 3],
+  flexible: 2,
+  request: {
+    resourceTypeFilter: 'int8',
+    resourceNameFilter: 'string?',
+    patternTypeFilter: 'int8 1+ =3',
+    principalFilter: 'string?',
+    hostFilter: 'string?',
+    operation: 'int8',
+    permissionType: 'int8',
+  },
+  response: {
+    throttleTimeMs: 'int32',
+    errorCode: 'int16',
+    errorMessage: 'string?',
+    resources: [
+      '[]',
+      {
+        resourceType: 'int8',
+        resourceName: 'string',
+        patternType: 'int8 1+ =3',
+        acls: ['[]', { principal: 'string', host: 'string', operation: 'int8', permissionType: 'int8' }],
+      },
+    ],
+  },
+});
+
+export const CreateAcls = api({
+  key: 30,
+  name: 'CreateAcls',
+  versions: [0, 3],
+  flexible: 2,
+  request: {
+    creations: [
+      '[]',
+      {
+        resourceType: 'int8',
+        resourceName: 'string',
+        resourcePatternType: 'int8 1+ =3',
+        principal: 'string',
+        host: 'string',
+        operation: 'int8',
+        permissionType: 'int8',
+      },
+    ],
+  },
+  response: { throttleTimeMs: 'int32', results: ['[]', { errorCode: 'int16', errorMessage: 'string?' }] },
+});
+
+export const DeleteAcls = api({
+  key: 31,
+  name: 'DeleteAcls',
+  versions: [0, 3],
+  flexible: 2,
+  request: {
+    filters: [
+      '[]',
+      {
+        resourceTypeFilter: 'int8',
+        resourceNameFilter: 'string?',
+        patternTypeFilter: 'int8 1+ =3',
+        principalFilter: 'string?',
+        hostFilter: 'string?',
+        operation: 'int8',
+        permissionType: 'int8',
+      },
+    ],
+  },
+  response: {
+    throttleTimeMs: 'int32',
+    filterResults: [
+      '[]',
+      {
+        errorCode: 'int16',
+        errorMessage: 'string?',
+        matchingAcls: [
+          '[]',
+          {
+            errorCode: 'int16',
+            errorMessage: 'string?',
+            resourceType: 'int8',
+            resourceName: 'string',
+            patternType: 'int8 1+ =3',
+            principal: 'string',
+            host: 'string',
+            operation: 'int8',
+            permissionType: 'int8',
+          },
+        ],
+      },
+    ],
+  },
+});
+
+export const DescribeUserScramCredentials = api({
+  key: 50,
+  name: 'DescribeUserScramCredentials',
+  versions: [0, 0],
+  flexible: 0,
+  request: { users: ['[]?', { name: 'string' }] },
+  response: {
+    throttleTimeMs: 'int32',
+    errorCode: 'int16',
+    errorMessage: 'string?',
+    results: [
+      '[]',
+      {
+        user: 'string',
+        errorCode: 'int16',
+        errorMessage: 'string?',
+        credentialInfos: ['[]', { mechanism: 'int8', iterations: 'int32' }],
+      },
+    ],
+  },
+});
+
+export const AlterUserScramCredentials = api({
+  key: 51,
+  name: 'AlterUserScramCredentials',
+  versions: [0, 0],
+  flexible: 0,
+  request: {
+    deletions: ['[]', { name: 'string', mechanism: 'int8' }],
+    upsertions: [
+      '[]',
+      { name: 'string', mechanism: 'int8', iterations: 'int32', salt: 'bytes', saltedPassword: 'bytes' },
+    ],
+  },
+  response: {
+    throttleTimeMs: 'int32',
+    results: ['[]', { user: 'string', errorCode: 'int16', errorMessage: 'string?' }],
+  },
+});

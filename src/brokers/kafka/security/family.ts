@@ -1,0 +1,20 @@
+/** Authentication, and Kafka's ACL operations in terms of Varve's. */
+import type { ClientAccess } from '../../../main.js';
+import type { AclOperation, Family, ResourceType } from '../server/contract.js';
+import { serveSasl } from './sasl.js';
+
+export const security: Family = {
+  start(broker) {
+    serveSasl(broker);
+    broker.hooks.allowed = ({ connection }, ...question) => isAllowed(connection.transport.access, ...question);
+  },
+};
+
+function isAllowed(access: ClientAccess, operation: AclOperation, type: ResourceType, name: string): boolean {
+  // As in Kafka since 2.8, the right to write to any topic is enough for a producer id.
+  if (operation === 'idempotentWrite') return access.allowsSome('produce', 'topic');
+  if (type === 'cluster') return access.allows('admin');
+  const resource = { type, name };
+  if (operation === 'describe' || operation === 'describeConfigs') return access.mayKnow(resource);
+  return access.allows(operation === 'read' ? 'consume' : operation === 'write' ? 'produce' : 'admin', resource);
+}

@@ -1,0 +1,146 @@
+/**
+ * The order of requests and responses on one connection.
+ *
+ * A request starts when all earlier ones are answered, or when it and they are all pipelined. It also waits while the client has
+ * not read earlier responses. Reading stops only while a request is waiting, so that a client which goes away during a long poll is
+ * noticed. Together this bounds what a slow client holds: one large response, or a run of small ones.
+ */
+import { setMaxListeners } from 'node:events';
+import type { Address } from '../../../main.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { KafkaError } from '../protocol/errors.js';
+import { framed, LENGTH_BYTES } from '../protocol/frames.js';
+import type { KafkaBroker } from './broker.js';
+import type { ClientConnection } from './contract.js';
+import { type PipelinedConnection, serveRequest } from './request.js';
+
+/** Requests in progress on one connection. */
+const MAX_PIPELINED = 256;
+
+interface Slot {
+  readonly frame: Buffer;
+  /** Tells the listener that the frame's memory is free. */
+  readonly release: () => void;
+  /** The response, or the reason to close the connection in its place. */
+  outcome: Buffer[] | Error | undefined;
+}
+
+export class KafkaConnection implements PipelinedConnection, FrameHandler {
+  readonly transport: BrokerConnection;
+  onToken: ClientConnection['onToken'];
+  readonly #broker: KafkaBroker;
+  readonly #closed = new AbortController();
+  readonly #state = new Map<unknown, unknown>();
+  readonly #waiting: Slot[] = [];
+  /** Started and not yet answered, in order. */
+  readonly #running: Slot[] = [];
+  /** Of the running requests; there is only one unless they are. */
+  #arePipelined = false;
+  #holds = 0;
+  #isPaused = false;
+  #isEnding = false;
+
+  constructor(broker: KafkaBroker, transport: BrokerConnection) {
+    this.#broker = broker;
+    this.transport = transport;
+    setMaxListeners(0, this.#closed.signal);
+  }
+
+  get remote(): Address {
+    return this.transport.remote;
+  }
+
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  state<T>(create: (connection: ClientConnection) => T): T {
+    if (!this.#state.has(create)) this.#state.set(create, create(this));
+    return this.#state.get(create) as T;
+  }
+
+  end(): void {
+    this.#isEnding = true;
+    if (this.#running.length === 0) this.transport.close();
+  }
+
+  holdNext(until: Promise<unknown>): void {
+    this.#holds++;
+    const release = (): void => {
+      this.#holds--;
+      this.#advance();
+    };
+    until.then(release, release);
+  }
+
+  frameBytes(head: Buffer): number {
+    // Unsigned, so that a negative length is an oversized one.
+    return head.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + head.readUInt32BE(0);
+  }
+
+  onFrame(frame: Buffer): Promise<void> {
+    return new Promise((release) => {
+      this.#waiting.push({ frame, release, outcome: undefined });
+      this.#advance();
+    });
+  }
+
+  onClose(): void {
+    this.#isEnding = true;
+    for (const { release } of this.#waiting.splice(0)) release();
+    this.#closed.abort();
+  }
+
+  #advance(): void {
+    while (this.#running[0]?.outcome !== undefined) this.#respond(this.#running.shift()!);
+    while (this.#waiting.length > 0 && !this.#isEnding && this.#holds === 0) {
+      const isPipelined = this.#isPipelined(this.#waiting[0]!.frame);
+      const { length } = this.#running;
+      if (length > 0 && !(isPipelined && this.#arePipelined && length < MAX_PIPELINED)) break;
+      if (!this.transport.writable) {
+        this.holdNext(this.transport.whenWritable());
+        break;
+      }
+      this.#arePipelined = isPipelined;
+      this.#start(this.#waiting.shift()!);
+    }
+    if (this.#isEnding && this.#running.length === 0) this.transport.close();
+    if (this.#isPaused === this.#waiting.length > 0) return;
+    this.#isPaused = !this.#isPaused;
+    // Last, since resuming may deliver frames.
+    if (this.#isPaused) this.transport.pause();
+    else this.transport.resume();
+  }
+
+  #isPipelined(frame: Buffer): boolean {
+    if (this.onToken !== undefined || frame.length < LENGTH_BYTES + 2) return false;
+    return this.#broker.routes.get(frame.readInt16BE(LENGTH_BYTES))?.pipelined === true;
+  }
+
+  #start(slot: Slot): void {
+    this.#running.push(slot);
+    const serving = this.onToken ? this.#exchangeToken(slot.frame) : serveRequest(this.#broker, this, slot.frame);
+    serving.then(
+      (response) => {
+        slot.outcome = response;
+        this.#advance();
+      },
+      (error: unknown) => {
+        slot.outcome = error instanceof Error ? error : new Error(String(error));
+        this.#isEnding = true;
+        this.#advance();
+      },
+    );
+  }
+
+  async #exchangeToken(frame: Buffer): Promise<Buffer[]> {
+    const token = await this.onToken!(frame.subarray(LENGTH_BYTES));
+    return framed((writer) => writer.bytes(token));
+  }
+
+  #respond({ outcome, release }: Slot): void {
+    release();
+    if (!Array.isArray(outcome)) this.transport.close(outcome instanceof KafkaError ? outcome.message : outcome);
+    else this.transport.write(outcome);
+  }
+}

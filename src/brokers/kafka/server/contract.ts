@@ -1,0 +1,131 @@
+/**
+ * The contract between the listener and the API families (data, groups, transactions, admin, security). A family is listed in
+ * ../families.ts and registers its handlers when the listener starts:
+ *
+ *   export const heartbeats: Family = {
+ *     start(broker) {
+ *       broker.handle(Heartbeat, [0, 4], async ({ groupId }, context) => {
+ *         if (!context.allowed('read', 'group', groupId)) throw new KafkaError('GROUP_AUTHORIZATION_FAILED');
+ *         return { errorCode: Errors.NONE };
+ *       });
+ *     },
+ *   };
+ *
+ * As in Kafka, a connection runs one request at a time, so a handler sees the effects of all earlier requests. The exception is
+ * a run of `pipelined` requests. Responses always leave in request order.
+ */
+import type { Address, BatchHeader, MachineFactory, MachineKind, Node, Partition } from '../../../main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import type { Api, RequestOf, ResponseOf, VersionRange } from '../protocol/schema.js';
+import type { ResolvedKafkaOptions } from './options.js';
+
+/** The name of the listener in `NodeView.advertised`. */
+export const KAFKA_LISTENER = 'kafka';
+
+export interface Family {
+  /** By kind. They are passed to `Node.start`, before the listener exists. */
+  readonly machines?: Readonly<Record<string, MachineFactory | MachineKind>>;
+  /** Called once per listener, before it accepts connections. Must not wait for the cluster, which may have no leader yet. */
+  start(broker: Broker): void | Promise<void>;
+}
+
+/** One node's Kafka listener, as the families see it. */
+export interface Broker {
+  readonly node: Node;
+  readonly options: ResolvedKafkaOptions;
+  /** Aborted when the listener closes. */
+  readonly closing: AbortSignal;
+  /** A family replaces the hooks that it implements. */
+  readonly hooks: Hooks;
+  /** Serves these versions of an API. ApiVersions advertises exactly what is registered. */
+  handle<A extends Api>(api: A, versions: VersionRange, handler: Handler<A>, options?: HandlerOptions<A>): void;
+  /** The result of `create` for this listener, computed once: how families share a coordinator or a cache. */
+  service<T>(create: (broker: Broker) => T): T;
+  /** Adds a finalized feature to ApiVersions (KIP-584), such as `transaction.version`. */
+  feature(name: string, level: number): void;
+  /** Runs when the listener closes, after its connections. */
+  onClose(close: () => void | Promise<void>): void;
+  /** Where Kafka clients reach a node; undefined if it is down or has no Kafka listener. */
+  addressOf(nodeId: number): Address | undefined;
+  /** Publishes a node event. */
+  event(level: 'info' | 'warn' | 'error', event: string, details: Record<string, unknown>): void;
+}
+
+/**
+ * Returns the response, or null to send none. If it throws, the response is that of `HandlerOptions.failed`, else one with only
+ * the top-level `errorCode`; if the version has no such field, the connection is closed.
+ */
+export type Handler<A extends Api> = (
+  request: RequestOf<A>,
+  context: RequestContext,
+) => ResponseOf<A> | null | Promise<ResponseOf<A> | null>;
+
+export interface HandlerOptions<A extends Api> {
+  /** Builds the response when the handler has thrown. */
+  readonly failed?: (request: RequestOf<A>, errorCode: number, errorMessage: string | null) => ResponseOf<A>;
+  /** The handler may be called while earlier pipelined requests of the connection are still in progress. */
+  readonly pipelined?: boolean;
+}
+
+export type ResourceType = 'topic' | 'group' | 'cluster' | 'transactionalId';
+
+/** Kafka's ACL operations. */
+export type AclOperation =
+  | 'read'
+  | 'write'
+  | 'create'
+  | 'delete'
+  | 'alter'
+  | 'describe'
+  | 'clusterAction'
+  | 'describeConfigs'
+  | 'alterConfigs'
+  | 'idempotentWrite';
+
+export interface RequestContext {
+  readonly broker: Broker;
+  readonly node: Node;
+  readonly api: Api;
+  readonly version: number;
+  /** Empty if the client sent none. */
+  readonly clientId: string;
+  readonly connection: ClientConnection;
+  /** Whether the client may do this. The cluster has no name. */
+  allowed(operation: AclOperation, resourceType: ResourceType, name?: string): boolean;
+  /** The bit set for a response's `authorizedOperations` (KIP-430). */
+  authorizedOperations(resourceType: ResourceType, name?: string): number;
+  /** For a pipelined handler, before it first awaits: the next request starts only when this promise has settled. */
+  holdNext(until: Promise<unknown>): void;
+}
+
+export interface ClientConnection {
+  readonly remote: Address;
+  /** Aborted when the connection has closed. */
+  readonly closed: AbortSignal;
+  /** For authentication and access rights. Handlers do not write to it. */
+  readonly transport: BrokerConnection;
+  /** While set, frames have no header and go to this function, whose result is sent back: SASL after SaslHandshake v0. */
+  onToken: ((token: Buffer) => Uint8Array | Promise<Uint8Array>) | undefined;
+  /** The result of `create` for this connection, computed once. */
+  state<T>(create: (connection: ClientConnection) => T): T;
+  /** Starts no further request, sends the responses of those in progress, and closes. */
+  end(): void;
+}
+
+export interface Hooks {
+  /** Called before a request is decoded. False closes the connection. Default: true. */
+  admits(context: RequestContext): boolean;
+  /** Backs `RequestContext.allowed`. Default: true. */
+  allowed(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): boolean;
+  /**
+   * Called by Produce before it appends a batch that has a producer id, on the partition's leader (KIP-890). Return undefined to
+   * have it appended at once, with nothing in between. Or return a promise: the connection's later requests wait for it, and the
+   * function that it resolves to is called immediately before the append. Either may throw a `KafkaError` to refuse the batch.
+   */
+  verifyBatch(
+    context: RequestContext,
+    transactionalId: string | null,
+    partition: Partition,
+    header: BatchHeader,
+  ): undefined | Promise<() => void>;
+}

@@ -1,0 +1,88 @@
+/** The settings of a Kafka listener. */
+import { VarveError } from '../../../main.js';
+import type { ListenerOptions } from '../../shared/listener.js';
+
+/** Settings of the Kafka protocol. Each names the broker config of Kafka that it corresponds to. */
+export interface KafkaSettings {
+  /** `auto.create.topics.enable`: a metadata request for an unknown topic creates it. Default false; true in `startKafka`. */
+  readonly autoCreateTopics?: boolean;
+  /** `num.partitions`: of a topic that is created without a number. Default 1. */
+  readonly defaultPartitions?: number;
+  /** `socket.request.max.bytes`: a larger request closes the connection. Default 100 MiB. */
+  readonly maxRequestBytes?: number;
+  /** `fetch.max.bytes`: records in one fetch response, whatever the client asks for. Default 16 MiB. */
+  readonly fetchMaxBytes?: number;
+  /** `connections.max.idle.ms`. Default 600,000. */
+  readonly connectionIdleMs?: number;
+  /** `transaction.max.timeout.ms`: the longest timeout that a transactional producer may ask for. Default 900,000. */
+  readonly transactionMaxTimeoutMs?: number;
+  /** `group.initial.rebalance.delay.ms`: how long an empty classic group waits for a second member. Default 0. */
+  readonly groupInitialRebalanceDelayMs?: number;
+  /** `group.min.session.timeout.ms`: the least that a classic member may ask for. Default 6,000. */
+  readonly groupMinSessionTimeoutMs?: number;
+  /** `group.max.session.timeout.ms`: the most that a classic member may ask for. Default 1,800,000. */
+  readonly groupMaxSessionTimeoutMs?: number;
+  /** `group.consumer.session.timeout.ms`: of KIP-848 members. Default 45,000. */
+  readonly consumerSessionTimeoutMs?: number;
+  /** `group.consumer.heartbeat.interval.ms`: of KIP-848 members. Default 5,000. */
+  readonly consumerHeartbeatIntervalMs?: number;
+  /** `offsets.retention.minutes`: how long an offset is kept once its group no longer uses it. Default 7 days. */
+  readonly offsetsRetentionMs?: number;
+  /** `offsets.retention.check.interval.ms`. Default 600,000. */
+  readonly offsetsRetentionCheckMs?: number;
+}
+
+/** Options of `listenKafka`. */
+export interface KafkaOptions extends ListenerOptions, KafkaSettings {}
+
+export type ResolvedKafkaOptions = ListenerOptions & Required<KafkaSettings>;
+
+const MIB = 1024 * 1024;
+
+const DEFAULTS: Required<KafkaSettings> = {
+  autoCreateTopics: false,
+  defaultPartitions: 1,
+  maxRequestBytes: 100 * MIB,
+  fetchMaxBytes: 16 * MIB,
+  connectionIdleMs: 600_000,
+  transactionMaxTimeoutMs: 900_000,
+  groupInitialRebalanceDelayMs: 0,
+  groupMinSessionTimeoutMs: 6000,
+  groupMaxSessionTimeoutMs: 1_800_000,
+  consumerSessionTimeoutMs: 45_000,
+  consumerHeartbeatIntervalMs: 5000,
+  offsetsRetentionMs: 7 * 24 * 3600_000,
+  offsetsRetentionCheckMs: 600_000,
+};
+
+/** Settings for which 0 makes no sense. */
+const POSITIVE: readonly string[] = [
+  'defaultPartitions',
+  'maxRequestBytes',
+  'fetchMaxBytes',
+  'transactionMaxTimeoutMs',
+  'consumerSessionTimeoutMs',
+  'consumerHeartbeatIntervalMs',
+  'offsetsRetentionCheckMs',
+];
+
+/** Separates the shared listener's options, which that checks itself. @throws VarveError INVALID_ARGUMENT */
+export function resolveKafkaOptions(given: KafkaOptions): { options: ResolvedKafkaOptions; listener: ListenerOptions } {
+  const settings: Record<string, unknown> = { ...DEFAULTS };
+  const listener: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(given)) {
+    if (value === undefined) continue;
+    if (!Object.hasOwn(DEFAULTS, name)) listener[name] = value;
+    else settings[name] = checked(name, value, settings[name]);
+  }
+  return { options: Object.freeze({ ...listener, ...settings }) as unknown as ResolvedKafkaOptions, listener };
+}
+
+function checked(name: string, value: unknown, byDefault: unknown): unknown {
+  const min = POSITIVE.includes(name) ? 1 : 0;
+  const isNumber = typeof byDefault === 'number';
+  if (isNumber ? Number.isSafeInteger(value) && (value as number) >= min : typeof value === typeof byDefault)
+    return value;
+  const expected = isNumber ? `an integer of at least ${min}` : `a ${typeof byDefault}`;
+  throw new VarveError('INVALID_ARGUMENT', `invalid ${name} ${JSON.stringify(value)}: expected ${expected}`);
+}

@@ -1,0 +1,65 @@
+/** The transaction coordinators that this node leads, as the request handlers use them. */
+import { type Node, VarveError } from '../../../main.js';
+import { CoordinatorTopic, coordinatorError, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { Broker, RequestContext } from '../server/contract.js';
+import { MarkerWriter } from './marker-writer.js';
+import type { Accepted, Outcome, TransactionMachine } from './transaction-machine.js';
+import type { AddCommand, EndCommand, InitCommand } from './types.js';
+
+/** How long a request waits for markers. Clients back off for much longer than these usually take. */
+const MARKER_WAIT_MS = 1000;
+const PRODUCER_ID_WAIT_MS = 10_000;
+
+export function transactionTopic({ node }: Broker): CoordinatorTopic<TransactionMachine> {
+  return new CoordinatorTopic(node, TRANSACTION_TOPIC);
+}
+
+/** @throws KafkaError unless the client may use this transactional id */
+export function checkTransactionalId(context: RequestContext, operation: 'write' | 'describe', id: string): void {
+  if (!context.allowed(operation, 'transactionalId', id)) throw new KafkaError('TRANSACTIONAL_ID_AUTHORIZATION_FAILED');
+  if (id === '') throw new KafkaError('INVALID_REQUEST', 'the transactional id is empty');
+}
+
+/** @throws KafkaError */
+export async function newProducerId(node: Node): Promise<number> {
+  try {
+    return await node.cluster.newProducerId({ timeoutMs: PRODUCER_ID_WAIT_MS });
+  } catch (error) {
+    throw error instanceof VarveError ? new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', error.message) : error;
+  }
+}
+
+/**
+ * Applies a client's command. One that finds markers outstanding is repeated once they are written. A decision is final when
+ * it is committed, but its answer waits for the markers too, so that the producer's next write finds the coordinator ready.
+ * @param fencedSince the first version of the request that knows PRODUCER_FENCED
+ * @throws KafkaError
+ */
+export async function submit(
+  context: RequestContext,
+  command: InitCommand | AddCommand | EndCommand,
+  fencedSince: number,
+): Promise<Accepted> {
+  const { transactionalId } = command;
+  const running = await context.broker.service(transactionTopic).loaded(transactionalId);
+  const attempt = (): Promise<Outcome> =>
+    running.submit(command).catch((error: unknown) => {
+      throw coordinatorError(error);
+    });
+  const whenMarked = async (): Promise<void> => {
+    if (!running.machine.awaitsMarkers(transactionalId)) return;
+    await MarkerWriter.of(context.node).whenCompleted(transactionalId, MARKER_WAIT_MS);
+  };
+
+  let outcome = await attempt();
+  if (!('error' in outcome)) {
+    if (command.type === 'end') await whenMarked();
+  } else if (outcome.error === 'CONCURRENT_TRANSACTIONS') {
+    await whenMarked();
+    if (!running.machine.awaitsMarkers(transactionalId)) outcome = await attempt();
+  }
+  if (!('error' in outcome)) return outcome;
+  const isTooNew = outcome.error === 'PRODUCER_FENCED' && context.version < fencedSince;
+  throw new KafkaError(isTooNew ? 'INVALID_PRODUCER_EPOCH' : outcome.error);
+}

@@ -1,0 +1,92 @@
+/** Carries out the effects of one node's transaction machines: writes markers wherever their partitions are led. */
+import { type EndTransactionOptions, type Node, VarveError } from '../../../main.js';
+import { partitionOf, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { storedTopic } from '../coordinator/stored-topic.js';
+import {
+  type MarkerRound,
+  ROUND_TIMEOUT_MS,
+  type TransactionEffects,
+  type TransactionMachine,
+} from './transaction-machine.js';
+import type { Participant } from './types.js';
+
+/** Leaves time to report the round. */
+const timeoutMs = ROUND_TIMEOUT_MS / 2;
+
+const writers = new WeakMap<Node, MarkerWriter>();
+
+export class MarkerWriter implements TransactionEffects {
+  readonly #node: Node;
+  readonly #waiting = new Map<string, Set<() => void>>();
+
+  private constructor(node: Node) {
+    this.#node = node;
+  }
+
+  static of(node: Node): MarkerWriter {
+    const writer = writers.get(node) ?? new MarkerWriter(node);
+    writers.set(node, writer);
+    return writer;
+  }
+
+  writeMarkers(round: MarkerRound): void {
+    // Without a report, the machine repeats the round.
+    this.#run(round).catch(ignoreVarveError);
+  }
+
+  completed(transactionalId: string): void {
+    for (const wake of this.#waiting.get(transactionalId) ?? []) wake();
+  }
+
+  /** Resolves when this node completes a transaction of this id, or the time is up. */
+  whenCompleted(transactionalId: string, maxWaitMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const waiting = this.#waiting.get(transactionalId) ?? new Set();
+      const wake = (): void => {
+        clearTimeout(timer);
+        waiting.delete(wake);
+        if (waiting.size === 0) this.#waiting.delete(transactionalId);
+        resolve();
+      };
+      const timer = setTimeout(wake, maxWaitMs);
+      this.#waiting.set(transactionalId, waiting.add(wake));
+    });
+  }
+
+  async #run({ transactionalId, marker, participants }: MarkerRound): Promise<void> {
+    const isDone = await Promise.all(participants.map((each) => this.#write(each, marker).catch(ignoreVarveError)));
+    await this.#node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, partitionOf(transactionalId)).submit({
+      type: 'marked',
+      transactionalId,
+      producerId: marker.producerId,
+      coordinatorEpoch: marker.coordinatorEpoch,
+      participants: participants.filter((_, i) => isDone[i]),
+    });
+  }
+
+  /** @returns whether the participant needs no further marker */
+  async #write({ topic, topicId, partition }: Participant, marker: EndTransactionOptions): Promise<boolean> {
+    const node = this.#node;
+    const view = storedTopic(node.cluster.view, { topic, topicId });
+    if (view === undefined) {
+      // It was deleted, or this node does not know it yet.
+      await node.cluster.sync({ timeoutMs });
+      return storedTopic(node.cluster.view, { topic, topicId }) === undefined;
+    }
+    if (view.settings.machine !== undefined) {
+      await node.machine(topic, partition).submit({ type: 'end-transaction', ...marker });
+      return true;
+    }
+    try {
+      await node.partition(topic, partition, { forward: true }).endTransaction({ ...marker, timeoutMs });
+    } catch (error) {
+      // A partition takes a higher producer epoch only with a marker, or outside a transaction: none is open there.
+      if (!(error instanceof VarveError) || error.code !== 'PRODUCER_FENCED') throw error;
+    }
+    return true;
+  }
+}
+
+function ignoreVarveError(error: unknown): void {
+  if (!(error instanceof VarveError)) throw error;
+}

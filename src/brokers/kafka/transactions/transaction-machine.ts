@@ -1,0 +1,348 @@
+/**
+ * The transaction coordinator (KIP-98, KIP-360, KIP-890) of the transactional ids that map to one partition, as a pure state machine.
+ *
+ *   Empty, Complete* ──add──▶ Ongoing ──end, timeout, init──▶ Prepare* ──all markers written──▶ Complete* ──idle──▶ forgotten
+ *
+ * Markers are written in rounds. A round is an effect, and its outcome comes back as a `marked` command. Whatever is unreported
+ * at the deadline is written again in the next round, so a lost leader, request or report only costs time.
+ *
+ * Every round has a higher coordinator epoch than the producer's last one (in Kafka it rises only with an election). A participant
+ * remembers the epoch of its last marker and refuses lower ones. Two guarantees follow:
+ *
+ *   - A delayed marker never ends a later transaction. A participant is released only by a report of the newest round, so all
+ *     markers that may still be on their way to it are older than the one it has.
+ *   - A write never lands behind its transaction's marker (KIP-890). `answer` confirms an open transaction with the epoch of the
+ *     last round, and the participant takes the write only if it has no marker with a higher one.
+ */
+import type { EndTransactionOptions, Entry, StateMachine, TransactionResult } from '../../../main.js';
+import type {
+  AddCommand,
+  EndCommand,
+  InitCommand,
+  MarkedCommand,
+  Participant,
+  ProducerIdentity,
+  Transaction,
+  TransactionCommand,
+  TransactionSnapshot,
+  TransactionState,
+} from './types.js';
+
+/** A Kafka error. */
+export interface Refusal {
+  readonly error: 'CONCURRENT_TRANSACTIONS' | 'INVALID_PRODUCER_ID_MAPPING' | 'INVALID_TXN_STATE' | 'PRODUCER_FENCED';
+}
+
+/** The identity with which the producer continues, and the epoch of its last round of markers. */
+export interface Accepted extends ProducerIdentity {
+  readonly coordinatorEpoch: number;
+}
+
+export type Outcome = Accepted | Refusal;
+
+/** May this producer write to this participant? */
+export interface WriteCheck extends ProducerIdentity {
+  readonly transactionalId: string;
+  readonly participant: Participant;
+}
+
+export interface MarkerRound {
+  readonly transactionalId: string;
+  readonly marker: EndTransactionOptions;
+  readonly participants: readonly Participant[];
+}
+
+/** What the leader does outside the log. */
+export interface TransactionEffects {
+  /** Sends each participant the marker at most once, and submits a `marked` command. */
+  writeMarkers(round: MarkerRound): void;
+  /** All markers are written: commands for this id are accepted again. */
+  completed(transactionalId: string): void;
+}
+
+/** Kafka's default of transactional.id.expiration.ms. */
+export const ID_EXPIRY_MS = 7 * 24 * 3_600_000;
+/** A round that is not reported within this time is repeated. */
+export const ROUND_TIMEOUT_MS = 10_000;
+const RETRY_MS = { min: 20, max: 1000 };
+/** The last int16 is kept for fencing. */
+export const MAX_PRODUCER_EPOCH = 0x7ffe;
+/** A producer id is replaced at `init` from the first, and begins no transaction from the second. The field is an int32. */
+export const COORDINATOR_EPOCH_LIMITS = { init: 2 ** 24, begin: 2 ** 31 - 2 ** 26 };
+
+type LiveTransaction = Transaction<Map<string, Participant>>;
+
+const CONCURRENT: Refusal = { error: 'CONCURRENT_TRANSACTIONS' };
+const FENCED: Refusal = { error: 'PRODUCER_FENCED' };
+const INVALID_STATE: Refusal = { error: 'INVALID_TXN_STATE' };
+const UNKNOWN_PRODUCER: Refusal = { error: 'INVALID_PRODUCER_ID_MAPPING' };
+
+export class TransactionMachine implements StateMachine<TransactionCommand, Outcome, TransactionSnapshot> {
+  readonly #effects: TransactionEffects;
+  readonly #idExpiryMs: number;
+  /** Ongoing and Prepare*. */
+  readonly #open = new Map<string, LiveTransaction>();
+  /** The others, ordered by deadline. */
+  readonly #idle = new Map<string, LiveTransaction>();
+  /** A cache of `#earliest`. */
+  #next: LiveTransaction | undefined;
+
+  /** @param idExpiryMs must be the same on all replicas */
+  constructor(effects: TransactionEffects, idExpiryMs: number = ID_EXPIRY_MS) {
+    this.#effects = effects;
+    this.#idExpiryMs = idExpiryMs;
+  }
+
+  apply(command: TransactionCommand, entry: Entry): Outcome {
+    const transaction = this.#find(command.transactionalId);
+    if (command.type === 'init') return this.#init(transaction, command, entry);
+    if (transaction === undefined) return UNKNOWN_PRODUCER;
+    switch (command.type) {
+      case 'add':
+        return mismatch(transaction, command) ?? this.#add(transaction, command, entry);
+      case 'end':
+        if (command.bumpsEpoch) return this.#endEpoch(transaction, command, entry);
+        return mismatch(transaction, command) ?? this.#end(transaction, command, entry);
+      case 'marked':
+        return this.#marked(transaction, command, entry);
+    }
+  }
+
+  answer(check: WriteCheck): Outcome {
+    const transaction = this.#find(check.transactionalId);
+    if (transaction === undefined) return UNKNOWN_PRODUCER;
+    const isAdded = transaction.state === 'Ongoing' && transaction.participants.has(keyOf(check.participant));
+    return mismatch(transaction, check) ?? (isAdded ? accepted(transaction) : INVALID_STATE);
+  }
+
+  awaitsMarkers(transactionalId: string): boolean {
+    return isPrepared(this.#open.get(transactionalId)?.state ?? 'Empty');
+  }
+
+  list(): Pick<Transaction, 'transactionalId' | 'producerId' | 'state' | 'startedAt'>[] {
+    return [...this.#open.values(), ...this.#idle.values()].map(
+      ({ transactionalId, producerId, state, startedAt }) => ({ transactionalId, producerId, state, startedAt }),
+    );
+  }
+
+  describe(transactionalId: string): Transaction | undefined {
+    const transaction = this.#find(transactionalId);
+    return transaction && toPlain(transaction);
+  }
+
+  wakeAt(): number | undefined {
+    return this.#earliest?.deadline;
+  }
+
+  wake(entry: Entry): void {
+    for (const transaction of this.#idle.values()) {
+      if (transaction.deadline > entry.time) break;
+      this.#idle.delete(transaction.transactionalId);
+    }
+    for (const transaction of [...this.#open.values()]) {
+      if (transaction.deadline > entry.time) continue;
+      if (transaction.state === 'Ongoing') this.#bump(transaction, transaction, 'abort', entry);
+      else this.#startRound(transaction, entry);
+    }
+    this.#next = undefined;
+  }
+
+  /** The previous leader's rounds may never be reported. An empty report starts the next one without waiting for that. */
+  lead(entry: Entry): void {
+    for (const transaction of this.#open.values()) {
+      if (isPrepared(transaction.state)) this.#writeMarkers(transaction, [], entry);
+    }
+  }
+
+  snapshot(): TransactionSnapshot {
+    return { transactions: [...this.#open.values(), ...this.#idle.values()].map(toPlain) };
+  }
+
+  restore({ transactions }: TransactionSnapshot): void {
+    this.#open.clear();
+    this.#idle.clear();
+    this.#next = undefined;
+    for (const transaction of transactions) {
+      const participants = new Map(transaction.participants.map((each) => [keyOf(each), each]));
+      this.#mapOf(transaction.state).set(transaction.transactionalId, { ...transaction, participants });
+    }
+  }
+
+  #init(known: LiveTransaction | undefined, command: InitCommand, entry: Entry): Outcome {
+    const { transactionalId, current, timeoutMs, unusedProducerId } = command;
+    const isRetry = known !== undefined && isSame(current, known.previous);
+    if (known !== undefined) {
+      if (current !== null && !isRetry && !isSame(current, known)) return FENCED;
+      if (known.state === 'Ongoing' && !isRetry) this.#bump(known, current, 'abort', entry);
+      if (isPrepared(known.state)) return CONCURRENT;
+      if (isRetry && known.producerEpoch <= MAX_PRODUCER_EPOCH) return accepted(known);
+    }
+    const keepsId =
+      known !== undefined &&
+      known.producerEpoch < MAX_PRODUCER_EPOCH &&
+      known.coordinatorEpoch < COORDINATOR_EPOCH_LIMITS.init;
+    const transaction: LiveTransaction = {
+      transactionalId,
+      producerId: keepsId ? known.producerId : unusedProducerId,
+      producerEpoch: keepsId ? known.producerEpoch + 1 : 0,
+      previous: current,
+      coordinatorEpoch: keepsId ? known.coordinatorEpoch : 0,
+      timeoutMs,
+      state: 'Empty',
+      participants: new Map(),
+      startedAt: -1,
+      changedAt: entry.time,
+      deadline: 0,
+    };
+    this.#next = undefined;
+    this.#enter(transaction, 'Empty', this.#idExpiryMs, entry);
+    return accepted(transaction);
+  }
+
+  #add(transaction: LiveTransaction, { participants }: AddCommand, entry: Entry): Outcome {
+    if (isPrepared(transaction.state)) return CONCURRENT;
+    if (transaction.state !== 'Ongoing') {
+      if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) return FENCED;
+      if (transaction.coordinatorEpoch >= COORDINATOR_EPOCH_LIMITS.begin) return UNKNOWN_PRODUCER;
+      transaction.startedAt = entry.time;
+      this.#enter(transaction, 'Ongoing', transaction.timeoutMs, entry);
+    }
+    for (const participant of participants) transaction.participants.set(keyOf(participant), participant);
+    return accepted(transaction);
+  }
+
+  #end(transaction: LiveTransaction, { result }: EndCommand, entry: Entry): Outcome {
+    if (transaction.state === 'Ongoing') this.#prepare(transaction, result, entry);
+    return resultOf(transaction.state) === result ? accepted(transaction) : INVALID_STATE;
+  }
+
+  #endEpoch(transaction: LiveTransaction, command: EndCommand, entry: Entry): Outcome {
+    const { result } = command;
+    const isRepeated = isSame(command, transaction.previous) && resultOf(transaction.state) !== undefined;
+    if (!isRepeated) {
+      const refusal = mismatch(transaction, command);
+      if (refusal !== undefined) return refusal;
+      if (isPrepared(transaction.state)) return CONCURRENT;
+      if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) return FENCED;
+      // A producer may abort without knowing whether any of its writes has begun the transaction.
+      if (transaction.state !== 'Ongoing' && result === 'commit') return INVALID_STATE;
+      if (transaction.state !== 'Ongoing') transaction.startedAt = entry.time;
+      this.#bump(transaction, command, result, entry);
+    }
+    if (resultOf(transaction.state) !== result) return INVALID_STATE;
+    if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) {
+      // The markers need the old producer id.
+      if (isPrepared(transaction.state)) return CONCURRENT;
+      transaction.producerId = command.unusedProducerId;
+      transaction.producerEpoch = 0;
+      transaction.coordinatorEpoch = 0;
+    }
+    return accepted(transaction);
+  }
+
+  #marked(transaction: LiveTransaction, command: MarkedCommand, entry: Entry): Outcome {
+    const { state, transactionalId } = transaction;
+    const { producerId, coordinatorEpoch, participants } = command;
+    if (!isPrepared(state) || producerId !== transaction.producerId) return INVALID_STATE;
+    if (coordinatorEpoch !== transaction.coordinatorEpoch) return INVALID_STATE;
+    for (const participant of participants) transaction.participants.delete(keyOf(participant));
+    if (transaction.participants.size > 0) {
+      const pauseMs = Math.floor((entry.time - transaction.changedAt) / 4);
+      this.#setDeadline(transaction, entry.time + Math.min(RETRY_MS.max, Math.max(RETRY_MS.min, pauseMs)));
+    } else {
+      this.#enter(transaction, state === 'PrepareCommit' ? 'CompleteCommit' : 'CompleteAbort', this.#idExpiryMs, entry);
+      entry.effect(() => this.#effects.completed(transactionalId));
+    }
+    return accepted(transaction);
+  }
+
+  /** Ends the transaction with a higher epoch, which the markers carry to the participants. */
+  #bump(
+    transaction: LiveTransaction,
+    previous: ProducerIdentity | null,
+    result: TransactionResult,
+    entry: Entry,
+  ): void {
+    transaction.previous = previous && { producerId: previous.producerId, producerEpoch: previous.producerEpoch };
+    transaction.producerEpoch++;
+    this.#prepare(transaction, result, entry);
+  }
+
+  #prepare(transaction: LiveTransaction, result: TransactionResult, entry: Entry): void {
+    this.#enter(transaction, result === 'commit' ? 'PrepareCommit' : 'PrepareAbort', ROUND_TIMEOUT_MS, entry);
+    this.#startRound(transaction, entry);
+  }
+
+  #startRound(transaction: LiveTransaction, entry: Entry): void {
+    transaction.coordinatorEpoch++;
+    this.#setDeadline(transaction, entry.time + ROUND_TIMEOUT_MS);
+    this.#writeMarkers(transaction, [...transaction.participants.values()], entry);
+  }
+
+  #writeMarkers(transaction: LiveTransaction, participants: readonly Participant[], entry: Entry): void {
+    const { transactionalId, state } = transaction;
+    const marker = { ...accepted(transaction), result: resultOf(state)! };
+    entry.effect(() => this.#effects.writeMarkers({ transactionalId, marker, participants }));
+  }
+
+  #enter(transaction: LiveTransaction, state: TransactionState, forMs: number, entry: Entry): void {
+    this.#mapOf(transaction.state).delete(transaction.transactionalId);
+    this.#mapOf(state).set(transaction.transactionalId, transaction);
+    transaction.state = state;
+    transaction.changedAt = entry.time;
+    this.#setDeadline(transaction, entry.time + forMs);
+  }
+
+  #setDeadline(transaction: LiveTransaction, deadline: number): void {
+    transaction.deadline = deadline;
+    if (this.#next === transaction) this.#next = undefined;
+    else if (this.#next !== undefined && deadline < this.#next.deadline) this.#next = transaction;
+  }
+
+  get #earliest(): LiveTransaction | undefined {
+    if (this.#next !== undefined) return this.#next;
+    let next: LiveTransaction | undefined = this.#idle.values().next().value;
+    for (const each of this.#open.values()) if (next === undefined || each.deadline < next.deadline) next = each;
+    this.#next = next;
+    return next;
+  }
+
+  #find(transactionalId: string): LiveTransaction | undefined {
+    return this.#open.get(transactionalId) ?? this.#idle.get(transactionalId);
+  }
+
+  #mapOf(state: TransactionState): Map<string, LiveTransaction> {
+    return state === 'Ongoing' || isPrepared(state) ? this.#open : this.#idle;
+  }
+}
+
+function isPrepared(state: TransactionState): boolean {
+  return state === 'PrepareCommit' || state === 'PrepareAbort';
+}
+
+/** What was decided; undefined before that. */
+function resultOf(state: TransactionState): TransactionResult | undefined {
+  if (state.endsWith('Commit')) return 'commit';
+  return state.endsWith('Abort') ? 'abort' : undefined;
+}
+
+function keyOf({ topicId, partition }: Participant): string {
+  return `${topicId}-${partition}`;
+}
+
+function accepted({ producerId, producerEpoch, coordinatorEpoch }: Accepted): Accepted {
+  return { producerId, producerEpoch, coordinatorEpoch };
+}
+
+function mismatch(current: ProducerIdentity, given: ProducerIdentity): Refusal | undefined {
+  if (given.producerId !== current.producerId) return UNKNOWN_PRODUCER;
+  return given.producerEpoch === current.producerEpoch ? undefined : FENCED;
+}
+
+function isSame(a: ProducerIdentity | null, b: ProducerIdentity | null): boolean {
+  return a !== null && b !== null && a.producerId === b.producerId && a.producerEpoch === b.producerEpoch;
+}
+
+function toPlain(transaction: LiveTransaction): Transaction {
+  return { ...transaction, participants: [...transaction.participants.values()] };
+}

@@ -1,0 +1,90 @@
+/**
+ * What the transaction coordinator stores: its commands and its state. Logs of every release must stay readable, so fields are
+ * only ever added, and a change of meaning needs a new `StateMachine.version`.
+ */
+import type { TransactionResult } from '../../../main.js';
+
+/** Kafka's names, which DescribeTransactions reports. */
+export type TransactionState =
+  | 'Empty'
+  | 'Ongoing'
+  | 'PrepareCommit'
+  | 'PrepareAbort'
+  | 'CompleteCommit'
+  | 'CompleteAbort';
+
+/** One instance of a producer. */
+export interface ProducerIdentity {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+/** A partition that gets a marker: of a user's topic, or of the group coordinator's. */
+export interface Participant {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+/** A transactional id and its latest transaction. */
+export interface Transaction<Participants = readonly Participant[]> {
+  readonly transactionalId: string;
+  producerId: number;
+  producerEpoch: number;
+  /** What the same instance was before its last epoch bump, which it may have missed (KIP-360). Null after a new instance. */
+  previous: ProducerIdentity | null;
+  /** Of the latest round of markers; 0 before the first. See transaction-machine.ts. */
+  coordinatorEpoch: number;
+  timeoutMs: number;
+  state: TransactionState;
+  /** Those that have no marker yet. */
+  readonly participants: Participants;
+  /** When the transaction began; −1 in the state Empty. */
+  startedAt: number;
+  /** When the state was entered. */
+  changedAt: number;
+  /** By state: when the transaction times out, the next round of markers begins, or the id expires. */
+  deadline: number;
+}
+
+export interface InitCommand {
+  readonly type: 'init';
+  readonly transactionalId: string;
+  readonly timeoutMs: number;
+  /** Set if a running producer asks for a new epoch; null for a new instance. */
+  readonly current: ProducerIdentity | null;
+  /** Used if the id is new or its epochs are exhausted. */
+  readonly unusedProducerId: number;
+}
+
+export interface AddCommand extends ProducerIdentity {
+  readonly type: 'add';
+  readonly transactionalId: string;
+  readonly participants: readonly Participant[];
+}
+
+export interface EndCommand extends ProducerIdentity {
+  readonly type: 'end';
+  readonly transactionalId: string;
+  readonly result: TransactionResult;
+  /** Transaction version 2 (KIP-890): the producer continues with a new epoch, which fences its own delayed requests. */
+  readonly bumpsEpoch: boolean;
+  /** Needed with `bumpsEpoch` in the last epoch; else −1. */
+  readonly unusedProducerId: number;
+}
+
+/** Reports a round of markers. */
+export interface MarkedCommand {
+  readonly type: 'marked';
+  readonly transactionalId: string;
+  readonly producerId: number;
+  readonly coordinatorEpoch: number;
+  /** Those whose marker is committed, or which need none any more. */
+  readonly participants: readonly Participant[];
+}
+
+export type TransactionCommand = InitCommand | AddCommand | EndCommand | MarkedCommand;
+
+export interface TransactionSnapshot {
+  readonly transactions: readonly Transaction[];
+}

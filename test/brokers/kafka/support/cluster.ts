@@ -1,0 +1,156 @@
+/** Nodes with Kafka listeners in the test's process, shared by the tests of a file. */
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect } from 'vitest';
+import { FAMILIES } from '../../../../src/brokers/kafka/families.js';
+import { type KafkaListener, kafkaMachines, listenWith } from '../../../../src/brokers/kafka/listener.js';
+import type { Broker, Family } from '../../../../src/brokers/kafka/server/contract.js';
+import type { KafkaOptions } from '../../../../src/brokers/kafka/server/options.js';
+import { type CreateTopicOptions, Node, type NodeEvent, type NodeOptions } from '../../../../src/main.js';
+import { freePorts, until } from '../../../cluster/harness.js';
+import { fastDirectory, removeDirectory } from '../../../temporary-directory.js';
+import { RawClient } from './client.js';
+
+export { until };
+
+export interface TestKafkaOptions {
+  /** Default 1. */
+  readonly nodes?: number;
+  readonly kafka?: KafkaOptions;
+  readonly node?: Partial<NodeOptions>;
+  /** Started after the real ones: for test handlers and hooks. */
+  readonly families?: readonly Family[];
+}
+
+const HOST = '127.0.0.1';
+
+/** Call at the top of a file or `describe`. A handler that throws something unexpected fails the file. */
+export function useKafka(options: TestKafkaOptions = {}): TestKafka {
+  const kafka = new TestKafka(options);
+  beforeAll(() => kafka.open());
+  afterAll(async () => {
+    await kafka.close();
+    expect(kafka.events.filter(({ details }) => 'stack' in details)).toEqual([]);
+  });
+  return kafka;
+}
+
+export class TestKafka {
+  readonly ids: readonly number[];
+  readonly events: NodeEvent[] = [];
+  readonly #options: TestKafkaOptions;
+  readonly #running = new Map<number, { node: Node; listener: KafkaListener; broker: Broker }>();
+  readonly #clients: RawClient[] = [];
+  #directory = '';
+  /** Native and Kafka port of each node in turn. They stay the same over restarts. */
+  #ports: number[] = [];
+  #topics = 0;
+
+  constructor(options: TestKafkaOptions = {}) {
+    this.#options = options;
+    this.ids = Array.from({ length: options.nodes ?? 1 }, (_, i) => i + 1);
+  }
+
+  async open(): Promise<void> {
+    this.#directory = fastDirectory();
+    this.#ports = await freePorts(2 * this.ids.length);
+    await Promise.all(this.ids.map((id) => this.start(id)));
+    await this.whenReady();
+  }
+
+  async close(): Promise<void> {
+    for (const client of this.#clients) client.close();
+    await Promise.all([...this.#running.keys()].map((id) => this.stop(id)));
+    removeDirectory(this.#directory);
+  }
+
+  /** Starts a stopped node again. */
+  async start(id: number): Promise<void> {
+    const peers = this.ids.map((each) => ({ id: each, host: HOST, port: this.#ports[2 * each - 2]! }));
+    const node = await Node.start({
+      nodeId: id,
+      clusterId: 'test',
+      dataDirectory: join(this.#directory, `n${id}`),
+      listen: { host: HOST, port: peers[id - 1]!.port },
+      peers,
+      formatIfMissing: true,
+      balanceAfterMs: 0,
+      store: { journalFileBytes: 4 * 1024 * 1024 },
+      onEvent: (event) => this.events.push(event),
+      ...this.#options.node,
+      machines: { ...kafkaMachines, ...this.#options.node?.machines },
+    });
+    const brokers: Broker[] = [];
+    const capture: Family = { start: (broker) => void brokers.push(broker) };
+    const options = { listen: { host: HOST, port: this.port(id) }, ...this.#options.kafka };
+    const listener = await listenWith([...FAMILIES, ...(this.#options.families ?? []), capture], node, options);
+    this.#running.set(id, { node, listener, broker: brokers[0]! });
+  }
+
+  /** Without handing leadership over. */
+  async stop(id: number): Promise<void> {
+    const { node, listener } = this.#running.get(id)!;
+    this.#running.delete(id);
+    await listener.close();
+    await node.close();
+  }
+
+  /** Resolves when the running nodes have a controller and know each other's Kafka addresses. */
+  async whenReady(): Promise<void> {
+    await Promise.all(this.nodes.map(({ cluster }) => cluster.sync()));
+    const running = [...this.#running];
+    await until('all addresses are known', () =>
+      running.every(([, { broker }]) => running.every(([id]) => broker.addressOf(id))),
+    );
+  }
+
+  /** Those that are running. */
+  get nodes(): Node[] {
+    return [...this.#running.values()].map(({ node }) => node);
+  }
+
+  /** For real clients. */
+  get bootstrap(): string[] {
+    return this.ids.map((id) => `${HOST}:${this.port(id)}`);
+  }
+
+  node(id = 1): Node {
+    return this.#running.get(id)!.node;
+  }
+
+  broker(id = 1): Broker {
+    return this.#running.get(id)!.broker;
+  }
+
+  port(id = 1): number {
+    return this.#ports[2 * id - 1]!;
+  }
+
+  /** Closed with the cluster. */
+  async connect(id = 1): Promise<RawClient> {
+    const client = await RawClient.connect(this.port(id));
+    this.#clients.push(client);
+    return client;
+  }
+
+  /** A topic with a new name unless one is given. Resolves when every partition can be read and written. */
+  async createTopic({ name = `topic-${++this.#topics}`, ...options }: CreateTopicOptions & { name?: string } = {}) {
+    const topicId = await this.nodes[0]!.cluster.createTopic(name, options);
+    for (let index = 0; index < (options.partitions ?? 1); index++) await this.leaderOf(name, index);
+    return { name, topicId };
+  }
+
+  /** Waits until the running nodes agree on a leader that has committed in its epoch. */
+  async leaderOf(topic: string, index = 0): Promise<number> {
+    let leader = 0;
+    await until(`${topic}-${index} has a leader`, async () => {
+      const named = new Set(this.nodes.map(({ cluster }) => cluster.view.topic(topic)?.partitions[index]?.leader ?? 0));
+      [leader = 0] = named;
+      if (named.size > 1 || !this.#running.has(leader)) return false;
+      return this.node(leader)
+        .partition(topic, index)
+        .offsetFor('end')
+        .then(Boolean, () => false);
+    });
+    return leader;
+  }
+}
