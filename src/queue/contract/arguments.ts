@@ -1,0 +1,194 @@
+/** Checks of what callers pass. A bad value must never reach a log: it would stop the state machine on every replica. */
+import { inspect } from 'node:util';
+import { VarveError } from '../../main.js';
+import { DEAD_LETTER_REASONS } from './message-format.js';
+import type { ConsumeOptions, Message, Queue, QueueSettings, TopologyEntry } from './types.js';
+
+/** A thousand years; sums of times stay exact. */
+const MAX_MS = 1000 * 365 * 24 * 60 * 60 * 1000;
+const MAX_NAME_LENGTH = 1024;
+/** Of the settings of a queue, and of a topology entry. */
+const MAX_RECORD_BYTES = 256 * 1024;
+const MAX_DEPTH = 500;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+export interface Rule {
+  readonly expected: string;
+  test(value: unknown): boolean;
+}
+
+type Rules<T> = { readonly [Name in keyof T]-?: Rule };
+
+export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Rule {
+  return {
+    expected: max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`,
+    test: (value) => Number.isInteger(value) && (value as number) >= min && (value as number) <= max,
+  };
+}
+
+const ofType = (type: string): Rule => ({ expected: `a ${type}`, test: (value) => typeof value === type });
+const oneOf = (values: readonly unknown[]): Rule => ({
+  expected: values.join(', '),
+  test: (value) => values.includes(value),
+});
+const text = (min: number, max: number): Rule => ({
+  expected: `text of ${min} to ${max} characters`,
+  test: (value) =>
+    typeof value === 'string' && value.length >= min && value.length <= max && !LONE_SURROGATE.test(value),
+});
+
+export const NAME = text(1, MAX_NAME_LENGTH);
+export const DURATION = integer(0, MAX_MS);
+export const FUNCTION = ofType('function');
+const PERIOD = integer(1, MAX_MS);
+const BOOLEAN = ofType('boolean');
+const STRING = ofType('string');
+const BYTES: Rule = { expected: 'a Buffer', test: (value) => value instanceof Uint8Array };
+const ANY: Rule = { expected: 'plain data', test: () => true };
+
+const SETTINGS: Rules<QueueSettings> = {
+  ttlMs: DURATION,
+  maxPriority: integer(0, 255),
+  maxLength: integer(0),
+  maxBytes: integer(0),
+  overflow: oneOf(['drop-head', 'reject', 'reject-dead-letter']),
+  ackTimeoutMs: PERIOD,
+  backoffMs: {
+    expected: 'an array of 1 to 100 durations',
+    test: (value) => Array.isArray(value) && value.length > 0 && value.length <= 100 && value.every(DURATION.test),
+  },
+  maxDeliveries: integer(1),
+  deadLetter: {
+    expected: '{ queue: name } or { router: name }',
+    test: (value) =>
+      isObject(value) && ['queue', 'router'].includes(Object.keys(value).join()) && NAME.test(Object.values(value)[0]),
+  },
+  singleActiveConsumer: BOOLEAN,
+  deduplicationMs: PERIOD,
+  autoDelete: BOOLEAN,
+  expiresMs: PERIOD,
+  metadata: ANY,
+};
+
+const MESSAGE: Rules<Message> = {
+  body: BYTES,
+  protocol: STRING,
+  header: BYTES,
+  id: text(0, MAX_NAME_LENGTH),
+  group: STRING,
+  contentType: STRING,
+  priority: integer(0, 255),
+  ttlMs: DURATION,
+  delayMs: DURATION,
+  properties: {
+    expected: 'an object of strings, numbers, booleans and 64-bit bigints',
+    test: (value) => isObject(value) && Object.values(value).every(isPropertyValue),
+  },
+  deadLetterQueue: STRING,
+  deadLetterReason: oneOf(DEAD_LETTER_REASONS),
+};
+
+const CONSUMER: Rules<ConsumeOptions> = {
+  onDelivery: FUNCTION,
+  onCancel: FUNCTION,
+  prefetch: integer(0),
+  priority: integer(Number.MIN_SAFE_INTEGER),
+  exclusive: BOOLEAN,
+};
+
+const ENTRY: Rules<TopologyEntry> = {
+  key: STRING,
+  value: ANY,
+  parent: STRING,
+  target: STRING,
+  queue: integer(0),
+  autoDelete: BOOLEAN,
+};
+
+/** @throws VarveError INVALID_ARGUMENT, as all checks here */
+export function check(name: string, value: unknown, rule: Rule): void {
+  if (!rule.test(value)) throw invalid(name, value, rule.expected);
+}
+
+/** Fields may be undefined, except the required one. */
+export function checkFields(what: string, value: unknown, rules: Record<string, Rule>, required?: string): void {
+  if (!isObject(value)) throw invalid(what, value, 'an object');
+  for (const name in value) {
+    if (!Object.hasOwn(rules, name)) throw invalid(`field of ${what}`, name, Object.keys(rules).join(', '));
+  }
+  for (const name in rules) {
+    if (value[name] !== undefined || name === required) check(name, value[name], rules[name]!);
+  }
+}
+
+export function checkDeclaration(name: string, settings: QueueSettings): void {
+  check('queue name', name, NAME);
+  checkFields('queue settings', settings, SETTINGS);
+  checkSize('queue settings', settings);
+  if (settings.deadLetter !== undefined && 'queue' in settings.deadLetter && settings.deadLetter.queue === name) {
+    throw invalid('deadLetter', settings.deadLetter, 'another queue');
+  }
+}
+
+export function checkMessage(message: Message): void {
+  checkFields('a message', message, MESSAGE, 'body');
+}
+
+export function checkConsumer(options: ConsumeOptions): void {
+  checkFields('consumer options', options, CONSUMER, 'onDelivery');
+}
+
+export function checkEntry(entry: TopologyEntry): void {
+  checkFields('a topology entry', entry, ENTRY, 'key');
+  checkSize('a topology entry', entry);
+}
+
+export function idOf(queue: Queue): number {
+  if (Number.isSafeInteger(queue?.id) && queue.id >= 0) return queue.id;
+  throw invalid('queue', queue, 'a queue from declare() or the topology');
+}
+
+/** The first items, as far as their size stays below `bytes`; at least one. */
+export function firstBySize<T>(items: readonly T[], from: number, bytes: number): T[] {
+  let end = from;
+  for (let sum = 0; end < items.length; end++) {
+    sum += sizeOf(items[end], 0);
+    if (sum > bytes && end > from) break;
+  }
+  return items.slice(from, end);
+}
+
+export function invalid(name: string, value: unknown, expected: string): VarveError {
+  const shown = inspect(value, { depth: 1, maxStringLength: 100, maxArrayLength: 10, breakLength: Infinity });
+  return new VarveError('INVALID_ARGUMENT', `invalid ${name} ${shown.slice(0, 300)}: expected ${expected}`);
+}
+
+function checkSize(what: string, value: unknown): void {
+  if (sizeOf(value, 0) <= MAX_RECORD_BYTES) return;
+  const limits = `${MAX_RECORD_BYTES} bytes and ${MAX_DEPTH} levels`;
+  throw new VarveError('INVALID_ARGUMENT', `${what} too large: the limits are ${limits}`);
+}
+
+/** An upper bound of the encoded size of plain data, as far as the limit of a record. */
+function sizeOf(value: unknown, depth: number): number {
+  if (typeof value === 'string') return 5 + Buffer.byteLength(value);
+  if (typeof value === 'bigint') return 9 + value.toString(16).length;
+  if (typeof value !== 'object' || value === null) return 9;
+  if (ArrayBuffer.isView(value)) return 9 + value.byteLength;
+  if (depth > MAX_DEPTH) return Infinity;
+  let size = 15;
+  for (const [key, each] of Object.entries(value)) {
+    size += (Array.isArray(value) ? 0 : sizeOf(key, depth)) + sizeOf(each, depth + 1);
+    if (size > MAX_RECORD_BYTES) break;
+  }
+  return size;
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+function isPropertyValue(value: unknown): boolean {
+  if (typeof value === 'bigint') return BigInt.asIntN(64, value) === value;
+  return typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
+}

@@ -1,0 +1,121 @@
+/**
+ * A message as it is stored, for every protocol. Integers are big-endian and text is UTF-8.
+ *
+ *   0           1                  5
+ *   +-----------+------------------+---------+------+
+ *   | u8 1      | u32 start of body| fields  | body |
+ *   +-----------+------------------+---------+------+
+ *
+ *   field     u8 tag | u24 length | value
+ *
+ *   1 protocol   2 id   3 group   4 content type   5 dead-letter queue   6 dead-letter reason     text
+ *   7 priority   8 time to live, ms   9 delay, ms                                                 f64
+ *   10 the protocol's header                                                                      bytes
+ *   11 the name of a property (text), followed by its value: 12 text, 13 f64, 14 i64 or 15 u8 boolean
+ *
+ * Readers skip unknown tags, so fields can be added without a new version.
+ */
+import { VarveError } from '../../main.js';
+import type { DeadLetterReason, Message, PropertyValue } from './types.js';
+
+/** The limit of the body of a message: 16 MiB. */
+export const MAX_BODY_BYTES = 16 * 1024 * 1024;
+/** A shard's outbox stores them by index. */
+export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
+const MAX_HEAD_BYTES = 1024 * 1024;
+/** A dead letter has grown by its annotations, and there is nobody to refuse it to. */
+export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
+const VERSION = 1;
+const PREFIX_BYTES = 5;
+const FIELD_BYTES = 4;
+/** By tag − 1. */
+const FIELDS = [
+  'protocol',
+  'id',
+  'group',
+  'contentType',
+  'deadLetterQueue',
+  'deadLetterReason',
+  'priority',
+  'ttlMs',
+  'delayMs',
+  'header',
+] as const;
+const Tag = { FirstNumber: 7, Header: 10, Name: 11, string: 12, number: 13, bigint: 14, boolean: 15 } as const;
+
+type Value = PropertyValue | Uint8Array;
+
+/** @param message checked by `checkMessage`; @throws VarveError BATCH_TOO_LARGE */
+export function encodeMessage(message: Message, maxHeadBytes = MAX_HEAD_BYTES): Buffer {
+  const { body, properties } = message;
+  const tags: number[] = [];
+  const values: Value[] = [];
+  for (let i = 0; i < FIELDS.length; i++) {
+    const value = message[FIELDS[i]!];
+    if (value === undefined) continue;
+    tags.push(i + 1);
+    values.push(value);
+  }
+  for (const [name, value] of properties === undefined ? [] : Object.entries(properties)) {
+    tags.push(Tag.Name, Tag[typeof value as 'string' | 'number' | 'bigint' | 'boolean']);
+    values.push(name, value);
+  }
+  const bodyAt = values.reduce<number>((sum, value) => sum + FIELD_BYTES + lengthOf(value), PREFIX_BYTES);
+  if (body.length > MAX_BODY_BYTES) throw tooLarge('body', body.length, MAX_BODY_BYTES);
+  if (bodyAt > maxHeadBytes) throw tooLarge('metadata', bodyAt, maxHeadBytes);
+  const bytes = Buffer.allocUnsafe(bodyAt + body.length);
+  bytes[0] = VERSION;
+  let at = bytes.writeUInt32BE(bodyAt, 1);
+  for (let i = 0; i < tags.length; i++) {
+    const length = write(bytes, at + FIELD_BYTES, values[i]!);
+    at = bytes.writeUInt32BE(tags[i]! * 2 ** 24 + length, at) + length;
+  }
+  bytes.set(body, bodyAt);
+  return bytes;
+}
+
+/** `body` and `header` are views of the bytes. @throws VarveError UNSUPPORTED_VERSION */
+export function decodeMessage(bytes: Buffer): Message {
+  if (bytes[0] !== VERSION) {
+    throw new VarveError('UNSUPPORTED_VERSION', `a stored message has format ${bytes[0]}: upgrade this node`);
+  }
+  const bodyAt = bytes.readUInt32BE(1);
+  const message: { -readonly [Name in keyof Message]: unknown } = { body: bytes.subarray(bodyAt) };
+  const properties: [string, unknown][] = [];
+  let name = '';
+  for (let at = PREFIX_BYTES; at < bodyAt; ) {
+    const tag = bytes[at]!;
+    const start = at + FIELD_BYTES;
+    at = start + bytes.readUIntBE(at + 1, 3);
+    if (tag < Tag.FirstNumber) message[FIELDS[tag - 1]!] = bytes.toString('utf8', start, at);
+    else if (tag < Tag.Header) message[FIELDS[tag - 1]!] = bytes.readDoubleBE(start);
+    else if (tag === Tag.Header) message.header = bytes.subarray(start, at);
+    else if (tag === Tag.Name) name = bytes.toString('utf8', start, at);
+    else if (tag === Tag.string) properties.push([name, bytes.toString('utf8', start, at)]);
+    else if (tag === Tag.number) properties.push([name, bytes.readDoubleBE(start)]);
+    else if (tag === Tag.bigint) properties.push([name, bytes.readBigInt64BE(start)]);
+    else if (tag === Tag.boolean) properties.push([name, bytes[start] === 1]);
+  }
+  if (properties.length > 0) message.properties = Object.fromEntries(properties);
+  return message as Message;
+}
+
+function lengthOf(value: Value): number {
+  if (typeof value === 'string') return Buffer.byteLength(value);
+  if (typeof value === 'object') return value.length;
+  return typeof value === 'boolean' ? 1 : 8;
+}
+
+/** @returns its length */
+function write(bytes: Buffer, at: number, value: Value): number {
+  if (typeof value === 'string') return bytes.write(value, at);
+  if (typeof value === 'object') bytes.set(value, at);
+  else if (typeof value === 'number') bytes.writeDoubleBE(value, at);
+  else if (typeof value === 'bigint') bytes.writeBigInt64BE(value, at);
+  else bytes[at] = Number(value);
+  return lengthOf(value);
+}
+
+function tooLarge(part: string, bytes: number, limit: number): VarveError {
+  return new VarveError('BATCH_TOO_LARGE', `the ${part} of a message has ${bytes} bytes; the limit is ${limit}`);
+}

@@ -1,0 +1,310 @@
+/** The public interface of the queue engine: docs/QUEUES.md. */
+
+/** A typed value that selectors and other protocols can read. */
+export type PropertyValue = string | number | bigint | boolean;
+
+/** Why a message left its queue without being acknowledged. */
+export type DeadLetterReason = 'rejected' | 'expired' | 'overflow' | 'delivery-limit';
+
+/** A message as it is published, stored and delivered. Delivered buffers are views of the log: never write to them. */
+export interface Message {
+  /** The payload, up to 16 MiB. */
+  readonly body: Buffer;
+  /** The protocol that published it, such as 'amqp'. It says how to read `header`. */
+  readonly protocol?: string | undefined;
+  /** That protocol's own metadata, which the engine stores unread. With all other fields but the body, up to 1 MiB. */
+  readonly header?: Buffer | undefined;
+  /** For deduplication; up to 1,024 characters. */
+  readonly id?: string | undefined;
+  /** While a consumer holds messages of a group, no other consumer gets any. */
+  readonly group?: string | undefined;
+  /** The media type of the body. */
+  readonly contentType?: string | undefined;
+  /** 0 (default) to 255; higher ones are delivered first, up to the queue's `maxPriority`. */
+  readonly priority?: number | undefined;
+  /** It expires this long after it became ready. With 0, it is delivered only if a consumer can take it at once. */
+  readonly ttlMs?: number | undefined;
+  /** It becomes ready this long after it was stored. */
+  readonly delayMs?: number | undefined;
+  /** Application headers. */
+  readonly properties?: Readonly<Record<string, PropertyValue>> | undefined;
+  /** The name of the queue that last dead-lettered it; `varve queue redrive` sends it back there. */
+  readonly deadLetterQueue?: string | undefined;
+  /** Why that queue did. */
+  readonly deadLetterReason?: DeadLetterReason | undefined;
+}
+
+/** Fixed when a queue is created. Without settings a queue is unbounded, and keeps each message until it is settled. */
+export interface QueueSettings {
+  /** For messages whose own `ttlMs` is absent or longer. */
+  readonly ttlMs?: number | undefined;
+  /** The highest priority that is told apart, up to 255. Default 0. */
+  readonly maxPriority?: number | undefined;
+  /** The limit of ready messages. */
+  readonly maxLength?: number | undefined;
+  /** The limit of the bodies of ready messages. */
+  readonly maxBytes?: number | undefined;
+  /** At a limit: dead-letter the oldest message (default), refuse the new one, or refuse and dead-letter it. */
+  readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
+  /** A delivery that is not settled in this time is released. */
+  readonly ackTimeoutMs?: number | undefined;
+  /** How long a message waits after its first, second, … failed delivery. The last value repeats. */
+  readonly backoffMs?: readonly number[] | undefined;
+  /** A message is dead-lettered when this many deliveries have failed. */
+  readonly maxDeliveries?: number | undefined;
+  /** Dead letters go to the queue of this name, or where the router of this name says. Default: they are dropped. */
+  readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
+  /** Only the oldest consumer gets messages. The next one takes over once that one is cancelled and holds none. */
+  readonly singleActiveConsumer?: boolean | undefined;
+  /** A message is dropped, and confirmed, if one with its `id` was stored less than this long ago. */
+  readonly deduplicationMs?: number | undefined;
+  /** The queue is deleted when its last consumer is cancelled. */
+  readonly autoDelete?: boolean | undefined;
+  /** The queue is deleted after this long without a consumer, `get`, `declare` or `touch`. */
+  readonly expiresMs?: number | undefined;
+  /** Plain data of the broker, such as the arguments of the declaration. It means nothing to the engine. */
+  readonly metadata?: unknown;
+}
+
+/** A queue. One that is deleted and declared again is another queue, with another id. */
+export interface Queue {
+  /** Unique in the cluster, and never reused. */
+  readonly id: number;
+  /** 1 to 1,024 characters. */
+  readonly name: string;
+  /** As declared. */
+  readonly settings: QueueSettings;
+  /** The id of its `QueueOwner`, if it is exclusive. The broker decides what others may do with it. */
+  readonly owner: string | undefined;
+}
+
+/** The counts of a queue at one moment. */
+export interface QueueStats {
+  /** Messages that wait for a consumer. */
+  readonly ready: number;
+  /** The size of their bodies. */
+  readonly readyBytes: number;
+  /** Delivered and not yet settled. */
+  readonly unacknowledged: number;
+  /** Waiting for their delay or backoff. */
+  readonly delayed: number;
+  /** On all nodes. */
+  readonly consumers: number;
+  /** When the oldest message at the head of the queue was stored, in milliseconds since 1970; undefined if none is ready. */
+  readonly oldestAt: number | undefined;
+}
+
+/** The result of `declare`. */
+export interface Declaration {
+  /** If it existed, with the settings and owner that it had: the broker compares them. */
+  readonly queue: Queue;
+  /** False if it existed. */
+  readonly isNew: boolean;
+  /** Its counts. */
+  readonly stats: QueueStats;
+}
+
+/** Owns exclusive queues, usually for one client connection. They are also deleted when its node is lost. */
+export interface QueueOwner {
+  /** Unique in the cluster. */
+  readonly id: string;
+  /** Deletes its queues. Never rejects. */
+  close(): Promise<void>;
+}
+
+/** A message in a queue. */
+export interface QueuedMessage {
+  /** As it was published. */
+  readonly message: Message;
+  /** When it was stored, in milliseconds since 1970. */
+  readonly storedAt: number;
+  /** Earlier deliveries from this queue. Above 0, it is a redelivery. */
+  readonly redeliveries: number;
+}
+
+/**
+ * A message that this node holds until it is settled, also after its consumer was cancelled. Only the first settlement counts.
+ * Settlements are batched, and take effect before later calls for that queue on this node. Their promises never reject: true
+ * means that the batch is committed, false that the messages may be delivered again.
+ */
+export interface Delivery extends QueuedMessage {
+  /** Where it is from. */
+  readonly queue: Queue;
+  /** Removes the message. This has no effect after the queue's `ackTimeoutMs`. */
+  ack(): Promise<boolean>;
+  /** Puts it back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
+  release(delayMs?: number): Promise<boolean>;
+  /** Dead-letters it. */
+  reject(): Promise<boolean>;
+}
+
+/** How to consume. */
+export interface ConsumeOptions {
+  /** Called in the order of delivery, from a later event-loop turn than the one in which `consume` resolves. Must not throw. */
+  readonly onDelivery: (delivery: Delivery) => void;
+  /**
+   * The engine has ended the consumer. 'deleted': its queue is gone. 'lost': this node was cut off from the cluster or is stopping,
+   * and what it held is released.
+   */
+  readonly onCancel?: ((reason: 'deleted' | 'lost') => void) | undefined;
+  /** The limit of its unsettled deliveries. Default 0: none. */
+  readonly prefetch?: number | undefined;
+  /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
+  readonly priority?: number | undefined;
+  /** It must be, and stays, the only consumer. */
+  readonly exclusive?: boolean | undefined;
+}
+
+/** A subscription to one queue. Consumers of a queue take turns. */
+export interface QueueConsumer {
+  /** Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the consumer. */
+  pause(): void;
+  /** Continues after `pause`. */
+  resume(): void;
+  /** Changes `prefetch`. */
+  setPrefetch(prefetch: number): void;
+  /** Stops calls of `onDelivery` at once. Messages that it has not seen go back uncounted. Never rejects. */
+  cancel(): Promise<void>;
+}
+
+/** Messages to publish and deliveries to settle, all or none. */
+export interface QueueTransaction {
+  /** In order. */
+  readonly publish?: readonly { readonly queues: readonly Queue[]; readonly message: Message }[] | undefined;
+  /** To acknowledge. */
+  readonly ack?: readonly Delivery[] | undefined;
+  /** To release. */
+  readonly release?: readonly Delivery[] | undefined;
+  /** To reject. */
+  readonly reject?: readonly Delivery[] | undefined;
+}
+
+/** A message on its way out of a queue. */
+export interface DeadLetter {
+  /** The queue that it left, which may have been deleted since. */
+  readonly queue: Queue;
+  /** Why. */
+  readonly reason: DeadLetterReason;
+  /** Without `ttlMs` and `delayMs`, and with `deadLetterQueue` and `deadLetterReason`. */
+  readonly message: Message;
+}
+
+/**
+ * Says where a dead letter goes, and in what form; with no queues it is dropped. It runs on any node, with a current topology,
+ * and may be called again for the same message. If it throws, the message is kept and tried again.
+ */
+export type DeadLetterRouter = (letter: DeadLetter) => { readonly queues: readonly Queue[]; readonly message: Message };
+
+/** A piece of a broker's routing state, such as an exchange or a binding. It is deleted with whatever it refers to. */
+export interface TopologyEntry {
+  /** Unique among all entries. Begin it with the broker's name. */
+  readonly key: string;
+  /** Plain data. */
+  readonly value: unknown;
+  /** The key of the entry that it uses, such as the source exchange of a binding. */
+  readonly parent?: string | undefined;
+  /** The key of another entry that it needs, such as a destination exchange. */
+  readonly target?: string | undefined;
+  /** The id of a queue that it needs. */
+  readonly queue?: number | undefined;
+  /** It is deleted with the last entry that has it as `parent`. */
+  readonly autoDelete?: boolean | undefined;
+}
+
+/** One step of the topology. An entry is added after what it refers to, and removed before that. */
+export type TopologyChange =
+  | { readonly type: 'queue-added' | 'queue-removed'; readonly queue: Queue }
+  | { readonly type: 'entry-added' | 'entry-removed'; readonly entry: TopologyEntry };
+
+/** This node's copy of all queues and entries. A change resolves once every node that is current shows it. */
+export interface Topology {
+  /** False while this node's lease has lapsed: it may miss changes, so do not route. */
+  readonly isCurrent: boolean;
+  /** Resolves when `isCurrent`. @throws VarveError CLOSED */
+  whenCurrent(): Promise<void>;
+  /** The queue of this name. */
+  queue(name: string): Queue | undefined;
+  /** The queue with this id. */
+  queueById(id: number): Queue | undefined;
+  /** All queues. */
+  queues(): Iterable<Queue>;
+  /** The entry with this key. */
+  entry(key: string): TopologyEntry | undefined;
+  /** All entries, oldest first. */
+  entries(): Iterable<TopologyEntry>;
+  /** Calls back synchronously after each change; must not throw. @returns a function that ends the watch */
+  watch(onChange: (change: TopologyChange) => void): () => void;
+  /** Adds an entry unless its key exists. @returns the entry that has the key now; undefined if something that it refers to is missing */
+  add(entry: TopologyEntry): Promise<TopologyEntry | undefined>;
+  /** Removes an entry and those that refer to it. With `ifUnused`, one that is a `parent` stays. */
+  remove(key: string, options?: { readonly ifUnused?: boolean }): Promise<'removed' | 'missing' | 'in-use'>;
+}
+
+/**
+ * The queues of a cluster, from any node, with the node's rights. Calls for one queue take effect in call order, so do not await
+ * one before the next. They wait through elections, and fail with OUTCOME_UNKNOWN or SESSION_EXPIRED after 30 s without a leader,
+ * and with CLOSED when the node stops. Calls that name a deleted queue fail with UNKNOWN_QUEUE, unless they say otherwise.
+ */
+export interface QueueEngine {
+  /** Queues by name, and the brokers' routing state. */
+  readonly topology: Topology;
+  /** Creates a queue unless the name exists. @throws VarveError INVALID_ARGUMENT */
+  declare(name: string, settings?: QueueSettings, owner?: QueueOwner): Promise<Declaration>;
+  /** Deletes a queue. @returns how many messages were ready; @throws VarveError QUEUE_IN_USE, QUEUE_NOT_EMPTY */
+  delete(queue: Queue, options?: { readonly ifUnused?: boolean; readonly ifEmpty?: boolean }): Promise<number>;
+  /** Drops the ready and delayed messages. @returns how many */
+  purge(queue: Queue): Promise<number>;
+  /** The counts of a queue. */
+  stats(queue: Queue): Promise<QueueStats>;
+  /** As `stats`, and restarts the queue's `expiresMs`. */
+  touch(queue: Queue): Promise<QueueStats>;
+  /** A new owner for exclusive queues. It costs nothing until it has one. */
+  owner(): QueueOwner;
+  /**
+   * Stores a message in each of these queues; deleted ones are skipped. The message is copied before this returns.
+   * @returns true once it is flushed on a majority for all of them; false if one was full, and the others keep it
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE: nothing was stored
+   */
+  publish(queues: readonly Queue[], message: Message): Promise<boolean>;
+  /** Too many published bytes are unconfirmed: stop reading from publishers. */
+  readonly throttled: boolean;
+  /** Resolves when `throttled` is false. */
+  whenWritable(): Promise<void>;
+  /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
+  consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer>;
+  /** Takes the next message, and says how many are still ready. Undefined if there is none. */
+  get(queue: Queue): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
+  /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
+  peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
+  /**
+   * Applies a transaction atomically, over any queues. Await it before calls that must come after it.
+   * @throws VarveError TRANSACTION_ABORTED if a queue is full or a delivery is no longer held: nothing was published, and its
+   *   deliveries are released
+   */
+  commit(transaction: QueueTransaction): Promise<void>;
+  /** Registers the router for queues with `deadLetter: { router: name }`. Do so on every node: dead letters wait for it. */
+  route(name: string, router: DeadLetterRouter): void;
+  /**
+   * Call it just before closing the node: other nodes then get this one's unsettled messages at once, instead of after
+   * `sessionTimeoutMs`. It takes at most 2 s, and never rejects.
+   */
+  close(): Promise<void>;
+}
+
+/** For `openQueues`. */
+export interface QueueEngineOptions {
+  /** The number of Raft groups that hold the queues, up to 256. The first node to open the engine fixes it. Default 4. */
+  readonly shards?: number | undefined;
+  /** Told of background work that failed and will be tried again, such as a router that threw. */
+  readonly onError?: ((error: Error) => void) | undefined;
+}
+
+/** For `queueMachines`. Give all nodes the same values. */
+export interface QueueMachineOptions {
+  /** A node that is lost for this long loses its consumers, unsettled messages and exclusive queues. Default 5,000. */
+  readonly sessionTimeoutMs?: number | undefined;
+  /** Old messages are copied forward once they keep this many dead bytes in a shard's log. Default 128 MiB. */
+  readonly reclaimBytes?: number | undefined;
+  /** As for any state machine. Default 16 MiB. */
+  readonly snapshotBytes?: number | undefined;
+}

@@ -1,0 +1,221 @@
+/** The queue engine on one node: turns the public calls into commands of shards. */
+import { type Node, VarveError } from '../main.js';
+import {
+  check,
+  checkConsumer,
+  checkDeclaration,
+  checkMessage,
+  FUNCTION,
+  integer,
+  invalid,
+  NAME,
+} from './contract/arguments.js';
+import { LocalConsumer } from './consumer.js';
+import { decodeMessage } from './contract/message-format.js';
+import { Owner } from './owner.js';
+import type { MessageRow, Refusal } from './shard/shard-commands.js';
+import { ShardDuties } from './shard-duties.js';
+import { encode } from './shard-session.js';
+import { Shard, Shards } from './shards.js';
+import { TopologyCopy } from './topology/topology-copy.js';
+import { commitTransaction } from './transactions.js';
+import type {
+  ConsumeOptions,
+  DeadLetter,
+  DeadLetterRouter,
+  Declaration,
+  Delivery,
+  Message,
+  Queue,
+  QueueConsumer,
+  QueuedMessage,
+  QueueEngine,
+  QueueOwner,
+  QueueSettings,
+  QueueStats,
+  QueueTransaction,
+} from './contract/types.js';
+import { type Lifetime, Signal } from './contract/waiting.js';
+
+export const TOPOLOGY_TOPIC = '__queue_topology';
+/** Publishers are throttled above this many unconfirmed bytes. */
+const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
+/** What an unconfirmed message costs besides its bytes. */
+const PUBLISH_BYTES = 512;
+const CLOSE_MS = 2000;
+
+const REFUSALS: Readonly<Record<Refusal, string>> = {
+  UNKNOWN_QUEUE: 'has been deleted',
+  QUEUE_IN_USE: 'is in use by a consumer',
+  QUEUE_NOT_EMPTY: 'is not empty',
+};
+
+export class Engine implements QueueEngine {
+  readonly topology: TopologyCopy;
+  readonly shards: Shards;
+  readonly #lifetime: Lifetime;
+  readonly #routers = new Map<string, DeadLetterRouter>();
+  readonly #drained = new Signal();
+  #unconfirmedBytes = 0;
+
+  constructor(node: Node, shardCount: number, lifetime: Lifetime, onError: (error: Error) => void) {
+    this.#lifetime = lifetime;
+    const shards = new Shards(Array.from({ length: shardCount }, (_, i) => new Shard(node, i, lifetime, onError)));
+    const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError);
+    this.shards = shards;
+    this.topology = topology;
+    topology.watch((change) => {
+      if (change.type !== 'queue-removed') return;
+      for (const receiver of shards.of(change.queue).lastSession?.receivers.values() ?? []) {
+        if (receiver.queue.id === change.queue.id) receiver.end('deleted');
+      }
+    });
+    const duties = { shards, topology, lifetime, onError, route: (letter: DeadLetter) => this.#route(letter) };
+    for (const shard of shards.all) new ShardDuties(shard, duties).start();
+  }
+
+  async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner): Promise<Declaration> {
+    checkDeclaration(name, settings);
+    if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
+      throw invalid('owner', owner, 'an open owner');
+    const shard = this.shards.forName(name);
+    const answer = shard.session.submit<'declare'>(['declare', name, settings, owner?.id]);
+    owner?.track(answer);
+    const { queue, isNew, stats, notice } = await answer;
+    await this.topology.complete([shard.index, notice]);
+    return { queue: this.topology.queueById(queue.id) ?? queue, isNew, stats };
+  }
+
+  async delete(queue: Queue, { ifUnused = false, ifEmpty = false } = {}): Promise<number> {
+    const { session, index } = this.shards.of(queue);
+    const { ready, notice } = accepted(queue, await session.submit<'delete'>(['delete', queue.id, ifUnused, ifEmpty]));
+    await this.topology.complete([index, notice]);
+    return ready;
+  }
+
+  async purge(queue: Queue): Promise<number> {
+    return accepted(queue, await this.shards.of(queue).session.submit<'purge'>(['purge', queue.id]));
+  }
+
+  async stats(queue: Queue): Promise<QueueStats> {
+    const { lastSession, handle } = this.shards.of(queue);
+    await lastSession?.idle();
+    const [stats] = (await handle.ask(['stats', [queue.id]])) as (QueueStats | undefined)[];
+    return accepted(queue, stats ?? 'UNKNOWN_QUEUE');
+  }
+
+  async touch(queue: Queue): Promise<QueueStats> {
+    return accepted(queue, await this.shards.of(queue).session.submit<'touch'>(['touch', queue.id]));
+  }
+
+  owner(): QueueOwner {
+    return new Owner(this.#lifetime.environment.randomBytes(12).toString('base64url'), this);
+  }
+
+  async publish(queues: readonly Queue[], message: Message): Promise<boolean> {
+    checkMessage(message);
+    const targets = this.shards.group(queues);
+    const encoded = encode(message);
+    const answers = targets.map(([{ session }, ids]) =>
+      session.submit<'publish'>(['publish', ids, encoded.envelope], session.sendChunks(encoded)),
+    );
+    const bytes = targets.length * (encoded.bytes.length + PUBLISH_BYTES);
+    this.#unconfirmedBytes += bytes;
+    try {
+      return answers.length === 1 ? await answers[0]! : (await Promise.all(answers)).every(Boolean);
+    } finally {
+      this.#unconfirmedBytes -= bytes;
+      if (!this.throttled) this.#drained.fire();
+    }
+  }
+
+  get throttled(): boolean {
+    return this.#unconfirmedBytes > UNCONFIRMED_BYTES;
+  }
+
+  async whenWritable(): Promise<void> {
+    while (this.throttled && !this.#lifetime.isClosed) await this.#lifetime.wait(CLOSE_MS, this.#drained);
+  }
+
+  async consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer> {
+    checkConsumer(options);
+    const { session, index } = this.shards.of(queue);
+    const consumer = new LocalConsumer(session, queue, options, (notice) => this.topology.complete([index, notice]));
+    accepted(queue, await consumer.start());
+    return consumer;
+  }
+
+  async get(queue: Queue): Promise<{ delivery: Delivery; ready: number } | undefined> {
+    const { session } = this.shards.of(queue);
+    let delivery: Delivery | undefined;
+    const id = session.addReceiver({ queue, receive: (received) => (delivery = received), end: () => {} });
+    try {
+      const answer = accepted(queue, await session.submit<'get'>(['get', queue.id, id]));
+      if (answer === null) return undefined;
+      await session.whenReceived(answer.delivery);
+      return delivery && { delivery, ready: answer.ready };
+    } finally {
+      session.receivers.delete(id);
+    }
+  }
+
+  async peek(queue: Queue, count: number): Promise<QueuedMessage[]> {
+    check('count', count, integer(0, 1000));
+    const { lastSession, handle, reader } = this.shards.of(queue);
+    await lastSession?.idle();
+    return this.#lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
+      const rows = accepted(queue, (await handle.ask(['peek', queue.id, count])) as MessageRow[] | Refusal);
+      const messages = await reader.read(rows);
+      return rows.map(([, storedAt, redeliveries], i) => ({
+        message: decodeMessage(messages[i]!),
+        storedAt,
+        redeliveries,
+      }));
+    });
+  }
+
+  commit(transaction: QueueTransaction): Promise<void> {
+    return commitTransaction(transaction, this.shards, this.topology, this.#lifetime);
+  }
+
+  route(name: string, router: DeadLetterRouter): void {
+    check('router name', name, NAME);
+    check('router', router, FUNCTION);
+    this.#routers.set(name, router);
+  }
+
+  async close(): Promise<void> {
+    if (this.#lifetime.isClosed) return;
+    const { environment } = this.#lifetime;
+    const closed = Promise.all([
+      this.topology.close(),
+      ...this.shards.all.map(({ lastSession }) => lastSession?.close()),
+    ]);
+    this.#lifetime.close();
+    await new Promise<void>((resolve) => {
+      const timer = environment.after(CLOSE_MS, resolve);
+      void closed.then(() => {
+        environment.cancel(timer);
+        resolve();
+      });
+    });
+  }
+
+  async #route(letter: DeadLetter): Promise<ReturnType<DeadLetterRouter>> {
+    const target = letter.queue.settings.deadLetter!;
+    if ('queue' in target) {
+      const queue = this.topology.queue(target.queue) ?? (await this.declare(target.queue)).queue;
+      return { queues: [queue], message: letter.message };
+    }
+    const router = this.#routers.get(target.router);
+    if (router !== undefined) return router(letter);
+    const message = `dead letters of queue ${JSON.stringify(letter.queue.name)} are waiting for router ${JSON.stringify(target.router)}`;
+    throw new VarveError('INVALID_CONFIG', `${message}: register it on every node`);
+  }
+}
+
+function accepted<T>(queue: Queue, answer: T | Refusal): T {
+  if (typeof answer !== 'string') return answer;
+  const code = answer as Refusal;
+  throw new VarveError(code, `queue ${JSON.stringify(queue.name)} ${REFUSALS[code]}`);
+}

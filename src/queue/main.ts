@@ -1,0 +1,7 @@
+/**
+ * Replicated queues for message brokers: docs/QUEUES.md.
+ * @module varve/queue
+ */
+export { MAX_BODY_BYTES } from './contract/message-format.js';
+export { openQueues, queueMachines } from './open.js';
+export type * from './contract/types.js';

@@ -1,0 +1,39 @@
+/**
+ * The metrics of queues. A node reports the shards that it leads, so each series exists once in a cluster. Exclusive queues are left
+ * out: their names are never used again.
+ */
+import type { Metric } from '../main.js';
+import type { QueueStats } from './contract/types.js';
+import type { Shards } from './shards.js';
+
+export function queueMetrics(shards: Shards, now: number): Metric[] {
+  const led = shards.all.flatMap(({ handle: { local } }) => (local?.isLeading ? local.machine.state : []));
+  const queues = led
+    .flatMap((state) => [...state.queues.values()])
+    .filter(({ queue }) => queue.owner === undefined)
+    .map(({ queue, stats }) => ({ labels: { queue: queue.name }, stats }));
+  const gauge = (name: string, help: string, value: (stats: QueueStats) => number): Metric => ({
+    name: `varve_queue_${name}`,
+    type: 'gauge',
+    help,
+    samples: queues.map(({ labels, stats }) => [value(stats), labels]),
+  });
+  return [
+    gauge('ready_messages', 'Messages that wait for a consumer', ({ ready }) => ready),
+    gauge('ready_bytes', 'The size of their bodies', ({ readyBytes }) => readyBytes),
+    gauge('unacknowledged_messages', 'Messages that are delivered and not settled', (stats) => stats.unacknowledged),
+    gauge('delayed_messages', 'Messages that wait for their delay or backoff', ({ delayed }) => delayed),
+    gauge('consumers', 'Consumers on all nodes', ({ consumers }) => consumers),
+    gauge(
+      'oldest_age_seconds',
+      'Time since the message at the head was stored; 0 if none is ready',
+      ({ oldestAt = now }) => Math.max(0, (now - oldestAt) / 1000),
+    ),
+    {
+      name: 'varve_queue_pending_dead_letters',
+      type: 'gauge',
+      help: 'Dead letters that have not reached their target queues',
+      samples: led.map(({ outbox, index }) => [outbox.letters.length, { shard: index }]),
+    },
+  ];
+}

@@ -1,0 +1,107 @@
+/** Setting the engine up on a node: its state machines, its topics, and one engine for all brokers of the node. */
+import { type CreateTopicOptions, type MachineKind, type Node, type TopicView, VarveError } from '../main.js';
+import { serveAdministration } from './administration.js';
+import { checkFields, FUNCTION, integer } from './contract/arguments.js';
+import { Engine, TOPOLOGY_TOPIC } from './engine.js';
+import { queueMetrics } from './metrics.js';
+import { MAX_SHARDS } from './shard/shard-commands.js';
+import { ShardMachine } from './shard/shard-machine.js';
+import { SHARD_TOPIC } from './shard-reader.js';
+import { TopologyMachine } from './topology/topology-machine.js';
+import type { QueueEngine, QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
+import { Lifetime } from './contract/waiting.js';
+
+const MIB = 1024 * 1024;
+const SHARD_KIND = 'queue-shard';
+const TOPOLOGY_KIND = 'queue-topology';
+const REPLICAS = 3;
+/** In a cluster that is starting, the topics wait this long for all their replicas. Later they start with fewer, and grow. */
+const ALL_REPLICAS_MS = 10_000;
+/** Space is freed by the segment. */
+const SEGMENT_BYTES = 64 * MIB;
+
+const engines = new WeakMap<Node, Promise<QueueEngine>>();
+
+/** The state machines of the engine, for `NodeOptions.machines`. A node that has them must also call `openQueues`. */
+export function queueMachines(options: QueueMachineOptions = {}): Record<string, MachineKind> {
+  checkFields('queue options', options, {
+    sessionTimeoutMs: integer(1),
+    reclaimBytes: integer(1),
+    snapshotBytes: integer(1),
+  });
+  const { sessionTimeoutMs = 5000, reclaimBytes = 128 * MIB, snapshotBytes = 16 * MIB } = options;
+  const shared = { sessionTimeoutMs, snapshotBytes };
+  return {
+    [SHARD_KIND]: { ...shared, create: ({ partition }) => new ShardMachine(partition, reclaimBytes) },
+    [TOPOLOGY_KIND]: { ...shared, create: () => new TopologyMachine() },
+  };
+}
+
+/**
+ * The queue engine of a node; later calls return the same one. The first node to open it creates its topics. It waits for a
+ * majority of the nodes without a deadline, so start them all before awaiting it. The engine ends with the node.
+ * @throws VarveError INVALID_ARGUMENT; INVALID_CONFIG if the node lacks `queueMachines`; UNSUPPORTED_VERSION; CLOSED
+ */
+export function openQueues(node: Node, options: QueueEngineOptions = {}): Promise<QueueEngine> {
+  let engine = engines.get(node);
+  if (engine === undefined) {
+    engine = open(node, options);
+    engines.set(node, engine);
+    engine.catch(() => engines.delete(node));
+  }
+  return engine;
+}
+
+async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngine> {
+  checkFields('queue options', options, { shards: integer(1, MAX_SHARDS), onError: FUNCTION });
+  if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
+    throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');
+  }
+  const { shards: partitions = 4, onError = () => {} } = options;
+  const lifetime = new Lifetime(node.environment);
+  void node.stopped.then(() => lifetime.close());
+  const patientUntil = node.environment.monotonic() + ALL_REPLICAS_MS;
+  const replicas = (): CreateTopicOptions =>
+    node.environment.monotonic() < patientUntil ? { replicas: Math.min(REPLICAS, node.cluster.view.nodes.length) } : {};
+  const ensure = (name: string, topic: CreateTopicOptions): Promise<TopicView> =>
+    lifetime.retry(name, () => ensureTopic(node, name, { ...topic, ...replicas() }), Infinity);
+  const [shards] = await Promise.all([
+    ensure(SHARD_TOPIC, { machine: SHARD_KIND, partitions, properties: { shards: String(partitions) } }),
+    ensure(TOPOLOGY_TOPIC, { machine: TOPOLOGY_KIND }),
+  ]);
+  // Not the number of partitions, which an operator could raise.
+  const count = Number(shards.properties['shards']);
+  if (!integer(1, shards.partitions.length).test(count)) {
+    throw new VarveError(
+      'INVALID_CONFIG',
+      `topic "${SHARD_TOPIC}" has lost its property "shards": set it to its original value`,
+    );
+  }
+  const engine = new Engine(node, count, lifetime, onError);
+  serveAdministration(node, engine);
+  node.addMetrics(() => queueMetrics(engine.shards, node.environment.now()));
+  await engine.topology.whenCurrent();
+  return engine;
+}
+
+async function ensureTopic(node: Node, name: string, options: CreateTopicOptions): Promise<TopicView> {
+  const { cluster } = node;
+  await cluster.sync();
+  if (cluster.view.topic(name) === undefined) {
+    try {
+      await cluster.createTopic(name, {
+        ...options,
+        targetReplicas: REPLICAS,
+        segmentBytes: SEGMENT_BYTES,
+        offsets: 'sparse',
+      });
+    } catch (error) {
+      if ((error as VarveError).code !== 'TOPIC_EXISTS') throw error;
+      await cluster.sync();
+    }
+  }
+  const topic = cluster.view.topic(name);
+  if (topic === undefined) throw new VarveError('UNKNOWN_TOPIC', `topic "${name}" was deleted`);
+  if (topic.settings.machine === options.machine) return topic;
+  throw new VarveError('INVALID_CONFIG', `topic "${name}" is not the queue engine's: delete it`);
+}

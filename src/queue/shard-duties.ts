@@ -1,0 +1,151 @@
+/**
+ * What the leader of a shard does besides applying commands. Each duty reads committed state and is harmless when repeated, so it
+ * does not matter if a deposed leader is still at it while the next one begins.
+ */
+import type { RunningMachine } from '../main.js';
+import { checkMessage, firstBySize } from './contract/arguments.js';
+import { decodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
+import { piecesOf } from './shard/message-ref.js';
+import type { Notice } from './shard/shard-commands.js';
+import type { ShardMachine } from './shard/shard-machine.js';
+import { encode } from './shard-session.js';
+import type { ShardState, Transaction } from './shard/shard-state.js';
+import type { Shard, Shards } from './shards.js';
+import type { TopologyCopy } from './topology/topology-copy.js';
+import { completeTransaction } from './transactions.js';
+import type { DeadLetter, DeadLetterRouter } from './contract/types.js';
+import { isPassing, type Lifetime, type Signal } from './contract/waiting.js';
+
+const IDLE_MS = 1000;
+const NOTICE_BYTES = 256 * 1024;
+const MOVE = { messages: 1024, bytes: 4 * 1024 * 1024 };
+/** A transaction that is open this long was given up, though its session lives. */
+const TRANSACTION_MS = 60_000;
+
+export interface DutiesOptions {
+  readonly shards: Shards;
+  readonly topology: TopologyCopy;
+  readonly lifetime: Lifetime;
+  /** @throws if it cannot be routed yet */
+  route(letter: DeadLetter): ReturnType<DeadLetterRouter> | Promise<ReturnType<DeadLetterRouter>>;
+  onError(error: Error): void;
+}
+
+type Running = RunningMachine<ShardMachine>;
+
+interface Letter extends Omit<DeadLetter, 'message'> {
+  readonly number: number;
+  readonly pieces: number[];
+}
+
+export class ShardDuties {
+  readonly #shard: Shard;
+  readonly #options: DutiesOptions;
+  readonly #firstSeen = new WeakMap<Transaction, number>();
+
+  constructor(shard: Shard, options: DutiesOptions) {
+    this.#shard = shard;
+    this.#options = options;
+  }
+
+  start(): void {
+    void this.#repeat(
+      ({ state }) => firstBySize(state.notices, 0, NOTICE_BYTES),
+      (notices) => this.#sendNotices(notices),
+      (machine) => machine.hasNotices,
+    );
+    void this.#repeat(
+      nextLetters,
+      (letters, running) => this.#move(letters, running),
+      (machine) => machine.hasLetters,
+    );
+    void this.#repeat(
+      ({ space, state }) => space.toCopy(state),
+      (offsets, running) => this.#copy(offsets, running),
+      (machine) => machine.hasGrown,
+    );
+    void this.#repeat(
+      ({ state }) => this.#abandoned(state),
+      (abandoned) =>
+        Promise.all(abandoned.map(({ id, shards }) => completeTransaction(id, shards, false, this.#options.shards))),
+    );
+  }
+
+  /** Works while `find` finds something; then waits for the signal, or a second. */
+  async #repeat<Item>(
+    find: (machine: ShardMachine) => Item[],
+    work: (items: Item[], running: Running) => Promise<unknown>,
+    signalOf?: (machine: ShardMachine) => Signal,
+  ): Promise<void> {
+    const { lifetime, onError } = this.#options;
+    for (let failures = 0; !lifetime.isClosed; ) {
+      try {
+        const running = this.#shard.handle.local;
+        const items = running?.isLeading ? find(running.machine) : [];
+        await (items.length > 0
+          ? work(items, running!)
+          : lifetime.wait(IDLE_MS, running && signalOf?.(running.machine)));
+        failures = 0;
+      } catch (error) {
+        if (!isPassing(error)) onError(error as Error);
+        await (isPassing(error) ? lifetime.pause(failures++) : lifetime.wait(IDLE_MS));
+      }
+    }
+  }
+
+  async #sendNotices(notices: Notice[]): Promise<void> {
+    await this.#options.topology.handle.submit(['notices', this.#shard.index, notices]);
+    await this.#shard.session.submit<'noticed'>(['noticed', notices.at(-1)![0]]);
+  }
+
+  async #move(letters: Letter[], running: Running): Promise<void> {
+    const { shards, topology, route } = this.#options;
+    const pieces = await running.readBodies(letters.flatMap((letter) => letter.pieces));
+    const moves = [];
+    for (const { number, queue, reason, pieces: offsets } of letters) {
+      const { ttlMs, delayMs, ...stored } = decodeMessage(Buffer.concat(pieces.splice(0, offsets.length)));
+      if (!topology.isCurrent) await topology.whenCurrent();
+      const letter = { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason } };
+      const { queues, message } = await route(letter);
+      checkMessage(message);
+      moves.push({ number, targets: shards.group(queues), encoded: encode(message, MAX_DEAD_LETTER_HEAD_BYTES) });
+    }
+    const floor = letters[0]!.number;
+    const stored = moves.flatMap(({ number, targets, encoded }) =>
+      targets.map(([{ session }, ids]) =>
+        session.submit<'move'>(
+          ['move', ids, encoded.envelope, this.#shard.index, number, floor],
+          session.sendChunks(encoded),
+        ),
+      ),
+    );
+    if (!(await Promise.all(stored)).every(Boolean)) throw new Error('a shard refused a piece of a dead letter');
+    await this.#shard.session.submit<'moved'>(['moved', letters.at(-1)!.number]);
+  }
+
+  async #copy(offsets: number[], running: Running): Promise<void> {
+    const pieces = await running.readBodies(offsets);
+    const { session } = this.#shard;
+    const copies = offsets.map((offset, i) => session.submit<'copy'>(['copy', offset], pieces[i]));
+    await Promise.all([...copies, session.submit<'relocate'>(['relocate'])]);
+  }
+
+  #abandoned({ transactions, sessions }: ShardState): Transaction[] {
+    const now = this.#options.lifetime.environment.monotonic();
+    return [...transactions.values()].filter((transaction) => {
+      if (!this.#firstSeen.has(transaction)) this.#firstSeen.set(transaction, now);
+      return !sessions.has(transaction.session) || now - this.#firstSeen.get(transaction)! > TRANSACTION_MS;
+    });
+  }
+}
+
+function nextLetters({ state: { outbox } }: ShardMachine): Letter[] {
+  const letters: Letter[] = [];
+  let bytes = 0;
+  for (const message of outbox.letters) {
+    letters.push({ number: message.seq, pieces: piecesOf(message), ...outbox.originOf(message) });
+    bytes += message.size;
+    if (letters.length >= MOVE.messages || bytes >= MOVE.bytes) break;
+  }
+  return letters;
+}

@@ -1,0 +1,89 @@
+/**
+ * Reads deliveries and messages of a shard. A node with a replica that is in sync reads its own, so bodies cross the network only
+ * once; any other asks the leader.
+ */
+import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
+import type { FeedPosition, MessageRow } from './shard/shard-commands.js';
+import type { FeedPage, ShardMachine } from './shard/shard-machine.js';
+import type { Lifetime } from './contract/waiting.js';
+
+export const SHARD_TOPIC = '__queue_shards';
+const POLL_MS = 1000;
+/** Of one response; a piece is at most CHUNK_BYTES. */
+const READ_BYTES = 3 * 1024 * 1024;
+
+type Request = readonly ['feed', FeedPosition] | readonly ['read', offsets: number[]];
+
+export class ShardReader {
+  readonly #node: Node;
+  readonly #index: number;
+  readonly #handle: MachineHandle<ShardMachine>;
+  readonly #lifetime: Lifetime;
+  readonly #channel: Channel<Request, FeedPage | Buffer[]>;
+
+  constructor(node: Node, index: number, lifetime: Lifetime) {
+    this.#node = node;
+    this.#index = index;
+    this.#handle = node.machine(SHARD_TOPIC, index);
+    this.#lifetime = lifetime;
+    this.#channel = node.channel(`queue-shard-${index}`);
+    this.#channel.serve((request) => this.#serve(request));
+  }
+
+  /** A long poll. */
+  async feed(position: FeedPosition): Promise<FeedPage> {
+    const local = this.#local;
+    return local === undefined ? ((await this.#ask(['feed', position])) as FeedPage) : this.#poll(local, position);
+  }
+
+  /** The encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one has been settled or copied since */
+  async read(rows: readonly MessageRow[]): Promise<Buffer[]> {
+    const offsets: number[] = [];
+    for (const [pieces] of rows) for (const offset of pieces) offsets.push(offset);
+    const local = this.#local;
+    const pieces =
+      local !== undefined && offsets.every((offset) => offset < local.next) ? await local.readBodies(offsets) : [];
+    while (pieces.length < offsets.length) {
+      pieces.push(...((await this.#ask(['read', offsets.slice(pieces.length)])) as Buffer[]));
+    }
+    if (pieces.length === rows.length) return pieces;
+    return rows.map(([{ length }]) => (length === 1 ? pieces.shift()! : Buffer.concat(pieces.splice(0, length))));
+  }
+
+  get #local(): RunningMachine<ShardMachine> | undefined {
+    const { local } = this.#handle;
+    if (local === undefined || local.isLeading) return local;
+    const { inSyncReplicas } = this.#node.partition(SHARD_TOPIC, this.#index);
+    return inSyncReplicas.includes(this.#node.options.nodeId) ? local : undefined;
+  }
+
+  async #ask(request: Request): Promise<FeedPage | Buffer[]> {
+    const { leader } = this.#handle;
+    if (leader === 0) throw new VarveError('NOT_LEADER', `${SHARD_TOPIC}-${this.#index} has no leader`);
+    return this.#channel.request(leader, request);
+  }
+
+  async #serve(request: Request): Promise<FeedPage | Buffer[]> {
+    this.#lifetime.check();
+    const running = this.#handle.local;
+    if (!running?.isLeading) {
+      throw new VarveError(
+        'NOT_LEADER',
+        `node ${this.#node.options.nodeId} does not lead ${SHARD_TOPIC}-${this.#index}`,
+      );
+    }
+    if (request[0] === 'feed') return this.#poll(running, request[1]);
+    let bytes = 0;
+    return (await running.readBodies(request[1])).filter(({ length }) => {
+      bytes += length;
+      return bytes <= READ_BYTES;
+    });
+  }
+
+  async #poll({ machine }: RunningMachine<ShardMachine>, position: FeedPosition): Promise<FeedPage> {
+    const page = machine.feed(position);
+    if (page === 'ended' || page.after > position.after) return page;
+    await this.#lifetime.wait(POLL_MS, machine.delivered);
+    return machine.feed(position);
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * This node's session on one shard: its commands in order, and the deliveries to its consumers. When it ends, the shard releases
+ * everything that it held, and the engine opens a new one.
+ *
+ * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
+ */
+import { type MachineHandle, type MachineSession, VarveError } from '../main.js';
+import { check, DURATION } from './contract/arguments.js';
+import { decodeMessage, encodeMessage } from './contract/message-format.js';
+import {
+  type AnswerOf,
+  CHUNK_BYTES,
+  type CommandName,
+  type CommandOf,
+  type DeliveryRow,
+  type Envelope,
+  type FeedPosition,
+  hashOf,
+  type Outcome,
+  type Settlement,
+  type ShardCommand,
+} from './shard/shard-commands.js';
+import type { ShardMachine } from './shard/shard-machine.js';
+import type { ShardReader } from './shard-reader.js';
+import type { Delivery, Message, Queue } from './contract/types.js';
+import { isPassing, type Lifetime, Signal } from './contract/waiting.js';
+
+/** Keeps a `settle` command well below the size of a batch. */
+const SETTLE_DELIVERIES = 20_000;
+
+export interface Encoded {
+  readonly bytes: Buffer;
+  readonly envelope: Envelope;
+}
+
+/** A consumer, or one `get`. */
+export interface Receiver {
+  readonly queue: Queue;
+  receive(delivery: HeldDelivery): void;
+  end(reason: 'deleted' | 'lost'): void;
+}
+
+export class HeldDelivery implements Delivery {
+  readonly queue: Queue;
+  readonly message: Message;
+  readonly storedAt: number;
+  readonly redeliveries: number;
+  readonly #session: ShardSession;
+  readonly number: number;
+  readonly spent: number;
+
+  constructor(session: ShardSession, queue: Queue, [number, , spent, row]: DeliveryRow, bytes: Buffer) {
+    this.queue = queue;
+    this.message = decodeMessage(bytes);
+    this.storedAt = row[1];
+    this.redeliveries = row[2];
+    this.#session = session;
+    this.number = number;
+    this.spent = spent;
+  }
+
+  ack(): Promise<boolean> {
+    return this.#session.settle('ack', this.number);
+  }
+
+  release(delayMs?: number): Promise<boolean> {
+    if (delayMs !== undefined) check('delayMs', delayMs, DURATION);
+    return this.#session.settle(delayMs ?? 'release', this.number);
+  }
+
+  reject(): Promise<boolean> {
+    return this.#session.settle('reject', this.number);
+  }
+}
+
+export class ShardSession {
+  readonly lifetime: Lifetime;
+  readonly onError: (error: Error) => void;
+  readonly receivers = new Map<number, Receiver>();
+  readonly #session: MachineSession<ShardMachine>;
+  readonly #reader: ShardReader;
+  readonly #advanced = new Signal();
+  #lastReceiver = 0;
+  #isFeeding = false;
+  /** Deliveries up to this number have been received, or never will be. */
+  #after = 0;
+  #lastCommand: Promise<unknown> | undefined;
+  /** Not submitted yet. */
+  #unsent: { readonly list: Settlement[]; count: number; readonly done: Promise<boolean>; send(): void } | undefined;
+
+  constructor(
+    handle: MachineHandle<ShardMachine>,
+    reader: ShardReader,
+    lifetime: Lifetime,
+    onError: (error: Error) => void,
+  ) {
+    this.#session = handle.session();
+    this.#reader = reader;
+    this.lifetime = lifetime;
+    this.onError = onError;
+  }
+
+  get isEnded(): boolean {
+    return this.#session.ended !== undefined || this.lifetime.isClosed;
+  }
+
+  submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): Promise<AnswerOf<Name>> {
+    this.#unsent?.send();
+    this.#lastCommand = this.#session.submit(command as unknown as ShardCommand, body);
+    return this.#lastCommand as Promise<AnswerOf<Name>>;
+  }
+
+  /** For a command whose failure the end of the session, or a later command, reports. */
+  send<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): void {
+    this.submit(command, body).catch(() => {});
+  }
+
+  /** Submits all pieces of a message but the last. @returns that one, for the command that stores it */
+  sendChunks({ bytes, envelope: [chunks] }: Encoded): Buffer {
+    for (let i = 0; i < chunks; i++)
+      this.send<'chunk'>(['chunk', i], bytes.subarray(i * CHUNK_BYTES, (i + 1) * CHUNK_BYTES));
+    return chunks === 0 ? bytes : bytes.subarray(chunks * CHUNK_BYTES);
+  }
+
+  /** Resolves when the commands so far have been applied or have failed. */
+  async idle(): Promise<void> {
+    this.#unsent?.send();
+    await this.#lastCommand?.catch(() => {});
+  }
+
+  settle(outcome: Outcome, number: number): Promise<boolean> {
+    const unsent = this.#unsent ?? this.#collectSettlements();
+    const last = unsent.list.at(-1);
+    if (last?.[0] === outcome) last[1].push(number);
+    else unsent.list.push([outcome, [number]]);
+    if (++unsent.count >= SETTLE_DELIVERIES) unsent.send();
+    return unsent.done;
+  }
+
+  /** @returns the id under which deliveries reach it */
+  addReceiver(receiver: Receiver): number {
+    this.receivers.set(++this.#lastReceiver, receiver);
+    if (!this.#isFeeding) void this.#feed();
+    return this.#lastReceiver;
+  }
+
+  /** @throws VarveError SESSION_EXPIRED, CLOSED */
+  async whenReceived(number: number): Promise<void> {
+    while (this.#after < number) {
+      this.lifetime.check();
+      if (this.isEnded) throw new VarveError('SESSION_EXPIRED', 'this node has lost its session with the queue');
+      await this.lifetime.wait(1000, this.#advanced);
+    }
+  }
+
+  close(): Promise<void> {
+    this.#unsent?.send();
+    return this.#session.close();
+  }
+
+  #collectSettlements() {
+    const list: Settlement[] = [];
+    let send!: () => void;
+    const done = new Promise<boolean>((resolve) => {
+      send = () => {
+        if (this.#unsent?.list !== list) return;
+        this.#unsent = undefined;
+        this.submit<'settle'>(['settle', list]).then(
+          () => resolve(true),
+          () => resolve(false),
+        );
+      };
+    });
+    // Before the session closes its batch of this turn.
+    queueMicrotask(send);
+    this.#unsent = { list, count: 0, done, send };
+    return this.#unsent;
+  }
+
+  async #feed(): Promise<void> {
+    this.#isFeeding = true;
+    const start = await this.submit<'attach'>(['attach']).catch(() => undefined);
+    this.#after = start?.after ?? 0;
+    for (let failures = 0; start !== undefined && !this.isEnded; ) {
+      try {
+        if (!(await this.#receive({ ...start, after: this.#after }))) break;
+        failures = 0;
+      } catch (error) {
+        if (!isPassing(error)) this.onError(error as Error);
+        await this.lifetime.pause(failures++);
+      }
+    }
+    void this.close();
+    for (const receiver of this.receivers.values()) receiver.end('lost');
+    this.#advanced.fire();
+  }
+
+  /** @returns false if the shard has ended the session */
+  async #receive(position: FeedPosition): Promise<boolean> {
+    const page = await this.#reader.feed(position);
+    if (page === 'ended') return false;
+    const rows = page.rows.filter(([, id]) => this.receivers.has(id));
+    const messages = rows.length === 0 ? [] : await this.#reader.read(rows.map((row) => row[3]));
+    for (const [i, row] of rows.entries()) {
+      const receiver = this.receivers.get(row[1]);
+      receiver?.receive(new HeldDelivery(this, receiver.queue, row, messages[i]!));
+      this.#after = row[0];
+    }
+    this.#after = page.after;
+    this.#advanced.fire();
+    return true;
+  }
+}
+
+/** @param message checked by `checkMessage`; @throws VarveError BATCH_TOO_LARGE */
+export function encode(message: Message, maxHeadBytes?: number): Encoded {
+  const bytes = encodeMessage(message, maxHeadBytes);
+  const chunks = Math.ceil(bytes.length / CHUNK_BYTES) - 1;
+  const { body, priority = 0, ttlMs = null, delayMs = 0, group } = message;
+  // A dead letter that comes back is no duplicate of its earlier self.
+  const id = message.deadLetterQueue === undefined ? (message.id ?? '') : '';
+  if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '') {
+    return { bytes, envelope: [chunks, body.length] };
+  }
+  return {
+    bytes,
+    envelope: [chunks, body.length, priority, ttlMs, delayMs, group === undefined ? 0 : hashOf(group), id],
+  };
+}

@@ -1,0 +1,136 @@
+/**
+ * What a shard's state knows of a message, and the packed form of a run of them. That form is stored in snapshots.
+ *
+ *   run       reference*
+ *   reference mask | a difference for each set bit, lowest first | an offset for each chunk
+ *
+ * All are varints (7 bits a byte, lowest first); differences are zigzag-coded. Bit i says that field i of `toRow` differs from
+ * the reference before, or from 0 in the first one. `seq` is expected to grow by 1. A typical reference takes 2 to 4 bytes.
+ */
+
+export interface MessageRef {
+  /** Its place in the queue. */
+  seq: number;
+  /** The end of its delay; 0 when it is ready. */
+  due: number;
+  /** Of the command that carries the last piece of the encoded message. */
+  offset: number;
+  /** Of the commands with the pieces before that. */
+  chunks: readonly number[];
+  /** Of the encoded message. */
+  readonly size: number;
+  readonly bodySize: number;
+  readonly storedAt: number;
+  /** 0: never. */
+  expiresAt: number;
+  failures: number;
+  readonly priority: number;
+  /** The hash of its group; 0: none. */
+  readonly group: number;
+  /** In the outbox: its queue and why it left. */
+  origin: number;
+}
+
+export const NO_CHUNKS: readonly number[] = [];
+const FIELDS = 12;
+const SEQ = 6;
+
+const row = new Float64Array(FIELDS);
+const previous = new Float64Array(FIELDS);
+
+/** The offsets of its pieces, in order. */
+export function piecesOf({ chunks, offset }: Pick<MessageRef, 'chunks' | 'offset'>): number[] {
+  return [...chunks, offset];
+}
+
+export function lowestOffset({ chunks, offset }: Pick<MessageRef, 'chunks' | 'offset'>): number {
+  return chunks.length === 0 ? offset : Math.min(offset, ...chunks);
+}
+
+/** Points it at the copies of its pieces. */
+export function relocate(message: MessageRef, copies: ReadonlyMap<number, number>): void {
+  message.offset = copies.get(message.offset) ?? message.offset;
+  if (message.chunks.length > 0) message.chunks = message.chunks.map((offset) => copies.get(offset) ?? offset);
+}
+
+/** @returns one character per byte: a small string takes less memory than a Buffer, and pins no pool */
+export function packRefs(messages: readonly MessageRef[]): string {
+  const bytes: number[] = [];
+  const write = (value: number): void => {
+    let rest = value;
+    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes.push((rest % 0x80) + 0x80);
+    bytes.push(rest);
+  };
+  previous.fill(0);
+  for (const message of messages) {
+    toRow(message);
+    previous[SEQ]!++;
+    let mask = 0;
+    for (let i = 0; i < FIELDS; i++) if (row[i] !== previous[i]) mask |= 1 << i;
+    write(mask);
+    for (let i = 0; mask >> i !== 0; i++) {
+      const difference = row[i]! - previous[i]!;
+      if (difference !== 0) write(difference > 0 ? 2 * difference : -2 * difference - 1);
+      previous[i] = row[i]!;
+    }
+    for (const offset of message.chunks) write(offset);
+  }
+  return Buffer.from(bytes).toString('latin1');
+}
+
+export function unpackRefs(packed: string): MessageRef[] {
+  const messages: MessageRef[] = [];
+  let at = 0;
+  const read = (): number => {
+    let value = 0;
+    for (let scale = 1; ; scale *= 0x80) {
+      const byte = packed.charCodeAt(at++);
+      value += (byte & 0x7f) * scale;
+      if (!(byte >= 0x80)) return value;
+    }
+  };
+  row.fill(0);
+  while (at < packed.length) {
+    row[SEQ]!++;
+    for (let mask = read(), i = 0; mask !== 0; mask >>= 1, i++) {
+      if ((mask & 1) === 0) continue;
+      const zigzag = read();
+      row[i]! += zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
+    }
+    messages.push(fromRow(row[11] === 0 ? NO_CHUNKS : Array.from({ length: row[11]! }, read)));
+  }
+  return messages;
+}
+
+/** The fields that change most often come first, so that the mask is usually one byte. */
+function toRow(message: MessageRef): void {
+  row[0] = message.offset;
+  row[1] = message.size;
+  row[2] = message.bodySize;
+  row[3] = message.storedAt;
+  row[4] = message.expiresAt;
+  row[5] = message.due;
+  row[SEQ] = message.seq;
+  row[7] = message.failures;
+  row[8] = message.priority;
+  row[9] = message.group;
+  row[10] = message.origin;
+  row[11] = message.chunks.length;
+}
+
+function fromRow(chunks: readonly number[]): MessageRef {
+  return {
+    seq: row[SEQ]!,
+    due: row[5]!,
+    offset: row[0]!,
+    chunks,
+    size: row[1]!,
+    bodySize: row[2]!,
+    storedAt: row[3]!,
+    expiresAt: row[4]!,
+    failures: row[7]!,
+    priority: row[8]!,
+    group: row[9]!,
+    origin: row[10]!,
+  };
+}

@@ -1,0 +1,384 @@
+/**
+ * One queue in a shard's state. A message is in exactly one place: delayed, ready in the lane of its priority, or held by a
+ * consumer. It leaves by an acknowledgement, a purge, or as a dead letter.
+ *
+ * After any change the shard calls `settle`, which delivers what can be delivered and enforces the limits.
+ */
+import type { HeapItem } from './heap.js';
+import { MessageList } from './message-list.js';
+import type { MessageRef } from './message-ref.js';
+import { CREDIT_BYTES, type Outcome } from './shard-commands.js';
+import type { DeadLetterReason, Queue, QueueSettings, QueueStats } from '../contract/types.js';
+
+/** How far delivery looks past messages whose group is busy. */
+const GROUP_LOOKAHEAD = 1000;
+/** Messages that one entry expires or makes ready; the rest follow a millisecond later. */
+const TIMER_MESSAGES = 10_000;
+/** Expired ids are ignored at once, and forgotten in steps of this. */
+const FORGET_IDS_MS = 1000;
+
+/** A stored message on its way into queues. */
+export interface Publication
+  extends Pick<MessageRef, 'offset' | 'chunks' | 'size' | 'bodySize' | 'priority' | 'group'> {
+  readonly queues: readonly number[];
+  readonly ttlMs: number | null;
+  readonly delayMs: number;
+  readonly id: string;
+}
+
+/** A consumer, or one `get`. */
+export interface Holder {
+  readonly session: number;
+  readonly id: number;
+}
+
+export interface Consumer extends Holder {
+  readonly queue: number;
+  readonly priority: number;
+  readonly isExclusive: boolean;
+  prefetch: number;
+  limit: number;
+  spent: number;
+  held: number;
+}
+
+/** An unsettled delivery. */
+export interface Hold extends Holder {
+  readonly number: number;
+  readonly queue: QueueState;
+  readonly message: MessageRef;
+  readonly deliveredAt: number;
+  readonly spent: number;
+  /** A prepared transaction settles it, and nothing else may. */
+  isPinned: boolean;
+}
+
+export interface QueueHost {
+  /** All holds of the shard, by number. */
+  readonly holds: Map<number, Hold>;
+  nextDelivery(): number;
+  /** Undefined once it is cancelled. */
+  consumerOf(holder: Holder): Consumer | undefined;
+  deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void;
+}
+
+/** The scalars of a queue. The times are lower bounds, or Infinity. */
+export interface QueueCounters {
+  readonly ownerSession: number | undefined;
+  /** That of its creation. */
+  readonly notice: number;
+  nextSeq: number;
+  usedAt: number;
+  timeoutAt: number;
+  forgetIdsAt: number;
+}
+
+export class QueueState implements HeapItem {
+  due = Infinity;
+  heapIndex = -1;
+  readonly queue: Queue;
+  readonly counters: QueueCounters;
+  /** By priority, as far as any has been used. */
+  readonly lanes: MessageList[] = [];
+  delayed = new MessageList();
+  /** In the order in which they are served. */
+  readonly consumers: Consumer[] = [];
+  /** Oldest first. */
+  readonly holds = new Set<Hold>();
+  /** Until when each message id is a duplicate, soonest first. */
+  readonly ids = new Map<string, number>();
+  /** How many messages of each group are in backoff. Such a group is not delivered. */
+  readonly resting = new Map<number, number>();
+  /** Who holds messages of each group, and how many. */
+  readonly #owners = new Map<number, { readonly holder: Holder; count: number }>();
+  readonly #settings: QueueSettings;
+  readonly #host: QueueHost;
+
+  constructor(queue: Queue, counters: QueueCounters, host: QueueHost) {
+    this.queue = queue;
+    this.counters = counters;
+    this.#settings = queue.settings;
+    this.#host = host;
+  }
+
+  get ready(): number {
+    let count = 0;
+    for (const lane of this.lanes) count += lane.length;
+    return count;
+  }
+
+  get stats(): QueueStats {
+    const heads = this.lanes.flatMap((lane) => lane.first?.storedAt ?? []);
+    return {
+      ready: this.ready,
+      readyBytes: this.#readyBytes,
+      unacknowledged: this.holds.size,
+      delayed: this.delayed.length,
+      consumers: this.consumers.length,
+      oldestAt: heads.length === 0 ? undefined : Math.min(...heads),
+    };
+  }
+
+  /** When it is to be deleted for lack of use. */
+  get unusedAt(): number {
+    return this.consumers.length > 0 ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
+  }
+
+  /** When `advance` may have something to do. */
+  get nextTimer(): number {
+    const { timeoutAt, forgetIdsAt } = this.counters;
+    return Math.min(this.#expiry, this.delayed.first?.due ?? Infinity, timeoutAt, forgetIdsAt, this.unusedAt);
+  }
+
+  lane(priority: number): MessageList {
+    while (this.lanes.length <= priority) this.lanes.push(new MessageList({ expires: true }));
+    return this.lanes[priority]!;
+  }
+
+  /** Whether it refuses so many more messages. */
+  refuses(count: number, bodySize: number): boolean {
+    return (this.#settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(count, bodySize);
+  }
+
+  /** @param force it is taken beyond a limit; @returns false if it is refused */
+  enqueue(publication: Publication, now: number, force: boolean): boolean {
+    const { deduplicationMs, maxPriority = 0, overflow } = this.#settings;
+    const { id, delayMs } = publication;
+    const isTracked = deduplicationMs !== undefined && id !== '';
+    if (isTracked && (this.ids.get(id) ?? 0) > now) return true;
+    const ttlMs = Math.min(publication.ttlMs ?? Infinity, this.#settings.ttlMs ?? Infinity);
+    const message: MessageRef = {
+      seq: this.counters.nextSeq++,
+      due: delayMs > 0 ? now + delayMs : 0,
+      offset: publication.offset,
+      chunks: publication.chunks,
+      size: publication.size,
+      bodySize: publication.bodySize,
+      storedAt: now,
+      expiresAt: ttlMs === Infinity ? 0 : now + delayMs + ttlMs,
+      failures: 0,
+      priority: Math.min(publication.priority, maxPriority),
+      group: publication.group,
+      origin: 0,
+    };
+    if (!force && this.refuses(1, message.bodySize)) {
+      if (overflow === 'reject-dead-letter') this.#host.deadLetter(this.queue, message, 'overflow');
+      return false;
+    }
+    if (isTracked) this.#rememberId(id, now + deduplicationMs);
+    (delayMs > 0 ? this.delayed : this.lane(message.priority)).add(message);
+    return true;
+  }
+
+  addConsumer(consumer: Consumer): void {
+    const { consumers } = this;
+    const at = this.#settings.singleActiveConsumer ? -1 : consumers.findIndex((c) => c.priority < consumer.priority);
+    consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
+  }
+
+  removeConsumer(consumer: Consumer, now: number): void {
+    this.consumers.splice(this.consumers.indexOf(consumer), 1);
+    this.counters.usedAt = now;
+  }
+
+  /** @returns the number of the delivery, if there was a message */
+  get(holder: Holder, now: number): number | undefined {
+    this.counters.usedAt = now;
+    this.#expire(now, Infinity);
+    const message = this.#take(holder);
+    return message && this.#deliver(holder, 0, message, now);
+  }
+
+  /** Registers a hold, also one from a snapshot. */
+  addHold(hold: Hold): void {
+    this.holds.add(hold);
+    this.#host.holds.set(hold.number, hold);
+    const { group } = hold.message;
+    if (group === 0) return;
+    const owner = this.#owners.get(group);
+    if (owner === undefined) this.#owners.set(group, { holder: { session: hold.session, id: hold.id }, count: 1 });
+    else owner.count++;
+  }
+
+  /** @param outcome 'unseen': it never reached the consumer, so it has not failed */
+  endHold(hold: Hold, outcome: Outcome | 'unseen', now: number): void {
+    const { message } = hold;
+    this.holds.delete(hold);
+    this.#host.holds.delete(hold.number);
+    const consumer = this.#host.consumerOf(hold);
+    if (consumer !== undefined) consumer.held--;
+    if (message.group !== 0 && --this.#owners.get(message.group)!.count === 0) this.#owners.delete(message.group);
+    if (outcome === 'ack') return;
+    if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
+    else if (outcome === 'unseen') this.#requeue(message, 0, now);
+    else this.#fail(message, outcome === 'release' ? undefined : outcome, now);
+  }
+
+  /** @returns how many messages were dropped */
+  purge(): number {
+    const count = this.ready + this.delayed.length;
+    this.lanes.length = 0;
+    this.delayed = new MessageList();
+    this.resting.clear();
+    return count;
+  }
+
+  /** Runs the timers that are due. */
+  advance(now: number): void {
+    if (this.counters.timeoutAt <= now) this.#timeOut(now);
+    if (this.counters.forgetIdsAt <= now) this.#forgetIds(now);
+    this.#expire(now, TIMER_MESSAGES);
+    for (let count = 0; count < TIMER_MESSAGES && (this.delayed.first?.due ?? Infinity) <= now; count++) {
+      const message = this.delayed.shift()!;
+      const lateMs = now - message.due;
+      message.due = 0;
+      if (message.failures > 0) {
+        this.#rest(message.group, -1);
+        this.#requeue(message, 0, now);
+      } else {
+        // It joins the tail, and its time to live begins now, however late this entry is.
+        message.seq = this.counters.nextSeq++;
+        if (message.expiresAt > 0) message.expiresAt += lateMs;
+        this.lane(message.priority).add(message);
+      }
+    }
+  }
+
+  settle(now: number): void {
+    // Otherwise expired messages are still in the lanes.
+    if (this.#expiry >= now) while (this.#deliverOne(now));
+    this.#expire(now, TIMER_MESSAGES);
+    if ((this.#settings.overflow ?? 'drop-head') !== 'drop-head') return;
+    while (this.#exceeds(0, 0)) {
+      this.#host.deadLetter(this.queue, this.lanes.findLast((lane) => lane.length > 0)!.shift()!, 'overflow');
+    }
+  }
+
+  get #readyBytes(): number {
+    return this.lanes.reduce((sum, lane) => sum + lane.bodySize, 0);
+  }
+
+  get #expiry(): number {
+    let expiry = Infinity;
+    for (const lane of this.lanes) expiry = Math.min(expiry, lane.expiry);
+    return expiry;
+  }
+
+  #exceeds(count: number, bodySize: number): boolean {
+    const { maxLength, maxBytes } = this.#settings;
+    if (maxLength !== undefined && this.ready + count > maxLength) return true;
+    return maxBytes !== undefined && this.#readyBytes + bodySize > maxBytes;
+  }
+
+  #deliverOne(now: number): boolean {
+    const { consumers } = this;
+    if (consumers.length === 0 || this.ready === 0) return false;
+    const isSingle = this.#settings.singleActiveConsumer === true;
+    if (isSingle && consumers[0]!.held < this.holds.size) return false;
+    for (let at = 0; at < (isSingle ? 1 : consumers.length); at++) {
+      const consumer = consumers[at]!;
+      const { held, prefetch, spent, limit, priority } = consumer;
+      if (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch))) continue;
+      const message = this.#take(consumer);
+      if (message === undefined) continue;
+      consumer.held++;
+      consumer.spent += 1 + Math.floor(message.size / CREDIT_BYTES);
+      this.#deliver(consumer, consumer.spent, message, now);
+      // It goes to the back among those of its priority.
+      for (; !isSingle && consumers[at + 1]?.priority === priority; at++) consumers[at] = consumers[at + 1]!;
+      consumers[at] = consumer;
+      return true;
+    }
+    return false;
+  }
+
+  #take({ session, id }: Holder): MessageRef | undefined {
+    const isAnyBusy = this.#owners.size > 0 || this.resting.size > 0;
+    for (let priority = this.lanes.length - 1; priority >= 0; priority--) {
+      const lane = this.lanes[priority]!;
+      const message = !isAnyBusy
+        ? lane.shift()
+        : lane.take(({ group }) => {
+            const owner = this.#owners.get(group)?.holder;
+            return !this.resting.has(group) && (owner === undefined || (owner.session === session && owner.id === id));
+          }, GROUP_LOOKAHEAD);
+      if (message !== undefined) return message;
+    }
+    return undefined;
+  }
+
+  #deliver({ session, id }: Holder, spent: number, message: MessageRef, now: number): number {
+    const number = this.#host.nextDelivery();
+    this.addHold({ session, id, number, queue: this, message, deliveredAt: now, spent, isPinned: false });
+    this.counters.timeoutAt = Math.min(this.counters.timeoutAt, now + (this.#settings.ackTimeoutMs ?? Infinity));
+    return number;
+  }
+
+  #fail(message: MessageRef, delayMs: number | undefined, now: number): void {
+    const { maxDeliveries = Infinity, backoffMs } = this.#settings;
+    if (++message.failures >= maxDeliveries) this.#host.deadLetter(this.queue, message, 'delivery-limit');
+    else this.#requeue(message, delayMs ?? backoffMs?.[Math.min(message.failures, backoffMs.length) - 1] ?? 0, now);
+  }
+
+  #requeue(message: MessageRef, delayMs: number, now: number): void {
+    const expiresAt = message.expiresAt || Infinity;
+    if (expiresAt <= now) {
+      this.#host.deadLetter(this.queue, message, 'expired');
+    } else if (delayMs === 0) {
+      this.lane(message.priority).add(message);
+    } else {
+      message.due = Math.min(now + delayMs, expiresAt);
+      this.#rest(message.group, 1);
+      this.delayed.add(message);
+    }
+  }
+
+  #rest(group: number, change: 1 | -1): void {
+    if (group === 0) return;
+    const count = (this.resting.get(group) ?? 0) + change;
+    if (count === 0) this.resting.delete(group);
+    else this.resting.set(group, count);
+  }
+
+  #expire(now: number, limit: number): void {
+    let count = 0;
+    for (let priority = this.lanes.length - 1; priority >= 0; priority--) {
+      const lane = this.lanes[priority]!;
+      while (lane.expiry <= now && count < limit) {
+        const expired = lane.expire(now);
+        for (const message of expired) this.#host.deadLetter(this.queue, message, 'expired');
+        count += expired.length;
+      }
+    }
+  }
+
+  #timeOut(now: number): void {
+    this.counters.timeoutAt = Infinity;
+    for (const hold of this.holds) {
+      if (hold.isPinned) continue;
+      const deadline = hold.deliveredAt + this.#settings.ackTimeoutMs!;
+      if (deadline > now) {
+        this.counters.timeoutAt = deadline;
+        return;
+      }
+      this.endHold(hold, 'release', now);
+    }
+  }
+
+  #rememberId(id: string, until: number): void {
+    this.ids.delete(id);
+    this.ids.set(id, until);
+    this.counters.forgetIdsAt = Math.min(this.counters.forgetIdsAt, until + FORGET_IDS_MS);
+  }
+
+  #forgetIds(now: number): void {
+    this.counters.forgetIdsAt = Infinity;
+    for (const [id, until] of this.ids) {
+      if (until > now) {
+        this.counters.forgetIdsAt = until + FORGET_IDS_MS;
+        return;
+      }
+      this.ids.delete(id);
+    }
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * The commands of a shard's log, and the constants that their meaning depends on. They are stored, so they only ever grow: a new
+ * command or rule needs a new version of the machine. All come through a session.
+ */
+import type { Queue, QueueSettings, QueueStats } from '../contract/types.js';
+
+/** A queue's id modulo this is its shard. */
+export const MAX_SHARDS = 256;
+/** An encoded message is cut into pieces of this size. All but the last are `chunk` commands. */
+export const CHUNK_BYTES = 512 * 1024;
+/** A delivery costs its consumer one credit, and one more for each of these. */
+export const CREDIT_BYTES = 4096;
+
+/** What the state needs of a message; `apply` never reads the message itself. */
+export type Envelope = readonly [
+  chunks: number,
+  bodySize: number,
+  priority?: number,
+  ttlMs?: number | null,
+  delayMs?: number,
+  group?: number,
+  id?: string,
+];
+
+/** A number is a release after that delay. */
+export type Outcome = 'ack' | 'reject' | 'release' | number;
+export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
+
+export interface ConsumerSettings {
+  readonly prefetch: number;
+  readonly priority: number;
+  readonly isExclusive: boolean;
+  /** It gets messages while it has spent fewer credits than this, or holds none. */
+  readonly limit: number;
+}
+
+/** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */
+export interface ShardCommands {
+  declare(name: string, settings: QueueSettings, owner: string | undefined): Declared;
+  delete(queue: number, ifUnused: boolean, ifEmpty: boolean): { ready: number; notice: number } | Refusal;
+  purge(queue: number): number | Refusal;
+  touch(queue: number): QueueStats | Refusal;
+
+  /** Its body is a piece of the next `publish`, `stage` or `move` of the session. Index 0 begins a new message. */
+  chunk(index: number): void;
+  /** @returns false if a queue was full */
+  publish(queues: readonly number[], envelope: Envelope): boolean;
+  /** Publishes entry `number` of a shard's outbox, once. The entries before `floor` have left that outbox. */
+  move(queues: readonly number[], envelope: Envelope, shard: number, number: number, floor: number): boolean;
+
+  /** Where the session's deliveries begin. */
+  attach(): FeedPosition;
+  consume(queue: number, consumer: number, settings: ConsumerSettings): null | Refusal;
+  flow(consumer: number, prefetch: number, limit: number): void;
+  /** Deliveries after `lastSeen` go back uncounted. @returns a notice if that deleted the queue, or 0 */
+  cancel(consumer: number, lastSeen: number): number;
+  get(queue: number, consumer: number): { delivery: number; ready: number } | null | Refusal;
+  settle(settlements: readonly Settlement[]): void;
+
+  /** As `publish`, for the session's next `prepare`. */
+  stage(queues: readonly number[], envelope: Envelope): void;
+  /** See transactions.ts. @returns false if it is aborted */
+  prepare(id: string, shards: readonly number[], staged: number, settlements: readonly Settlement[]): boolean;
+  /** @returns whether it is committed */
+  decide(id: string, commit: boolean): boolean;
+  finish(id: string, commit: boolean): void;
+
+  /** The topology has the notices up to this number. */
+  noticed(number: number): void;
+  /** The outbox has been delivered up to this number. */
+  moved(number: number): void;
+  /** Its body is a copy of the piece at this offset, for the session's next `relocate`. */
+  copy(offset: number): void;
+  relocate(): void;
+}
+
+export type CommandName = keyof ShardCommands;
+export type CommandOf<Name extends CommandName> = readonly [Name, ...Parameters<ShardCommands[Name]>];
+export type AnswerOf<Name extends CommandName> = ReturnType<ShardCommands[Name]>;
+export type ShardCommand = { [Name in CommandName]: CommandOf<Name> }[CommandName];
+
+export type Refusal = 'UNKNOWN_QUEUE' | 'QUEUE_IN_USE' | 'QUEUE_NOT_EMPTY';
+
+export interface Declared {
+  readonly queue: Queue;
+  readonly isNew: boolean;
+  readonly stats: QueueStats;
+  readonly notice: number;
+}
+
+/** Tells the topology of a new queue, or of the id of a deleted one. Numbered from 1 in each shard. */
+export type Notice = readonly [number: number, queue: Queue | number];
+
+export interface FeedPosition {
+  readonly session: number;
+  /** A replica that has applied this offset and lacks the session has seen it end. */
+  readonly offset: number;
+  /** The number of the last delivery that was looked at. */
+  readonly after: number;
+}
+
+/** Where to read a message, and what a reader is told of it. */
+export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number];
+/** `spent` is what the consumer had spent with this delivery. */
+export type DeliveryRow = readonly [number: number, consumer: number, spent: number, message: MessageRow];
+
+export function shardOf(queue: number): number {
+  return queue % MAX_SHARDS;
+}
+
+/** FNV-1a over UTF-16 code units, never 0. It places queues on shards and identifies message groups. */
+export function hashOf(text: string): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
+  // The low bits of FNV depend only on the low bits of the input.
+  return (hash ^ (hash >>> 16)) >>> 0 || 1;
+}

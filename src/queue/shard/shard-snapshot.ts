@@ -1,0 +1,133 @@
+/**
+ * A shard's state as snapshot parts, which are stored. A part is a kind and a list of items, and a kind may repeat. Each `queue`
+ * is followed by the parts that belong to it.
+ */
+import type { BlockSnapshot } from './message-list.js';
+import { packRefs, unpackRefs } from './message-ref.js';
+import type { Consumer, Hold, Publication, QueueCounters, QueueState } from './queue-state.js';
+import type { Notice } from './shard-commands.js';
+import type { ShardState, Transaction } from './shard-state.js';
+import type { Queue } from '../contract/types.js';
+
+const PART_ITEMS = 256;
+
+interface Items {
+  head: { readonly last: ShardState['last']; readonly lastLetter: number };
+  session: { readonly id: number; chunks: number[]; staged: Publication[]; readonly copies: [number, number][] };
+  notice: Notice;
+  transaction: Transaction;
+  letters: BlockSnapshot;
+  source: { readonly queue: Queue; last: number };
+  arrived: readonly [shard: number, floor: number, numbers: number[]];
+  queue: { readonly queue: Queue; readonly counters: QueueCounters; readonly due: number };
+  consumer: Consumer;
+  ready: readonly [priority: number, block: BlockSnapshot];
+  delayed: BlockSnapshot;
+  id: readonly [id: string, until: number];
+  resting: readonly [group: number, count: number];
+  hold: readonly [
+    number: number,
+    queue: number,
+    session: number,
+    consumer: number,
+    deliveredAt: number,
+    spent: number,
+    isPinned: boolean,
+    message: Buffer,
+  ];
+}
+
+export type StatePart = { [Kind in keyof Items]: readonly [Kind, Items[Kind][]] }[keyof Items];
+
+export function* snapshotOf(state: ShardState): Iterable<StatePart> {
+  const { outbox } = state;
+  yield ['head', [{ last: state.last, lastLetter: outbox.last }]];
+  for (const { id, chunks, staged, copies } of state.sessions.values()) {
+    yield ['session', [{ id, chunks, staged, copies: [...copies] }]];
+  }
+  yield* parts('notice', state.notices);
+  yield* parts('transaction', state.transactions.values());
+  yield* parts('letters', outbox.letters.snapshot());
+  yield* parts('source', outbox.sources.values());
+  for (const [shard, { floor, numbers }] of outbox.arrived) yield ['arrived', [[shard, floor, [...numbers]]]];
+  for (const { queue, counters, due, consumers, lanes, delayed, ids, resting } of state.queues.values()) {
+    yield ['queue', [{ queue, counters, due }]];
+    yield* parts('consumer', consumers);
+    for (const [priority, lane] of lanes.entries()) {
+      yield* parts(
+        'ready',
+        mapped(lane.snapshot(), (block) => [priority, block] as const),
+      );
+    }
+    yield* parts('delayed', delayed.snapshot());
+    yield* parts('id', ids);
+    yield* parts('resting', resting);
+  }
+  yield* parts('hold', mapped(state.holds.values(), holdItem));
+}
+
+/** @returns what adds each part to an empty state */
+export function restorerOf(state: ShardState): (part: StatePart) => void {
+  const { outbox } = state;
+  let current: QueueState;
+  const restorers: { [Kind in keyof Items]: (item: Items[Kind]) => unknown } = {
+    head({ last, lastLetter }) {
+      Object.assign(state.last, last);
+      outbox.last = lastLetter;
+    },
+    session: ({ id, chunks, staged, copies }) =>
+      Object.assign(state.session(id), { chunks, staged, copies: new Map(copies) }),
+    notice: (notice) => state.notices.push(notice),
+    transaction: (transaction) => state.transactions.set(transaction.id, transaction),
+    letters: (block) => outbox.letters.restore(block),
+    source: (source) => outbox.sources.set(source.queue.id, source),
+    arrived: ([shard, floor, numbers]) => outbox.arrived.set(shard, { floor, numbers: new Set(numbers) }),
+    queue({ queue, counters, due }) {
+      current = state.addQueue(queue, counters);
+      state.timers.set(current, due);
+    },
+    consumer(consumer) {
+      current.consumers.push(consumer);
+      state.session(consumer.session).consumers.set(consumer.id, consumer);
+    },
+    ready: ([priority, block]) => current.lane(priority).restore(block),
+    delayed: (block) => current.delayed.restore(block),
+    id: ([id, until]) => current.ids.set(id, until),
+    resting: ([group, count]) => current.resting.set(group, count),
+    hold([number, queueId, session, id, deliveredAt, spent, isPinned, packed]) {
+      const queue = state.queues.get(queueId)!;
+      const message = unpackRefs(packed.toString('latin1'))[0]!;
+      queue.addHold({ session, id, number, queue, message, deliveredAt, spent, isPinned });
+    },
+  };
+  return ([kind, items]) => {
+    for (const item of items) restorers[kind](item as never);
+  };
+}
+
+function holdItem({ number, queue, session, id, deliveredAt, spent, isPinned, message }: Hold): Items['hold'] {
+  return [
+    number,
+    queue.queue.id,
+    session,
+    id,
+    deliveredAt,
+    spent,
+    isPinned,
+    Buffer.from(packRefs([message]), 'latin1'),
+  ];
+}
+
+function* parts<Kind extends keyof Items>(kind: Kind, items: Iterable<Items[Kind]>): Iterable<StatePart> {
+  let part: Items[Kind][] = [];
+  for (const item of items) {
+    if (part.push(item) < PART_ITEMS) continue;
+    yield [kind, part] as StatePart;
+    part = [];
+  }
+  if (part.length > 0) yield [kind, part] as StatePart;
+}
+
+function* mapped<From, To>(items: Iterable<From>, map: (item: From) => To): Iterable<To> {
+  for (const item of items) yield map(item);
+}

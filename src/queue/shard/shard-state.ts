@@ -1,0 +1,396 @@
+/**
+ * The replicated state of one shard: its queues, and the sessions that use them. It is a pure function of the log. Messages are
+ * assigned to consumers here, so a new leader knows every unsettled delivery.
+ */
+import type { Entry } from '../../main.js';
+import { Heap } from './heap.js';
+import type { MessageList } from './message-list.js';
+import { type MessageRef, NO_CHUNKS, relocate } from './message-ref.js';
+import { Outbox } from './outbox.js';
+import {
+  type Consumer,
+  type Hold,
+  type Holder,
+  type Publication,
+  type QueueCounters,
+  type QueueHost,
+  QueueState,
+} from './queue-state.js';
+import {
+  CHUNK_BYTES,
+  type ConsumerSettings,
+  type Declared,
+  type Envelope,
+  MAX_SHARDS,
+  type Notice,
+  type Outcome,
+  type Refusal,
+  type Settlement,
+  type ShardCommand,
+} from './shard-commands.js';
+import type { DeadLetterReason, Queue, QueueSettings } from '../contract/types.js';
+
+export interface Session {
+  readonly id: number;
+  readonly consumers: Map<number, Consumer>;
+  /** For its next message. */
+  chunks: number[];
+  /** For its next `prepare`. */
+  staged: Publication[];
+  /** For its next `relocate`: the new offset of each piece. */
+  readonly copies: Map<number, number>;
+}
+
+/** Prepared and not finished: see transactions.ts. */
+export interface Transaction {
+  readonly id: string;
+  /** The first one decides. */
+  readonly shards: readonly number[];
+  readonly session: number;
+  publications: readonly Publication[];
+  readonly settlements: readonly Settlement[];
+  /** Only in the shard that decides, which has then applied its part. */
+  isCommitted: boolean;
+}
+
+export class ShardState implements QueueHost {
+  readonly index: number;
+  /** The last of each that was used. `offset` is that of the last command. */
+  readonly last = { offset: -1, queue: 0, delivery: 0, notice: 0 };
+  readonly queues = new Map<number, QueueState>();
+  readonly sessions = new Map<number, Session>();
+  readonly holds = new Map<number, Hold>();
+  readonly transactions = new Map<string, Transaction>();
+  readonly outbox = new Outbox();
+  /** Those that the topology may lack. */
+  notices: Notice[] = [];
+  readonly timers = new Heap<QueueState>(({ queue }) => queue.id);
+  readonly #byName = new Map<string, QueueState>();
+  /** The time of the entry that is being applied. */
+  #now = 0;
+
+  constructor(index: number) {
+    this.index = index;
+  }
+
+  apply(command: ShardCommand, entry: Entry): unknown {
+    if (entry.session === undefined) throw new Error('a shard takes commands only through a session');
+    const session = this.session(entry.session.id);
+    this.#now = entry.time;
+    this.last.offset = entry.offset;
+    switch (command[0]) {
+      case 'publish':
+        return this.#publish(publicationOf(session, command[1], command[2], entry), false);
+      case 'settle':
+        return this.#settle(command[1], (hold) => hold.session === session.id && !hold.isPinned);
+      case 'flow':
+        return this.#flow(session.consumers.get(command[1]), command[2], command[3]);
+      case 'chunk':
+        if (command[1] === 0) session.chunks = [];
+        return void session.chunks.push(entry.offset);
+      case 'move': {
+        const publication = publicationOf(session, command[1], command[2], entry);
+        if (publication === undefined) return false;
+        return !this.outbox.admit(command[3], command[4], command[5]) || this.#publish(publication, true);
+      }
+      case 'declare':
+        return this.#declare(session, command[1], command[2], command[3]);
+      case 'delete':
+        return this.#change(command[1], (state) => this.#deleteIf(state, command[2], command[3]));
+      case 'purge':
+        return this.#change(command[1], (state) => state.purge());
+      case 'touch':
+        return this.#change(command[1], (state) => this.#touch(state).stats);
+      case 'attach':
+        return { session: session.id, offset: entry.offset, after: this.last.delivery };
+      case 'consume':
+        return this.#change(command[1], (state) => this.#consume(state, session, command[2], command[3]));
+      case 'cancel':
+        return this.#cancel(session, command[1], command[2]);
+      case 'get':
+        return this.#change(command[1], (state) => {
+          const delivery = state.get({ session: session.id, id: command[2] }, entry.time);
+          return delivery === undefined ? null : { delivery, ready: state.ready };
+        });
+      case 'stage': {
+        const publication = publicationOf(session, command[1], command[2], entry);
+        return void (publication && session.staged.push(publication));
+      }
+      case 'prepare':
+        return this.#prepare(session, command[1], command[2], command[3], command[4]);
+      case 'decide':
+        return this.#decide(this.transactions.get(command[1]), command[2]);
+      case 'finish':
+        this.#decide(this.transactions.get(command[1]), command[2]);
+        return void this.transactions.delete(command[1]);
+      case 'noticed':
+        this.notices = this.notices.filter(([number]) => number > command[1]);
+        return undefined;
+      case 'moved':
+        return this.outbox.removeUpTo(command[1]);
+      case 'copy':
+        return void session.copies.set(command[1], entry.offset);
+      case 'relocate':
+        return this.#relocate(session.copies);
+      default:
+        throw new Error(`unknown command ${String(command[0])}`);
+    }
+  }
+
+  wake(now: number): void {
+    this.#now = now;
+    while (this.timers.due <= now) {
+      const state = this.timers.first!;
+      if (state.unusedAt <= now) {
+        this.#delete(state);
+      } else {
+        state.advance(now);
+        this.#changed(state);
+      }
+    }
+  }
+
+  /** Its node may have handed on any of its deliveries, so all count as failed. */
+  endSession(id: number, now: number): void {
+    const session = this.sessions.get(id);
+    if (session === undefined) return;
+    this.#now = now;
+    const changed = new Set<QueueState>();
+    for (const hold of this.holds.values()) {
+      if (hold.session !== id || hold.isPinned) continue;
+      hold.queue.endHold(hold, 'release', now);
+      changed.add(hold.queue);
+    }
+    for (const state of this.queues.values()) {
+      for (const consumer of state.consumers.filter((each) => each.session === id)) {
+        this.#removeConsumer(state, consumer);
+        changed.add(state);
+      }
+      if (state.counters.ownerSession === id) this.#delete(state);
+    }
+    this.sessions.delete(id);
+    for (const state of changed) this.#changed(state);
+  }
+
+  /** The session of this id, which is added if it is new. */
+  session(id: number): Session {
+    let session = this.sessions.get(id);
+    if (session === undefined) {
+      session = { id, consumers: new Map(), chunks: [], staged: [], copies: new Map() };
+      this.sessions.set(id, session);
+    }
+    return session;
+  }
+
+  addQueue(queue: Queue, counters: QueueCounters): QueueState {
+    const state = new QueueState(queue, counters, this);
+    this.queues.set(queue.id, state);
+    this.#byName.set(queue.name, state);
+    return state;
+  }
+
+  /** Together with the holds, these have every stored message. */
+  *lists(): Iterable<MessageList> {
+    yield this.outbox.letters;
+    for (const state of this.queues.values()) {
+      yield state.delayed;
+      yield* state.lanes;
+    }
+  }
+
+  nextDelivery(): number {
+    return ++this.last.delivery;
+  }
+
+  consumerOf({ session, id }: Holder): Consumer | undefined {
+    return this.sessions.get(session)?.consumers.get(id);
+  }
+
+  deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void {
+    if (queue.settings.deadLetter !== undefined) this.outbox.add(queue, message, reason);
+  }
+
+  #change<T>(id: number, change: (state: QueueState) => T): T | Refusal {
+    const state = this.queues.get(id);
+    if (state === undefined) return 'UNKNOWN_QUEUE';
+    const answer = change(state);
+    this.#changed(state);
+    return answer;
+  }
+
+  #changed(state: QueueState): void {
+    if (!this.queues.has(state.queue.id)) return;
+    state.settle(this.#now);
+    this.timers.set(state, Math.max(state.nextTimer, this.#now + 1));
+  }
+
+  #declare(session: Session, name: string, settings: QueueSettings, owner: string | undefined): Declared {
+    let state = this.#byName.get(name);
+    const isNew = state === undefined;
+    if (state === undefined) {
+      const queue = { id: ++this.last.queue * MAX_SHARDS + this.index, name, settings, owner };
+      state = this.addQueue(queue, {
+        ownerSession: owner === undefined ? undefined : session.id,
+        notice: this.#notify(queue),
+        nextSeq: 1,
+        usedAt: this.#now,
+        timeoutAt: Infinity,
+        forgetIdsAt: Infinity,
+      });
+    }
+    this.#changed(this.#touch(state));
+    return { queue: state.queue, isNew, stats: state.stats, notice: state.counters.notice };
+  }
+
+  #touch(state: QueueState): QueueState {
+    state.counters.usedAt = this.#now;
+    return state;
+  }
+
+  #deleteIf(state: QueueState, ifUnused: boolean, ifEmpty: boolean): Refusal | { ready: number; notice: number } {
+    const { ready } = state;
+    if (ifUnused && state.consumers.length > 0) return 'QUEUE_IN_USE';
+    if (ifEmpty && ready + state.delayed.length > 0) return 'QUEUE_NOT_EMPTY';
+    this.#delete(state);
+    return { ready, notice: this.last.notice };
+  }
+
+  #delete(state: QueueState): void {
+    if (!this.queues.delete(state.queue.id)) return;
+    this.#byName.delete(state.queue.name);
+    this.timers.set(state, Infinity);
+    for (const { number } of state.holds) this.holds.delete(number);
+    for (const { session, id } of state.consumers) this.sessions.get(session)!.consumers.delete(id);
+    this.#notify(state.queue.id);
+  }
+
+  #notify(queue: Queue | number): number {
+    this.notices.push([++this.last.notice, queue]);
+    return this.last.notice;
+  }
+
+  #publish(publication: Publication | undefined, force: boolean): boolean {
+    if (publication === undefined) return false;
+    let isAccepted = true;
+    for (const id of publication.queues) {
+      const state = this.queues.get(id);
+      if (state === undefined) continue;
+      if (!state.enqueue(publication, this.#now, force)) isAccepted = false;
+      this.#changed(state);
+    }
+    return isAccepted;
+  }
+
+  #consume(state: QueueState, session: Session, id: number, settings: ConsumerSettings): Refusal | null {
+    const [first] = state.consumers;
+    if (first !== undefined && (first.isExclusive || settings.isExclusive)) return 'QUEUE_IN_USE';
+    const { prefetch, priority, isExclusive, limit } = settings;
+    const queue = state.queue.id;
+    const consumer = { session: session.id, id, queue, priority, isExclusive, prefetch, limit, spent: 0, held: 0 };
+    session.consumers.set(id, consumer);
+    state.addConsumer(consumer);
+    return null;
+  }
+
+  #flow(consumer: Consumer | undefined, prefetch: number, limit: number): void {
+    if (consumer === undefined) return;
+    consumer.prefetch = prefetch;
+    consumer.limit = limit;
+    this.#changed(this.queues.get(consumer.queue)!);
+  }
+
+  #cancel(session: Session, id: number, lastSeen: number): number {
+    const consumer = session.consumers.get(id);
+    if (consumer === undefined) return 0;
+    const state = this.queues.get(consumer.queue)!;
+    for (const hold of state.holds) {
+      if (hold.session === session.id && hold.id === id && hold.number > lastSeen)
+        state.endHold(hold, 'unseen', this.#now);
+    }
+    this.#removeConsumer(state, consumer);
+    this.#changed(state);
+    return this.queues.has(consumer.queue) ? 0 : this.last.notice;
+  }
+
+  #removeConsumer(state: QueueState, consumer: Consumer): void {
+    this.sessions.get(consumer.session)!.consumers.delete(consumer.id);
+    state.removeConsumer(consumer, this.#now);
+    if (state.queue.settings.autoDelete && state.consumers.length === 0) this.#delete(state);
+  }
+
+  /** Nothing is delivered before all are settled, so that released messages keep their order. */
+  #settle(settlements: readonly Settlement[], may: (hold: Hold) => boolean, instead?: Outcome): void {
+    const changed = new Set<QueueState>();
+    for (const [outcome, numbers] of settlements) {
+      for (const number of numbers) {
+        const hold = this.holds.get(number);
+        if (hold === undefined || !may(hold)) continue;
+        hold.queue.endHold(hold, instead ?? outcome, this.#now);
+        changed.add(hold.queue);
+      }
+    }
+    for (const state of changed) this.#changed(state);
+  }
+
+  #prepare(
+    session: Session,
+    id: string,
+    shards: readonly number[],
+    staged: number,
+    settlements: readonly Settlement[],
+  ): boolean {
+    const publications = session.staged;
+    session.staged = [];
+    const holds = settlements.flatMap(([, numbers]) => numbers.map((number) => this.holds.get(number)));
+    const isHeld = holds.every((hold) => hold?.session === session.id && !hold.isPinned);
+    if (!isHeld || publications.length !== staged || this.#isAnyFull(publications)) return false;
+    for (const hold of holds) hold!.isPinned = true;
+    const transaction = { id, shards, session: session.id, publications, settlements, isCommitted: false };
+    if (shards.length === 1) this.#decide(transaction, true);
+    else this.transactions.set(id, transaction);
+    return true;
+  }
+
+  #isAnyFull(publications: readonly Publication[]): boolean {
+    const added = new Map<number, readonly [count: number, bytes: number]>();
+    for (const { queues, bodySize } of publications) {
+      for (const id of queues) {
+        const [count, bytes] = added.get(id) ?? [0, 0];
+        added.set(id, [count + 1, bytes + bodySize]);
+      }
+    }
+    return [...added].some(([id, [count, bytes]]) => this.queues.get(id)?.refuses(count, bytes));
+  }
+
+  /** The first decision stands. */
+  #decide(transaction: Transaction | undefined, commit: boolean): boolean {
+    if (transaction === undefined || transaction.isCommitted) return transaction !== undefined;
+    this.#settle(transaction.settlements, () => true, commit ? undefined : 'release');
+    if (commit) for (const publication of transaction.publications) this.#publish(publication, true);
+    else this.transactions.delete(transaction.id);
+    transaction.publications = [];
+    transaction.isCommitted = commit;
+    return commit;
+  }
+
+  #relocate(copies: Map<number, number>): void {
+    const highest = [...copies.keys()].reduce((a, b) => Math.max(a, b), -1);
+    for (const list of this.lists()) list.relocate(copies, highest);
+    for (const { message } of this.holds.values()) relocate(message, copies);
+    copies.clear();
+  }
+}
+
+/** Takes the session's chunks. Undefined if one is missing, because the log refused it. */
+function publicationOf(
+  session: Session,
+  queues: readonly number[],
+  [chunkCount, bodySize, priority = 0, ttlMs = null, delayMs = 0, group = 0, id = '']: Envelope,
+  { offset, body }: Entry,
+): Publication | undefined {
+  const chunks = chunkCount === 0 ? NO_CHUNKS : session.chunks;
+  if (session.chunks.length > 0) session.chunks = [];
+  if (chunks.length !== chunkCount) return undefined;
+  const size = chunkCount * CHUNK_BYTES + body!.length;
+  return { queues, offset, chunks, size, bodySize, priority, ttlMs, delayMs, group, id };
+}

@@ -1,0 +1,184 @@
+/** This node's copy of the topology, kept current under a lease (topology-leases.ts), and its changes to it. */
+import { isDeepStrictEqual } from 'node:util';
+import { type Channel, type MachineHandle, type MachineSession, type Node, VarveError } from '../../main.js';
+import { checkEntry } from '../contract/arguments.js';
+import {
+  LEASE_MS,
+  type Milestone,
+  TopologyLeases,
+  type TopologyPage,
+  type TopologyRequest,
+} from './topology-leases.js';
+import { Catalog, type TopologyAnswer, type TopologyCommand, type TopologyMachine } from './topology-machine.js';
+import type { Queue, Topology, TopologyChange, TopologyEntry } from '../contract/types.js';
+import { isPassing, type Lifetime, Signal } from '../contract/waiting.js';
+
+/** For clocks that run at different rates. */
+const LEASE_MARGIN_MS = 200;
+
+export class TopologyCopy implements Topology {
+  readonly handle: MachineHandle<TopologyMachine>;
+  readonly #channel: Channel<TopologyRequest, TopologyPage>;
+  readonly #lifetime: Lifetime;
+  readonly #onError: (error: Error) => void;
+  readonly #catalog = new Catalog();
+  readonly #watchers = new Set<(change: TopologyChange) => void>();
+  readonly #advanced = new Signal();
+  #version = 0;
+  #leaseEnd = -Infinity;
+  #session: MachineSession<TopologyMachine> | undefined;
+
+  constructor(node: Node, handle: MachineHandle<TopologyMachine>, lifetime: Lifetime, onError: (error: Error) => void) {
+    this.handle = handle;
+    this.#lifetime = lifetime;
+    this.#onError = onError;
+    this.#channel = node.channel('queue-topology');
+    const leases = new TopologyLeases(node, handle, lifetime);
+    this.#channel.serve((request, from) => leases.serve(request, from));
+    void this.#follow();
+  }
+
+  get isCurrent(): boolean {
+    return this.#lifetime.environment.monotonic() < this.#leaseEnd;
+  }
+
+  /** @throws VarveError TIMEOUT, CLOSED */
+  async whenCurrent(timeoutMs = Infinity): Promise<void> {
+    const { environment } = this.#lifetime;
+    const deadline = environment.monotonic() + timeoutMs;
+    for (this.#lifetime.check(); !this.isCurrent; this.#lifetime.check()) {
+      if (environment.monotonic() >= deadline)
+        throw new VarveError('TIMEOUT', 'this node has no current list of queues');
+      await this.#lifetime.wait(LEASE_MS, this.#advanced);
+    }
+  }
+
+  queue(name: string): Queue | undefined {
+    return this.#catalog.queuesByName.get(name);
+  }
+
+  queueById(id: number): Queue | undefined {
+    return this.#catalog.queues.get(id);
+  }
+
+  queues(): Iterable<Queue> {
+    return this.#catalog.queues.values();
+  }
+
+  entry(key: string): TopologyEntry | undefined {
+    return this.#catalog.entries.get(key);
+  }
+
+  entries(): Iterable<TopologyEntry> {
+    return this.#catalog.entries.values();
+  }
+
+  watch(onChange: (change: TopologyChange) => void): () => void {
+    const watcher = (change: TopologyChange): void => onChange(change);
+    this.#watchers.add(watcher);
+    return () => void this.#watchers.delete(watcher);
+  }
+
+  async add(entry: TopologyEntry): Promise<TopologyEntry | undefined> {
+    checkEntry(entry);
+    return (await this.#change(['add', entry])) as TopologyEntry | undefined;
+  }
+
+  async remove(key: string, { ifUnused = false } = {}): Promise<'removed' | 'missing' | 'in-use'> {
+    return (await this.#change(['remove', key, ifUnused])) as 'removed' | 'missing' | 'in-use';
+  }
+
+  /** Resolves when this node and all that are current have reached it. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
+  complete(milestone: Milestone): Promise<void> {
+    return this.#lifetime.retry('the queue topology', async () => {
+      const { version } = await this.#request(['complete', milestone]);
+      if (this.#version < version) await this.#lifetime.wait(LEASE_MS, this.#advanced);
+      if (this.#version < version) throw new VarveError('TIMEOUT', 'this node has not caught up');
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.#session?.close();
+  }
+
+  async #change(command: TopologyCommand): Promise<TopologyAnswer['result']> {
+    this.#lifetime.check();
+    if (this.#session === undefined || this.#session.ended !== undefined) this.#session = this.handle.session();
+    const { version, result } = await this.#session.submit(command);
+    await this.complete(version);
+    return result;
+  }
+
+  async #request(request: TopologyRequest): Promise<TopologyPage> {
+    const { leader } = this.handle;
+    if (leader === 0) throw new VarveError('NOT_LEADER', 'the queue topology has no leader');
+    return this.#channel.request(leader, request);
+  }
+
+  async #follow(): Promise<void> {
+    for (let failures = 0; !this.#lifetime.isClosed; ) {
+      try {
+        await this.#poll(failures === 0 && this.isCurrent);
+        failures = 0;
+      } catch (error) {
+        if (!isPassing(error)) this.#onError(error as Error);
+        await this.#lifetime.pause(failures++);
+      }
+    }
+  }
+
+  async #poll(mayWait: boolean): Promise<void> {
+    const askedAt = this.#lifetime.environment.monotonic();
+    const { version, changes } = await this.#request(['poll', this.#version, mayWait]);
+    if (changes === undefined) return this.#readContents();
+    this.#version += changes.length;
+    for (const change of changes) this.#apply(change);
+    if (this.#version === version) this.#leaseEnd = askedAt + LEASE_MS - LEASE_MARGIN_MS;
+    this.#advanced.fire();
+  }
+
+  /** Watchers are told the difference. */
+  async #readContents(): Promise<void> {
+    const fresh = new Catalog();
+    let version = 0;
+    for (let from = 0; ; ) {
+      const page = await this.#request(['contents', version, from]);
+      if (page.changes === undefined) return;
+      version = page.version;
+      if (page.changes.length === 0) break;
+      for (const change of page.changes) fresh.apply(change);
+      from += page.changes.length;
+    }
+    const { queues, entries } = this.#catalog;
+    const replaced = new Set<string | undefined>();
+    for (const entry of entries.values()) {
+      const isSame = isDeepStrictEqual(entry, fresh.entries.get(entry.key));
+      if (!isSame || replaced.has(entry.parent) || replaced.has(entry.target)) replaced.add(entry.key);
+    }
+    for (const key of [...replaced].reverse()) this.#apply({ type: 'entry-removed', entry: entries.get(key!)! });
+    for (const queue of queues.values()) {
+      if (fresh.queues.get(queue.id)?.name !== queue.name) this.#apply({ type: 'queue-removed', queue });
+    }
+    for (const change of fresh.contents) {
+      if (!('entry' in change ? entries.has(change.entry.key) : queues.has(change.queue.id))) this.#apply(change);
+    }
+    this.#version = version;
+  }
+
+  /** A removal names the object that was added. */
+  #apply(given: TopologyChange): void {
+    let change = given;
+    if (given.type === 'entry-removed')
+      change = { type: given.type, entry: this.entry(given.entry.key) ?? given.entry };
+    if (given.type === 'queue-removed')
+      change = { type: given.type, queue: this.queueById(given.queue.id) ?? given.queue };
+    this.#catalog.apply(change);
+    for (const watcher of this.#watchers) {
+      try {
+        watcher(change);
+      } catch (error) {
+        this.#onError(error as Error);
+      }
+    }
+  }
+}

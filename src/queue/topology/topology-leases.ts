@@ -1,0 +1,123 @@
+/**
+ * The topology's leader, as the other nodes see it. Each node polls for changes, and an answer that brings it up to date is a
+ * lease: it may route until LEASE_MS after it asked. A change is complete when every node has reported it or has no lease left.
+ *
+ * The leader confirms its leadership after a poll has arrived, so every lease began before the next leader did. That one
+ * therefore assumes a lease for each node that it has not heard from, counted from its own start. Clocks need not agree, but must
+ * run at about the same rate.
+ */
+import { type MachineHandle, type Node, type RunningMachine, VarveError } from '../../main.js';
+import { firstBySize } from '../contract/arguments.js';
+import type { TopologyMachine } from './topology-machine.js';
+import type { TopologyChange } from '../contract/types.js';
+import { type Lifetime, Signal } from '../contract/waiting.js';
+
+export const LEASE_MS = 3000;
+const POLL_MS = 500;
+const PAGE_BYTES = 1024 * 1024;
+
+/** A version of the topology, or the one that has a shard's notice. */
+export type Milestone = number | readonly [shard: number, notice: number];
+
+export type TopologyRequest =
+  | readonly ['poll', version: number, mayWait: boolean]
+  | readonly ['contents', version: number, from: number]
+  | readonly ['complete', Milestone];
+
+export interface TopologyPage {
+  /** The leader's. */
+  readonly version: number;
+  /** Those after the version that was polled, or a part of the contents. Undefined: ask for the contents, from 0. */
+  readonly changes: TopologyChange[] | undefined;
+}
+
+interface Reign {
+  readonly machine: TopologyMachine;
+  readonly number: number;
+  readonly startedAt: number;
+  readonly leases: Map<number, { readonly version: number; readonly until: number }>;
+  /** The contents that each node is reading. */
+  readonly readers: Map<number, { readonly version: number; readonly contents: TopologyChange[] }>;
+}
+
+export class TopologyLeases {
+  readonly #node: Node;
+  readonly #handle: MachineHandle<TopologyMachine>;
+  readonly #lifetime: Lifetime;
+  readonly #polled = new Signal();
+  #reign: Reign | undefined;
+
+  constructor(node: Node, handle: MachineHandle<TopologyMachine>, lifetime: Lifetime) {
+    this.#node = node;
+    this.#handle = handle;
+    this.#lifetime = lifetime;
+  }
+
+  /** @throws VarveError NOT_LEADER, TIMEOUT */
+  async serve(request: TopologyRequest, from: number): Promise<TopologyPage> {
+    if (request[0] === 'poll') return this.#poll(from, request[1], request[2]);
+    if (request[0] === 'contents') return this.#contents(from, request[1], request[2]);
+    return { version: await this.#complete(request[1]), changes: [] };
+  }
+
+  async #poll(node: number, version: number, mayWait: boolean): Promise<TopologyPage> {
+    const { machine, leases, readers } = this.#leading();
+    // A node that is ahead has seen a history that an unclean recovery has discarded.
+    leases.set(node, { version: version > machine.changeCount ? 0 : version, until: this.#now + LEASE_MS });
+    readers.delete(node);
+    this.#polled.fire();
+    await this.#running().query(() => {});
+    if (mayWait && machine.changeCount === version) await this.#lifetime.wait(POLL_MS, machine.changed);
+    this.#leading();
+    const { changeCount, recent } = machine;
+    const from = recent.length - (changeCount - version);
+    return {
+      version: changeCount,
+      changes: from < 0 || from > recent.length ? undefined : firstBySize(recent, from, PAGE_BYTES),
+    };
+  }
+
+  #contents(node: number, version: number, from: number): TopologyPage {
+    const { machine, readers } = this.#leading();
+    if (from === 0) readers.set(node, { version: machine.changeCount, contents: machine.catalog.contents });
+    const read = readers.get(node);
+    if (read === undefined || (from > 0 && read.version !== version)) return { version, changes: undefined };
+    return { version: read.version, changes: firstBySize(read.contents, from, PAGE_BYTES) };
+  }
+
+  async #complete(milestone: Milestone): Promise<number> {
+    const deadline = this.#now + 2 * LEASE_MS;
+    let version: number | undefined;
+    for (;;) {
+      const { machine, leases, startedAt } = this.#leading();
+      if (typeof milestone === 'number') version = machine.changeCount >= milestone ? milestone : undefined;
+      else if ((machine.notices.get(milestone[0]) ?? 0) >= milestone[1]) version ??= machine.changeCount;
+      const behind = this.#node.cluster.view.nodes
+        .map(({ id }) => leases.get(id) ?? { version: -1, until: startedAt + LEASE_MS })
+        .concat([...leases.values()])
+        .filter((lease) => lease.until > this.#now && lease.version < (version ?? 0));
+      if (version !== undefined && behind.length === 0) return version;
+      if (this.#now >= deadline) throw new VarveError('TIMEOUT', 'the change has not reached all nodes yet');
+      await this.#lifetime.wait(POLL_MS, version === undefined ? machine.changed : this.#polled);
+    }
+  }
+
+  get #now(): number {
+    return this.#lifetime.environment.monotonic();
+  }
+
+  #running(): RunningMachine<TopologyMachine> {
+    this.#lifetime.check();
+    const running = this.#handle.local;
+    if (running?.isLeading) return running;
+    throw new VarveError('NOT_LEADER', `node ${this.#node.options.nodeId} does not lead the queue topology`);
+  }
+
+  #leading(): Reign {
+    const { machine } = this.#running();
+    if (this.#reign?.machine !== machine || this.#reign.number !== machine.reign) {
+      this.#reign = { machine, number: machine.reign, startedAt: this.#now, leases: new Map(), readers: new Map() };
+    }
+    return this.#reign;
+  }
+}

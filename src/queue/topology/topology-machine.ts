@@ -1,0 +1,176 @@
+/**
+ * The state machine that lists all queues and holds the brokers' entries. Shards create and delete queues, and tell it with
+ * numbered notices. Its version counts changes, and every node keeps a copy by replaying them (topology-copy.ts).
+ */
+import type { PartedStateMachine } from '../../main.js';
+import type { Notice } from '../shard/shard-commands.js';
+import type { Queue, TopologyChange, TopologyEntry } from '../contract/types.js';
+import { Signal } from '../contract/waiting.js';
+
+/** A node that is further behind reads everything again. */
+const RECENT_CHANGES = 8192;
+const PART_CHANGES = 256;
+
+export type TopologyCommand =
+  | readonly ['notices', shard: number, notices: readonly Notice[]]
+  | readonly ['add', entry: TopologyEntry]
+  | readonly ['remove', key: string, ifUnused: boolean];
+
+export interface TopologyAnswer {
+  readonly version: number;
+  readonly result: TopologyEntry | undefined | 'removed' | 'missing' | 'in-use';
+}
+
+/** Snapshot parts, which are stored: the head, and then what exists. */
+type TopologyPart = { readonly version: number; readonly notices: [number, number][] } | TopologyChange[];
+
+/** What exists, in the order in which it was added. */
+export class Catalog {
+  readonly queues = new Map<number, Queue>();
+  readonly queuesByName = new Map<string, Queue>();
+  readonly entries = new Map<string, TopologyEntry>();
+
+  /** The changes that lead from nothing to this. */
+  get contents(): TopologyChange[] {
+    return [
+      ...Array.from(this.queues.values(), (queue) => ({ type: 'queue-added', queue }) as const),
+      ...Array.from(this.entries.values(), (entry) => ({ type: 'entry-added', entry }) as const),
+    ];
+  }
+
+  apply(change: TopologyChange): void {
+    if (change.type === 'entry-added') {
+      this.entries.set(change.entry.key, change.entry);
+    } else if (change.type === 'queue-added') {
+      this.queues.set(change.queue.id, change.queue);
+      this.queuesByName.set(change.queue.name, change.queue);
+    } else if ('entry' in change) {
+      this.entries.delete(change.entry.key);
+    } else {
+      this.queues.delete(change.queue.id);
+      this.queuesByName.delete(change.queue.name);
+    }
+  }
+}
+
+export class TopologyMachine implements PartedStateMachine<TopologyCommand, TopologyAnswer, TopologyPart> {
+  /** Not `version`, which is that of a machine's rules. */
+  changeCount = 0;
+  catalog = new Catalog();
+  /** The number of the last notice of each shard. */
+  notices = new Map<number, number>();
+  /** The last changes. Not replicated state: empty after a restore. */
+  recent: TopologyChange[] = [];
+  /** Counts the times that this replica began to lead. */
+  reign = 0;
+  readonly changed = new Signal();
+  /** The entries that refer to each key or queue id. */
+  #dependents = new Map<string | number, Set<TopologyEntry>>();
+
+  apply(command: TopologyCommand): TopologyAnswer {
+    let result: TopologyAnswer['result'];
+    if (command[0] === 'add') result = this.#add(command[1]);
+    else if (command[0] === 'remove') result = this.#removeIf(command[1], command[2]);
+    else for (const notice of command[2]) this.#notice(command[1], notice);
+    this.changed.fire();
+    return { version: this.changeCount, result };
+  }
+
+  lead(): void {
+    this.reign++;
+  }
+
+  *snapshotParts(): Iterable<TopologyPart> {
+    yield { version: this.changeCount, notices: [...this.notices] };
+    const { contents } = this.catalog;
+    for (let at = 0; at < contents.length; at += PART_CHANGES) yield contents.slice(at, at + PART_CHANGES);
+  }
+
+  async restoreParts(parts: AsyncIterable<TopologyPart>): Promise<void> {
+    this.catalog = new Catalog();
+    this.#dependents = new Map();
+    this.recent = [];
+    for await (const part of parts) {
+      if (Array.isArray(part)) {
+        for (const change of part) this.#apply(change);
+      } else {
+        this.changeCount = part.version;
+        this.notices = new Map(part.notices);
+      }
+    }
+  }
+
+  #notice(shard: number, [number, queue]: Notice): void {
+    if (number <= (this.notices.get(shard) ?? 0)) return;
+    this.notices.set(shard, number);
+    if (typeof queue !== 'number') {
+      this.#change({ type: 'queue-added', queue });
+      return;
+    }
+    const known = this.catalog.queues.get(queue);
+    this.#remove([...(this.#dependents.get(queue) ?? [])]);
+    if (known !== undefined) this.#change({ type: 'queue-removed', queue: known });
+  }
+
+  #add(entry: TopologyEntry): TopologyEntry | undefined {
+    const { entries, queues } = this.catalog;
+    const known = entries.get(entry.key);
+    if (known !== undefined) return known;
+    if (!referencesOf(entry).every((to) => (typeof to === 'string' ? entries.has(to) : queues.has(to))))
+      return undefined;
+    this.#change({ type: 'entry-added', entry });
+    return entry;
+  }
+
+  #removeIf(key: string, ifUnused: boolean): 'removed' | 'missing' | 'in-use' {
+    const entry = this.catalog.entries.get(key);
+    if (entry === undefined) return 'missing';
+    if (ifUnused && this.#isParent(key)) return 'in-use';
+    this.#remove([entry]);
+    return 'removed';
+  }
+
+  /** Without recursion: a chain of entries can be as long as clients make it. */
+  #remove(stack: TopologyEntry[]): void {
+    const { entries } = this.catalog;
+    for (let entry = stack.at(-1); entry !== undefined; entry = stack.at(-1)) {
+      const dependents = this.#dependents.get(entry.key);
+      if (dependents !== undefined) {
+        for (const dependent of dependents) stack.push(dependent);
+        continue;
+      }
+      stack.pop();
+      if (!entries.has(entry.key)) continue;
+      this.#change({ type: 'entry-removed', entry });
+      const parent = entry.parent === undefined ? undefined : entries.get(entry.parent);
+      if (parent?.autoDelete && !this.#isParent(parent.key)) stack.push(parent);
+    }
+  }
+
+  #isParent(key: string): boolean {
+    for (const { parent } of this.#dependents.get(key) ?? []) if (parent === key) return true;
+    return false;
+  }
+
+  #change(change: TopologyChange): void {
+    this.#apply(change);
+    this.changeCount++;
+    if (this.recent.push(change) >= 2 * RECENT_CHANGES) this.recent = this.recent.slice(RECENT_CHANGES);
+  }
+
+  #apply(change: TopologyChange): void {
+    this.catalog.apply(change);
+    if (!('entry' in change)) return;
+    for (const to of referencesOf(change.entry)) {
+      const dependents = this.#dependents.get(to) ?? new Set();
+      if (change.type === 'entry-added') dependents.add(change.entry);
+      else dependents.delete(change.entry);
+      if (dependents.size > 0) this.#dependents.set(to, dependents);
+      else this.#dependents.delete(to);
+    }
+  }
+}
+
+function referencesOf({ parent, target, queue }: TopologyEntry): (string | number)[] {
+  return [parent, target, queue].filter((to) => to !== undefined);
+}

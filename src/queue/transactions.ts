@@ -1,0 +1,104 @@
+/**
+ * Transactions over several shards, by two-phase commit. The first shard of a transaction decides it.
+ *
+ *   stage, prepare   each shard keeps its messages aside and pins its deliveries, or refuses; the first shard before the others
+ *   decide           the first shard applies its part, and keeps the decision
+ *   finish           the others apply theirs; then the first one forgets the decision
+ *
+ * If the node that runs this is lost, the leader of any of the shards completes it: it asks the first shard to abort, which
+ * answers with the decision that stands. A transaction that the first shard does not know can never commit, since it was prepared
+ * there first. With one shard, `prepare` commits at once.
+ */
+import { VarveError } from '../main.js';
+import { checkFields, checkMessage, invalid, type Rule } from './contract/arguments.js';
+import type { Settlement } from './shard/shard-commands.js';
+import { type Encoded, encode, HeldDelivery } from './shard-session.js';
+import type { Shard, Shards } from './shards.js';
+import type { QueueTransaction, Topology } from './contract/types.js';
+import type { Lifetime } from './contract/waiting.js';
+
+/** So that `prepare` fits into a batch. */
+const MAX_ITEMS = 100_000;
+const LIST: Rule = { expected: 'an array', test: Array.isArray };
+const OUTCOMES = ['ack', 'release', 'reject'] as const;
+
+interface Part {
+  readonly shard: Shard;
+  readonly messages: (readonly [queues: number[], Encoded])[];
+  readonly settlements: Settlement[];
+}
+
+export async function commitTransaction(
+  transaction: QueueTransaction,
+  shards: Shards,
+  topology: Topology,
+  lifetime: Lifetime,
+): Promise<void> {
+  const parts = partsOf(transaction, shards, topology);
+  const [first, ...others] = parts;
+  if (first === undefined) return;
+  const id = lifetime.environment.randomBytes(12).toString('base64url');
+  const indexes = parts.map(({ shard }) => shard.index);
+  const prepare = async ({ shard: { session }, messages, settlements }: Part): Promise<boolean> => {
+    for (const [queues, encoded] of messages) {
+      session.send<'stage'>(['stage', queues, encoded.envelope], session.sendChunks(encoded));
+    }
+    return session.submit<'prepare'>(['prepare', id, indexes, messages.length, settlements]);
+  };
+  let isCommitted: boolean;
+  if (others.length === 0) {
+    isCommitted = await prepare(first);
+  } else {
+    const tryToPrepare = (part: Part): Promise<boolean> => prepare(part).catch(() => false);
+    const isPrepared = (await tryToPrepare(first)) && (await Promise.all(others.map(tryToPrepare))).every(Boolean);
+    isCommitted = await completeTransaction(id, indexes, isPrepared, shards);
+  }
+  if (isCommitted) return;
+  await Promise.all(OUTCOMES.flatMap((outcome) => transaction[outcome] ?? []).map((delivery) => delivery.release()));
+  const why = 'a queue is full, a delivery is no longer held, or a shard was unavailable';
+  throw new VarveError('TRANSACTION_ABORTED', `the transaction was rolled back: ${why}`);
+}
+
+/**
+ * Only the node that prepared a transaction may ask to commit it, and only once: after the decision is forgotten, the answer is false.
+ * @returns whether it is committed
+ */
+export async function completeTransaction(
+  id: string,
+  indexes: readonly number[],
+  commit: boolean,
+  shards: Shards,
+): Promise<boolean> {
+  const [first, ...others] = indexes.map((index) => shards.all[index]!);
+  const isCommitted = await first!.session.submit<'decide'>(['decide', id, commit]);
+  await Promise.all(others.map(({ session }) => session.submit<'finish'>(['finish', id, isCommitted])));
+  if (isCommitted) first!.session.send<'finish'>(['finish', id, true]);
+  return isCommitted;
+}
+
+function partsOf(transaction: QueueTransaction, shards: Shards, topology: Topology): Part[] {
+  checkFields('a transaction', transaction, { publish: LIST, ack: LIST, release: LIST, reject: LIST });
+  const items = Object.values(transaction).reduce((sum, list) => sum + (list?.length ?? 0), 0);
+  if (items > MAX_ITEMS) throw invalid('transaction size', items, `at most ${MAX_ITEMS} messages and deliveries`);
+  const parts = new Map<Shard, Part>();
+  const partOf = (shard: Shard): Part => {
+    if (!parts.has(shard)) parts.set(shard, { shard, messages: [], settlements: [] });
+    return parts.get(shard)!;
+  };
+  for (const { queues, message } of transaction.publish ?? []) {
+    checkMessage(message);
+    const encoded = encode(message);
+    for (const [shard, ids] of shards.group(queues)) partOf(shard).messages.push([ids, encoded]);
+  }
+  for (const outcome of OUTCOMES) {
+    for (const delivery of transaction[outcome] ?? []) {
+      if (!(delivery instanceof HeldDelivery)) throw invalid('delivery', delivery, 'one from consume() or get()');
+      // It went with its queue.
+      if (topology.queueById(delivery.queue.id) === undefined) continue;
+      const { settlements } = partOf(shards.of(delivery.queue));
+      if (settlements.at(-1)?.[0] !== outcome) settlements.push([outcome, []]);
+      settlements.at(-1)![1].push(delivery.number);
+    }
+  }
+  return [...parts.values()];
+}

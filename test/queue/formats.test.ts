@@ -1,0 +1,64 @@
+/** What the engine stores must stay readable: these bytes and numbers never change. */
+import { expect, test } from 'vitest';
+import { decodeMessage, encodeMessage } from '../../src/queue/contract/message-format.js';
+import { packRefs, unpackRefs } from '../../src/queue/shard/message-ref.js';
+import { hashOf } from '../../src/queue/shard/shard-commands.js';
+
+const hex = (...parts: string[]) => Buffer.from(parts.join('').replaceAll(' ', ''), 'hex');
+
+test('a message', () => {
+  const message = {
+    ...{
+      protocol: 'p',
+      id: 'i',
+      group: 'g',
+      contentType: 'c',
+      deadLetterQueue: 'q',
+      deadLetterReason: 'expired' as const,
+    },
+    ...{ priority: 1, ttlMs: 2, delayMs: 0, header: Buffer.of(7), body: Buffer.from('b') },
+    properties: { s: 'é', n: 1, l: -1n, f: true },
+  };
+  const stored = hex(
+    '01 00000089',
+    '01000001 70  02000001 69  03000001 67  04000001 63  05000001 71  06000007 65787069726564',
+    '07000008 3ff0000000000000  08000008 4000000000000000  09000008 0000000000000000  0a000001 07',
+    '0b000001 73 0c000002 c3a9  0b000001 6e 0d000008 3ff0000000000000',
+    '0b000001 6c 0e000008 ffffffffffffffff  0b000001 66 0f000001 01',
+    '62',
+  );
+  expect(encodeMessage(message).toString('hex')).toBe(stored.toString('hex'));
+  expect(decodeMessage(stored)).toEqual(message);
+});
+
+test('an unknown field is skipped, and an unknown version refused', () => {
+  expect(decodeMessage(hex('01 0000000a 63000001 00 62'))).toEqual({ body: Buffer.from('b') });
+  expect(() => decodeMessage(hex('02 00000005'))).toThrow('upgrade this node');
+});
+
+test('message references in a snapshot', () => {
+  const first = {
+    ...{
+      offset: 1,
+      size: 2,
+      bodySize: 3,
+      storedAt: 4,
+      expiresAt: 5,
+      due: 6,
+      seq: 8,
+      failures: 8,
+      priority: 9,
+      group: 10,
+    },
+    ...{ origin: 11, chunks: [300] },
+  };
+  const refs = [first, { ...first, offset: 2, seq: 9, chunks: [] }];
+  const stored = hex('ff1f 02 04 06 08 0a 0c 0e 10 12 14 16 02 ac02', '8110 02 01').toString('latin1');
+  expect(packRefs(refs)).toBe(stored);
+  expect(unpackRefs(stored)).toEqual(refs);
+});
+
+test('the hash that places queues', () => {
+  // FNV-1a of "foobar" is 0xbf9cf968.
+  expect(hashOf('foobar')).toBe(0xbf9c46f4);
+});

@@ -1,0 +1,242 @@
+/** One shard's machine without a log: random commands against the model, with a second replica that lives on snapshots. */
+import { isDeepStrictEqual } from 'node:util';
+import { expect, test } from 'vitest';
+import { Prng } from '../../harness/prng.js';
+import { pack, unpack } from '../../src/machine/values.js';
+import type { QueueSettings } from '../../src/queue/main.js';
+import { MessageList } from '../../src/queue/shard/message-list.js';
+import type { MessageRef } from '../../src/queue/shard/message-ref.js';
+import type { ShardCommand } from '../../src/queue/shard/shard-commands.js';
+import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
+import { ModelledShard, ShardOracle } from '../../torture/queue/modelled-shard.js';
+
+const { QUEUE_SEEDS = 5 } = process.env;
+
+/** Applies entries as a running machine does. */
+class Driver {
+  time = 1_700_000_000_000;
+  offset = 0;
+  readonly bodies = new Map<number, Buffer>();
+  constructor(readonly machines: ShardMachine[]) {}
+
+  apply(command: ShardCommand, session = 1, body?: Buffer) {
+    if (body !== undefined) this.bodies.set(this.offset + 1, body);
+    return this.entry(session, body, (machine, entry) => machine.apply(unpack(pack(command)) as ShardCommand, entry));
+  }
+
+  entry(id: number, body: Buffer | undefined, action) {
+    const entry = { offset: ++this.offset, time: this.time, version: 1, body, session: { id, node: 1 }, effect() {} };
+    return this.machines.map((machine) => {
+      while (machine.wakeAt()! <= this.time) machine.wake(entry);
+      return action(machine, entry);
+    })[0];
+  }
+
+  /** @returns how many pieces were copied */
+  reclaim(): number {
+    const { space, state } = this.machines[0]!;
+    const offsets = space.toCopy(state);
+    for (const offset of offsets) this.apply(['copy', offset], 1, this.bodies.get(offset));
+    this.apply(['relocate']);
+    return offsets.length;
+  }
+}
+
+async function restore(machine: ShardMachine, from = machine): Promise<number> {
+  const parts = Array.from(from.snapshotParts(), (part) => pack(part));
+  await machine.restoreParts(
+    (async function* () {
+      for (const part of parts) yield unpack(part) as never;
+    })(),
+  );
+  return parts.reduce((sum, { length }) => sum + length, 0);
+}
+
+function randomSettings(random: Prng): QueueSettings {
+  const all: QueueSettings = {
+    ttlMs: random.pick([0, 50, 500]),
+    maxPriority: 2,
+    maxLength: random.pick([0, 3, 20]),
+    maxBytes: 300,
+    overflow: random.pick(['drop-head', 'reject', 'reject-dead-letter'] as const),
+    ackTimeoutMs: 150,
+    backoffMs: [0, 30, 80],
+    maxDeliveries: 3,
+    singleActiveConsumer: true,
+    deduplicationMs: 200,
+    autoDelete: true,
+    expiresMs: 400,
+  };
+  return { deadLetter: { router: 'r' }, ...Object.fromEntries(Object.entries(all).filter(() => random.chance(0.3))) };
+}
+
+test('random commands have the effect that the model says, also after snapshots', {
+  timeout: 24_000 * +QUEUE_SEEDS,
+}, async () => {
+  for (let seed = 1; seed <= +QUEUE_SEEDS; seed++) {
+    const random = new Prng(seed);
+    const oracle = new ShardOracle(0);
+    const driver = new Driver([new ModelledShard(oracle, 1024), new ModelledShard(oracle, 1024)]);
+    const [machine, shadow] = driver.machines as [ShardMachine, ShardMachine];
+    let [firstSession, consumers, moves] = [1, 0, 0];
+    for (let step = 0; step < 500; step++) {
+      const { state } = machine;
+      const session = firstSession + random.below(2);
+      const some = <T>(items: Iterable<T>) => [...items].filter(() => random.chance(0.5));
+      const queue = () => random.pick([0, ...state.queues.keys()]);
+      const consumer = () => random.pick([0, ...(state.sessions.get(session)?.consumers.keys() ?? [])]);
+      const maybe = (max: number) => (random.chance(0.25) ? random.below(max) : 0);
+      const envelope = () =>
+        [0, random.below(60), random.below(4), maybe(200) || null, maybe(100), maybe(4), `${maybe(9) || ''}`] as const;
+      const own = [...state.holds.values()].filter((hold) => hold.session === session || random.chance(0.05));
+      const outcome = () => random.pick(['ack', 'ack', 'release', 'reject', 40] as const);
+      const settlements = () => some(own).map(({ number }) => [outcome(), [number]] as [never, number[]]);
+      const transaction = () => random.pick(['none', ...state.transactions.keys()]);
+      const body = Buffer.alloc(random.pick([10, 10, 5000]));
+      const run = (command: ShardCommand, bytes?: Buffer) => () => driver.apply(command, session, bytes);
+      const move = () => {
+        // A new entry of another outbox, or one that was sent before.
+        const number = moves === 0 || random.chance(0.5) ? ++moves : moves - random.below(Math.min(moves, 6));
+        return run(['move', [queue()], envelope(), 1, number, number - 2], body)();
+      };
+      const weighted: [number, () => unknown][] = [
+        [30, run(['publish', some(state.queues.keys()), envelope()], body)],
+        [12, run(['settle', settlements()])],
+        [4, run(['declare', `q${random.below(4)}`, randomSettings(random), random.chance(0.2) ? 'owner' : undefined])],
+        [
+          3,
+          run([
+            'consume',
+            queue(),
+            ++consumers,
+            { prefetch: random.below(4), priority: maybe(2), isExclusive: random.chance(0.1), limit: 9 },
+          ]),
+        ],
+        [4, run(['flow', consumer(), random.below(4), random.below(99)])],
+        [
+          2,
+          run([
+            'cancel',
+            consumer(),
+            Math.max(
+              state.last.delivery - random.below(4),
+              ...own.filter((hold) => hold.isPinned).map((hold) => hold.number),
+            ),
+          ]),
+        ],
+        [4, run(['get', queue(), ++consumers])],
+        [
+          1,
+          run(
+            random.pick([
+              ['purge', queue()],
+              ['touch', queue()],
+              ['delete', queue(), random.chance(0.5), random.chance(0.5)],
+            ] as const),
+          ),
+        ],
+        [3, move],
+        [3, run(['stage', [queue()], envelope()], body)],
+        [
+          3,
+          run([
+            'prepare',
+            `t${step}`,
+            random.pick([[0], [0, 1]]),
+            state.sessions.get(session)?.staged.length ?? 0,
+            settlements(),
+          ]),
+        ],
+        [4, run([random.pick(['decide', 'finish'] as const), transaction(), random.chance(0.6)])],
+        [6, run(['moved', state.outbox.last - maybe(5)])],
+        [1, () => driver.reclaim()],
+        [1, () => driver.entry(firstSession++, undefined, (each, entry) => each.sessionEnded(entry.session, entry))],
+        [3, () => restore(shadow)],
+      ];
+      if (random.chance(0.4)) driver.time += random.below(25);
+      try {
+        await random.pick(weighted.flatMap(([weight, action]) => Array(weight).fill(action)))();
+      } catch (error) {
+        throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
+      }
+    }
+    expect(machine.state.last.delivery).toBeGreaterThan(0);
+  }
+});
+
+test('a list of many blocks keeps its order through insertion, expiry, relocation and a snapshot', () => {
+  const random = new Prng(1);
+  let list = new MessageList({ expires: true });
+  let model: MessageRef[] = [];
+  const taken: MessageRef[] = [];
+  for (let seq = 1, now = 1; seq <= 4200; seq++, now++) {
+    const back = random.chance(0.3) ? taken.splice(random.below(taken.length), 1)[0] : undefined;
+    const message = back ?? {
+      ...{
+        seq,
+        due: 0,
+        offset: 2 ** 40 + seq,
+        chunks: seq % 50 ? [] : [seq, seq + 1],
+        size: random.below(9999),
+        bodySize: 1,
+      },
+      ...{ storedAt: now, expiresAt: random.chance(0.3) ? now + random.below(3000) : 0, failures: 0, priority: 0 },
+      ...{ group: random.below(2 ** 32), origin: 0 },
+    };
+    list.add({ ...message });
+    model.splice(model.findLastIndex((each) => each.seq < message.seq) + 1, 0, message);
+    if (seq % 2000 === 0) taken.push(...model.splice(0, 600).map(() => list.shift()));
+    if (seq % 100 !== 0) continue;
+    while (list.expiry <= now) list.expire(now);
+    model = model.filter(({ expiresAt }) => expiresAt === 0 || expiresAt > now);
+    if (seq % 700 !== 0) continue;
+    const moved = random.pick(model);
+    list.relocate(new Map([[moved.offset, moved.offset + 2 ** 20]]), moved.offset);
+    moved.offset += 2 ** 20;
+    const blocks = [...list.snapshot()];
+    list = new MessageList({ expires: true });
+    for (const block of blocks) list.restore(block);
+  }
+  expect(isDeepStrictEqual([...list], model)).toBe(true);
+  expect([list.length, list.size]).toEqual([model.length, model.reduce((sum, { size }) => sum + size, 0)]);
+});
+
+test('a backlog takes a few bytes a message and is not copied; a lone old message is, once for all its queues', async () => {
+  const machine = new ShardMachine(0, 1 << 20);
+  const driver = new Driver([machine]);
+  const [a, b, backlog] = ['a', 'b', 'backlog'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
+  const body = Buffer.alloc(100);
+  driver.apply(['publish', [a, b], [0, 90]], 1, body);
+  for (let i = 0; i < 20_000; i++) driver.apply(['publish', [backlog], [0, 90]], 1, body);
+  expect(await restore(machine)).toBeLessThan(20_000 * 4);
+  expect([driver.reclaim(), machine.releaseTo()]).toEqual([0, 4]);
+  driver.apply(['purge', backlog]);
+  expect([driver.reclaim(), machine.releaseTo()]).toEqual([1, driver.offset - 1]);
+  expect(driver.reclaim()).toBe(0);
+});
+
+test('a mass expiry is spread over entries, and nothing expired is delivered meanwhile', () => {
+  const machine = new ShardMachine(0, 1 << 30);
+  const driver = new Driver([machine]);
+  const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
+  for (let i = 0; i <= 45_000; i++) driver.apply(['publish', [id], [0, 1, 0, i < 45_000 ? 5 : null]], 1, Buffer.of(1));
+  driver.time += 10;
+  driver.apply(['consume', id, 1, { prefetch: 0, priority: 0, isExclusive: false, limit: 9 }]);
+  expect(machine.state.holds.size).toBe(0);
+  for (; machine.wakeAt() !== undefined; driver.time++) driver.apply(['touch', id]);
+  expect(Array.from(machine.state.holds.values(), ({ message }) => message.expiresAt)).toEqual([0]);
+});
+
+test('the pieces of a message that was never published do not become part of the next one', () => {
+  const driver = new Driver([new ShardMachine(0, 1 << 30)]);
+  const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
+  const publish = (sent: number, chunks: number) => {
+    for (let i = 0; i < sent; i++) driver.apply(['chunk', i]);
+    return driver.apply(['publish', [id], [chunks, 1]], 1, Buffer.of(1));
+  };
+  driver.apply(['chunk', 0]);
+  expect(publish(0, 0)).toBe(true);
+  driver.apply(['chunk', 0]);
+  expect([publish(2, 2), publish(0, 1)]).toEqual([true, false]);
+  expect(driver.machines[0]!.answer(['peek', id, 9]).map(([pieces]) => pieces)).toEqual([[3], [5, 6, 7]]);
+});
