@@ -1,0 +1,76 @@
+/** Adds an AMQP listener to a node. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Address, type Node, type NodeOptions, VarveError } from '../../main.js';
+import { openQueues, type QueueEngine, queueMachines } from '../../queue/main.js';
+import { BrokerListener } from '../shared/listener.js';
+import { OVERHEAD_BYTES } from './protocol/frames.js';
+import { Router } from './routing/router.js';
+import { type AmqpBroker, AmqpConnection } from './server/connection.js';
+import { TUNE } from './server/handshake.js';
+import { type AmqpOptions, resolveAmqpSettings } from './server/options.js';
+
+/** How long closing waits for deliveries to be requeued. Without a quorum, the end of the node's sessions does that later. */
+const FINISH_MS = 2000;
+
+/** The state machines of the queue engine. Every node of the cluster needs them in `NodeOptions.machines`. */
+export const amqpMachines: NonNullable<NodeOptions['machines']> = queueMachines();
+
+/** A running AMQP listener. */
+export interface AmqpListener {
+  /** The port that it is bound to. */
+  readonly port: number;
+  /** The address that the node advertises for it. */
+  readonly address: Address;
+  /** Closes its connections, requeues their deliveries, and leaves the node running. It also closes when the node stops. Idempotent. */
+  close(): Promise<void>;
+}
+
+/** An engine has one router, however many listeners its node has. */
+const routers = new WeakMap<QueueEngine, Router>();
+
+export async function routerOf(node: Node): Promise<Router> {
+  const onError = ({ message }: Error): void =>
+    node.options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message } });
+  const engine = await openQueues(node, { onError });
+  if (!routers.has(engine)) routers.set(engine, new Router(engine));
+  return routers.get(engine)!;
+}
+
+/**
+ * Serves AMQP 0-9-1 clients on a node that was started with `machines: amqpMachines`. Every node of the cluster needs a listener.
+ * It listens at once; clients wait in their handshake until the cluster has a quorum.
+ * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
+ */
+export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise<AmqpListener> {
+  if (Object.keys(amqpMachines).some((kind) => !(kind in node.options.machines))) {
+    throw new VarveError('INVALID_ARGUMENT', 'an AMQP listener needs Node.start({ machines: amqpMachines })');
+  }
+  const broker: AmqpBroker = {
+    node,
+    settings: resolveAmqpSettings(options),
+    router: () => routerOf(node),
+    finishing: new Set(),
+  };
+  const listener = await BrokerListener.open(
+    node,
+    {
+      name: 'amqp',
+      // As in RabbitMQ, clients may leave the overhead out of their count.
+      maxFrameBytes: TUNE.frameMax + OVERHEAD_BYTES,
+      idleMs: 0,
+      accept: (transport) => new AmqpConnection(broker, transport),
+    },
+    Object.fromEntries(Object.entries(options).filter(([name]) => !Object.hasOwn(broker.settings, name))),
+  );
+  // Dead letters and delayed messages are routed whether or not a client is connected.
+  routerOf(node).catch(({ code, message }: VarveError) => {
+    if (code !== 'CLOSED') node.options.onEvent({ level: 'error', event: 'queues-unavailable', details: { message } });
+  });
+  const close = async (): Promise<void> => {
+    await listener.close();
+    const timer = new AbortController();
+    await Promise.race([Promise.all(broker.finishing), sleep(FINISH_MS, undefined, { signal: timer.signal })]);
+    timer.abort();
+  };
+  return { port: listener.port, address: listener.address, close };
+}

@@ -1,0 +1,9 @@
+/**
+ * AMQP 0-9-1 on Varve, for RabbitMQ's clients: docs/AMQP.md.
+ * @module varve/amqp
+ */
+
+export type { ListenerOptions } from '../shared/listener.js';
+export { type EmbeddedAmqp, type EmbeddedAmqpOptions, startAmqp } from './embedded.js';
+export { type AmqpListener, amqpMachines, listenAmqp } from './listener.js';
+export type { AmqpOptions, AmqpSettings } from './server/options.js';

@@ -1,0 +1,193 @@
+/**
+ * Field tables, with the type letters of RabbitMQ's errata.
+ *
+ *     table = size:u32 (name:shortstr field)*      field = letter value      array = size:u32 field*
+ *
+ * A field stays in its encoded form, so a table that is read, extended and written again keeps every other value as it was sent.
+ */
+import { Reader, Writer } from './bytes.js';
+import { AmqpError } from './errors.js';
+
+/** Keys are decoded as Latin-1, which preserves any bytes. */
+export type Table = ReadonlyMap<string, Field>;
+
+export const NO_FIELDS: Table = new Map();
+export const NESTING_MAX = 64;
+
+/** Each letter's name in RabbitMQ's reply texts, and the size of its value; -1 if the value starts with its size. */
+const TYPES: Readonly<Record<string, readonly [name: string, bytes: number]>> = {
+  t: ['bool', 1],
+  b: ['byte', 1],
+  B: ['unsignedbyte', 1],
+  s: ['short', 2],
+  U: ['short', 2],
+  u: ['unsignedshort', 2],
+  I: ['signedint', 4],
+  i: ['unsignedint', 4],
+  l: ['long', 8],
+  L: ['long', 8],
+  f: ['float', 4],
+  d: ['double', 8],
+  D: ['decimal', 5],
+  T: ['timestamp', 8],
+  V: ['void', 0],
+  S: ['longstr', -1],
+  x: ['binary', -1],
+  A: ['array', -1],
+  F: ['table', -1],
+};
+
+/** One validated value. Each accessor gives `undefined` for a value of another type. */
+export class Field {
+  /** The type letter and the value. */
+  readonly bytes: Buffer;
+
+  constructor(bytes: Buffer) {
+    this.bytes = bytes;
+  }
+
+  static text(value: string | Buffer): Field {
+    return new Field(begin('S').longString(Buffer.from(value)).take());
+  }
+
+  static boolean(value: boolean): Field {
+    return new Field(begin('t').octet(Number(value)).take());
+  }
+
+  static long(value: number | bigint): Field {
+    const bytes = Buffer.alloc(9, 'l');
+    bytes.writeBigInt64BE(BigInt.asIntN(64, BigInt(value)), 1);
+    return new Field(bytes);
+  }
+
+  static double(value: number): Field {
+    const bytes = Buffer.alloc(9, 'd');
+    bytes.writeDoubleBE(value, 1);
+    return new Field(bytes);
+  }
+
+  static timestamp(seconds: number): Field {
+    return new Field(begin('T').longLong(seconds).take());
+  }
+
+  static array(items: readonly Field[]): Field {
+    const content = Buffer.concat(items.map((item) => item.bytes));
+    return new Field(begin('A').longString(content).take());
+  }
+
+  static table(table: Table): Field {
+    return new Field(writeTable(begin('F'), table).take());
+  }
+
+  get letter(): string {
+    return String.fromCharCode(this.bytes[0]!);
+  }
+
+  get typeName(): string {
+    return TYPES[this.letter]![0];
+  }
+
+  get text(): string | undefined {
+    return this.letter === 'S' ? this.bytes.toString('utf8', 5) : undefined;
+  }
+
+  get boolean(): boolean | undefined {
+    return this.letter === 't' ? this.bytes[1] !== 0 : undefined;
+  }
+
+  /** Of any width; rounded above 2^53. */
+  get integer(): number | undefined {
+    const { bytes, letter } = this;
+    if ('bsUI'.includes(letter)) return bytes.readIntBE(1, bytes.length - 1);
+    if ('Bui'.includes(letter)) return bytes.readUIntBE(1, bytes.length - 1);
+    return 'lL'.includes(letter) ? Number(bytes.readBigInt64BE(1)) : undefined;
+  }
+
+  get float(): number | undefined {
+    if (this.letter === 'f') return this.bytes.readFloatBE(1);
+    return this.letter === 'd' ? this.bytes.readDoubleBE(1) : undefined;
+  }
+
+  get items(): Field[] | undefined {
+    if (this.letter !== 'A') return undefined;
+    const items: Field[] = [];
+    for (const reader = new Reader(this.bytes, 5); !reader.isAtEnd; ) items.push(readField(reader));
+    return items;
+  }
+
+  get table(): Table | undefined {
+    return this.letter === 'F' ? readTable(new Reader(this.bytes, 1)) : undefined;
+  }
+
+  /** Equal for equal values, whatever the width of their numbers. */
+  get identity(): string {
+    const { bytes, letter } = this;
+    if ('lLT'.includes(letter)) return `i${bytes.readBigInt64BE(1)}`;
+    if ('Sx'.includes(letter)) return `S${bytes.toString('latin1', 5)}`;
+    if (this.integer !== undefined) return `i${this.integer}`;
+    if (this.float !== undefined) return `d${this.float}`;
+    return letter === 't' ? `t${this.boolean}` : bytes.toString('latin1');
+  }
+
+  /** For reply texts. */
+  toString(): string {
+    return String(this.text ?? this.integer ?? this.float ?? this.boolean ?? this.typeName);
+  }
+}
+
+function begin(letter: string): Writer {
+  return new Writer(32).octet(letter.charCodeAt(0));
+}
+
+function skipField(reader: Reader, depth: number): void {
+  const letter = String.fromCharCode(reader.octet());
+  const size = TYPES[letter]?.[1];
+  if (size === undefined) throw new AmqpError('FRAME_ERROR', `unknown field type ${letter.charCodeAt(0)} in a table`);
+  if (letter !== 'A' && letter !== 'F') {
+    reader.skip(size < 0 ? reader.long() : size);
+    return;
+  }
+  if (depth >= NESTING_MAX) throw new AmqpError('FRAME_ERROR', `tables and arrays nest deeper than ${NESTING_MAX}`);
+  for (const inner = new Reader(reader.take(reader.long())); !inner.isAtEnd; ) {
+    if (letter === 'F') inner.skip(inner.octet());
+    skipField(inner, depth + 1);
+  }
+}
+
+function readField(reader: Reader): Field {
+  const start = reader.offset;
+  skipField(reader, 1);
+  return new Field(reader.bytes.subarray(start, reader.offset));
+}
+
+/** Validates nested values too. The first of two fields with one name counts. The fields are views of the reader's bytes. */
+export function readTable(reader: Reader): Table {
+  const size = reader.long();
+  if (size === 0) return NO_FIELDS;
+  const table = new Map<string, Field>();
+  for (const inner = new Reader(reader.take(size)); !inner.isAtEnd; ) {
+    const name = inner.shortString('latin1');
+    const field = readField(inner);
+    if (!table.has(name)) table.set(name, field);
+  }
+  return table;
+}
+
+export function writeTable(writer: Writer, table: Table): Writer {
+  const mark = writer.beginSize();
+  for (const [name, field] of table) writer.shortString(name, 'latin1').raw(field.bytes);
+  return writer.endSize(mark);
+}
+
+export function encodeTable(table: Table): Buffer {
+  return writeTable(new Writer(), table).take();
+}
+
+/** Reads a copy, so that the table can outlive the bytes. */
+export function decodeTable(bytes: Uint8Array): Table {
+  return readTable(new Reader(Buffer.from(bytes)));
+}
+
+export function tableOf(fields: Readonly<Record<string, Field>>): Table {
+  return new Map(Object.entries(fields));
+}

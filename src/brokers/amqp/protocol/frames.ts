@@ -1,0 +1,90 @@
+/**
+ * Framing, in both directions.
+ *
+ *     frame          = type:u8 channel:u16 size:u32 payload 0xCE
+ *     header payload = class:u16 weight:u16 bodySize:u64 properties
+ *
+ * A message is a method frame, a header frame and as many body frames as the receiver's frame size requires.
+ */
+import { EMPTY, Reader, Writer } from './bytes.js';
+import { AmqpError } from './errors.js';
+import { type Arguments, type MethodName, writeMethod } from './methods.js';
+
+export const PROTOCOL_HEADER: Buffer = Buffer.from('AMQP\x00\x00\x09\x01', 'latin1');
+export const FrameType = { METHOD: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8 } as const;
+
+const PREFIX_BYTES = 7;
+export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
+const FRAME_END = 0xce;
+const BASIC_CLASS = 60;
+
+export interface Frame {
+  readonly type: number;
+  readonly channel: number;
+  readonly payload: Buffer;
+}
+
+/** The whole length of the frame that starts with these bytes; 0 if they are too few to tell. */
+export function frameBytes(head: Buffer): number {
+  return head.length < PREFIX_BYTES ? 0 : head.readUInt32BE(3) + OVERHEAD_BYTES;
+}
+
+/** @throws AmqpError FRAME_ERROR */
+export function decodeFrame(bytes: Buffer): Frame {
+  const end = bytes.length - 1;
+  if (bytes[end] !== FRAME_END) throw new AmqpError('FRAME_ERROR', `invalid frame end marker ${bytes[end]}`);
+  return { type: bytes[0]!, channel: bytes.readUInt16BE(1), payload: bytes.subarray(PREFIX_BYTES, end) };
+}
+
+/** @throws AmqpError FRAME_ERROR, or UNEXPECTED_FRAME for another class than basic */
+export function decodeContentHeader(payload: Buffer): { bodySize: number; properties: Buffer } {
+  const reader = new Reader(payload);
+  const classId = reader.short();
+  if (classId !== BASIC_CLASS || reader.short() !== 0) {
+    const detail = `expected content header for class ${BASIC_CLASS}, got one for class ${classId} instead`;
+    throw new AmqpError('UNEXPECTED_FRAME', detail);
+  }
+  return { bodySize: reader.longLong(), properties: payload.subarray(reader.offset) };
+}
+
+/** Collects outgoing frames in one buffer. */
+export class FrameWriter {
+  frameMax: number;
+  readonly #writer = new Writer(64 * 1024);
+
+  constructor(frameMax: number) {
+    this.frameMax = frameMax;
+  }
+
+  get length(): number {
+    return this.#writer.length;
+  }
+
+  take(): Buffer {
+    return this.#writer.take();
+  }
+
+  method<N extends MethodName>(channel: number, name: N, values: Partial<Arguments<N>>): void {
+    const mark = this.#writer.octet(FrameType.METHOD).short(channel).beginSize();
+    writeMethod(this.#writer, name, values).endSize(mark).octet(FRAME_END);
+  }
+
+  /** The header cannot be split, so it may exceed `frameMax`, as in RabbitMQ. An empty body has no frame. */
+  content(channel: number, properties: Uint8Array, body: Uint8Array): void {
+    const writer = this.#writer;
+    const mark = writer.octet(FrameType.HEADER).short(channel).beginSize();
+    writer.short(BASIC_CLASS).short(0).longLong(body.length).raw(properties).endSize(mark).octet(FRAME_END);
+    const step = this.frameMax - OVERHEAD_BYTES;
+    for (let start = 0; start < body.length; start += step) {
+      this.#frame(FrameType.BODY, channel, body.length <= step ? body : body.subarray(start, start + step));
+    }
+  }
+
+  heartbeat(): void {
+    this.#frame(FrameType.HEARTBEAT, 0, EMPTY);
+  }
+
+  #frame(type: number, channel: number, payload: Uint8Array): void {
+    this.#writer.octet(type).short(channel).longString(payload).octet(FRAME_END);
+  }
+}

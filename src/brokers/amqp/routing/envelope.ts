@@ -1,0 +1,124 @@
+/**
+ * An AMQP message, and its form in the queue engine. The engine's `header` is stored, so this format must stay readable:
+ *
+ *     header = exchange:shortstr routingKey:shortstr annotations:table properties
+ *
+ * The properties are the publisher's bytes, unless the broker had to change one. Annotations are never shown to clients.
+ */
+import type { Message, PropertyValue } from '../../../queue/main.js';
+import { Reader, SHORT_STRING_BYTES_MAX, Writer } from '../protocol/bytes.js';
+import { AmqpError } from '../protocol/errors.js';
+import { Field, NO_FIELDS, readTable, type Table, writeTable } from '../protocol/field-table.js';
+import { keyOf, textOf } from '../protocol/methods.js';
+import { encodeProperties, type Properties } from '../protocol/properties.js';
+import { unqualify } from './names.js';
+
+const PROTOCOL = 'amqp';
+/** RabbitMQ's limit: ten years. */
+export const TTL_MS_MAX = 315_360_000_000;
+
+export interface Envelope {
+  readonly exchange: string;
+  readonly routingKey: string;
+  /**
+   * - `CC`, `BCC`: further routing keys.
+   * - `died`: the `x-death` header is the broker's, not the publisher's.
+   * - `delayed-by`: the exchanges that route the message when its delay ends.
+   */
+  readonly annotations: Table;
+  readonly properties: Buffer;
+  readonly body: Buffer;
+}
+
+/** @param properties those of the envelope, decoded */
+export function toMessage(envelope: Envelope, properties: Properties, delayMs?: number): Message {
+  const { exchange, routingKey, annotations, body } = envelope;
+  const writer = new Writer().shortString(exchange).shortString(routingKey, 'latin1');
+  const { messageId, contentType, priority, headers } = properties;
+  return {
+    body,
+    protocol: PROTOCOL,
+    header: writeTable(writer, annotations).raw(envelope.properties).take(),
+    id: messageId ? textOf(messageId) : undefined,
+    contentType: contentType ? textOf(contentType) : undefined,
+    priority,
+    ttlMs: ttlOf(properties),
+    delayMs,
+    properties: headers === undefined || headers.size === 0 ? undefined : scalarsOf(headers),
+  };
+}
+
+/** A message of another protocol looks as if it had been published to its queue through the default exchange. */
+export function toEnvelope(message: Message, queueName: string): Envelope {
+  const { protocol, header, body } = message;
+  if (protocol !== PROTOCOL || header === undefined) {
+    const properties = encodeProperties(foreignProperties(message));
+    return { exchange: '', routingKey: keyOf(unqualify(queueName).name), annotations: NO_FIELDS, properties, body };
+  }
+  const reader = new Reader(header);
+  return {
+    exchange: reader.shortString(),
+    routingKey: reader.shortString('latin1'),
+    annotations: readTable(reader),
+    properties: header.subarray(reader.offset),
+    body,
+  };
+}
+
+/** @throws AmqpError PRECONDITION_FAILED */
+export function ttlOf({ expiration }: Properties): number | undefined {
+  if (expiration === undefined) return undefined;
+  if (/^\+?\d+$/.test(expiration) && Number(expiration) <= TTL_MS_MAX) return Number(expiration);
+  const detail = `invalid expiration '${textOf(expiration)}': expected milliseconds from 0 to ${TTL_MS_MAX}`;
+  throw new AmqpError('PRECONDITION_FAILED', detail);
+}
+
+/** The strings of an array, in the form of routing keys. */
+export function keysIn(field: Field | undefined): string[] {
+  return (field?.items ?? []).filter(({ letter }) => letter === 'S').map(({ bytes }) => bytes.toString('latin1', 5));
+}
+
+export function routingKeysOf({ routingKey, annotations }: Envelope): string[] {
+  if (annotations.size === 0) return [routingKey];
+  return [routingKey, ...keysIn(annotations.get('CC')), ...keysIn(annotations.get('BCC'))];
+}
+
+/** A copy of a table with some fields set, or removed if undefined. */
+export function changed(table: Table | undefined, changes: Readonly<Record<string, Field | undefined>>): Table {
+  const copy = new Map(table);
+  for (const [name, field] of Object.entries(changes)) {
+    if (field === undefined) copy.delete(name);
+    else copy.set(name, field);
+  }
+  return copy;
+}
+
+/** The headers that other protocols and selectors can read. */
+function scalarsOf(headers: Table): Record<string, PropertyValue> {
+  const scalars: [string, PropertyValue][] = [];
+  for (const [name, field] of headers) {
+    const value = field.text ?? field.integer ?? field.float ?? field.boolean;
+    const isRounded = field.integer !== undefined && !Number.isSafeInteger(value);
+    if (value !== undefined) scalars.push([textOf(name), isRounded ? field.bytes.readBigInt64BE(1) : value]);
+  }
+  return Object.fromEntries(scalars);
+}
+
+function foreignProperties({ id, contentType, priority, properties }: Message): Properties {
+  const fits = (text: string): boolean => Buffer.byteLength(text) <= SHORT_STRING_BYTES_MAX;
+  const short = (text: string | undefined): string | undefined => (text && fits(text) ? keyOf(text) : undefined);
+  const headers = Object.entries(properties ?? {}).filter(([name]) => fits(name));
+  return {
+    contentType: short(contentType),
+    headers: new Map(headers.map(([name, value]) => [keyOf(name), fieldOf(value)])),
+    deliveryMode: 2,
+    priority: priority || undefined,
+    messageId: short(id),
+  };
+}
+
+function fieldOf(value: PropertyValue): Field {
+  if (typeof value === 'string') return Field.text(value);
+  if (typeof value === 'boolean') return Field.boolean(value);
+  return typeof value === 'bigint' || Number.isSafeInteger(value) ? Field.long(value) : Field.double(value);
+}

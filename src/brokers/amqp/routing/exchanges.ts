@@ -1,0 +1,215 @@
+/**
+ * Exchanges and bindings. They are replicated as entries of the engine's topology, and each node keeps this index of them for
+ * routing. The default exchange and the `amq.*` exchanges exist in every virtual host without an entry.
+ */
+import { createHash } from 'node:crypto';
+import type { Queue, Topology, TopologyEntry } from '../../../queue/main.js';
+import { decodeTable, encodeTable, NO_FIELDS, type Table } from '../protocol/field-table.js';
+import { keyOf, textOf } from '../protocol/methods.js';
+import { MATCHERS, type Matcher, type MatcherType, type Pattern } from './matchers.js';
+import { qualify } from './names.js';
+
+export const DELAYED_TYPE = 'x-delayed-message';
+
+const EXCHANGE_PREFIX = 'amqp/exchange/';
+const BINDING_PREFIX = 'amqp/binding/';
+const PREDECLARED: ReadonlyMap<string, MatcherType> = new Map([
+  ['', 'direct'],
+  ['amq.direct', 'direct'],
+  ['amq.fanout', 'fanout'],
+  ['amq.topic', 'topic'],
+  ['amq.headers', 'headers'],
+  ['amq.match', 'headers'],
+]);
+
+export interface ExchangeDefinition {
+  readonly vhost: string;
+  readonly name: string;
+  readonly type: MatcherType | typeof DELAYED_TYPE;
+  readonly durable: boolean;
+  readonly autoDelete: boolean;
+  readonly internal: boolean;
+  readonly arguments: Table;
+}
+
+export interface Exchange extends ExchangeDefinition {
+  readonly matcher: Matcher<Binding>;
+}
+
+export interface BindingDefinition {
+  readonly source: Exchange;
+  readonly destination: Exchange | Queue;
+  readonly routingKey: string;
+  readonly arguments: Table;
+}
+
+interface Binding extends Pattern {
+  readonly source: Exchange;
+  readonly destination: Exchange | Queue;
+}
+
+/** The values of the entries, with encoded tables. They are stored, so they must stay readable. */
+type StoredExchange = Omit<ExchangeDefinition, 'arguments'> & { readonly arguments: Uint8Array };
+interface StoredBinding {
+  readonly vhost: string;
+  readonly source: string;
+  /** An exchange; null if the entry names a queue. */
+  readonly destination: string | null;
+  readonly routingKey: string;
+  readonly arguments: Uint8Array;
+}
+
+export interface Route {
+  readonly queues: Queue[];
+  /** Delayed-message exchanges that the message has reached, and that route it later. */
+  readonly delayedBy: Exchange[];
+}
+
+export class Exchanges {
+  readonly #topology: Topology;
+  readonly #exchanges = new Map<string, Exchange>();
+  readonly #bindings = new Map<string, Binding>();
+
+  constructor(topology: Topology) {
+    this.#topology = topology;
+    for (const entry of topology.entries()) this.#onAdded(entry);
+    topology.watch((change) => {
+      if (change.type === 'entry-added') this.#onAdded(change.entry);
+      else if (change.type === 'entry-removed') this.#onRemoved(change.entry);
+    });
+  }
+
+  get(vhost: string, name: string): Exchange | undefined {
+    const exchange = this.#exchanges.get(qualify(vhost, name));
+    const type = exchange === undefined ? PREDECLARED.get(name) : undefined;
+    if (type === undefined) return exchange;
+    return this.#index({ vhost, name, type, durable: true, autoDelete: false, internal: false, arguments: NO_FIELDS });
+  }
+
+  /** @returns the definition that holds now, which is another if the exchange existed */
+  async declare(definition: ExchangeDefinition): Promise<ExchangeDefinition> {
+    const value: StoredExchange = { ...definition, arguments: encodeTable(definition.arguments) };
+    const entry = await this.#topology.add({ key: exchangeKey(definition), value, autoDelete: definition.autoDelete });
+    return definitionOf(entry!);
+  }
+
+  /** @returns false if it stays because of `ifUnused` */
+  async delete(exchange: Exchange, ifUnused: boolean): Promise<boolean> {
+    return (await this.#topology.remove(exchangeKey(exchange), { ifUnused })) !== 'in-use';
+  }
+
+  /** @returns false if the source or the destination has been deleted meanwhile */
+  async bind(binding: BindingDefinition): Promise<boolean> {
+    const { source, destination, routingKey } = binding;
+    const value: StoredBinding = {
+      vhost: source.vhost,
+      source: source.name,
+      destination: isExchange(destination) ? destination.name : null,
+      routingKey,
+      arguments: encodeTable(binding.arguments),
+    };
+    const entry: TopologyEntry = {
+      key: bindingKey(binding),
+      value,
+      ...(hasEntry(source) && { parent: exchangeKey(source) }),
+      ...(isExchange(destination)
+        ? hasEntry(destination) && { target: exchangeKey(destination) }
+        : { queue: destination.id }),
+    };
+    return (await this.#topology.add(entry)) !== undefined;
+  }
+
+  async unbind(binding: BindingDefinition): Promise<void> {
+    await this.#topology.remove(bindingKey(binding));
+  }
+
+  /** Visits each exchange once, so cycles end, and names each queue once. */
+  route(from: readonly Exchange[], routingKeys: readonly string[], headers: Table, isDelayed: boolean): Route {
+    const queues = new Set<Queue>();
+    const delayedBy: Exchange[] = [];
+    const exchanges = new Set(from);
+    for (const exchange of exchanges) {
+      if (exchange.name === '') {
+        for (const key of routingKeys) {
+          const queue = this.#topology.queue(qualify(exchange.vhost, textOf(key)));
+          if (queue !== undefined) queues.add(queue);
+        }
+      } else if (isDelayed && exchange.type === DELAYED_TYPE) {
+        delayedBy.push(exchange);
+      } else {
+        for (const next of this.#step(exchange, routingKeys, headers)) {
+          if (isExchange(next)) exchanges.add(next);
+          else queues.add(next);
+        }
+      }
+    }
+    return { queues: [...queues], delayedBy };
+  }
+
+  /** The destinations of the matching bindings, or else the alternate exchange. */
+  #step(exchange: Exchange, routingKeys: readonly string[], headers: Table): (Exchange | Queue)[] {
+    const found = new Set<Binding>();
+    const usesKeys = matcherTypeOf(exchange) === 'direct' || matcherTypeOf(exchange) === 'topic';
+    for (const key of usesKeys ? new Set(routingKeys) : ['']) exchange.matcher.match(key, headers, found);
+    if (found.size > 0) return Array.from(found, ({ destination }) => destination);
+    const name = exchange.arguments.get('alternate-exchange')?.text;
+    const alternate = name === undefined ? undefined : this.get(exchange.vhost, name);
+    return alternate === undefined ? [] : [alternate];
+  }
+
+  #index(definition: ExchangeDefinition): Exchange {
+    const exchange = { ...definition, matcher: MATCHERS[matcherTypeOf(definition)]<Binding>() };
+    this.#exchanges.set(qualify(definition.vhost, definition.name), exchange);
+    return exchange;
+  }
+
+  #onAdded(entry: TopologyEntry): void {
+    if (entry.key.startsWith(EXCHANGE_PREFIX)) this.#index(definitionOf(entry));
+    if (!entry.key.startsWith(BINDING_PREFIX)) return;
+    const { vhost, source, destination, routingKey, arguments: args } = entry.value as StoredBinding;
+    const binding: Binding = {
+      source: this.get(vhost, source)!,
+      destination: (destination === null ? this.#topology.queueById(entry.queue!) : this.get(vhost, destination))!,
+      key: keyOf(routingKey),
+      arguments: decodeTable(args),
+    };
+    binding.source.matcher.add(binding);
+    this.#bindings.set(entry.key, binding);
+  }
+
+  #onRemoved({ key }: TopologyEntry): void {
+    if (key.startsWith(EXCHANGE_PREFIX)) this.#exchanges.delete(key.slice(EXCHANGE_PREFIX.length));
+    const binding = this.#bindings.get(key);
+    binding?.source.matcher.remove(binding);
+    this.#bindings.delete(key);
+  }
+}
+
+export function matcherTypeOf({ type, arguments: args }: ExchangeDefinition): MatcherType {
+  return type === DELAYED_TYPE ? (args.get('x-delayed-type')!.text as MatcherType) : type;
+}
+
+function isExchange(destination: Exchange | Queue): destination is Exchange {
+  return 'matcher' in destination;
+}
+
+function hasEntry({ name }: Exchange): boolean {
+  return !PREDECLARED.has(name);
+}
+
+function definitionOf(entry: TopologyEntry): ExchangeDefinition {
+  const stored = entry.value as StoredExchange;
+  return { ...stored, arguments: decodeTable(stored.arguments) };
+}
+
+function exchangeKey({ vhost, name }: ExchangeDefinition): string {
+  return EXCHANGE_PREFIX + qualify(vhost, name);
+}
+
+/** Bindings are the same if their arguments have the same values, in any order. */
+function bindingKey({ source, destination, routingKey, arguments: args }: BindingDefinition): string {
+  const values = [...args.keys()].sort().map((name) => [name, args.get(name)!.identity]);
+  const to = isExchange(destination) ? destination.name : destination.id;
+  const identity = JSON.stringify([source.vhost, source.name, to, routingKey, values]);
+  return BINDING_PREFIX + createHash('sha256').update(identity).digest('base64url');
+}

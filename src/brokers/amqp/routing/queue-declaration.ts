@@ -1,0 +1,172 @@
+/** The flags and `x-` arguments of `queue.declare`: their validation, their equivalence, and the engine settings they mean. */
+import type { Queue, QueueSettings } from '../../../queue/main.js';
+import { SHORT_STRING_BYTES_MAX } from '../protocol/bytes.js';
+import { AmqpError } from '../protocol/errors.js';
+import { decodeTable, encodeTable, type Field, NO_FIELDS, type Table } from '../protocol/field-table.js';
+import { TTL_MS_MAX } from './envelope.js';
+
+export const DEAD_LETTER_ROUTER = 'amqp';
+
+const QUORUM_DELIVERY_LIMIT = 20;
+const QUORUM_PRIORITY_MAX = 31;
+const OVERFLOWS = {
+  'drop-head': 'drop-head',
+  'reject-publish': 'reject',
+  'reject-publish-dlx': 'reject-dead-letter',
+} as const;
+
+export interface QueueDeclaration {
+  readonly durable: boolean;
+  readonly exclusive: boolean;
+  readonly autoDelete: boolean;
+  readonly arguments: Table;
+}
+
+/** The queue's `settings.metadata`. It is stored, so it must stay readable. */
+interface Metadata {
+  readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array };
+}
+
+interface Rule {
+  readonly expected: string;
+  readonly accepts: (field: Field) => boolean;
+  /** The only queue type that has this argument. */
+  readonly only?: 'classic' | 'quorum';
+}
+
+const integer = (min: number, max = Number.POSITIVE_INFINITY): Rule => ({
+  expected: Number.isFinite(max) ? `an integer from ${min} to ${max}` : `an integer of at least ${min}`,
+  accepts: ({ integer }) => integer !== undefined && integer >= min && integer <= max,
+});
+const oneOf = (...choices: string[]): Rule => ({
+  expected: choices.join(' or '),
+  accepts: ({ text }) => text !== undefined && choices.includes(text),
+});
+const NAME: Rule = {
+  expected: `a string of up to ${SHORT_STRING_BYTES_MAX} bytes`,
+  accepts: ({ text }) => text !== undefined && Buffer.byteLength(text) <= SHORT_STRING_BYTES_MAX,
+};
+
+/** Other arguments are ignored, as in RabbitMQ. Those about storage and placement are checked, but have no effect. */
+const RULES: Readonly<Record<string, Rule>> = {
+  'x-queue-type': oneOf('classic', 'quorum'),
+  'x-expires': integer(1, TTL_MS_MAX),
+  'x-message-ttl': integer(0, TTL_MS_MAX),
+  'x-dead-letter-exchange': NAME,
+  'x-dead-letter-routing-key': NAME,
+  'x-max-length': integer(0),
+  'x-max-length-bytes': integer(0),
+  'x-overflow': oneOf(...Object.keys(OVERFLOWS)),
+  'x-single-active-consumer': { expected: 'a boolean', accepts: ({ boolean }) => boolean !== undefined },
+  'x-max-priority': { ...integer(0, 255), only: 'classic' },
+  'x-queue-mode': { ...oneOf('default', 'lazy'), only: 'classic' },
+  'x-queue-version': { ...integer(1, 2), only: 'classic' },
+  'x-delivery-limit': { expected: 'an integer', accepts: ({ integer }) => integer !== undefined, only: 'quorum' },
+  'x-dead-letter-strategy': { ...oneOf('at-most-once', 'at-least-once'), only: 'quorum' },
+  'x-quorum-initial-group-size': { ...integer(1), only: 'quorum' },
+  'x-queue-leader-locator': oneOf('client-local', 'balanced', 'random', 'least-leaders'),
+};
+
+export function queueTypeOf(args: Table): string {
+  return args.get('x-queue-type')?.text || 'classic';
+}
+
+/** @throws AmqpError PRECONDITION_FAILED @param where the queue, as reply texts name it */
+export function settingsOf(declaration: QueueDeclaration, where: string): QueueSettings {
+  validate(declaration, where);
+  const { durable, autoDelete, arguments: args } = declaration;
+  const number = (name: string): number | undefined => {
+    const value = args.get(name)?.integer;
+    return value && Math.min(value, Number.MAX_SAFE_INTEGER - 1);
+  };
+  const isQuorum = queueTypeOf(args) === 'quorum';
+  const deliveryLimit = isQuorum ? (number('x-delivery-limit') ?? QUORUM_DELIVERY_LIMIT) : -1;
+  const metadata: Metadata = { amqp: { durable, arguments: encodeTable(args) } };
+  return {
+    ttlMs: number('x-message-ttl'),
+    expiresMs: number('x-expires'),
+    maxPriority: isQuorum ? QUORUM_PRIORITY_MAX : number('x-max-priority'),
+    maxLength: number('x-max-length'),
+    maxBytes: number('x-max-length-bytes'),
+    overflow: OVERFLOWS[(args.get('x-overflow')?.text ?? 'drop-head') as keyof typeof OVERFLOWS],
+    maxDeliveries: deliveryLimit < 0 ? undefined : deliveryLimit + 1,
+    deadLetter: args.has('x-dead-letter-exchange') ? { router: DEAD_LETTER_ROUTER } : undefined,
+    singleActiveConsumer: args.get('x-single-active-consumer')?.boolean,
+    autoDelete,
+    metadata,
+  };
+}
+
+function validate({ durable, exclusive, autoDelete, arguments: args }: QueueDeclaration, where: string): void {
+  const type = queueTypeOf(args);
+  const refuse = (detail: string): never => {
+    throw new AmqpError('PRECONDITION_FAILED', detail);
+  };
+  for (const [name, { expected, accepts, only }] of Object.entries(RULES)) {
+    const field = args.get(name);
+    if (field === undefined) continue;
+    if (only !== undefined && only !== type) refuse(`invalid arg '${name}' for ${where} of queue type ${type}`);
+    if (!accepts(field)) refuse(`invalid arg '${name}' for ${where}: expected ${expected}, got ${shown(field)}`);
+  }
+  if (args.has('x-dead-letter-routing-key') && !args.has('x-dead-letter-exchange')) {
+    refuse(`invalid arg 'x-dead-letter-routing-key' for ${where}: routing_key_but_no_dlx_defined`);
+  }
+  if (type !== 'quorum') return;
+  if (autoDelete) refuse(`invalid property 'auto-delete' for ${where}`);
+  if (exclusive) refuse(`invalid property 'exclusive-owner' for ${where}`);
+  if (!durable) refuse(`invalid property 'non-durable' for ${where}`);
+}
+
+const declarations = new WeakMap<Queue, QueueDeclaration>();
+
+/** A queue that was not declared over AMQP counts as durable, without arguments. */
+export function declarationOf(queue: Queue): QueueDeclaration {
+  let declaration = declarations.get(queue);
+  if (declaration === undefined) {
+    const stored = (queue.settings.metadata as Metadata | null | undefined)?.amqp;
+    declaration = {
+      durable: stored?.durable ?? true,
+      exclusive: queue.owner !== undefined,
+      autoDelete: queue.settings.autoDelete === true,
+      arguments: stored === undefined ? NO_FIELDS : decodeTable(stored.arguments),
+    };
+    declarations.set(queue, declaration);
+  }
+  return declaration;
+}
+
+/** @throws AmqpError PRECONDITION_FAILED unless a repeated declaration means the same as the current one */
+export function assertEquivalent(received: QueueDeclaration, current: QueueDeclaration, where: string): void {
+  assertSame('durable', received.durable, current.durable, where);
+  assertSame('auto_delete', received.autoDelete, current.autoDelete, where);
+  const type = queueTypeOf(current.arguments);
+  assertSame('x-queue-type', queueTypeOf(received.arguments), type, where);
+  for (const [name, { only = type }] of Object.entries(RULES)) {
+    if (name !== 'x-queue-type' && only === type) assertSameArgument(name, received, current, where);
+  }
+}
+
+export function assertSame(name: string, received: string | boolean, current: string | boolean, where: string): void {
+  if (received !== current) throw inequivalent(name, `'${received}'`, `'${current}'`, where);
+}
+
+/** Compares by value, whatever the width of an integer. */
+export function assertSameArgument(
+  name: string,
+  received: { readonly arguments: Table },
+  current: { readonly arguments: Table },
+  where: string,
+): void {
+  const [a, b] = [received.arguments.get(name), current.arguments.get(name)];
+  if (a?.identity === b?.identity) return;
+  throw a && b ? inequivalent(name, `'${a}'`, `'${b}'`, where) : inequivalent(name, shown(a), shown(b), where);
+}
+
+function inequivalent(name: string, received: string, current: string, where: string): AmqpError {
+  const detail = `inequivalent arg '${name}' for ${where}: received ${received} but current is ${current}`;
+  return new AmqpError('PRECONDITION_FAILED', detail);
+}
+
+function shown(field: Field | undefined): string {
+  return field === undefined ? 'none' : `the value '${field}' of type '${field.typeName}'`;
+}

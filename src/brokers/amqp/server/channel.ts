@@ -1,0 +1,284 @@
+/**
+ * One channel. Its commands take effect in order: while one waits for the cluster, later ones wait behind it, and other channels
+ * go on. Publishes and settlements do not wait, since the engine keeps their order.
+ */
+import { AmqpError } from '../protocol/errors.js';
+import { type Frame, FrameType } from '../protocol/frames.js';
+import { type Arguments, decodeMethod, idsOf, type Method, type MethodName } from '../protocol/methods.js';
+import { Confirms } from './confirms.js';
+import type { AmqpConnection } from './connection.js';
+import { Consumers } from './consumers.js';
+import { IncomingContent } from './content.js';
+import {
+  type BindingRequest,
+  bind,
+  declareExchange,
+  declareQueue,
+  deleteExchange,
+  deleteQueue,
+  purgeQueue,
+  unbind,
+} from './declarations.js';
+import type { Content } from './link.js';
+import { publish } from './publishing.js';
+import { Transaction } from './transaction.js';
+import type { VirtualHost } from './virtual-host.js';
+
+type Step = () => void | Promise<void>;
+
+export class Channel {
+  readonly id: number;
+  readonly connection: AmqpConnection;
+  readonly host: VirtualHost;
+  readonly consumers = new Consumers(this);
+  /** At most one of the two is set. */
+  confirms: Confirms | undefined;
+  transaction: Transaction | undefined;
+  /** 'failed': the broker has sent `channel.close`, and ignores all but the answer. */
+  #state: 'open' | 'failed' | 'closed' = 'open';
+  #content: IncomingContent | undefined;
+  /** The last of the commands that are running or waiting. */
+  #tail: Promise<void> | undefined;
+  /** Publishes, settlements and cancellations that are not yet committed. */
+  #pendingCount = 0;
+  #onIdle: (() => void)[] = [];
+  #lastQueue = '';
+
+  constructor(id: number, connection: AmqpConnection, host: VirtualHost) {
+    this.id = id;
+    this.connection = connection;
+    this.host = host;
+  }
+
+  get canDeliver(): boolean {
+    return this.#state === 'open' && this.connection.isOpen;
+  }
+
+  /** @returns a promise while the frame's command has not run @throws AmqpError that closes the connection */
+  onFrame(frame: Frame): Promise<void> | undefined {
+    if (this.#state !== 'open') {
+      if (frame.type === FrameType.METHOD) this.#whileFailed(decodeMethod(frame.payload).name);
+      return undefined;
+    }
+    if (this.#content !== undefined) return this.#onContent(this.#content, frame);
+    if (frame.type !== FrameType.METHOD) {
+      throw new AmqpError('UNEXPECTED_FRAME', 'expected method frame, got non method frame instead');
+    }
+    const method = decodeMethod(frame.payload);
+    if (method.name !== 'basic.publish') return this.#command(method.name, () => this.#execute(method));
+    this.#content = new IncomingContent(method, this.connection.settings.maxMessageBytes);
+    return undefined;
+  }
+
+  send<N extends MethodName>(name: N, values?: Partial<Arguments<N>>, content?: Content): void {
+    if (this.canDeliver) this.connection.link.send(this.id, name, values, content);
+  }
+
+  /** Closes the channel for a soft error, and the connection for any other. */
+  fail(error: unknown, cause?: MethodName): void {
+    if (!(error instanceof AmqpError) || error.isHard) {
+      this.connection.fail(error, cause);
+      return;
+    }
+    if (this.#state !== 'open') return;
+    this.confirms?.flush();
+    this.send('channel.close', { replyCode: error.code, replyText: error.message, ...idsOf(cause) });
+    this.#state = 'failed';
+    this.consumers.updateFlow();
+    void this.finish();
+  }
+
+  /** Runs the commands that have arrived, gives back what the channel holds, and resolves when all that is committed. */
+  async finish(): Promise<void> {
+    await this.#inOrder(undefined, () => this.#release());
+  }
+
+  /** `begin` and `end` enclose work that closing the channel waits for. */
+  begin(): void {
+    this.#pendingCount++;
+  }
+
+  readonly end = (): void => {
+    if (--this.#pendingCount > 0 || this.#onIdle.length === 0) return;
+    for (const resolve of this.#onIdle.splice(0)) resolve();
+  };
+
+  /** @param work never rejects */
+  track(work: Promise<unknown>): void {
+    this.begin();
+    void work.then(this.end);
+  }
+
+  async #release(): Promise<void> {
+    this.#dropContent();
+    this.transaction?.rollback();
+    this.consumers.close();
+    if (this.#pendingCount > 0) await new Promise<void>((resolve) => this.#onIdle.push(resolve));
+  }
+
+  #whileFailed(name: MethodName): void {
+    if (name === 'channel.close' && this.connection.isOpen) this.connection.link.send(this.id, 'channel.close-ok');
+    else if (name === 'channel.close-ok') this.connection.removeChannel(this);
+  }
+
+  #onContent(content: IncomingContent, frame: Frame): Promise<void> | undefined {
+    const { heldBytes } = content;
+    const isComplete = content.add(frame);
+    if (content.heldBytes > heldBytes) this.connection.hold(content.heldBytes - heldBytes);
+    if (isComplete) this.#dropContent();
+    if (content.isOversized) {
+      if (frame.type !== FrameType.HEADER) return undefined;
+      const detail = `message size ${content.bodySize} is larger than configured max size ${this.connection.settings.maxMessageBytes}`;
+      return this.#command('basic.publish', () =>
+        this.fail(new AmqpError('PRECONDITION_FAILED', detail), 'basic.publish'),
+      );
+    }
+    if (!isComplete) return undefined;
+    const waiting = this.#command('basic.publish', () => publish(this, content));
+    // The listener's memory limit counts only the last frame.
+    const isLarge = content.heldBytes + content.properties!.length > 4096;
+    return waiting !== undefined && isLarge ? this.connection.link.pauseUntil(waiting) : waiting;
+  }
+
+  #dropContent(): void {
+    if (this.#content?.heldBytes) this.connection.hold(-this.#content.heldBytes);
+    this.#content = undefined;
+  }
+
+  /** Commands look up names, so they run only while this node's topology is current. */
+  #command(name: MethodName, run: Step): Promise<void> | undefined {
+    const step: Step = () => {
+      if (this.#state !== 'open') return this.#whileFailed(name);
+      if (this.connection.hasFailed) return undefined;
+      return this.host.engine.topology.isCurrent ? run() : this.connection.waitUntilCurrent().then(step);
+    };
+    return this.#inOrder(name, step);
+  }
+
+  #inOrder(name: MethodName | undefined, step: Step): Promise<void> | undefined {
+    const running = this.#tail?.then(() => this.#attempt(name, step)) ?? this.#attempt(name, step);
+    if (running === undefined) return undefined;
+    const tail = running.then(() => {
+      if (this.#tail === tail) this.#tail = undefined;
+    });
+    this.#tail = tail;
+    return tail;
+  }
+
+  #attempt(name: MethodName | undefined, step: Step): Promise<void> | undefined {
+    try {
+      return (step() as Promise<void> | undefined)?.catch((error: unknown) => this.fail(error, name));
+    } catch (error) {
+      this.fail(error, name);
+      return undefined;
+    }
+  }
+
+  #execute(method: Method): void | Promise<void> {
+    const { consumers } = this;
+    switch (method.name) {
+      case 'basic.ack':
+        return consumers.settle(method.deliveryTag, method.multiple, 'ack');
+      case 'basic.nack':
+        return consumers.settle(method.deliveryTag, method.multiple, method.requeue ? 'release' : 'reject');
+      case 'basic.reject':
+        return consumers.settle(method.deliveryTag, false, method.requeue ? 'release' : 'reject');
+      case 'basic.get':
+        return consumers.get(this.#queueName(method.queue), method.noAck);
+      case 'basic.consume':
+        return consumers.consume(this.#queueName(method.queue), method);
+      case 'basic.cancel-ok':
+        return undefined;
+      case 'basic.recover':
+      case 'basic.recover-async':
+        if (!method.requeue) throw new AmqpError('NOT_IMPLEMENTED', 'requeue=false');
+        consumers.requeueAll();
+        return method.name === 'basic.recover' ? this.send('basic.recover-ok') : undefined;
+      case 'channel.close':
+        return this.#close();
+      default:
+        return this.#call(method).then((reply) => {
+          if (!('noWait' in method && method.noWait))
+            this.send(`${method.name}-ok` as MethodName, (reply ?? {}) as object);
+        });
+    }
+  }
+
+  /** The methods that are answered with their `-ok`. @returns its arguments */
+  async #call(method: Method): Promise<unknown> {
+    const { host } = this;
+    switch (method.name) {
+      case 'exchange.declare':
+        return declareExchange(host, method);
+      case 'exchange.delete':
+        return deleteExchange(host, method);
+      case 'exchange.bind':
+        return bind(host, { ...method, kind: 'exchange' });
+      case 'exchange.unbind':
+        return unbind(host, { ...method, kind: 'exchange' });
+      case 'queue.declare': {
+        const declared = await declareQueue(host, method);
+        this.#lastQueue = declared.queue;
+        return declared;
+      }
+      case 'queue.bind':
+        return bind(host, this.#queueBinding(method));
+      case 'queue.unbind':
+        return unbind(host, this.#queueBinding(method));
+      case 'queue.purge':
+        return { messageCount: await purgeQueue(host, this.#queueName(method.queue)) };
+      case 'queue.delete':
+        return { messageCount: await deleteQueue(host, this.#queueName(method.queue), method) };
+      case 'basic.qos':
+        return this.consumers.qos(method);
+      case 'basic.cancel':
+        await this.consumers.cancel(method.consumerTag);
+        return method;
+      case 'confirm.select':
+        if (this.transaction !== undefined)
+          throw new AmqpError('PRECONDITION_FAILED', 'cannot switch from tx to confirm mode');
+        this.confirms ??= new Confirms((name, deliveryTag, multiple) => this.send(name, { deliveryTag, multiple }));
+        return;
+      case 'tx.select':
+        if (this.confirms !== undefined)
+          throw new AmqpError('PRECONDITION_FAILED', 'cannot switch from confirm to tx mode');
+        this.transaction ??= new Transaction(this);
+        return;
+      case 'tx.commit':
+      case 'tx.rollback':
+        if (this.transaction === undefined) throw new AmqpError('PRECONDITION_FAILED', 'channel is not transactional');
+        return method.name === 'tx.commit' ? this.transaction.commit() : this.transaction.rollback();
+      case 'channel.flow':
+        if (!method.active) throw new AmqpError('NOT_IMPLEMENTED', 'active=false');
+        return method;
+      case 'access.request':
+        return { ticket: 1 };
+      case 'channel.open':
+        throw new AmqpError('CHANNEL_ERROR', "second 'channel.open' seen");
+      default:
+        throw new AmqpError('COMMAND_INVALID', 'unimplemented method');
+    }
+  }
+
+  /** Outstanding confirms are sent before the answer. */
+  async #close(): Promise<void> {
+    await this.#release();
+    this.confirms?.flush();
+    this.#whileFailed('channel.close');
+    if (this.#state === 'open') this.connection.removeChannel(this);
+    this.#state = 'closed';
+  }
+
+  /** An empty name means the queue that the channel has declared last. */
+  #queueName(given: string): string {
+    const name = given || this.#lastQueue;
+    if (name === '') throw new AmqpError('NOT_FOUND', 'no previously declared queue');
+    return name;
+  }
+
+  #queueBinding({ queue, exchange, routingKey, arguments: args }: Arguments<'queue.unbind'>): BindingRequest {
+    const destination = this.#queueName(queue);
+    const key = queue === '' && routingKey === '' ? destination : routingKey;
+    return { source: exchange, kind: 'queue', destination, routingKey: key, arguments: args };
+  }
+}

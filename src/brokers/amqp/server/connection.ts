@@ -1,0 +1,329 @@
+/**
+ * One client connection: the handshake, heartbeats, its channels, and closing.
+ *
+ *     client   protocol header    start-ok      tune-ok, open
+ *     broker              start          tune                 open-ok
+ *
+ * However a connection ends, its deliveries are requeued and its exclusive queues deleted.
+ */
+import { type Node, VarveError } from '../../../main.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { AmqpError } from '../protocol/errors.js';
+import { decodeFrame, type Frame, FrameType, frameBytes, PROTOCOL_HEADER } from '../protocol/frames.js';
+import { decodeMethod, idsOf, type Method, type MethodName } from '../protocol/methods.js';
+import type { Router } from '../routing/router.js';
+import { Channel } from './channel.js';
+import { checkTuning, greeting, logIn, TUNE } from './handshake.js';
+import { Link } from './link.js';
+import type { ResolvedAmqpSettings } from './options.js';
+import { VirtualHost } from './virtual-host.js';
+
+const TICK_MS = 500;
+/** Consumers are checked every so many ticks. */
+const CHECK_TICKS = 4;
+/** For the client to finish the handshake or to answer `connection.close`. */
+const PATIENCE_MS = 10_000;
+/** After this long without a quorum, the client is better off on another node. */
+const QUORUM_WAIT_MS = 30_000;
+/** For incomplete messages and uncommitted transactions. */
+const HELD_BYTES_MAX = 128 * 2 ** 20;
+
+/** What the connections of a listener share. */
+export interface AmqpBroker {
+  readonly node: Node;
+  readonly settings: ResolvedAmqpSettings;
+  /** Resolves once the cluster has its queue engine. */
+  router(): Promise<Router>;
+  /** Connections that have ended, until their deliveries are requeued and their exclusive queues deleted. */
+  readonly finishing: Set<Promise<void>>;
+}
+
+/** What the broker waits for. */
+type State = 'header' | 'connection.start-ok' | 'connection.tune-ok' | 'connection.open' | 'frames' | 'end';
+
+export class AmqpConnection implements FrameHandler {
+  readonly link: Link;
+  readonly settings: ResolvedAmqpSettings;
+  /** Advances with the timer, so that a stall of this process is not blamed on the client. */
+  nowMs = 0;
+  /** The broker has closed the connection: commands that still wait are dropped. */
+  hasFailed = false;
+  /**
+   * py-amqp (Celery) expects a broker that is not named RabbitMQ to follow the specification, where a prefetch that is not global
+   * limits the whole channel, running consumers included.
+   */
+  sharesPrefetch = false;
+  readonly #broker: AmqpBroker;
+  readonly #transport: BrokerConnection;
+  readonly #channels = new Map<number, Channel>();
+  readonly #timer = setInterval(() => this.#tick(), TICK_MS).unref();
+  #state: State = 'header';
+  #tuning = { ...TUNE, heartbeat: 0 };
+  #user = '';
+  #host: VirtualHost | undefined;
+  #heldBytes = 0;
+  #heardAtMs = 0;
+  #sentAtMs = 0;
+  #finished: Promise<void> | undefined;
+  /** Why the broker is closing the connection, for the log. */
+  #failure: unknown;
+
+  constructor(broker: AmqpBroker, transport: BrokerConnection) {
+    this.#broker = broker;
+    this.#transport = transport;
+    this.settings = broker.settings;
+    this.link = new Link(transport, () => this.#updateFlow());
+  }
+
+  get isOpen(): boolean {
+    return this.#state === 'frames';
+  }
+
+  frameBytes(head: Buffer): number {
+    return this.#state === 'header' ? PROTOCOL_HEADER.length : frameBytes(head);
+  }
+
+  onFrame(bytes: Buffer): Promise<void> | undefined {
+    if (this.#state === 'header') return void this.#onProtocolHeader(bytes);
+    if (this.#state !== 'end') this.#heardAtMs = this.nowMs;
+    let frame: Frame;
+    try {
+      frame = decodeFrame(bytes);
+    } catch (error) {
+      return void this.#abort(error);
+    }
+    try {
+      return this.#dispatch(frame);
+    } catch (error) {
+      return void this.fail(error);
+    }
+  }
+
+  onOversized(bytes: number): void {
+    this.fail(this.#tooLarge(bytes));
+  }
+
+  onShutdown(): void {
+    if (this.#state !== 'header')
+      this.fail(new AmqpError('CONNECTION_FORCED', "broker forced connection closure with reason 'shutdown'"));
+  }
+
+  onClose(): void {
+    clearInterval(this.#timer);
+    void this.#finish();
+  }
+
+  /** Sends `connection.close`, and waits a while for the answer. */
+  fail(error: unknown, cause?: MethodName): void {
+    if (this.#state === 'end') return;
+    const { code, message } = replyFor(error);
+    this.hasFailed = true;
+    if (error instanceof AmqpError) this.#failure = error.cause ?? message;
+    else if (error instanceof VarveError) this.#failure = error;
+    else {
+      const details = { listener: 'amqp', method: cause, stack: (error as Error).stack };
+      this.#broker.node.options.onEvent({ level: 'error', event: 'request-failed', details });
+    }
+    this.link.send(0, 'connection.close', { replyCode: code, replyText: message, ...idsOf(cause) });
+    this.link.flush();
+    void this.#finish();
+  }
+
+  removeChannel(channel: Channel): void {
+    if (this.#channels.get(channel.id) === channel) this.#channels.delete(channel.id);
+  }
+
+  /** Accounts for memory that only the client can make the broker release. @throws AmqpError RESOURCE_ERROR */
+  hold(bytes: number): void {
+    this.#heldBytes += bytes;
+    if (bytes > 0 && this.#heldBytes > HELD_BYTES_MAX) {
+      throw new AmqpError(
+        'RESOURCE_ERROR',
+        `incomplete messages and uncommitted transactions exceed ${HELD_BYTES_MAX} bytes`,
+      );
+    }
+  }
+
+  waitUntilWritable(): void {
+    const { engine } = this.#host!;
+    this.link.block('the queues are not keeping up', () => engine.whenWritable()).catch((error) => this.fail(error));
+  }
+
+  /** @throws AmqpError CONNECTION_FORCED */
+  waitUntilCurrent(): Promise<void> {
+    const { topology } = this.#host!.engine;
+    return this.link.block('the node has no quorum', () => withQuorum(topology.whenCurrent()));
+  }
+
+  #onProtocolHeader(header: Buffer): void {
+    if (header.equals(PROTOCOL_HEADER)) {
+      this.#state = 'connection.start-ok';
+      this.link.send(0, 'connection.start', greeting(this.#broker.node, this.#transport));
+      return;
+    }
+    this.#transport.write(PROTOCOL_HEADER);
+    this.#transport.close(`expected AMQP 0-9-1, got the protocol header ${header.toString('hex')}`);
+  }
+
+  #dispatch(frame: Frame): Promise<void> | undefined {
+    const { type, channel: id, payload } = frame;
+    const isMethod = type === FrameType.METHOD;
+    if (this.#state === 'end') return isMethod && id === 0 ? void this.#whileClosing(decodeMethod(payload)) : undefined;
+    if (payload.length > this.#tuning.frameMax) throw this.#tooLarge(payload.length);
+    const isHeartbeat = type === FrameType.HEARTBEAT && payload.length === 0;
+    if (!isMethod && !isHeartbeat && type !== FrameType.HEADER && type !== FrameType.BODY) {
+      throw new AmqpError('FRAME_ERROR', `unknown frame of type ${type}`);
+    }
+    if (id === 0 && isHeartbeat) return undefined;
+    if (id === 0 && isMethod) return void this.#onMethod(decodeMethod(payload));
+    if (id === 0 || isHeartbeat || !this.isOpen) {
+      throw new AmqpError('UNEXPECTED_FRAME', `frame of type ${type} on channel ${id}`);
+    }
+    const channel = this.#channels.get(id);
+    return channel === undefined ? void this.#openChannel(frame) : channel.onFrame(frame);
+  }
+
+  #openChannel({ type, channel: id, payload }: Frame): void {
+    if (type !== FrameType.METHOD)
+      throw new AmqpError('UNEXPECTED_FRAME', 'expected method frame, got non method frame instead');
+    if (decodeMethod(payload).name !== 'channel.open') throw new AmqpError('CHANNEL_ERROR', "expected 'channel.open'");
+    const { channelMax } = this.#tuning;
+    if (this.#channels.size >= channelMax) {
+      const detail = `number of channels opened (${channelMax}) has reached the negotiated channel_max (${channelMax})`;
+      throw new AmqpError('NOT_ALLOWED', detail);
+    }
+    this.#channels.set(id, new Channel(id, this, this.#host!));
+    this.link.send(id, 'channel.open-ok');
+  }
+
+  #onMethod(method: Method): void {
+    const { name } = method;
+    if (name === 'connection.close') {
+      void this.#finish().then(() => {
+        this.link.send(0, 'connection.close-ok');
+        this.#close();
+      });
+    } else if (name === this.#state) {
+      this.link.pauseUntil(this.#handshake(method)).catch((error: unknown) => this.fail(error, name));
+    } else if (name === 'connection.update-secret') {
+      this.fail(new AmqpError('NOT_IMPLEMENTED', 'secrets cannot be updated: reconnect'), name);
+    } else this.fail(new AmqpError('CHANNEL_ERROR', `unexpected method ${name} on channel 0`), name);
+  }
+
+  async #handshake(method: Method): Promise<void> {
+    if (method.name === 'connection.start-ok') {
+      const capabilities = [...(method.properties.get('capabilities')?.table ?? [])];
+      this.link.capabilities = new Set(capabilities.filter(([, { boolean }]) => boolean).map(([name]) => name));
+      this.sharesPrefetch = method.properties.get('product')?.text === 'py-amqp';
+      this.#user = await logIn(this.#transport, method);
+      if (this.#advance('connection.tune-ok')) this.link.send(0, 'connection.tune', TUNE);
+    } else if (method.name === 'connection.tune-ok') {
+      checkTuning(method);
+      this.#tuning = method;
+      this.link.frames.frameMax = method.frameMax;
+      this.#advance('connection.open');
+    } else if (method.name === 'connection.open') {
+      const { vhost } = method;
+      if (!this.settings.vhosts.includes(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found`);
+      const router = await withQuorum(this.#broker.router());
+      if (!this.#advance('frames')) return;
+      this.#host = new VirtualHost(vhost, this.#user, router, this.#transport);
+      this.link.send(0, 'connection.open-ok');
+    }
+  }
+
+  /** @returns false if the connection has ended meanwhile */
+  #advance(state: State): boolean {
+    if (this.#state !== 'end') this.#state = state;
+    return this.#state === state;
+  }
+
+  #whileClosing({ name }: Method): void {
+    if (!this.hasFailed) return;
+    if (name === 'connection.close') this.link.send(0, 'connection.close-ok');
+    if (name === 'connection.close' || name === 'connection.close-ok') this.#close();
+  }
+
+  #tick(): void {
+    this.nowMs += TICK_MS;
+    const { nowMs, link } = this;
+    const heartbeatMs = this.#tuning.heartbeat * 1000;
+    if (link.isPaused || (this.#state === 'end' && !this.hasFailed)) this.#heardAtMs = nowMs;
+    if (link.hasSent) this.#sentAtMs = nowMs - TICK_MS;
+    if (heartbeatMs > 0 && nowMs - this.#sentAtMs >= heartbeatMs / 2) {
+      link.frames.heartbeat();
+      link.flush();
+      this.#sentAtMs = nowMs;
+    }
+    link.hasSent = false;
+    const patienceMs = this.isOpen ? 2 * heartbeatMs || Number.POSITIVE_INFINITY : PATIENCE_MS;
+    if (nowMs - this.#heardAtMs > patienceMs) {
+      this.#failure ??= new VarveError('TIMEOUT', `no ${this.isOpen ? 'heartbeat' : 'answer'} for ${patienceMs} ms`);
+      this.#close();
+    }
+    if (!this.isOpen || nowMs % (CHECK_TICKS * TICK_MS) !== 0) return;
+    for (const channel of this.#channels.values()) {
+      try {
+        channel.consumers.check(nowMs - TICK_MS, this.settings.consumerTimeoutMs);
+      } catch (error) {
+        channel.fail(error);
+      }
+    }
+  }
+
+  #updateFlow(): void {
+    for (const channel of this.#channels.values()) channel.consumers.updateFlow();
+  }
+
+  #tooLarge(bytes: number): AmqpError {
+    return new AmqpError('FRAME_ERROR', `frame of ${bytes} bytes is larger than frame_max ${this.#tuning.frameMax}`);
+  }
+
+  /** For a stream whose frames can no longer be told apart. */
+  #abort(error: unknown): void {
+    this.fail(error);
+    this.#close();
+  }
+
+  #close(): void {
+    this.link.flush();
+    this.#transport.close(this.#failure);
+  }
+
+  #finish(): Promise<void> {
+    if (this.#finished !== undefined) return this.#finished;
+    this.#state = 'end';
+    this.#heardAtMs = this.nowMs;
+    this.#updateFlow();
+    const channels = Array.from(this.#channels.values(), (channel) => channel.finish());
+    const { finishing } = this.#broker;
+    const finished: Promise<void> = Promise.all(channels).then(async () => {
+      await this.#host?.owner.close();
+      finishing.delete(finished);
+    });
+    finishing.add(finished);
+    this.#finished = finished;
+    return finished;
+  }
+}
+
+/** A failure of the cluster is reported as a forced closure, after which clients reconnect. */
+function replyFor(error: unknown): AmqpError {
+  if (error instanceof AmqpError) return error;
+  if (!(error instanceof VarveError)) return new AmqpError('INTERNAL_ERROR', "see the node's log");
+  const isOutage = error.retriable || ['CLOSED', 'OUTCOME_UNKNOWN', 'SESSION_EXPIRED', 'TIMEOUT'].includes(error.code);
+  return new AmqpError(isOutage ? 'CONNECTION_FORCED' : 'INTERNAL_ERROR', error.message);
+}
+
+async function withQuorum<T>(wait: Promise<T>): Promise<T> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<never>((_, reject) => {
+    const detail = `the node has had no quorum for ${QUORUM_WAIT_MS} ms: try another`;
+    timer = setTimeout(() => reject(new AmqpError('CONNECTION_FORCED', detail)), QUORUM_WAIT_MS).unref();
+  });
+  try {
+    return await Promise.race([wait, late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,273 @@
+/**
+ * A channel's consumers, and the deliveries that its client has not settled.
+ *
+ * The engine enforces each consumer's prefetch. A limit for the whole channel and a full socket are enforced here, by pausing.
+ * A direct reply-to consumer has an exclusive queue of its own, which any node reaches through the default exchange.
+ */
+import type { Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
+import { AmqpError } from '../protocol/errors.js';
+import { Field } from '../protocol/field-table.js';
+import type { Arguments } from '../protocol/methods.js';
+import { decodeProperties, encodeProperties } from '../protocol/properties.js';
+import { changed, type Envelope, toEnvelope } from '../routing/envelope.js';
+import { generatedName, qualify, REPLY_TO } from '../routing/names.js';
+import { declarationOf, queueTypeOf } from '../routing/queue-declaration.js';
+import type { Channel } from './channel.js';
+import { hasCode } from './virtual-host.js';
+
+export type Outcome = 'ack' | 'release' | 'reject';
+
+export interface Unacknowledged {
+  readonly tag: number;
+  readonly delivery: Delivery;
+  /** Deliveries by `basic.get` do not count against the prefetch. */
+  readonly isPushed: boolean;
+  /** By the connection's clock. */
+  readonly sentAtMs: number;
+}
+
+interface Consumer {
+  readonly tag: string;
+  /** The queue as the client named it. */
+  readonly name: string;
+  readonly noAck: boolean;
+  readonly prefetch: number;
+  readonly subscription: QueueConsumer;
+  isPaused: boolean;
+}
+
+export class Consumers {
+  readonly #channel: Channel;
+  readonly #consumers = new Map<string, Consumer>();
+  /** Oldest first. */
+  #unacknowledged = new Map<number, Unacknowledged>();
+  #lastTag = 0;
+  /** For consumers that start from now on; 0: no limit. */
+  #consumerPrefetch = 0;
+  #channelPrefetch = 0;
+  #pushedCount = 0;
+  #lastSettlement: Promise<unknown> | undefined;
+  #reply: { readonly tag: string; readonly address: string } | undefined;
+
+  constructor(channel: Channel) {
+    this.#channel = channel;
+  }
+
+  /** Where replies to this channel's requests go, while it consumes direct replies. */
+  get replyAddress(): string | undefined {
+    return this.#reply?.address;
+  }
+
+  qos({ prefetchSize, prefetchCount, global }: Arguments<'basic.qos'>): void {
+    if (prefetchSize !== 0) throw new AmqpError('NOT_IMPLEMENTED', `prefetch_size!=0 (${prefetchSize})`);
+    const isShared = global || this.#channel.connection.sharesPrefetch;
+    if (!isShared) this.#consumerPrefetch = prefetchCount;
+    const shared = isShared ? prefetchCount : 0;
+    if (shared === this.#channelPrefetch) return;
+    this.#channelPrefetch = shared;
+    for (const { noAck, prefetch, subscription } of this.#consumers.values()) {
+      if (!noAck) subscription.setPrefetch(this.#limit(prefetch));
+    }
+    this.updateFlow();
+  }
+
+  async consume(name: string, request: Arguments<'basic.consume'>): Promise<void> {
+    const { host } = this.#channel;
+    const { noAck, exclusive } = request;
+    const tag = request.consumerTag || generatedName('amq.ctag-');
+    if (this.#consumers.has(tag)) throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${tag}'`);
+    const queue = name === REPLY_TO ? await this.#declareReplyQueue(tag, noAck) : this.#readable(name);
+    const priority = request.arguments.get('x-priority');
+    if (priority !== undefined && priority.integer === undefined) {
+      const detail = `invalid arg 'x-priority' for ${host.describe('queue', name)}: expected an integer, got ${priority.typeName}`;
+      throw new AmqpError('PRECONDITION_FAILED', detail);
+    }
+    const prefetch = this.#consumerPrefetch;
+    const starting = host.engine.consume(queue, {
+      onDelivery: (delivery) => this.#push(tag, noAck, delivery),
+      onCancel: (reason) => this.#onCancel(tag, reason),
+      prefetch: noAck ? 0 : this.#limit(prefetch),
+      priority: Math.max(-(2 ** 31), Math.min(priority?.integer ?? 0, 2 ** 31 - 1)),
+      exclusive,
+    });
+    const subscription = await host.on(queue, starting).catch((error: unknown) => {
+      if (!hasCode(error, 'QUEUE_IN_USE')) throw error;
+      throw new AmqpError('ACCESS_REFUSED', `${host.describe('queue', name)} in exclusive use`);
+    });
+    this.#consumers.set(tag, { tag, name, noAck, prefetch, subscription, isPaused: false });
+    if (!request.noWait) this.#channel.send('basic.consume-ok', { consumerTag: tag });
+    this.updateFlow();
+  }
+
+  /** The consumer's deliveries stay unacknowledged. */
+  async cancel(tag: string): Promise<void> {
+    await this.#remove(tag)?.subscription.cancel();
+  }
+
+  async get(name: string, noAck: boolean): Promise<void> {
+    const channel = this.#channel;
+    const queue = this.#readable(name);
+    const { link } = channel.connection;
+    if (link.isFull) await link.whenWritable();
+    if (!channel.canDeliver) return;
+    const result = await channel.host.on(queue, channel.host.engine.get(queue));
+    if (result === undefined) return channel.send('basic.get-empty');
+    const { delivery, ready } = result;
+    // A message that cannot be sent any more is requeued when the channel ends.
+    const deliveryTag = this.#record(delivery, noAck && channel.canDeliver, false);
+    const envelope = envelopeOf(delivery);
+    channel.send(
+      'basic.get-ok',
+      { ...envelope, deliveryTag, redelivered: delivery.redeliveries > 0, messageCount: ready },
+      envelope,
+    );
+  }
+
+  /** `basic.ack`, `basic.nack` and `basic.reject`. With `multiple`, tag 0 means all. */
+  settle(tag: number, multiple: boolean, outcome: Outcome): void {
+    const entries = this.#take(tag, multiple);
+    const { transaction } = this.#channel;
+    if (transaction === undefined) this.#apply(entries, outcome);
+    else transaction.settle(entries, outcome);
+  }
+
+  requeueAll(): void {
+    this.#apply(this.#take(0, true), 'release');
+  }
+
+  /** These deliveries no longer count against the channel's prefetch. */
+  forget(entries: readonly Unacknowledged[]): void {
+    for (const { isPushed } of entries) if (isPushed) this.#pushedCount--;
+    if (this.#channelPrefetch > 0) this.updateFlow();
+  }
+
+  /** Undoes settlements that a transaction had taken. */
+  restore(entries: readonly Unacknowledged[]): void {
+    const all = [...entries, ...this.#unacknowledged.values()].sort((a, b) => a.tag - b.tag);
+    this.#unacknowledged = new Map(all.map((entry) => [entry.tag, entry]));
+  }
+
+  /** Pauses and resumes the consumers after a change of the socket, the channel or its prefetch. */
+  updateFlow(): void {
+    const isStopped = !this.#channel.canDeliver || this.#channel.connection.link.isFull;
+    const isAtLimit = this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch;
+    for (const consumer of this.#consumers.values()) {
+      const isPaused = isStopped || (isAtLimit && !consumer.noAck);
+      if (isPaused === consumer.isPaused) continue;
+      consumer.isPaused = isPaused;
+      if (isPaused) consumer.subscription.pause();
+      else consumer.subscription.resume();
+    }
+  }
+
+  /** @throws AmqpError if a delivery has been unacknowledged for too long, or the right to consume has been withdrawn */
+  check(nowMs: number, defaultTimeoutMs: number): void {
+    const { host, id } = this.#channel;
+    for (const { name } of this.#consumers.values()) if (name !== REPLY_TO) host.authorize('read', 'queue', name);
+    for (const { delivery, sentAtMs } of this.#unacknowledged.values()) {
+      const timeoutMs = declarationOf(delivery.queue).arguments.get('x-consumer-timeout')?.integer ?? defaultTimeoutMs;
+      if (timeoutMs <= 0 || nowMs - sentAtMs <= timeoutMs) continue;
+      const detail = `delivery acknowledgement on channel ${id} timed out. Timeout value used: ${timeoutMs} ms`;
+      throw new AmqpError('PRECONDITION_FAILED', detail);
+    }
+  }
+
+  /** Cancels all consumers first, so that they are not given the requeued messages. */
+  close(): void {
+    for (const tag of this.#consumers.keys()) this.#channel.track(this.cancel(tag));
+    this.requeueAll();
+  }
+
+  #readable(name: string): Queue {
+    this.#channel.host.authorize('read', 'queue', name);
+    return this.#channel.host.queue(name);
+  }
+
+  /** No consumer needs more than the whole channel may have. */
+  #limit(prefetch: number): number {
+    return Math.min(prefetch || this.#channelPrefetch, this.#channelPrefetch || prefetch);
+  }
+
+  async #declareReplyQueue(tag: string, noAck: boolean): Promise<Queue> {
+    if (!noAck) throw new AmqpError('PRECONDITION_FAILED', 'reply consumer cannot acknowledge');
+    if (this.#reply !== undefined) throw new AmqpError('PRECONDITION_FAILED', 'reply consumer already set');
+    const { engine, name: vhost, owner } = this.#channel.host;
+    this.#reply = { tag, address: generatedName(`${REPLY_TO}.`) };
+    return (await engine.declare(qualify(vhost, this.#reply.address), { autoDelete: true }, owner)).queue;
+  }
+
+  #remove(tag: string): Consumer | undefined {
+    const consumer = this.#consumers.get(tag);
+    this.#consumers.delete(tag);
+    if (this.#reply?.tag === tag) this.#reply = undefined;
+    return consumer;
+  }
+
+  #onCancel(tag: string, reason: 'deleted' | 'lost'): void {
+    const channel = this.#channel;
+    if (this.#remove(tag) === undefined) return;
+    if (reason === 'lost') channel.fail(new AmqpError('CONNECTION_FORCED', 'the node has left the cluster'));
+    else if (channel.connection.link.capabilities.has('consumer_cancel_notify')) {
+      channel.send('basic.cancel', { consumerTag: tag, noWait: true });
+    }
+  }
+
+  #push(consumerTag: string, noAck: boolean, delivery: Delivery): void {
+    const deliveryTag = this.#record(delivery, noAck, true);
+    try {
+      const envelope = envelopeOf(delivery);
+      const { exchange, routingKey } = envelope;
+      const redelivered = delivery.redeliveries > 0;
+      this.#channel.send('basic.deliver', { consumerTag, deliveryTag, redelivered, exchange, routingKey }, envelope);
+    } catch (error) {
+      this.#channel.fail(error);
+    }
+    if (this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch) this.updateFlow();
+  }
+
+  /** @returns the delivery tag */
+  #record(delivery: Delivery, noAck: boolean, isPushed: boolean): number {
+    const tag = ++this.#lastTag;
+    if (noAck) this.#track(delivery.ack());
+    else {
+      this.#unacknowledged.set(tag, { tag, delivery, isPushed, sentAtMs: this.#channel.connection.nowMs });
+      if (isPushed) this.#pushedCount++;
+    }
+    return tag;
+  }
+
+  #take(tag: number, multiple: boolean): Unacknowledged[] {
+    const unacknowledged = this.#unacknowledged;
+    const named = unacknowledged.get(tag);
+    if (named === undefined && !(multiple && tag === 0)) {
+      throw new AmqpError('PRECONDITION_FAILED', `unknown delivery tag ${tag}`);
+    }
+    const entries: Unacknowledged[] = [];
+    for (const entry of multiple ? unacknowledged.values() : [named!]) {
+      entries.push(entry);
+      unacknowledged.delete(entry.tag);
+      if (entry === named) break;
+    }
+    return entries;
+  }
+
+  #apply(entries: readonly Unacknowledged[], outcome: Outcome): void {
+    for (const { delivery } of entries) this.#track(delivery[outcome]());
+    this.forget(entries);
+  }
+
+  /** Settlements of one batch share a promise. */
+  #track(settlement: Promise<unknown>): void {
+    if (settlement !== this.#lastSettlement) this.#channel.track(settlement);
+    this.#lastSettlement = settlement;
+  }
+}
+
+/** A quorum queue counts redeliveries in a header. */
+function envelopeOf({ message, queue, redeliveries }: Delivery): Envelope {
+  const envelope = toEnvelope(message, queue.name);
+  if (redeliveries === 0 || queueTypeOf(declarationOf(queue).arguments) !== 'quorum') return envelope;
+  const properties = decodeProperties(envelope.properties);
+  const headers = changed(properties.headers, { 'x-delivery-count': Field.long(redeliveries) });
+  return { ...envelope, properties: encodeProperties({ ...properties, headers }) };
+}

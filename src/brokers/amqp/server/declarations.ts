@@ -1,0 +1,200 @@
+/** The exchange and queue classes: declare, delete, bind, unbind and purge. Checks come in RabbitMQ's order. */
+import type { Queue } from '../../../queue/main.js';
+import { AmqpError, notFound } from '../protocol/errors.js';
+import type { Table } from '../protocol/field-table.js';
+import type { Arguments } from '../protocol/methods.js';
+import { DELAYED_TYPE, type ExchangeDefinition, matcherTypeOf } from '../routing/exchanges.js';
+import { headersMode, isMatcherType } from '../routing/matchers.js';
+import { generatedName, qualify, REPLY_TO, withoutLineBreaks } from '../routing/names.js';
+import {
+  assertEquivalent,
+  assertSame,
+  assertSameArgument,
+  declarationOf,
+  type QueueDeclaration,
+  queueTypeOf,
+  settingsOf,
+} from '../routing/queue-declaration.js';
+import { hasCode, type VirtualHost } from './virtual-host.js';
+
+const RESERVED_PREFIX = 'amq.';
+
+export interface BindingRequest {
+  readonly source: string;
+  readonly kind: 'queue' | 'exchange';
+  readonly destination: string;
+  readonly routingKey: string;
+  readonly arguments: Table;
+}
+
+export async function declareExchange(host: VirtualHost, request: Arguments<'exchange.declare'>): Promise<void> {
+  const { type, durable, autoDelete, internal, arguments: args } = request;
+  const name = notDefault(withoutLineBreaks(request.exchange));
+  if (request.passive) {
+    host.authorize('any', 'exchange', name);
+    host.exchange(name);
+    return;
+  }
+  if (type !== DELAYED_TYPE && !isMatcherType(type)) {
+    throw new AmqpError('PRECONDITION_FAILED', `unknown exchange type '${type}'`);
+  }
+  host.authorize('configure', 'exchange', name);
+  const definition: ExchangeDefinition = {
+    vhost: host.name,
+    name,
+    type,
+    durable,
+    autoDelete,
+    internal,
+    arguments: args,
+  };
+  let current: ExchangeDefinition | undefined = host.findExchange(name);
+  if (current === undefined) checkNewExchange(host, definition);
+  if (type === DELAYED_TYPE) await host.router.prepareDelays(host.name);
+  current ??= await host.router.exchanges.declare(definition);
+  const where = host.describe('exchange', name);
+  assertSame('type', type, current.type, where);
+  assertSame('durable', durable, current.durable, where);
+  assertSame('auto_delete', autoDelete, current.autoDelete, where);
+  assertSame('internal', internal, current.internal, where);
+  assertSameArgument('alternate-exchange', request, current, where);
+  if (type === DELAYED_TYPE) assertSameArgument('x-delayed-type', request, current, where);
+}
+
+function checkNewExchange(host: VirtualHost, { name, type, arguments: args }: ExchangeDefinition): void {
+  notReserved('exchange', name);
+  if (type === DELAYED_TYPE && !isMatcherType(args.get('x-delayed-type')?.text)) {
+    throw new AmqpError('PRECONDITION_FAILED', "Invalid argument, 'x-delayed-type' must be an existing exchange type");
+  }
+  const alternate = args.get('alternate-exchange');
+  if (alternate === undefined) return;
+  if (alternate.text === undefined) {
+    const detail = `invalid type '${alternate.typeName}' for arg 'alternate-exchange' in ${host.describe('exchange', name)}`;
+    throw new AmqpError('PRECONDITION_FAILED', detail);
+  }
+  host.authorize('read', 'exchange', name);
+  host.authorize('write', 'exchange', alternate.text);
+}
+
+/** Deleting what does not exist succeeds, as in RabbitMQ. */
+export async function deleteExchange(host: VirtualHost, request: Arguments<'exchange.delete'>): Promise<void> {
+  const name = notDefault(withoutLineBreaks(request.exchange));
+  const where = host.describe('exchange', name);
+  if (name.startsWith(RESERVED_PREFIX))
+    throw new AmqpError('ACCESS_REFUSED', `deletion of system ${where} not allowed`);
+  host.authorize('configure', 'exchange', name);
+  const exchange = host.findExchange(name);
+  if (exchange !== undefined && !(await host.router.exchanges.delete(exchange, request.ifUnused))) {
+    throw new AmqpError('PRECONDITION_FAILED', `${where} in use`);
+  }
+}
+
+export async function bind(host: VirtualHost, request: BindingRequest): Promise<void> {
+  const names = authorizeBinding(host, request);
+  const source = host.exchange(names.source);
+  const destination = request.kind === 'queue' ? host.queue(names.destination) : host.exchange(names.destination);
+  if (matcherTypeOf(source) === 'headers') headersMode(request.arguments);
+  if (await host.router.exchanges.bind({ ...request, source, destination })) return;
+  host.exchange(names.source);
+  throw notFound(request.kind, host.name, names.destination);
+}
+
+export async function unbind(host: VirtualHost, request: BindingRequest): Promise<void> {
+  const names = authorizeBinding(host, request);
+  const source = host.findExchange(names.source);
+  const destination =
+    request.kind === 'queue' ? host.findQueue(names.destination) : host.findExchange(names.destination);
+  if (source && destination) await host.router.exchanges.unbind({ ...request, source, destination });
+}
+
+function authorizeBinding(host: VirtualHost, request: BindingRequest): { source: string; destination: string } {
+  const source = notDefault(withoutLineBreaks(request.source));
+  const destination = withoutLineBreaks(request.destination);
+  if (request.kind === 'exchange') notDefault(destination);
+  host.authorize('write', request.kind, destination);
+  host.authorize('read', 'exchange', source);
+  return { source, destination };
+}
+
+export async function declareQueue(
+  host: VirtualHost,
+  request: Arguments<'queue.declare'>,
+): Promise<Arguments<'queue.declare-ok'>> {
+  const given = withoutLineBreaks(request.queue);
+  if (given.startsWith(REPLY_TO)) return declareReplyQueue(host, given);
+  if (request.passive) {
+    host.authorize('any', 'queue', given);
+    const queue = host.queue(given);
+    const { ready, consumers } = await host.on(queue, host.engine.touch(queue));
+    return { queue: given, messageCount: ready, consumerCount: consumers };
+  }
+  if (given === '' && queueTypeOf(request.arguments) === 'quorum') {
+    throw new AmqpError('PRECONDITION_FAILED', 'Cannot declare a server-named queue for type quorum');
+  }
+  const name = given === '' ? generatedName('amq.gen-') : notReserved('queue', given);
+  const where = host.describe('queue', name);
+  const declaration: QueueDeclaration = { ...request, durable: request.durable && !request.exclusive };
+  const owner = request.exclusive ? host.owner : undefined;
+  const assertMatches = (queue: Queue): void => {
+    if (queue.owner !== owner?.id) throw host.locked(name);
+    assertEquivalent(declaration, declarationOf(queue), where);
+  };
+  host.authorize('configure', 'queue', name);
+  const existing = host.findQueue(name);
+  if (existing !== undefined) assertMatches(existing);
+  const settings = settingsOf(declaration, where);
+  const deadLetterExchange = request.arguments.get('x-dead-letter-exchange')?.text;
+  if (existing === undefined && deadLetterExchange !== undefined) {
+    host.authorize('read', 'queue', name);
+    host.authorize('write', 'exchange', deadLetterExchange);
+  }
+  const { queue, stats } = await host.engine.declare(qualify(host.name, name), settings, owner);
+  assertMatches(queue);
+  return { queue: name, messageCount: stats.ready, consumerCount: stats.consumers };
+}
+
+/** Lets a client test for direct reply-to, and a server test whether the requester is still there. */
+function declareReplyQueue(host: VirtualHost, name: string): Arguments<'queue.declare-ok'> {
+  if (name !== REPLY_TO && host.engine.topology.queue(qualify(host.name, name)) === undefined) {
+    throw notFound('queue', host.name, name);
+  }
+  return { queue: name, messageCount: 0, consumerCount: 1 };
+}
+
+/** @returns how many messages were ready */
+export async function deleteQueue(
+  host: VirtualHost,
+  given: string,
+  request: Arguments<'queue.delete'>,
+): Promise<number> {
+  const name = withoutLineBreaks(given);
+  host.authorize('configure', 'queue', name);
+  const queue = host.findQueue(name);
+  try {
+    return queue === undefined
+      ? 0
+      : await host.engine.delete(queue, { ifUnused: request.ifUnused, ifEmpty: request.ifEmpty });
+  } catch (error) {
+    const where = host.describe('queue', name);
+    if (hasCode(error, 'QUEUE_IN_USE')) throw new AmqpError('PRECONDITION_FAILED', `${where} in use`);
+    if (hasCode(error, 'QUEUE_NOT_EMPTY')) throw new AmqpError('PRECONDITION_FAILED', `${where} not empty`);
+    if (hasCode(error, 'UNKNOWN_QUEUE')) return 0;
+    throw error;
+  }
+}
+
+export function purgeQueue(host: VirtualHost, name: string): Promise<number> {
+  host.authorize('read', 'queue', name);
+  const queue = host.queue(name);
+  return host.on(queue, host.engine.purge(queue));
+}
+
+function notDefault(exchange: string): string {
+  if (exchange === '') throw new AmqpError('ACCESS_REFUSED', 'operation not permitted on the default exchange');
+  return exchange;
+}
+
+function notReserved(kind: string, name: string): string {
+  if (!name.startsWith(RESERVED_PREFIX)) return name;
+  throw new AmqpError('ACCESS_REFUSED', `${kind} name '${name}' contains reserved prefix 'amq.*'`);
+}

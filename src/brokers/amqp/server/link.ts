@@ -1,0 +1,111 @@
+/** A client's socket as its channels use it: frames are batched per tick, and both directions have backpressure. */
+import type { BrokerConnection } from '../../shared/connection.js';
+import { FrameWriter } from '../protocol/frames.js';
+import type { Arguments, MethodName } from '../protocol/methods.js';
+import { TUNE } from './handshake.js';
+
+const FLUSH_BYTES = 48 * 1024;
+/** Shorter waits are ordinary flow control, which RabbitMQ does not announce either. */
+const BLOCKED_AFTER_MS = 1000;
+
+export interface Content {
+  readonly properties: Buffer;
+  readonly body: Buffer;
+}
+
+export class Link {
+  /** What the client has announced, such as `connection.blocked`. */
+  capabilities: ReadonlySet<string> = new Set();
+  /** Set by each write; the heartbeat timer clears it. */
+  hasSent = false;
+  readonly frames = new FrameWriter(TUNE.frameMax);
+  readonly #transport: BrokerConnection;
+  readonly #onFullChanged: () => void;
+  #isFlushDue = false;
+  #isFull = false;
+  #pauses = 0;
+  #blocking: Promise<void> | undefined;
+
+  constructor(transport: BrokerConnection, onFullChanged: () => void) {
+    this.#transport = transport;
+    this.#onFullChanged = onFullChanged;
+  }
+
+  /** No deliveries should be sent. */
+  get isFull(): boolean {
+    return this.#isFull || this.#transport.closed;
+  }
+
+  /** The broker is not reading, so the client's silence means nothing. */
+  get isPaused(): boolean {
+    return this.#pauses > 0;
+  }
+
+  /** Also resolves when the socket closes. */
+  whenWritable(): Promise<void> {
+    return this.#transport.whenWritable();
+  }
+
+  send<N extends MethodName>(channel: number, name: N, values: Partial<Arguments<N>> = {}, content?: Content): void {
+    this.frames.method(channel, name, values);
+    if (content !== undefined) this.frames.content(channel, content.properties, content.body);
+    if (this.frames.length >= FLUSH_BYTES) this.flush();
+    else if (!this.#isFlushDue) {
+      this.#isFlushDue = true;
+      process.nextTick(this.#flushDue);
+    }
+  }
+
+  flush(): void {
+    if (this.frames.length === 0) return;
+    this.hasSent = true;
+    this.#transport.write(this.frames.take());
+    if (this.#isFull || this.#transport.writable) return;
+    this.#setFull(true);
+    void this.#transport.whenWritable().then(() => this.#setFull(false));
+  }
+
+  /** Stops reading until a promise settles. */
+  async pauseUntil<T>(done: Promise<T>): Promise<T> {
+    this.#pauses++;
+    this.#transport.pause();
+    try {
+      return await done;
+    } finally {
+      this.#pauses--;
+      // The caller continues first, since it may change how the next frame is handled.
+      setImmediate(() => this.#transport.resume());
+    }
+  }
+
+  /** As `pauseUntil`, and tells the client if that takes long. While one wait lasts, further calls join it. */
+  block(reason: string, wait: () => Promise<void>): Promise<void> {
+    this.#blocking ??= this.#block(reason, wait());
+    return this.#blocking;
+  }
+
+  async #block(reason: string, done: Promise<void>): Promise<void> {
+    let isAnnounced = false;
+    const timer = setTimeout(() => {
+      isAnnounced = this.capabilities.has('connection.blocked');
+      if (isAnnounced) this.send(0, 'connection.blocked', { reason });
+    }, BLOCKED_AFTER_MS);
+    try {
+      await this.pauseUntil(done);
+      if (isAnnounced) this.send(0, 'connection.unblocked');
+    } finally {
+      clearTimeout(timer);
+      this.#blocking = undefined;
+    }
+  }
+
+  readonly #flushDue = (): void => {
+    this.#isFlushDue = false;
+    this.flush();
+  };
+
+  #setFull(isFull: boolean): void {
+    this.#isFull = isFull;
+    this.#onFullChanged();
+  }
+}

@@ -1,0 +1,94 @@
+/** `basic.publish`: checks and routes a message, and stores it or adds it to the channel's transaction. */
+import { AmqpError, REPLY_CODES } from '../protocol/errors.js';
+import { NO_FIELDS } from '../protocol/field-table.js';
+import { keyOf, textOf } from '../protocol/methods.js';
+import { decodeProperties, encodeProperties, type Properties } from '../protocol/properties.js';
+import { changed, type Envelope, ttlOf } from '../routing/envelope.js';
+import { REPLY_TO } from '../routing/names.js';
+import type { Publication } from '../routing/router.js';
+import type { Channel } from './channel.js';
+import type { IncomingContent } from './content.js';
+
+export function publish(channel: Channel, content: IncomingContent): void {
+  const { host, transaction } = channel;
+  const { exchange: name, mandatory, immediate } = content.method;
+  if (immediate) throw new AmqpError('NOT_IMPLEMENTED', 'immediate=true');
+  host.authorize('write', 'exchange', name);
+  const exchange = host.exchange(name);
+  if (exchange.internal)
+    throw new AmqpError('ACCESS_REFUSED', `cannot publish to internal ${host.describe('exchange', name)}`);
+  const [envelope, properties] = accept(channel, content);
+  const publications = host.router.route([exchange], envelope, properties);
+  const isReturned = mandatory && publications.length === 0;
+  if (transaction !== undefined) {
+    transaction.publish(
+      publications,
+      isReturned ? envelope : undefined,
+      envelope.properties.length + envelope.body.length,
+    );
+    return;
+  }
+  if (isReturned) sendReturn(channel, envelope);
+  store(channel, publications);
+}
+
+export function sendReturn(channel: Channel, envelope: Envelope): void {
+  const { exchange, routingKey } = envelope;
+  channel.send(
+    'basic.return',
+    { replyCode: REPLY_CODES.NO_ROUTE, replyText: 'NO_ROUTE', exchange, routingKey },
+    envelope,
+  );
+}
+
+/** Validates the properties. They are encoded again only to hide `BCC` or to fill in a direct reply-to address. */
+function accept(channel: Channel, content: IncomingContent): [Envelope, Properties] {
+  const refuse = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
+  const received = decodeProperties(content.properties!);
+  const { headers, userId } = received;
+  let properties = received;
+  if (received.replyTo === REPLY_TO) {
+    const replyTo = channel.consumers.replyAddress;
+    if (replyTo === undefined) throw refuse('fast reply consumer does not exist');
+    properties = { ...properties, replyTo };
+  }
+  ttlOf(received);
+  if (userId !== undefined && userId !== keyOf(channel.host.user)) {
+    throw refuse(`user_id property set to '${textOf(userId)}' but authenticated user was '${channel.host.user}'`);
+  }
+  let annotations = NO_FIELDS;
+  for (const name of ['CC', 'BCC']) {
+    const keys = headers?.get(name);
+    if (keys === undefined) continue;
+    if (keys.letter !== 'A') throw refuse(`invalid message: header ${name} must be an array, not ${keys.typeName}`);
+    annotations = changed(annotations, { [name]: keys });
+  }
+  if (annotations.has('BCC')) properties = { ...properties, headers: changed(headers, { BCC: undefined }) };
+  const { exchange, routingKey } = content.method;
+  const bytes = properties === received ? content.properties! : encodeProperties(properties);
+  return [{ exchange, routingKey, annotations, properties: bytes, body: content.body }, properties];
+}
+
+function store(channel: Channel, publications: readonly Publication[]): void {
+  const {
+    confirms,
+    host: { engine },
+  } = channel;
+  const tag = confirms?.next() ?? 0;
+  const writes = publications.map(({ queues, message }) => engine.publish(queues, message));
+  const stored = writes.length === 1 ? writes[0]! : Promise.all(writes).then((results) => !results.includes(false));
+  channel.begin();
+  stored.then(
+    (isStored) => {
+      confirms?.settle(tag, isStored);
+      channel.end();
+    },
+    (error: unknown) => {
+      // Without confirms, closing is the only way to tell the publisher.
+      if (confirms === undefined) channel.fail(error, 'basic.publish');
+      else confirms.settle(tag, false);
+      channel.end();
+    },
+  );
+  if (engine.throttled) channel.connection.waitUntilWritable();
+}

@@ -1,0 +1,90 @@
+/** A virtual host as one connection sees it: its names, the client's rights, and the queues that the connection owns. */
+import { VarveError } from '../../../main.js';
+import type { Queue, QueueEngine, QueueOwner } from '../../../queue/main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import { AmqpError, describe, notFound } from '../protocol/errors.js';
+import type { Exchange } from '../routing/exchanges.js';
+import { qualify, unqualify } from '../routing/names.js';
+import type { Router } from '../routing/router.js';
+
+type Kind = 'queue' | 'exchange';
+
+/** RabbitMQ's permissions, and the operations of Varve's ACLs. */
+const OPERATIONS = { configure: 'admin', write: 'produce', read: 'consume' } as const;
+
+export class VirtualHost {
+  readonly name: string;
+  readonly user: string;
+  readonly engine: QueueEngine;
+  readonly router: Router;
+  readonly owner: QueueOwner;
+  readonly #transport: BrokerConnection;
+
+  constructor(name: string, user: string, router: Router, transport: BrokerConnection) {
+    this.name = name;
+    this.user = user;
+    this.engine = router.engine;
+    this.router = router;
+    this.owner = router.engine.owner();
+    this.#transport = transport;
+  }
+
+  describe(kind: Kind, name: string): string {
+    return describe(kind, this.name, name);
+  }
+
+  /** @param permission `any` for a passive declaration @throws AmqpError ACCESS_REFUSED */
+  authorize(permission: keyof typeof OPERATIONS | 'any', kind: Kind, given: string): void {
+    const name = kind === 'exchange' && given === '' ? 'amq.default' : given;
+    const resource = { type: kind, name: qualify(this.name, name) };
+    const { access } = this.#transport;
+    if (permission === 'any' ? access.mayKnow(resource) : access.allows(OPERATIONS[permission], resource)) return;
+    const what = permission === 'any' ? 'access' : `${permission} access`;
+    throw new AmqpError('ACCESS_REFUSED', `${what} to ${this.describe(kind, name)} refused for user '${this.user}'`);
+  }
+
+  findExchange(name: string): Exchange | undefined {
+    return this.router.exchanges.get(this.name, name);
+  }
+
+  /** @throws AmqpError NOT_FOUND */
+  exchange(name: string): Exchange {
+    const exchange = this.findExchange(name);
+    if (exchange === undefined) throw notFound('exchange', this.name, name);
+    return exchange;
+  }
+
+  /** @throws AmqpError RESOURCE_LOCKED if it is another connection's */
+  findQueue(name: string): Queue | undefined {
+    const queue = this.engine.topology.queue(qualify(this.name, name));
+    if (queue?.owner !== undefined && queue.owner !== this.owner.id) throw this.locked(name);
+    return queue;
+  }
+
+  /** @throws AmqpError NOT_FOUND, RESOURCE_LOCKED */
+  queue(name: string): Queue {
+    const queue = this.findQueue(name);
+    if (queue === undefined) throw notFound('queue', this.name, name);
+    return queue;
+  }
+
+  locked(name: string): AmqpError {
+    return new AmqpError(
+      'RESOURCE_LOCKED',
+      `cannot obtain exclusive access to locked ${this.describe('queue', name)}. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.`,
+    );
+  }
+
+  /** Awaits a call of the engine. @throws AmqpError NOT_FOUND if the queue has been deleted meanwhile */
+  async on<T>(queue: Queue, call: Promise<T>): Promise<T> {
+    try {
+      return await call;
+    } catch (error) {
+      throw hasCode(error, 'UNKNOWN_QUEUE') ? notFound('queue', this.name, unqualify(queue.name).name) : error;
+    }
+  }
+}
+
+export function hasCode(error: unknown, code: VarveError['code']): error is VarveError {
+  return error instanceof VarveError && error.code === code;
+}

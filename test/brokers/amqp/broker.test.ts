@@ -1,0 +1,270 @@
+/** One embedded node. What RabbitMQ can answer too is in test/clients/amqp. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import amqp from 'amqplib';
+import fc from 'fast-check';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { listenAmqp, startAmqp } from '../../../src/brokers/amqp/main.js';
+import { Field, tableOf } from '../../../src/brokers/amqp/protocol/field-table.js';
+import { encodeProperties } from '../../../src/brokers/amqp/protocol/properties.js';
+import { Node } from '../../../src/main.js';
+import { openQueues, queueMachines } from '../../../src/queue/main.js';
+import { declare, drain, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
+import { body, header, method, RawClient } from '../../clients/amqp/raw-client.mjs';
+import { until } from '../../cluster/harness.js';
+import { Authority } from '../../security/authority.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+
+const dataDirectory = sharedDirectory();
+const authority = new Authority(sharedDirectory());
+const events = [];
+/** Users have only these rights, as `operation type name`. Anonymous clients have all. */
+const rights = new Set();
+let node: Node;
+
+beforeAll(async () => {
+  node = await Node.start({
+    nodeId: 1,
+    clusterId: 'test',
+    dataDirectory,
+    listen: { host: '127.0.0.1', port: 0 },
+    formatIfMissing: true,
+    machines: queueMachines({ sessionTimeoutMs: 120_000 }),
+    authorize: ({ names, operation, resource }) =>
+      names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
+    onEvent: (event) => events.push(event),
+  });
+  await openQueues(node, { shards: 2 });
+});
+afterAll(() => node.close());
+
+async function serve(options = {}) {
+  const listener = await listenAmqp(node, options);
+  const address = `127.0.0.1:${listener.port}`;
+  const session = new Session([address], '');
+  onTestFinished(() => listener.close());
+  const raw = async () => {
+    const client = await RawClient.connect(address);
+    onTestFinished(() => void client.socket.destroy());
+    await client.open({ tune: { frameMax: 131_072, channelMax: 100 } });
+    return client;
+  };
+  return { listener, session, raw };
+}
+
+const stats = async (name) => {
+  const engine = await openQueues(node);
+  return engine.stats(engine.topology.queue(name));
+};
+
+test('queues, bindings, messages and delayed messages survive a restart; exclusive queues do not', async () => {
+  const directory = temporaryDirectory();
+  const start = async () => {
+    const broker = await startAmqp({ dataDirectory: directory });
+    onTestFinished(() => broker.close());
+    const connection = await amqp.connect(broker.url);
+    return { broker, connection, channel: await connection.createConfirmChannel() };
+  };
+  const first = await start();
+  await first.channel.assertExchange('later', 'x-delayed-message', { arguments: { 'x-delayed-type': 'topic' } });
+  await first.channel.bindQueue(await declare(first.channel, 'jobs'), 'later', 'a.#');
+  await declare(first.channel, 'mine', {}, { exclusive: true });
+  await publish(first.channel, 'later', 'a', 'held');
+  await first.channel.get('jobs');
+  const dueAt = Date.now() + 1000;
+  await publish(first.channel, 'later', 'a.b', 'delayed', { headers: { 'x-delay': 1000 } });
+  const closed = new Promise((resolve) => first.connection.once('close', resolve));
+  await first.broker.close();
+  expect(await closed).toMatchObject({ code: 320 });
+
+  const { broker, channel } = await start();
+  const messages = await (await subscribe(channel, 'jobs')).take(2);
+  expect(Date.now()).toBeGreaterThanOrEqual(dueAt);
+  const seen = messages.map((m) => [text(m), m.fields.exchange, m.fields.redelivered, m.properties.headers['x-delay']]);
+  expect(seen.sort()).toEqual([
+    ['delayed', 'later', false, -1000],
+    ['held', 'later', true, undefined],
+  ]);
+  const { topology } = await openQueues(broker.node);
+  await until('the exclusive queue is gone', () => topology.queue('mine') === undefined);
+});
+
+test('virtual hosts share nothing, whatever the names', async () => {
+  const { session } = await serve({ vhosts: ['/', 'a'] });
+  const root = await session.channel();
+  const other = await session.channel({ connection: await session.connect({ vhost: 'a' }) });
+  const queues = [
+    [root, 'q'],
+    [root, '@a/q'],
+    [other, 'q'],
+  ];
+  for (const [channel, queue] of queues) await channel.bindQueue(await declare(channel, queue), 'amq.fanout', '');
+  await publish(other, 'amq.fanout', '', 'in a');
+  await publish(root, '', '@a/q', 'in the root');
+  const received = await Promise.all(queues.map(async ([channel, queue]) => (await drain(channel, queue)).map(text)));
+  expect(received).toEqual([[], ['in the root'], ['in a']]);
+});
+
+test('messages cross between AMQP and the queue engine', async () => {
+  const { session } = await serve();
+  const engine = await openQueues(node);
+  const { queue } = await engine.declare('mixed');
+  const channel = await session.channel();
+  const properties = { text: 'é', small: -1, fraction: 0.5, flag: true };
+  await engine.publish([queue], { body: Buffer.from('in'), id: 'é1', contentType: 'text/plain', properties });
+  expect(await channel.get(await declare(channel, 'mixed'), { noAck: true })).toMatchObject({
+    fields: { exchange: '', routingKey: 'mixed' },
+    properties: { messageId: 'é1', contentType: 'text/plain', headers: properties },
+  });
+  await publish(channel, '', 'mixed', 'out', { messageId: 'é2', priority: 3, headers: properties });
+  const [{ message }] = await engine.peek(queue, 1);
+  expect(message).toMatchObject({ body: Buffer.from('out'), id: 'é2', priority: 3, properties });
+});
+
+test('property bytes reach the consumer unchanged', async () => {
+  const client = await (await serve()).raw();
+  const odd = new Field(Buffer.from('5300000002c328', 'hex'));
+  const properties = encodeProperties({
+    headers: tableOf({ z: odd, ['__proto__']: Field.text('x'), a: Field.long(2n ** 62n + 1n) }),
+  });
+  await client.call('queue.declare', { queue: 'bytes' });
+  client.send(method(1, 'basic.publish', { routingKey: 'bytes' }), header(1, 0, properties));
+  expect(await client.call('basic.get', { queue: 'bytes' })).toMatchObject({ name: 'basic.get-ok' });
+  expect((await client.nextFrame()).payload.subarray(12)).toEqual(properties);
+});
+
+test('a listener with users refuses guest and wrong passwords', async () => {
+  const { session } = await serve({ users: { alice: 'secret' } });
+  await expect(session.connect()).rejects.toThrow('403');
+  await expect(session.connect({ username: 'alice', password: 'wrong' })).rejects.toThrow('403');
+  await session.connect({}, { credentials: amqp.credentials.amqplain('alice', 'secret') });
+});
+
+test('a client certificate logs in with EXTERNAL, and is the only valid user-id', async () => {
+  const { session } = await serve({ tls: authority.issue({ names: ['DNS:localhost'] }) });
+  const { certFile, keyFile } = authority.issue({ commonName: 'orders', names: ['DNS:orders'] });
+  const [cert, key, ca] = [certFile, keyFile, authority.caFile].map((file) => readFileSync(file));
+  rights.add('produce exchange amq.direct');
+  for (const credentials of [amqp.credentials.external(), amqp.credentials.plain('admin', 'any')]) {
+    const connection = await session.connect(
+      { protocol: 'amqps' },
+      { cert, key, ca, servername: 'localhost', credentials },
+    );
+    const channel = await session.channel({ connection });
+    expect(await publish(channel, 'amq.direct', '', '', { userId: 'orders' })).toBe('ack');
+    expect(await publish(channel, 'amq.direct', '', '', { userId: 'admin' })).toBe('nack');
+  }
+});
+
+test.each([
+  [['admin exchange x'], (channel) => channel.assertExchange('x', 'direct')],
+  [
+    ['admin queue p', 'consume queue p', 'produce exchange x'],
+    (channel) => declare(channel, 'p', { 'x-dead-letter-exchange': 'x' }),
+  ],
+  [
+    ['admin exchange y', 'consume exchange y', 'produce exchange x'],
+    (channel) => channel.assertExchange('y', 'direct', { alternateExchange: 'x' }),
+  ],
+  [['produce queue p', 'consume exchange x'], (channel) => channel.bindQueue('p', 'x', '')],
+  [['produce queue p', 'consume exchange x'], (channel) => channel.unbindQueue('p', 'x', '')],
+  [['produce exchange y', 'consume exchange x'], (channel) => channel.bindExchange('y', 'x', '')],
+  [['produce exchange amq.default'], (channel) => channel.sendToQueue('p', Buffer.of()) && channel.prefetch(1)],
+  [['consume queue p'], (channel) => channel.checkQueue('p')],
+  [['consume queue p'], (channel) => channel.get('p')],
+  [['consume queue p'], (channel) => channel.purgeQueue('p')],
+  [['consume queue p'], (channel) => subscribe(channel, 'p')],
+  [['admin queue p'], (channel) => channel.deleteQueue('p')],
+  [['admin exchange x'], (channel) => channel.deleteExchange('x')],
+])('%j are needed, and enough (%#)', async (needed, act) => {
+  const { session } = await serve({ users: { guest: 'guest' } });
+  for (const missing of [...needed, undefined]) {
+    rights.clear();
+    for (const right of needed) if (right !== missing) rights.add(right);
+    const channel = await session.channel({ confirms: false });
+    const refused = once(channel, 'error').then(([error]) => error.code);
+    const outcome = await act(channel).then(
+      () => 'done',
+      () => refused,
+    );
+    expect(outcome, `without ${missing}`).toBe(missing === undefined ? 'done' : 403);
+  }
+});
+
+test('a delivery that is held for too long closes its channel and is requeued', async () => {
+  const { session } = await serve({ consumerTimeoutMs: 1 });
+  const channel = await session.channel();
+  await fill(channel, await declare(channel, 'slow'), 'm');
+  const closed = once(channel, 'error');
+  await channel.get('slow');
+  expect((await closed)[0].message).toContain('delivery acknowledgement on channel 1 timed out');
+  await until('it is requeued', async () => (await stats('slow')).ready === 1);
+});
+
+test('clients that do not read leave the backlog to others', async () => {
+  const { session, raw } = await serve();
+  const channel = await session.channel();
+  await fill(channel, await declare(channel, 'backlog'), ...Array(64).fill(Buffer.alloc(2 ** 20)));
+  const request = { queue: 'backlog', noAck: true };
+  (await raw()).send(...Array(64).fill(method(1, 'basic.get', request)));
+  await (await raw()).call('basic.consume', request);
+  // Each of these is a round through the shard, in which clients without backpressure would take more.
+  for (let round = 0; round < 150; round++) await channel.checkQueue('backlog');
+  expect((await channel.deleteQueue('backlog')).messageCount).toBeGreaterThan(0);
+});
+
+test('incomplete messages are limited in sum, and an announced size costs nothing', async () => {
+  const client = await (await serve()).raw();
+  const ids = Array.from({ length: 20 }, (_, i) => i + 2);
+  for (const id of ids)
+    client.send(method(id, 'channel.open'), method(id, 'basic.publish'), header(id, 16 << 20), body(id, 'x'));
+  client.send(method(1, 'basic.qos'));
+  for (const _ of ids) await client.nextMethod();
+  expect(await client.nextMethod()).toMatchObject({ name: 'basic.qos-ok' });
+  for (const id of ids) client.send(...Array(22).fill(body(id, Buffer.alloc(128_000))));
+  expect(await client.nextMethod()).toMatchObject({ name: 'connection.close', replyCode: 506 });
+});
+
+test('damaged conversations never cause an internal error, and lose no message', async () => {
+  const { session, raw } = await serve();
+  const channel = await session.channel();
+  await fill(channel, await declare(channel, 'kept'), 'a', 'b');
+  const args = tableOf({ 'x-max-length': Field.long(5), 'x-dead-letter-exchange': Field.text('amq.topic') });
+  const properties = encodeProperties({ headers: tableOf({ CC: Field.array([Field.text('k')]) }), expiration: '5' });
+  const conversation = Buffer.concat([
+    method(1, 'basic.get', { queue: 'kept' }),
+    method(1, 'queue.declare', { queue: 'damaged', arguments: args }),
+    method(1, 'queue.bind', {
+      queue: 'damaged',
+      exchange: 'amq.match',
+      arguments: tableOf({ 'x-match': Field.text('all') }),
+    }),
+    method(1, 'tx.select'),
+    method(1, 'basic.publish', { exchange: 'amq.match', mandatory: true }),
+    header(1, 2, properties),
+    body(1, 'xy'),
+    method(1, 'tx.commit'),
+    method(1, 'basic.consume', { queue: 'damaged', arguments: tableOf({ 'x-priority': Field.long(1) }) }),
+    method(0, 'connection.close'),
+  ]);
+  const intact = method(1, 'basic.get', { queue: 'kept' }).length;
+  const edit = fc.tuple(fc.integer({ min: intact, max: conversation.length - 1 }), fc.nat(255));
+  events.length = 0;
+  const attempts = fc.sample(fc.noBias(edit), { seed: 1, numRuns: 150 }).map(async ([at, value]) => {
+    const client = await raw();
+    client.socket.end(Buffer.from(conversation).fill(value, at, at + 1));
+    for (let answer = await client.nextMethod(); answer; answer = await client.nextMethod())
+      expect(answer.replyCode, answer.replyText).not.toBe(541);
+  });
+  await Promise.all(attempts);
+  await until('both messages are back', async () => (await stats('kept')).ready === 2);
+  expect(events.filter(({ level, details }) => level === 'error' && details.listener === 'amqp')).toEqual([]);
+});
+
+test.each([{ vhosts: [] }, { vhosts: 'a' }, { maxMessageBytes: 2 ** 24 + 1 }, { consumerTimeoutMs: -1 }])(
+  '%j is refused',
+  async (options) => {
+    const message = expect.stringContaining(Object.keys(options)[0]);
+    await expect(listenAmqp(node, options)).rejects.toMatchObject({ code: 'INVALID_CONFIG', message });
+  },
+);

@@ -1,0 +1,45 @@
+/** Three nodes in this process. */
+import { once } from 'node:events';
+import { expect, test } from 'vitest';
+import { listenAmqp } from '../../../src/brokers/amqp/main.js';
+import { openQueues, queueMachines } from '../../../src/queue/main.js';
+import { declare, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
+import { startCluster, until } from '../../cluster/harness.js';
+
+test('any node serves any queue, and nothing is confirmed without a majority', async () => {
+  const cluster = await startCluster(3, { topics: [], machines: queueMachines({ sessionTimeoutMs: 120_000 }) });
+  const [{ topology }] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 1 })));
+  const listeners = await Promise.all(cluster.nodes.map((node) => listenAmqp(node)));
+  const session = new Session(
+    listeners.map(({ port }) => `127.0.0.1:${port}`),
+    '',
+  );
+  const connection = await session.connect();
+  const [first, second, third] = [
+    await session.channel({ connection }),
+    await session.channel(),
+    await session.channel(),
+  ];
+  await second.bindQueue(await declare(third, 'jobs'), 'amq.topic', 'job.*');
+  const { take } = await subscribe(third, 'jobs');
+  expect(await publish(first, 'amq.topic', 'job.a', 'a')).toBe('ack');
+  expect((await take(1)).map(text)).toEqual(['a']);
+
+  await listeners[2].close();
+  const [again] = await (await subscribe(first, 'jobs')).take(1);
+  expect([text(again), again.fields.redelivered]).toEqual(['a', true]);
+
+  // A consumer would end the connection if the node's session ended.
+  await first.close();
+  const publisher = await session.channel({ connection });
+  await Promise.all([cluster.stopNode(2), cluster.stopNode(3)]);
+  await until('the lease has lapsed', () => !topology.isCurrent);
+  const blocked = once(connection, 'blocked');
+  const confirm = publish(publisher, 'amq.topic', 'job.b', 'b');
+  expect(await Promise.race([confirm, blocked])).toEqual(['the node has no quorum']);
+
+  const unblocked = once(connection, 'unblocked');
+  await listenAmqp(await cluster.startNode(2));
+  await unblocked;
+  expect(await confirm).toBe('ack');
+});

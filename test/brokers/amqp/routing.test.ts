@@ -1,0 +1,60 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { NO_FIELDS } from '../../../src/brokers/amqp/protocol/field-table.js';
+import { MATCHERS } from '../../../src/brokers/amqp/routing/matchers.js';
+import { delayQueueName, qualify, unqualify } from '../../../src/brokers/amqp/routing/names.js';
+import { Confirms } from '../../../src/brokers/amqp/server/confirms.js';
+
+const wordsOf = (key) => (key === '' ? [] : key.split('.'));
+
+function matches([first, ...pattern], words) {
+  if (first === undefined) return words.length === 0;
+  if (first === '#')
+    return matches(pattern, words) || (words.length > 0 && matches([first, ...pattern], words.slice(1)));
+  return words.length > 0 && (first === '*' || first === words[0]) && matches(pattern, words.slice(1));
+}
+
+function matching(matcher, key) {
+  const found = new Set();
+  matcher.match(key, NO_FIELDS, found);
+  return Array.from(found, (binding) => binding.key).sort();
+}
+
+test('a topic exchange agrees with the plain definition while bindings come and go', () => {
+  const key = fc.array(fc.constantFrom('a', 'b', '', '*', '#'), { maxLength: 4 }).map((words) => words.join('.'));
+  const property = fc.property(fc.array(fc.tuple(key, fc.boolean())), key, (patterns, routingKey) => {
+    const matcher = MATCHERS.topic();
+    const bindings = patterns.map(([key, stays]) => ({ key, stays, arguments: NO_FIELDS }));
+    for (const binding of bindings) matcher.add(binding);
+    for (const binding of bindings) if (!binding.stays) matcher.remove(binding);
+    const expected = bindings.filter(({ key, stays }) => stays && matches(wordsOf(key), wordsOf(routingKey)));
+    expect(matching(matcher, routingKey)).toEqual(expected.map(({ key }) => key).sort());
+  });
+  fc.assert(property, { seed: 1, numRuns: 1500 });
+});
+
+test('a pattern that would backtrack for ever is answered', () => {
+  const matcher = MATCHERS.topic();
+  matcher.add({ key: `${'#.a.'.repeat(60)}b`, arguments: NO_FIELDS });
+  expect(matching(matcher, 'a.'.repeat(127))).toEqual([]);
+});
+
+test('no name reaches into another virtual host, or to the delayed messages', () => {
+  const text = fc.string({ unit: fc.constantFrom('/', '@', ':', '%2F', 'a', 'delayed'), maxLength: 4 });
+  const property = fc.property(text, text, (vhost, name) => {
+    expect(unqualify(qualify(vhost, name))).toEqual({ vhost, name });
+    expect(qualify('/', delayQueueName(vhost))).not.toBe(delayQueueName(vhost));
+  });
+  fc.assert(property, { seed: 1, numRuns: 1000 });
+});
+
+test('a confirm never covers a message whose result is unknown or different', () => {
+  const sent = [];
+  const confirms = new Confirms((...frame) => sent.push(frame.join(' ')));
+  for (const tag of [2, 3, 4, 6]) confirms.settle(tag, tag !== 4);
+  confirms.flush();
+  expect(sent).toEqual([]);
+  confirms.settle(1, true);
+  confirms.flush();
+  expect(sent).toEqual(['basic.ack 3 true', 'basic.nack 4 false']);
+});

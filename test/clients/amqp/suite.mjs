@@ -1,0 +1,52 @@
+/**
+ * RabbitMQ's clients. Against Varve, each new connection of a scenario goes to the next node.
+ *
+ * `frames` is no library: it sends malformed frames and boundary values through the project's codec.
+ */
+import { install, runTool } from '../../../dist/bench/peers/install.js';
+import { rabbitmq } from '../../../dist/bench/peers/rabbitmq.js';
+import { startDevCluster } from '../dev-cluster.mjs';
+
+const python = (name, version, script) => ({
+  name,
+  package: {
+    folder: `${name}-${version}`,
+    toolchain: { programs: ['python3'], install: 'install Python 3 with pip' },
+    build: (folder) => runTool('python3', ['-m', 'pip', 'install', '--target', '.', `${name}==${version}`], folder),
+  },
+  command: (folder) => ['env', `PYTHONPATH=${folder}`, 'python3', '-B', script],
+});
+
+const NEST_VERSION = '12.6.3';
+const NEST_PACKAGES = [
+  ...['common', 'core', 'microservices'].map((name) => `@nestjs/${name}@${NEST_VERSION}`),
+  ...['amqplib@2.4.4', 'amqp-connection-manager@4.1.15', 'reflect-metadata@0.2.2', 'rxjs@7.8.2'],
+];
+
+export default {
+  clients: [
+    { name: 'amqplib', command: () => [process.execPath, 'amqplib/main.mjs'] },
+    { name: 'frames', command: () => [process.execPath, 'frames.mjs'] },
+    python('pika', '1.5.2', 'pika_client.py'),
+    { ...python('celery', '5.7.0', 'celery_app.py'), isOptional: true },
+    {
+      name: 'nestjs',
+      isOptional: true,
+      package: {
+        folder: `nestjs-${NEST_VERSION}`,
+        toolchain: { programs: ['npm'], install: 'install npm' },
+        build: (folder) => runTool('npm', ['install', '--prefix', '.', ...NEST_PACKAGES], folder),
+      },
+      command: (folder) => [process.execPath, 'nestjs.mjs', folder],
+    },
+  ],
+
+  startVarve: async (context) => (await startDevCluster('--amqp', context)).join(','),
+
+  /** One node of the three: across nodes, RabbitMQ's counts and orders depend on timing. */
+  async startReference(context) {
+    if (rabbitmq.find() === undefined) install(rabbitmq.server, context.say);
+    const [{ address }] = await rabbitmq.start(rabbitmq.find(), context);
+    return new URL(address).host;
+  },
+};

@@ -1,0 +1,41 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { compare, parseAnswers, parseDifferences } from './answers.mjs';
+
+const check = (actual, recorded, listed = '', isComplete = true) =>
+  compare(parseAnswers(actual), parseAnswers(recorded), parseAnswers(listed), isComplete);
+
+test('results are matched by name, in any order', () => {
+  expect(check('b: x: y\na: 1\n', 'a: 1\nb: x: y\n')).toEqual({ equal: 2, different: 0, problems: [] });
+});
+
+test.each([
+  ['another result', 'a: 2', 'a: 1', ''],
+  ['a missing result', 'a: 1', 'a: 1\nb: 2', ''],
+  ['a result that was never recorded', 'a: 1\nb: 2', 'a: 1', ''],
+  ['no output', '', '', ''],
+  ['another result than the listed one', 'a: 3', 'a: 1', 'a: 2'],
+  ['a listed difference that is gone', 'a: 1', 'a: 1', 'a: 2'],
+  ['a listed difference that is none', 'a: 1', 'a: 1', 'a: 1'],
+])('%s is a problem', (_, actual, recorded, listed) => {
+  expect(check(actual, recorded, listed).problems).toHaveLength(1);
+});
+
+test('a listed difference passes and is counted', () => {
+  expect(check('a: 2', 'a: 1', 'a: 2')).toEqual({ equal: 0, different: 1, problems: [] });
+});
+
+test('a name cannot be printed twice', () => {
+  expect(() => parseAnswers('a: 1\na: 2')).toThrow('"a" was printed twice');
+});
+
+test("the reason for each difference stands in the protocol's manual", () => {
+  for (const protocol of readdirSync(import.meta.dirname)) {
+    const file = join(import.meta.dirname, protocol, 'differences.txt');
+    if (!existsSync(file)) continue;
+    const manual = readFileSync(join(import.meta.dirname, `../../docs/${protocol.toUpperCase()}.md`), 'utf8');
+    const reasons = new Set(parseDifferences(readFileSync(file, 'utf8')).map(({ reason }) => reason));
+    expect([...reasons].filter((reason) => !manual.includes(reason))).toEqual([]);
+  }
+});
