@@ -1,10 +1,13 @@
 /** What all commands have in common that ask a running cluster for something. */
-import { type Command, InvalidArgumentError } from 'commander';
-import { Admin } from '../client/admin.js';
+import { type Command, Option } from 'commander';
+import { Admin } from '../client/admin/admin.js';
+import type { ResetGroupOptions } from '../client/admin/groups.js';
 import { VarveError } from '../errors.js';
-import { argument } from './argument.js';
+import { formatAddress, parseBrokers } from '../input/address.js';
+import { argument, integerArgument } from '../input/argument.js';
 import { lineOf } from './exit.js';
-import { bytes } from './settings.js';
+import { printableLines, shellWord } from '../input/terminal-text.js';
+import { invalidValue, parseList, parseSize } from '../input/values.js';
 import { type TlsFlags, tlsArguments, tlsOf, withTls } from './tls-flags.js';
 
 export interface BrokerFlags extends TlsFlags {
@@ -12,17 +15,36 @@ export interface BrokerFlags extends TlsFlags {
   readonly json?: boolean;
 }
 
+/** The first node of `varve dev`. */
+const DEFAULT_BROKER = '127.0.0.1:9101';
+
+/** An empty VARVE_BROKERS is an error: a script that meant another cluster must not reach the default one. */
+export function brokerOption(description: string): Option {
+  return new Option('--broker <host:port,…>', description)
+    .env('VARVE_BROKERS')
+    .default([DEFAULT_BROKER], DEFAULT_BROKER)
+    .argParser(argument((text) => parseBrokers(text).map(formatAddress)));
+}
+
 export function withBroker(command: Command): Command {
-  command
-    .requiredOption('--broker <host:port,…>', 'addresses of some nodes of the cluster', (text) => text.split(','))
-    .option('--json', 'JSON instead of text');
+  command.addOption(brokerOption('bootstrap servers')).option('--json', 'print JSON instead of text');
   return withTls(command);
 }
 
-export function nodeId(text: string): number {
-  if (!/^[1-9]\d{0,9}$/.test(text)) throw new InvalidArgumentError(`"${text}" is no node id: a whole number from 1 on`);
-  return Number(text);
-}
+export const nodeId = integerArgument(1, 9_999_999_999);
+export const partitionIndex = integerArgument(0, 999_999_999);
+
+export const POSITIONS = 'earliest, latest, an offset, or a time such as 2026-01-31T12:00Z';
+
+export const position = argument((text): ResetGroupOptions['to'] => {
+  const word = text.trim().toLowerCase();
+  if (word === 'earliest' || word === 'latest') return word;
+  if (/^\d{1,15}$/.test(text)) return Number(text);
+  const time = Date.parse(text);
+  if (/^\d{4}-/.test(text) && !Number.isNaN(time)) return { time };
+  const hint = /^-\d+$/.test(word) ? `. For the last records, use varve consume --last ${word.slice(1)}` : '';
+  throw invalidValue('position', text, POSITIONS + hint);
+});
 
 /** Of the commands that copy partitions to other nodes. */
 export interface MoveFlags extends BrokerFlags {
@@ -30,16 +52,15 @@ export interface MoveFlags extends BrokerFlags {
 }
 
 export function withThrottle(command: Command): Command {
-  return command.option('--throttle <size>', 'bytes per second that are copied at most, as 20MiB', argument(bytes));
-}
-
-export function wholeNumber(text: string): number {
-  if (!/^\d{1,9}$/.test(text)) throw new InvalidArgumentError(`"${text}" is not a whole number`);
-  return Number(text);
+  return command.option(
+    '--throttle <size>',
+    'limit the copy rate, in bytes per second, such as 20MiB',
+    argument((text) => parseSize(text)),
+  );
 }
 
 export function nodeIds(text: string): number[] {
-  return text.split(',').map(nodeId);
+  return argument(parseList)(text).map((item) => nodeId(item));
 }
 
 export async function withAdmin<T>(flags: BrokerFlags, action: (admin: Admin) => Promise<T>): Promise<T> {
@@ -51,20 +72,31 @@ export async function withAdmin<T>(flags: BrokerFlags, action: (admin: Admin) =>
   }
 }
 
+/** As `withAdmin`, and tells the user what to check if it fails. */
+export async function ask<T>(flags: BrokerFlags, question: (admin: Admin) => Promise<T>): Promise<T> {
+  void tellIfNobodyAnswers(flags);
+  try {
+    return await withAdmin(flags, question);
+  } catch (error) {
+    throw error instanceof VarveError ? explained(error, flags) : error;
+  }
+}
+
 /** Clients try again for half a minute, which looks as if the command hung: that nobody answers is said at once. */
 export async function tellIfNobodyAnswers(flags: BrokerFlags): Promise<void> {
   try {
     await withAdmin(flags, (admin) => admin.metadata());
   } catch (error) {
     if (!(error instanceof VarveError) || error.code !== 'CONNECTION_LOST') return;
-    process.stderr.write(`${lineOf(explained(error))} Trying again …\n`);
+    process.stderr.write(`${lineOf(explained(error))} Retrying …\n`);
   }
 }
 
 /** With what a person checks first when nobody answers, and with commands that can be run as they stand. */
 export function explained(error: VarveError, flags?: BrokerFlags): VarveError {
   const advised = flags === undefined ? error.message : withBrokerFlag(error.message, flags);
-  const question = nobodyAnswered(error) ? '. Is the node running, and is this its --listen address?' : '';
+  const stop = advised.endsWith('?') ? '' : '.';
+  const question = nobodyAnswered(error) ? `${stop} Is the node running, and is this its --listen address?` : '';
   return new VarveError(error.code, `${advised}${question}`, { cause: error });
 }
 
@@ -75,10 +107,14 @@ function nobodyAnswered({ code, cause }: VarveError): boolean {
 
 /** Commands that a text advises, so that they can be run as they stand. */
 export function withBrokerFlag(text: string, flags: BrokerFlags): string {
-  const how = `--broker ${flags.broker.join(',')}${tlsArguments(flags)}`;
-  return text.replaceAll(/"(varve (?:partition|node|topic) [^"]+)"/g, (_, command: string) => `"${command} ${how}"`);
+  const how = `--broker ${shellWord(flags.broker.join(','))}${tlsArguments(flags)}`;
+  return text.replaceAll(
+    /"(varve (?:partition|node|topic|cluster(?= replicate)) [^"]+)"/g,
+    (_, command: string) => `"${command} ${how}"`,
+  );
 }
 
+/** Text or JSON on standard output, with control characters escaped. */
 export function print(value: unknown): void {
-  process.stdout.write(`${typeof value === 'string' ? value : JSON.stringify(value)}\n`);
+  process.stdout.write(`${printableLines(typeof value === 'string' ? value : JSON.stringify(value))}\n`);
 }

@@ -1,29 +1,94 @@
-/** `varve cluster`: the nodes, as the controller knows them. */
+/** `varve cluster`: its nodes, the replication of all its topics, and recovery from one survivor. */
 import { Command } from 'commander';
 import { VarveError } from '../errors.js';
+import { DEFAULT_REPLICAS } from '../controller/controller-state.js';
+import { integerArgument } from '../input/argument.js';
 import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withAdmin, withBroker } from './broker-command.js';
 import { ExitError } from './exit.js';
-import { renderCluster } from './topic-report.js';
+import { renderSurvivor } from './reports/survivor-report.js';
+import { renderCluster } from './reports/topic-report.js';
 
 const SOMETHING_WRONG = 1;
 const NOT_ASKED = 2;
 
 export function clusterCommand(): Command {
-  const command = new Command('cluster').description('the cluster as a whole');
+  const command = new Command('cluster').description(
+    'describe the cluster, replicate its topics, or recover it from one node',
+  );
   const describe = command
     .command('describe')
-    .description("show the nodes, their racks and data directories, and who leads the controller's log")
+    .description('show the nodes, their racks and directory ids, and the active controller')
     .addHelpText(
       'after',
       `
-Exit code: 0 all nodes are connected, 1 some are not, 2 it could not be asked.
+Exit code: 0 all nodes are connected, 1 some are not, 2 the request failed.
 
 Example:
   $ varve cluster describe --broker 127.0.0.1:9101`,
     )
     .action(describeCluster);
   withBroker(describe);
+  withBroker(command.command('replicate'))
+    .description('raise the replication factor of all topics that have fewer replicas')
+    .option('--replicas <n>', 'the target replication factor', integerArgument(1, 99), DEFAULT_REPLICAS)
+    .addHelpText(
+      'after',
+      `
+Sets targetReplicas on those topics and returns. The cluster adds the replicas in the background, as soon as it has enough
+nodes; "varve partition list --unhealthy" shows what is left.
+
+Example:
+  $ varve cluster replicate --broker 127.0.0.1:9101`,
+    )
+    .action(replicate);
+  command
+    .command('recover')
+    .description('continue from one stopped node after a majority of the disks is lost; may lose acknowledged records')
+    .requiredOption('--data <directory>', 'data directory of the surviving node')
+    .option('--accept-data-loss', 'carry it out; without this flag it only shows what may be lost')
+    .option('--json', 'print JSON instead of text')
+    .addHelpText(
+      'after',
+      `
+Stop all nodes first. The survivor becomes the only replica of every partition, and all other nodes are removed. If several
+nodes survive, compare their dry runs: only one of them is kept. This cannot be undone.
+
+Example:
+  $ varve cluster recover --data ./d2
+  $ varve cluster recover --data ./d2 --accept-data-loss`,
+    )
+    .action(recover);
   return command;
+}
+
+async function replicate(flags: BrokerFlags & { readonly replicas: number }): Promise<void> {
+  const { replicas: targetReplicas } = flags;
+  void tellIfNobodyAnswers(flags);
+  const topics = await withAdmin(flags, async (admin) => {
+    const all = await admin.describeTopics((await admin.listTopics()).map(({ name }) => name));
+    const lacking = all.filter(({ partitions }) => partitions.some(({ replicas }) => replicas.length < targetReplicas));
+    for (const { name, settings } of lacking) {
+      await admin.alterTopic(name, { targetReplicas: Math.max(targetReplicas, settings.targetReplicas ?? 0) });
+    }
+    return lacking.map(({ name }) => name);
+  }).catch((error: unknown) => {
+    throw error instanceof VarveError ? explained(error, flags) : error;
+  });
+  const text =
+    topics.length === 0
+      ? `no topic has fewer than ${targetReplicas} replicas`
+      : `growing to ${targetReplicas} replicas: ${topics.join(', ')}`;
+  print(flags.json === true ? { targetReplicas, topics } : text);
+}
+
+async function recover(flags: { data: string; acceptDataLoss?: boolean; json?: boolean }): Promise<void> {
+  // It loads the store, which the other subcommands do not need.
+  const { continueFromSurvivor } = await import('../backup/survivor.js');
+  const report = await continueFromSurvivor({
+    dataDirectory: flags.data,
+    acceptDataLoss: flags.acceptDataLoss === true,
+  });
+  print(flags.json === true ? report : renderSurvivor(report));
 }
 
 async function describeCluster(flags: BrokerFlags): Promise<void> {

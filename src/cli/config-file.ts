@@ -2,17 +2,17 @@
  * The YAML file of `varve node`. Every key is known or refused, with its line; a mistake is never skipped, because a
  * setting that is silently ignored is found out in the worst moment.
  */
-import { isMap, isScalar, isSeq, type Node as YamlNode, type Pair } from 'yaml';
+import { isMap, isScalar, isSeq, type Pair, type YAMLMap, type Node as YamlNode } from 'yaml';
 import { VarveError } from '../errors.js';
-import { SETTINGS, type Setting, SettingError } from './settings.js';
+import { quoted } from '../input/terminal-text.js';
+import { isEmpty, nameOf, parseYaml, readYamlText, valueText, type WrongYaml } from '../input/yaml-file.js';
 import { didYouMean } from '../suggestion.js';
-import { parseYaml, readText, type WrongYaml as Wrong } from '../yaml-file.js';
-
-const SECTIONS = ['tls', 'store'];
+import { SETTINGS, type Setting } from './settings.js';
+import { topicName, topicSetting } from './topic-spec.js';
 
 /** Keys of settings and their values. @throws VarveError INVALID_CONFIG with file and line */
 export function readConfigFile(path: string): Map<string, unknown> {
-  return parseConfig(readText(path), path);
+  return parseConfig(readYamlText(path), path);
 }
 
 export function parseConfig(text: string, path: string): Map<string, unknown> {
@@ -22,57 +22,81 @@ export function parseConfig(text: string, path: string): Map<string, unknown> {
   return values;
 }
 
-function readMapping(node: YamlNode, section: string, values: Map<string, unknown>, wrong: Wrong): void {
-  if (!isMap(node))
-    throw wrong(node.range?.[0], `${section === '' ? 'the file' : section} must be a mapping of settings`);
-  for (const pair of node.items as Pair<YamlNode, YamlNode | null>[]) {
-    const at = pair.key.range?.[0];
-    const name = isScalar(pair.key) ? String(pair.key.value) : undefined;
-    if (name === undefined) throw wrong(at, 'a key must be plain text');
+function readMapping(node: YamlNode, section: string, values: Map<string, unknown>, wrong: WrongYaml): void {
+  if (!isMap(node)) throw wrong(node.range?.[0], `${section || 'the file'} must be a mapping of settings`);
+  for (const { name, at, value } of entriesOf(node, wrong)) {
     const key = section === '' ? name : `${section}.${name}`;
-    if (section === '' && SECTIONS.includes(name)) {
-      if (pair.value !== null) readMapping(pair.value, name, values, wrong);
+    if (SETTINGS.some((known) => known.key.startsWith(`${key}.`))) {
+      if (!isEmpty(value)) readMapping(value, key, values, wrong);
       continue;
     }
     const setting = SETTINGS.find((known) => known.key === key);
-    if (setting === undefined) throw wrong(at, `there is no setting "${key}"${suggest(section, name)}`);
-    values.set(key, readValue(setting, pair.value, at, wrong));
+    if (setting === undefined) throw wrong(at, `unknown setting ${quoted(key)}${suggest(section, name)}`);
+    // A list whose items are all commented out. Not for peers: without them the node would form a cluster of its own.
+    if (key === 'topics' && isEmpty(value)) continue;
+    const items = setting.isList && isSeq<YamlNode>(value) ? value.items : undefined;
+    const read = (item: YamlNode): unknown => readValue(setting, item, wrong);
+    values.set(key, items === undefined ? read(value) : items.flatMap(read));
   }
 }
 
-function readValue(setting: Setting, node: YamlNode | null, keyAt: number | undefined, wrong: Wrong): unknown {
-  if (setting.isList && isSeq<YamlNode>(node)) {
-    return node.items.flatMap((item) => readOne(setting, [item.toJSON()], item, wrong));
-  }
-  const value = node?.toJSON() as unknown;
-  if (value === undefined || value === null) throw wrong(keyAt, `${setting.key} has no value`);
-  return readOne(setting, value, node, wrong);
+interface Entry {
+  readonly name: string;
+  readonly at: number | undefined;
+  readonly value: YamlNode;
 }
 
-function readOne(setting: Setting, value: unknown, node: YamlNode | null, wrong: Wrong): unknown {
+function entriesOf(map: YAMLMap, wrong: WrongYaml): Entry[] {
+  return (map.items as Pair<YamlNode, YamlNode | null>[]).map(({ key, value }) => {
+    const at = key.range?.[0];
+    if (!isScalar(key)) throw wrong(at, 'a key must be plain text');
+    if (value === null) throw wrong(at, `${nameOf(key)} has no value`);
+    return { name: nameOf(key), at, value };
+  });
+}
+
+function readValue({ key, parse, isName }: Setting, node: YamlNode, wrong: WrongYaml): unknown {
+  if (key === 'topics' && isMap(node)) return [readTopic(node, wrong)];
+  if (key === 'advertise' && isMap(node)) {
+    return entriesOf(node, wrong).flatMap(({ name, at, value }) => {
+      const address = scalarText(name, value, false, wrong);
+      return located(key, at, () => parse(`${name}=${address}`), wrong);
+    });
+  }
+  const text = scalarText(key, node, isName === true, wrong);
+  return located(key, node.range?.[0], () => parse(text), wrong);
+}
+
+function readTopic(map: YAMLMap, wrong: WrongYaml): unknown {
+  const settings = entriesOf(map, wrong).map(({ name, at, value }) => {
+    // `cleanup: [compact, delete]` is a list.
+    const items = name === 'cleanup' && isSeq<YamlNode>(value) ? value.items : [value];
+    const text = items.map((item) => scalarText(name, item, name === 'name', wrong)).join();
+    return [name, located('topics', at, () => (name === 'name' ? topicName(text) : topicSetting(name, text)), wrong)];
+  });
+  if (!map.has('name')) throw wrong(map.range?.[0], 'topics: a topic has no name');
+  return Object.fromEntries(settings);
+}
+
+function scalarText(key: string, node: YamlNode, isName: boolean, wrong: WrongYaml): string {
+  if (isEmpty(node)) throw wrong(node.range?.[0], `${key} has no value`);
+  if (!isScalar(node)) throw wrong(node.range?.[0], `${key}: expected a single value, not a list or mapping`);
+  return isName ? nameOf(node) : valueText(node);
+}
+
+/** Adds file, line and key to a parser's error. */
+function located<T>(key: string, at: number | undefined, parse: () => T, wrong: WrongYaml): T {
   try {
-    return setting.read(value);
+    return parse();
   } catch (error) {
-    if (error instanceof SettingError) {
-      throw wrong(positionOf(node, error.key), `${setting.key}: ${error.message}`);
-    }
-    if (error instanceof VarveError) throw wrong(positionOf(node), error.message, error.code);
-    throw error;
+    throw error instanceof VarveError ? wrong(at, `${key}: ${error.message}`, error.code) : error;
   }
-}
-
-/** Of a mapping's key, if it is one and has it; else of the whole. */
-function positionOf(node: YamlNode | null, key?: string): number | undefined {
-  const pair = isMap<YamlNode>(node)
-    ? node.items.find((item) => isScalar(item.key) && item.key.value === key)
-    : undefined;
-  return (pair?.key ?? node)?.range?.[0];
 }
 
 function suggest(section: string, name: string): string {
   const prefix = section === '' ? '' : `${section}.`;
-  const names = SETTINGS.filter((setting) => setting.key.startsWith(prefix))
-    .map((setting) => setting.key.slice(prefix.length))
-    .filter((key) => !key.includes('.'));
-  return didYouMean(name, section === '' ? [...names, ...SECTIONS] : names);
+  const names = SETTINGS.filter((setting) => setting.key.startsWith(prefix)).map(
+    (setting) => setting.key.slice(prefix.length).split('.')[0]!,
+  );
+  return didYouMean(name, [...new Set(names)]);
 }

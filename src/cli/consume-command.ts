@@ -1,17 +1,32 @@
-/** `varve consume`: committed records, a line each. Exit code: 0 done, 1 reading failed, 2 asked the wrong way. */
+/** `varve consume`: committed records, a line each. Exit code: 0 done, 1 reading failed, 2 usage error. */
 import { writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
-import { Command, InvalidArgumentError } from 'commander';
-import { Admin } from '../client/admin.js';
-import { Consumer } from '../client/consumer.js';
+import { Command, Option } from 'commander';
+import type { Admin } from '../client/admin/admin.js';
+import { Consumer } from '../client/consumer/consumer.js';
 import type { ConsumerRecord, SeekTarget } from '../client/options.js';
 import { VarveError } from '../errors.js';
-import { type BrokerFlags, explained, tellIfNobodyAnswers, wholeNumber, withBroker } from './broker-command.js';
-import { toJson, toPlain } from './record-text.js';
+import { inParallel } from '../in-parallel.js';
+import { argument, integerArgument } from '../input/argument.js';
+import { printableLines } from '../input/terminal-text.js';
+import {
+  type BrokerFlags,
+  explained,
+  partitionIndex,
+  position,
+  POSITIONS,
+  tellIfNobodyAnswers,
+  withAdmin,
+  withBroker,
+} from './broker-command.js';
+import { FORMAT_HELP, type RecordFormat, recordFormat } from './records/record-format.js';
+import { toJson, toPlain } from './records/record-text.js';
 import { tlsOf } from './tls-flags.js';
 
 interface ConsumeFlags extends BrokerFlags {
   readonly from: SeekTarget;
+  readonly last?: number;
+  readonly format?: RecordFormat;
   readonly partition?: number;
   readonly name?: string;
   readonly count?: number;
@@ -19,51 +34,53 @@ interface ConsumeFlags extends BrokerFlags {
   readonly keySeparator?: string;
 }
 
+const PARALLEL_LOOKUPS = 64;
+
 export function consumeCommand(): Command {
   const command = new Command('consume')
     .description('write the records of a topic to standard output')
     .argument('<topic>')
-    .option(
-      '--from <where>',
-      'earliest, latest, an offset, or a time such as 2026-01-31T12:00Z',
-      seekTarget,
-      'earliest',
+    .option('--from <where>', POSITIONS, position, 'earliest')
+    .addOption(
+      new Option('--last <n>', 'start at the last n records of each partition; partitions added later are not read')
+        .argParser(integerArgument(0))
+        .conflicts(['from', 'name']),
     )
-    .option('--partition <n>', 'only this one (default: all, also those that are added)', wholeNumber)
-    .option('--name <name>', 'the cluster keeps how far this name has come, and the next run goes on there')
-    .option('--count <n>', 'end after this many records', wholeNumber)
-    .option('--exit-at-end', 'end where the topic ended when this began (default: wait for more)')
-    .option('--key-separator <text>', 'write the key too, and this text between key and value')
+    .option('--partition <n>', 'read only this partition (default: all, including new ones)', partitionIndex)
+    .option('--name <name>', 'consumer group: commit offsets under this name, and resume from them')
+    .option('--count <n>', 'exit after this many records', integerArgument(0))
+    .option('--exit-at-end', 'exit at the end offsets that the topic had at the start (default: wait for more)')
+    .option('--key-separator <text>', 'print the key and this text before the value')
+    .addOption(
+      new Option('--format <template>', 'print each record with this template, or "json"')
+        .argParser(argument(recordFormat))
+        .conflicts(['json', 'keySeparator']),
+    )
     .addHelpText(
       'after',
       `
-With --json everything is kept: {"topic","partition","offset","epoch","timestamp","key","value","headers"}; bytes that are no UTF-8
-are written as {"base64": "…"}.
+--json prints {"topic","partition","offset","epoch","timestamp","key","value","headers"}; bytes that are not UTF-8
+become {"base64": "…"}. On a terminal, control characters are escaped. A pipe or file gets the exact bytes.
 
-Exit code: 0 done, 1 reading failed, 2 asked the wrong way.
+--format adds no line break of its own. Its fields:
+${FORMAT_HELP}
+
+Exit code: 0 done, 1 reading failed, 2 usage error.
 
 Examples:
   $ varve consume events --broker 127.0.0.1:9101
   $ varve consume events --from latest --key-separator : --broker 127.0.0.1:9101
+  $ varve consume events --last 10 --exit-at-end --format '%p:%o %k %v\\n' --broker 127.0.0.1:9101
   $ varve consume events --name audit --exit-at-end --json --broker 127.0.0.1:9101`,
     )
     .action(consume);
   return withBroker(command);
 }
 
-function seekTarget(text: string): SeekTarget {
-  if (text === 'earliest' || text === 'latest') return text;
-  if (/^\d{1,15}$/.test(text)) return Number(text);
-  const time = Date.parse(text);
-  if (/^\d{4}-/.test(text) && !Number.isNaN(time)) return { time };
-  throw new InvalidArgumentError(`"${text}" is not earliest, latest, an offset, or a time such as 2026-01-31T12:00Z`);
-}
-
 async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
   const { broker, from, partition, name, keySeparator, json, count = Number.POSITIVE_INFINITY } = flags;
-  const client = { brokers: broker, ...tlsOf(flags) };
   const consumer = new Consumer({
-    ...{ ...client, topic, from },
+    ...{ brokers: broker, ...tlsOf(flags), topic, from },
     ...(partition !== undefined && { partition }),
     ...(name !== undefined && { name }),
   });
@@ -84,11 +101,11 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
   process.stdout.on('error', () => {});
   process.once('SIGINT', interrupt);
   process.once('SIGTERM', interrupt);
-  const toLine = json === true ? toJson : (record: ConsumerRecord) => toPlain(record, keySeparator);
+  const toLine = flags.format ?? (json === true ? toJson : (record: ConsumerRecord) => toPlain(record, keySeparator));
   let left = count;
   try {
-    const ends =
-      flags.exitAtEnd === true ? await Promise.race([endsOf(client, topic, partition), interrupted]) : undefined;
+    if (flags.last !== undefined) await Promise.race([seekToLast(consumer, topic, flags.last, flags), interrupted]);
+    const ends = flags.exitAtEnd === true ? await Promise.race([endsOf(topic, flags), interrupted]) : undefined;
     while (!isInterrupted && left > 0 && !(ends !== undefined && isBehind(consumer, ends))) {
       isPolling = true;
       const records = (await consumer.poll()).slice(0, left);
@@ -112,24 +129,36 @@ async function consume(topic: string, flags: ConsumeFlags): Promise<void> {
   }
 }
 
+async function seekToLast(consumer: Consumer, topic: string, count: number, flags: ConsumeFlags): Promise<void> {
+  const starts = await offsetsOf(topic, flags, (admin, partition) => admin.offsetOfLast(topic, partition, count));
+  consumer.assign(Array.from(starts.keys(), (partition) => ({ topic, partition })));
+  for (const [partition, offset] of starts) consumer.seek(offset, { topic, partition });
+}
+
 /** Of each partition the end of what is committed now. */
-async function endsOf(
-  client: ConstructorParameters<typeof Admin>[0],
+function endsOf(topic: string, flags: ConsumeFlags): Promise<ReadonlyMap<number, number>> {
+  return offsetsOf(
+    topic,
+    flags,
+    async (admin, partition) => (await admin.listOffsets(topic, partition, 'latest')).offset,
+  );
+}
+
+/** Looks up an offset in each partition that is read. */
+function offsetsOf(
   topic: string,
-  only: number | undefined,
+  flags: ConsumeFlags,
+  find: (admin: Admin, partition: number) => Promise<number>,
 ): Promise<ReadonlyMap<number, number>> {
-  const admin = new Admin(client);
-  try {
+  return withAdmin(flags, async (admin) => {
     const [description] = await admin.describeTopics([topic]);
-    const partitions = only === undefined ? description!.partitions.map((_, index) => index) : [only];
-    const ends = partitions.map(async (partition): Promise<[number, number]> => {
-      const { offset } = await admin.listOffsets(topic, partition, 'latest');
-      return [partition, offset];
+    const partitions = flags.partition === undefined ? description!.partitions.keys() : [flags.partition];
+    const offsets = new Map<number, number>();
+    await inParallel(partitions, PARALLEL_LOOKUPS, async (partition) => {
+      offsets.set(partition, await find(admin, partition));
     });
-    return new Map(await Promise.all(ends));
-  } finally {
-    await admin.close();
-  }
+    return offsets;
+  });
 }
 
 function isBehind(consumer: Consumer, ends: ReadonlyMap<number, number>): boolean {
@@ -147,11 +176,11 @@ function write(bytes: Buffer): Promise<boolean> {
         resolve(true);
       } catch (error) {
         const { message } = error as Error;
-        reject(new VarveError('DISK_FULL', `standard output took not all of it: ${message}`, { cause: error }));
+        reject(new VarveError('DISK_FULL', `cannot write to standard output: ${message}`, { cause: error }));
       }
       return;
     }
-    process.stdout.write(bytes, (error) => {
+    process.stdout.write(process.stdout.isTTY ? printableLines(bytes.toString()) : bytes, (error) => {
       if (error === null || error === undefined) resolve(true);
       else if ((error as NodeJS.ErrnoException).code === 'EPIPE') resolve(false);
       else reject(error);

@@ -5,9 +5,16 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, closeSync, constants, mkdirSync, openSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve as absolute } from 'node:path';
 import { createInterface } from 'node:readline';
 import { VarveError } from '../errors.js';
+import { type BrokerRow, flagOf } from './brokers/table.js';
+
+/** A broker, and its port on the first node. */
+export interface DevListener {
+  readonly row: BrokerRow;
+  readonly port: number;
+}
 
 export interface DevClusterOptions {
   readonly nodes: number;
@@ -17,6 +24,7 @@ export interface DevClusterOptions {
   readonly folder: string;
   /** As `varve node --topic` takes them. */
   readonly topics: readonly string[];
+  readonly listeners: readonly DevListener[];
   /** A node was killed from outside, and is started again. */
   readonly onKilled: (id: number, signal: NodeJS.Signals) => void;
   /** It runs again. */
@@ -41,7 +49,7 @@ export class DevCluster {
   constructor(program: string, options: DevClusterOptions) {
     this.#program = program;
     this.#options = options;
-    this.addresses = Array.from({ length: options.nodes }, (_, i) => `127.0.0.1:${options.port + i}`);
+    this.addresses = this.addressesFrom(options.port);
     this.failed = new Promise((_, reject) => {
       this.#fail = reject;
     });
@@ -58,12 +66,12 @@ export class DevCluster {
       mkdirSync(folder, { recursive: true });
       accessSync(folder, constants.W_OK);
     } catch (error) {
-      const message = `${folder} cannot be used: ${(error as Error).message}. Take another --data`;
+      const message = `${folder} cannot be used: ${(error as Error).message}. Choose another --data`;
       throw new VarveError('INVALID_CONFIG', message, { cause: error });
     }
     const found = readdirSync(folder).filter((name) => /^n\d$/.test(name)).length;
     if (found !== 0 && found !== nodes) {
-      const message = `${folder} holds a cluster of ${found}, not ${nodes}: say --nodes ${found}, take another --data, or delete the folder`;
+      const message = `${folder} holds a cluster of ${found}, not ${nodes}: use --nodes ${found}, choose another --data, or delete the folder`;
       throw new VarveError('INVALID_CONFIG', message);
     }
     return Promise.all(this.addresses.map((_, i) => this.#start(i + 1)));
@@ -77,21 +85,31 @@ export class DevCluster {
     await Promise.all(ended);
   }
 
+  /** One for each node, on consecutive ports. */
+  addressesFrom(port: number): string[] {
+    return Array.from({ length: this.#options.nodes }, (_, i) => `127.0.0.1:${port + i}`);
+  }
+
   logOf(id: number): string {
     return join(this.#options.folder, `n${id}.log`);
   }
 
   /** Resolves with the process id when the node says that it is ready. */
   #start(id: number): Promise<number> {
-    const { folder, topics } = this.#options;
+    const { folder, topics, listeners } = this.#options;
     const log = openSync(this.logOf(id), 'a');
     const child = spawn(
       process.execPath,
       [
         ...[this.#program, 'node', '--id', String(id), '--cluster-id', CLUSTER_ID, '--format-if-missing'],
-        ...['--data', join(folder, `n${id}`), '--listen', this.addresses[id - 1]!],
+        ...['--data', absolute(folder, `n${id}`), '--listen', this.addresses[id - 1]!],
         ...['--peers', this.addresses.map((address, i) => `${i + 1}@${address}`).join(',')],
         ...topics.flatMap((topic) => ['--topic', topic]),
+        ...listeners.flatMap(({ row, port }) => [
+          flagOf(row.name, 'listen'),
+          this.addressesFrom(port)[id - 1]!,
+          ...row.devFlags,
+        ]),
       ],
       { stdio: ['ignore', 'pipe', log] },
     );
@@ -107,7 +125,7 @@ export class DevCluster {
     this.#children.delete(id);
     if (this.#isStopping) return;
     if (signal === null) {
-      this.#fail(new VarveError('CLOSED', `node ${id} ended by itself (code ${code}): ${this.#lastWords(id)}`));
+      this.#fail(new VarveError('CLOSED', `node ${id} exited unexpectedly (code ${code}): ${this.#lastWords(id)}`));
       return;
     }
     this.#options.onKilled(id, signal);

@@ -4,6 +4,7 @@
  */
 import { CommanderError } from 'commander';
 import { VarveError } from '../errors.js';
+import { printable, printableLines } from '../input/terminal-text.js';
 
 /** An error with the exit code it should have, where the kind of error does not decide. */
 export class ExitError extends Error {
@@ -28,9 +29,25 @@ export function lineOf(error: unknown): string {
   if (error instanceof ExitError) return lineOf(error.cause);
   if (error instanceof VarveError) return `varve: ${error.code}: ${oneLine(error.message)}`;
   // Not one of ours: a mistake in this program, for which the stack is the useful part.
-  return `varve: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`;
+  return `varve: ${printableLines(error instanceof Error ? (error.stack ?? error.message) : String(error))}`;
 }
 
-export function oneLine(text: string): string {
-  return text.trim().replaceAll(/\s*\n\s*/g, ' ');
+/** Commander's own error message. The parsers of src/input quote the value themselves, so its repetition is dropped. */
+export function usageLineOf(text: string): string {
+  const message = text
+    .replace(/^error: /, '')
+    .replace(/^(option '[^']*') argument '.*' is invalid\. (?=(\w+: )?invalid )/s, '$1: ')
+    .replace(/^command-argument value '.*' is invalid for (argument '[^']*')\. (?=(\w+: )?invalid )/s, '$1: ');
+  return `varve: INVALID_CONFIG: ${oneLine(message)}`;
+}
+
+/** Messages quote paths, files and peers, which must not control the terminal. */
+function oneLine(text: string): string {
+  return printable(
+    text
+      .split('\n')
+      .map((line) => line.trim())
+      .filter(Boolean)
+      .join(' '),
+  );
 }

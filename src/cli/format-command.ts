@@ -2,8 +2,8 @@
 import { Command } from 'commander';
 import { checkClusterId } from '../cluster/node-options.js';
 import { VarveError } from '../errors.js';
-import { openStore, readOwner } from '../log/store.js';
-import { nodeId } from './broker-command.js';
+import { openStore, readOwner } from '../store/store.js';
+import { nodeId, print } from './broker-command.js';
 import { ExitError } from './exit.js';
 
 interface FormatFlags {
@@ -14,10 +14,10 @@ interface FormatFlags {
 
 export function formatCommand(): Command {
   return new Command('format')
-    .description('prepare an empty data directory for one node')
-    .requiredOption('--data <directory>', 'the directory: missing or empty')
-    .requiredOption('--id <number>', 'id of the node', nodeId)
-    .requiredOption('--cluster-id <name>', 'name of the cluster')
+    .description('format an empty data directory for one node')
+    .requiredOption('--data <directory>', 'data directory; must be missing or empty')
+    .requiredOption('--id <number>', 'node id', nodeId)
+    .requiredOption('--cluster-id <name>', 'cluster id')
     .addHelpText('after', '\nExample:\n  $ varve format --data ./d1 --id 1 --cluster-id demo')
     .action(format);
 }
@@ -29,12 +29,12 @@ async function format(flags: FormatFlags): Promise<void> {
   if (owner !== undefined) {
     const error = new VarveError(
       'DIRECTORY_MISMATCH',
-      `${data} is formatted already, for node ${owner.nodeId} of cluster ${owner.clusterId}; formatting never overwrites. Choose another directory, or remove this one if its data may go`,
+      `${data} is already formatted for node ${owner.nodeId} of cluster ${owner.clusterId}; formatting never overwrites. Choose another directory, or delete this one if its data is no longer needed`,
     );
     throw new ExitError(error, 1);
   }
   const store = await openStore(data, { create: true, clusterId, nodeId: id });
   const { directoryId } = store;
   await store.close();
-  process.stdout.write(`${JSON.stringify({ event: 'formatted', data, nodeId: id, clusterId, directoryId })}\n`);
+  print({ event: 'formatted', data, nodeId: id, clusterId, directoryId });
 }

@@ -6,13 +6,16 @@
  * partition or offset, bad arguments).
  */
 import { once } from 'node:events';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { VarveError } from '../errors.js';
+import { integerArgument } from '../input/argument.js';
+import { printableLines } from '../input/terminal-text.js';
 import { inspectDirectory } from '../inspect/inspect-directory.js';
 import type { BatchInspection, JournalGroupInspection } from '../inspect/inspection.js';
 import { decodeBatchAsync } from '../record/decode.js';
 import { ExitError } from './exit.js';
-import { batchLine, groupLine, recordLine, renderInspection } from './inspect-report.js';
+import { jsonBytes } from './records/record-text.js';
+import { batchLine, groupLine, recordLine, renderInspection } from './reports/inspect-report.js';
 
 interface InspectFlags {
   readonly json?: boolean;
@@ -29,20 +32,23 @@ const NOT_LOOKED_AT = 2;
 
 export function inspectCommand(): Command {
   return new Command('inspect')
-    .description('show what a data directory holds, whether it is sound, and what opening it would do')
-    .argument('<directory>', 'the data directory; it may be in use, and nothing in it is changed')
-    .option('--json', 'one JSON object; with --batches, --records or --journal one per line, the directory last')
+    .description('show the contents of a data directory, check it for corruption, and preview its recovery')
+    .argument('<directory>', 'the data directory; it may be in use, and is only read')
+    .option(
+      '--json',
+      'print one JSON object; with --batches, --records or --journal, one per line and the directory last',
+    )
     .option('--partition <name>', 'only this partition, for example events-0')
-    .option('--batches', 'each batch')
-    .option('--records', 'each batch and its records')
-    .option('--journal', 'each group of the journal')
-    .option('--offset <number>', 'only the batch that holds this offset; needs --partition', offset)
-    .option('--verify', 'read every batch and check its CRC (default: up to 1 GiB of them)')
-    .option('--no-verify', 'read no batch')
+    .option('--batches', 'list each batch')
+    .option('--records', 'list each batch and its records')
+    .option('--journal', 'list each journal group')
+    .option('--offset <number>', 'only the batch that holds this offset; requires --partition', integerArgument(0))
+    .option('--verify', 'read every batch and check its CRC (default: up to 1 GiB of batches)')
+    .option('--no-verify', 'do not read batches')
     .addHelpText(
       'after',
       `
-Exit code: 0 all right, 1 damage was found, 2 it could not be looked at (also: no such offset).
+Exit code: 0 no corruption, 1 corruption found, 2 the directory could not be inspected (or no such offset).
 
 Examples:
   $ varve inspect ./d1
@@ -51,15 +57,10 @@ Examples:
     .action(inspect);
 }
 
-function offset(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError(`"${text}" is no offset: a whole number from 0 on`);
-  return Number(text);
-}
-
 async function inspect(directory: string, flags: InspectFlags): Promise<void> {
   const { json = false, partition, records = false, verify } = flags;
   if (flags.offset !== undefined && partition === undefined) {
-    throw new VarveError('INVALID_ARGUMENT', '--offset says nothing without --partition: give both');
+    throw new VarveError('INVALID_ARGUMENT', '--offset requires --partition');
   }
   // A reader that has seen enough closes the pipe.
   process.stdout.on('error', (error: NodeJS.ErrnoException) =>
@@ -74,7 +75,7 @@ async function inspect(directory: string, flags: InspectFlags): Promise<void> {
     }
   };
   const onGroup = (group: JournalGroupInspection): void => {
-    process.stdout.write(`${json ? JSON.stringify({ group }) : groupLine(group)}\n`);
+    process.stdout.write(`${printableLines(json ? JSON.stringify({ group }) : groupLine(group))}\n`);
   };
   const found = await inspectDirectory(directory, {
     ...(partition !== undefined && { partition }),
@@ -93,7 +94,7 @@ async function inspect(directory: string, flags: InspectFlags): Promise<void> {
 
 /** Waits for whoever reads it, `less` say: a directory is larger than the memory. */
 async function print(text: string): Promise<void> {
-  if (!process.stdout.write(`${text}\n`)) await once(process.stdout, 'drain');
+  if (!process.stdout.write(`${printableLines(text)}\n`)) await once(process.stdout, 'drain');
 }
 
 /** Keys and values are bytes: as text where they are UTF-8, in base64 where they are not. */
@@ -107,14 +108,8 @@ function plainRecord({
   return {
     offset: at,
     timestamp,
-    key: plainBytes(key),
-    value: plainBytes(value),
-    headers: headers.map((header) => ({ key: header.key, value: plainBytes(header.value) })),
+    key: jsonBytes(key),
+    value: jsonBytes(value),
+    headers: headers.map((header) => ({ key: header.key, value: jsonBytes(header.value) })),
   };
-}
-
-function plainBytes(bytes: Uint8Array | null): string | null | { readonly base64: string } {
-  if (bytes === null) return null;
-  const text = Buffer.from(bytes).toString('utf8');
-  return Buffer.from(text, 'utf8').equals(bytes) ? text : { base64: Buffer.from(bytes).toString('base64') };
 }

@@ -2,7 +2,8 @@
 /** The `varve` command. Each subcommand is a file of its own; this one puts them together and decides how to end. */
 import { Command, CommanderError } from 'commander';
 import { VERSION } from '../cluster/version.js';
-import { exitCodeOf, lineOf, oneLine } from './exit.js';
+import { parsePath } from '../input/values.js';
+import { exitCodeOf, lineOf, usageLineOf } from './exit.js';
 import { guardSubcommands } from './subcommands.js';
 
 async function main(args: readonly string[]): Promise<void> {
@@ -15,15 +16,18 @@ async function main(args: readonly string[]): Promise<void> {
       'after',
       `
 Examples:
-  $ varve dev                                   a cluster on this machine, to write a program against
-  $ varve bench                                 a three-node cluster on this machine, measured
-  $ varve node --config node.yaml               one node
-  $ varve status --broker 127.0.0.1:9101        what it says about itself
-  $ varve topic create events --broker 127.0.0.1:9101  make a topic
-  $ varve partition list --broker 127.0.0.1:9101  who leads what, and what is wrong
-  $ varve inspect ./d1                          what a data directory holds, and whether it is sound
-  $ varve check history.jsonl                   whether a run kept its promises
-  $ varve torture                               crashes, power cuts, partitions, in under five minutes`,
+  $ varve dev                                          run a local cluster for development
+  $ varve bench                                        benchmark a local three-node cluster
+  $ varve node --config node.yaml                      run one node
+  $ varve status --broker 127.0.0.1:9101               show the status of a node
+  $ varve topic create events --broker 127.0.0.1:9101  create a topic
+  $ varve partition list --broker 127.0.0.1:9101       list leaders, replicas and problems
+  $ varve group list --broker 127.0.0.1:9101           list consumer groups and their lag
+  $ varve inspect ./d1                                 check a data directory
+  $ varve check history.jsonl                          check a recorded history for anomalies
+  $ varve torture                                      inject crashes, power cuts and network faults
+
+Sizes take units in powers of 1024 (16k, 16KB, 1.5MiB), and durations take ms, s, m, h, d or w.`,
     );
   const [name = ''] = args;
   const wanted = COMMANDS.has(name) ? [COMMANDS.get(name)!] : [...COMMANDS.values()];
@@ -32,13 +36,24 @@ Examples:
     program.addCommand(command);
     guardSubcommands(command);
   }
-  for (const command of [program, ...commands, ...commands.flatMap((each) => each.commands)]) {
-    command.exitOverride();
-    command.configureOutput({
-      outputError: (text, write) => write(`varve: INVALID_CONFIG: ${oneLine(text.replace(/^error: /, ''))}\n`),
-    });
-  }
+  configure(program);
   await program.parseAsync(args, { from: 'user' });
+}
+
+/** Flags and arguments with these placeholders are paths. */
+const PATH_PLACEHOLDER = /<(file|folder|directory|path|history|scenario|base|new)>/;
+
+/** What holds for every command: the form of usage errors, and `~` in paths. */
+function configure(command: Command): void {
+  command.exitOverride();
+  command.configureOutput({ outputError: (text, write) => write(`${usageLineOf(text)}\n`) });
+  for (const option of command.options) {
+    if (option.parseArg === undefined && PATH_PLACEHOLDER.test(option.flags)) option.argParser(parsePath);
+  }
+  for (const each of command.registeredArguments) {
+    if (each.parseArg === undefined && PATH_PLACEHOLDER.test(`<${each.name()}>`)) each.argParser(parsePath);
+  }
+  command.commands.forEach(configure);
 }
 
 /**
@@ -53,10 +68,14 @@ const COMMANDS: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['format', async () => (await import('./format-command.js')).formatCommand()],
   ['status', async () => (await import('./status-command.js')).statusCommand()],
   ['topic', async () => (await import('./topic-command.js')).topicCommand()],
+  ['group', async () => (await import('./group-command.js')).groupCommand()],
+  ['queue', async () => (await import('./queue/queue-command.js')).queueCommand()],
   ['partition', async () => (await import('./partition-command.js')).partitionCommand()],
   ['cluster', async () => (await import('./cluster-command.js')).clusterCommand()],
+  ['user', async () => (await import('./brokers/user-command.js')).userCommand()],
+  ['backup', async () => (await import('./backup-command.js')).backupCommand()],
   ['inspect', async () => (await import('./inspect-command.js')).inspectCommand()],
-  ['check', async () => (await import('./check-command.js')).checkCommand()],
+  ['check', async () => (await import('../../torture/check-command.js')).checkCommand()],
   ['bench', async () => (await import('../../bench/cli.js')).benchCommand()],
   ['torture', async () => (await import('../../torture/cli.js')).tortureCommand()],
 ]);
@@ -77,7 +96,7 @@ process.stderr.on('error', () => {});
 
 // A command that is done ends the process itself, below. Exit code 0 must not be what one that never got there says.
 process.once('beforeExit', () => {
-  process.stderr.write('varve: INVARIANT_BROKEN: the command is not done, and waits for something that cannot come\n');
+  process.stderr.write('varve: INVARIANT_BROKEN: the event loop is empty, but the command has not finished\n');
   process.exitCode = 1;
 });
 

@@ -1,7 +1,8 @@
 /** `varve node add`, `drain` and `remove`: nodes that come and go while the cluster runs. */
 import { Command } from 'commander';
 import type { PeerOptions } from '../cluster/node-options.js';
-import { argument } from './argument.js';
+import { formatAddress } from '../input/address.js';
+import { argument } from '../input/argument.js';
 import {
   type BrokerFlags,
   type MoveFlags,
@@ -12,17 +13,18 @@ import {
   withThrottle,
 } from './broker-command.js';
 import { reportMoves } from './moves-report.js';
-import { peer } from './settings.js';
+import { parsePeer } from './settings.js';
 
 export function addCommand(): Command {
   const command = new Command('add')
-    .description('make a new node known to all others')
-    .argument('<id@host:port>', 'its id, and the address on which it listens', argument(peer))
+    .description('add a node to the cluster, or change its address')
+    .argument('<id@host:port>', 'its id, and the address at which other nodes reach it', argument(parsePeer))
     .addHelpText(
       'after',
       `
-Start the node with --peers that name it and those that are there. No other node is restarted, and their lists may stay as
-they are. New partitions come to it by themselves, others by "varve partition move".
+Start the new node with --peers listing itself and the existing nodes. The others need no restart or configuration change.
+New partitions are placed on it, and the internal logs grow to three voters, automatically. Give existing topics more
+replicas with "varve cluster replicate", or move partitions with "varve partition move".
 
 Example:
   $ varve node add 4@127.0.0.1:9104 --broker 127.0.0.1:9101`,
@@ -33,8 +35,8 @@ Example:
 
 export function drainCommand(): Command {
   const command = new Command('drain')
-    .description('move all replicas of a node to others')
-    .argument('<id>', 'the node', nodeId)
+    .description('move all replicas of a node to other nodes')
+    .argument('<id>', 'node id', nodeId)
     .addHelpText('after', `${MOVES}\nExample:\n  $ varve node drain 3 --broker 127.0.0.1:9101`)
     .action((node: number, flags: MoveFlags) => leave(node, flags, 'drainNode'));
   return withBroker(withThrottle(command));
@@ -42,12 +44,12 @@ export function drainCommand(): Command {
 
 export function removeCommand(): Command {
   const command = new Command('remove')
-    .description('move all replicas of a node to others, and forget the node')
-    .argument('<id>', 'the node', nodeId)
+    .description('move all replicas of a node to other nodes, and remove it from the cluster')
+    .argument('<id>', 'node id', nodeId)
     .addHelpText(
       'after',
       `${MOVES}
-Stop the node afterwards. "varve node add" lets it in again.
+Stop the node afterwards. "varve node add" can add it again.
 
 Example:
   $ varve node remove 4 --broker 127.0.0.1:9101`,
@@ -57,21 +59,19 @@ Example:
 }
 
 const MOVES = `
-They go to racks without a replica, then to the nodes that have fewest. Records are taken and acknowledged all the time.
-Interrupted, it may be run again: it goes on where it was.
+Replicas go to racks that have none, then to the nodes with the fewest. The partitions stay available throughout.
+If the command is interrupted, run it again to resume.
 
-Exit code: 0 done, 1 not all partitions are, 2 asked the wrong way.
+Exit code: 0 success, 1 some partitions were not moved, 2 usage error.
 `;
 
 async function add({ id, host, port }: PeerOptions, flags: BrokerFlags): Promise<void> {
   await withAdmin(flags, (admin) => admin.addNode(id, { host, port }));
-  print(flags.json === true ? { node: id, host, port } : `node ${id} is known at ${host}:${port}`);
+  print(flags.json === true ? { node: id, host, port } : `added node ${id} at ${formatAddress({ host, port })}`);
 }
 
 async function leave(node: number, flags: MoveFlags, how: 'drainNode' | 'removeNode'): Promise<void> {
-  const moved = await withAdmin(flags, (admin) =>
-    reportMoves(flags, 'on other nodes', (options) => admin[how](node, options)),
-  );
+  const moved = await withAdmin(flags, (admin) => reportMoves(flags, 'moved', (options) => admin[how](node, options)));
   const isDone = moved.every(({ error }) => error === undefined);
-  if (how === 'removeNode' && isDone && flags.json !== true) print(`node ${node} is forgotten`);
+  if (how === 'removeNode' && isDone && flags.json !== true) print(`removed node ${node}`);
 }

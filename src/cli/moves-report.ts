@@ -1,7 +1,7 @@
 /** What becomes of many partitions whose replicas are changed: one line each, progress in between, and the exit code. */
-import type { ManyMovesOptions, MoveProgress, ReplacedPartition } from '../client/replica-moves.js';
+import type { ManyMovesOptions, MoveProgress, ReplacedPartition } from '../client/admin/replica-moves.js';
 import { type MoveFlags, print } from './broker-command.js';
-import { catchingUp, ProgressLine } from './progress-line.js';
+import { catchingUp, ProgressLine } from './reports/progress-line.js';
 
 const NOT_ALL = 1;
 
@@ -32,5 +32,5 @@ function outcome({ topic, partition, error }: ReplacedPartition): unknown {
 function sentence({ topic, partition, error }: ReplacedPartition, done: string): string {
   const name = `${topic}-${partition}`;
   if (error === undefined) return `${name}: ${done}`;
-  return `${name}: NOT DONE: ${error.message.replace(`${name}: `, '')}`;
+  return `${name}: FAILED: ${error.message.replace(`${name}: `, '')}`;
 }

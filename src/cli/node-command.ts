@@ -6,29 +6,33 @@
 import { setFlagsFromString } from 'node:v8';
 import { Command } from 'commander';
 import { pino } from 'pino';
-import { Node } from '../cluster/node.js';
-import { type Address, type NodeEvent, type NodeOptions, resolveNodeOptions } from '../cluster/node-options.js';
+import { advertisedAddress, resolveListenerOptions } from '../brokers/shared/options.js';
+import { Node } from '../cluster/node/node.js';
+import { type NodeEvent, type NodeOptions, resolveNodeOptions } from '../cluster/node-options.js';
 import { VarveError } from '../errors.js';
 import { MetricsServer } from '../metrics/metrics-server.js';
-import { argument } from './argument.js';
+import { argument } from '../input/argument.js';
+import { shellWord } from '../input/terminal-text.js';
+import type { RunningListener } from './brokers/table.js';
 import { readConfigFile } from './config-file.js';
 import { ExitError } from './exit.js';
+import { withLegacyNames } from './legacy-names.js';
 import { addCommand, drainCommand, removeCommand } from './membership-command.js';
 import { replaceCommand } from './replace-command.js';
-import { nodeSettings, SETTINGS, type Setting } from './settings.js';
+import { type NodeSettings, nodeSettings, SETTINGS, type Setting } from './settings.js';
 
 export function nodeCommand(): Command {
   const command = new Command('node')
     .description('run one node of a cluster')
-    .option('--config <file>', 'YAML file with the same settings as the flags; a flag wins')
+    .option('--config <file>', 'YAML file with the same settings as the flags; flags take precedence')
     .addHelpText(
       'after',
       `
-Example, a cluster of one:
+Example, a single-node cluster:
   $ varve node --id 1 --cluster-id demo --data ./d1 --listen 127.0.0.1:9101 \\
       --topic events:partitions=3,flush=sync --format-if-missing
 
-Example, one of three (start the others with --id 2 and 3 and their own --data and --listen):
+Example, one node of three (start the others with --id 2 and 3 and their own --data and --listen):
   $ varve node --id 1 --cluster-id demo --data ./d1 --listen 127.0.0.1:9101 \\
       --peers 1@127.0.0.1:9101,2@127.0.0.1:9102,3@127.0.0.1:9103 \\
       --topic events:partitions=3,flush=sync --format-if-missing`,
@@ -44,9 +48,9 @@ Example, one of three (start the others with --id 2 and 3 and their own --data a
   return command.action((_options: unknown, self: Command) => runNode(valuesOf(self)));
 }
 
-function reader({ repeats, read }: Setting): (text: string, previous?: unknown) => unknown {
+function reader({ repeats, parse }: Setting): (text: string, previous?: unknown) => unknown {
   return argument((text, previous) => {
-    return repeats ? [...((previous as unknown[] | undefined) ?? []), ...(read([text]) as unknown[])] : read(text);
+    return repeats ? [...((previous as unknown[] | undefined) ?? []), ...(parse(text) as unknown[])] : parse(text);
   });
 }
 
@@ -68,8 +72,8 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
   const { nodeId, clusterId, dataDirectory, formatIfMissing } = options;
   // With --format-if-missing it could not be made, which formatting by hand can't either.
   if (error.code !== 'DIRECTORY_MISSING' || formatIfMissing) return error;
-  const format = `varve format --data ${dataDirectory} --id ${nodeId} --cluster-id ${clusterId}`;
-  const message = `${dataDirectory} is no data directory. If the path is right and nothing is there, run "${format}", or start with --format-if-missing`;
+  const format = `varve format --data ${shellWord(dataDirectory)} --id ${nodeId} --cluster-id ${clusterId}`;
+  const message = `${dataDirectory} is not a data directory. If the path is correct and the node is new, run "${format}", or start with --format-if-missing`;
   return new VarveError(error.code, message, { cause: error });
 }
 
@@ -78,25 +82,47 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
  * node is small (10 MB), its garbage is mostly network buffers, and by default 10 MB of those are enough for a full
  * collection of some 10 ms: at 50 MB/s eleven a second. At 1000 % it is one a second, for about 90 MB of memory.
  */
-const HEAP_GROWING_PERCENT = 1000;
+export const HEAP_GROWING_PERCENT = 1000;
 
-/** @throws VarveError INVALID_CONFIG: the node is closed then, or its directory would look as after a crash */
-async function serveMetrics(node: Node, address: Address): Promise<MetricsServer> {
+/** Finds what the listeners would refuse, without a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
+async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
+  for (const { row, options } of brokers) {
+    (await row.load()).check(options);
+    const shared = Object.entries(options).filter(([name]) => !row.settings.some(([own]) => own === name));
+    const { listen } = resolveListenerOptions(node, row.name, Object.fromEntries(shared));
+    advertisedAddress(node, row.name, options, listen);
+  }
+}
+
+/**
+ * Starts the node, then its brokers and its metrics port. @returns the last two by name
+ * @throws VarveError: the node is closed then, or its directory would look as after a crash
+ */
+async function start(
+  options: NodeOptions,
+  { brokers, metricsListen }: NodeSettings,
+): Promise<{ node: Node; listeners: Map<string, RunningListener> }> {
+  const loaded = await Promise.all(brokers.map(({ row }) => row.load()));
+  const node = await Node.start({ ...options, machines: Object.assign({}, ...loaded.map(({ machines }) => machines)) });
+  const listeners = new Map<string, RunningListener>();
   try {
-    return await MetricsServer.open(node, address);
+    for (const [i, broker] of brokers.entries())
+      listeners.set(broker.row.name, await loaded[i]!.listen(node, broker.options));
+    if (metricsListen !== undefined) listeners.set('metrics', await MetricsServer.open(node, metricsListen));
   } catch (error) {
-    // What there is to mend is the address.
     await node.close().catch(() => {});
     throw error;
   }
+  return { node, listeners };
 }
 
 async function runNode(values: Map<string, unknown>): Promise<void> {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWING_PERCENT}`);
-  const { node: options, logLevel, metricsListen } = nodeSettings(values);
+  const settings = nodeSettings(values);
+  const { node: configured, logLevel } = settings;
   // Mistakes of the settings end with 2, before anything is opened.
-  resolveNodeOptions(options);
-  const log = pino({ level: logLevel, base: { node: options.nodeId } }, pino.destination({ dest: 2, sync: true }));
+  await checkBrokers(resolveNodeOptions(configured), settings);
+  const log = pino({ level: logLevel, base: { node: configured.nodeId } }, pino.destination({ dest: 2, sync: true }));
   const onEvent = ({ level, event, details }: NodeEvent): void => log[level](details, event);
 
   // A signal that comes while the store is still recovering counts as well.
@@ -107,27 +133,22 @@ async function runNode(values: Map<string, unknown>): Promise<void> {
   // Without a listener it would end the process.
   let reload = (): void => {};
   process.on('SIGHUP', () => reload());
-  let node: Node;
-  let metrics: MetricsServer | undefined;
-  try {
-    node = await Node.start({ ...options, onEvent });
-    metrics = metricsListen && (await serveMetrics(node, metricsListen));
-  } catch (error) {
+  const options = await withLegacyNames(configured, (details) => log.warn(details, 'legacy-name-in-use'));
+  const { node, listeners } = await start({ ...options, onEvent }, settings).catch((error: unknown) => {
     throw error instanceof VarveError ? new ExitError(withAdvice(error, options), 1) : error;
-  }
+  });
+  const ports = Object.fromEntries(Array.from(listeners, ([name, { port }]) => [`${name}Port`, port]));
   reload = () => node.reload();
   const { nodeId, clusterId, directoryId } = node.status();
   const ready = { event: 'ready', nodeId, clusterId, host: options.listen.host, port: node.port, pid: process.pid };
-  process.stdout.write(
-    `${JSON.stringify({ ...ready, metricsPort: metrics?.port, directoryId, incarnation: node.incarnation })}\n`,
-  );
-  log.info({ port: node.port }, 'ready');
+  process.stdout.write(`${JSON.stringify({ ...ready, ...ports, directoryId, incarnation: node.incarnation })}\n`);
+  log.info({ port: node.port, ...ports }, 'ready');
 
   const ended = await Promise.race([signalled, node.stopped]);
   if (typeof ended === 'string') {
     log.info({ signal: ended }, 'closing');
     await node.handOver();
-    await metrics?.close();
+    await Promise.all(Array.from(listeners.values(), (listener) => listener.close()));
     await node.close().catch((error: unknown) => {
       throw error instanceof VarveError ? new ExitError(error, 1) : error;
     });

@@ -2,15 +2,17 @@
  * `varve partition`: which replicas a partition has and how they are, and what an operator does about it.
  *
  * Exit code of `list` and `describe`: 0 all is well, 1 something is not, 2 it could not be asked. Of all else: 0 done, 1 not
- * done, 2 asked the wrong way.
+ * done, 2 usage error.
  */
-import { Command, InvalidArgumentError } from 'commander';
-import type { Admin } from '../client/admin.js';
-import type { PartitionDescription } from '../client/partition-description.js';
-import type { MoveProgress } from '../client/replica-moves.js';
-import { describeLoss } from '../cluster/unclean-recovery.js';
+import { Command } from 'commander';
+import type { Admin } from '../client/admin/admin.js';
+import type { PartitionDescription } from '../client/admin/partition-description.js';
+import type { MoveProgress } from '../client/admin/replica-moves.js';
+import { describeLoss } from '../cluster/replica/unclean-recovery.js';
 import { VarveError } from '../errors.js';
-import { inParallel } from '../log/in-parallel.js';
+import { argument } from '../input/argument.js';
+import { invalidValue, parseChoice } from '../input/values.js';
+import { inParallel } from '../in-parallel.js';
 import {
   type BrokerFlags,
   explained,
@@ -24,11 +26,13 @@ import {
   withThrottle,
 } from './broker-command.js';
 import { ExitError } from './exit.js';
-import { renderPartition, renderPartitions } from './partition-report.js';
-import { catchingUp, ProgressLine } from './progress-line.js';
+import { plural } from './reports/plural.js';
+import { renderPartition, renderPartitions, renderRecoveries } from './reports/partition-report.js';
+import { catchingUp, ProgressLine } from './reports/progress-line.js';
 
 const SOMETHING_WRONG = 1;
 const NOT_ASKED = 2;
+const PARTITION_NAME = /^(.+)-(\d{1,9})$/;
 
 interface PartitionName {
   readonly topic: string;
@@ -36,28 +40,30 @@ interface PartitionName {
 }
 
 export function partitionCommand(): Command {
-  const command = new Command('partition').description('the replicas of partitions: show, move, hand over, recover');
+  const command = new Command('partition').description(
+    'list, describe, move and recover partitions, and transfer their leadership',
+  );
   command
     .command('list')
-    .description('show all partitions: who leads, where the replicas are, what is wrong')
+    .description('list all partitions with their leaders, replicas and problems')
     .option('--topic <name>', 'only this topic')
-    .option('--unhealthy', 'only those with something to do')
+    .option('--unhealthy', 'only partitions with problems')
     .addHelpText('after', `${LOOKING}\nExample:\n  $ varve partition list --broker 127.0.0.1:9101 --unhealthy`)
     .action(list);
   command
     .command('describe')
-    .description('show one partition, replica by replica, and what to do if something is wrong')
-    .argument('<partition>', 'for example events-0', partitionName)
+    .description('show the replicas of one partition, and how to fix its problems')
+    .argument('<partition>', 'for example events-0', argument(partitionName))
     .addHelpText('after', `${LOOKING}\nExample:\n  $ varve partition describe events-0 --broker 127.0.0.1:9101`)
     .action(describe);
   withThrottle(command.command('move'))
-    .description('make these nodes the replicas of a partition; ends when the new ones hold everything and count')
-    .argument('<partition>', 'for example events-0', partitionName)
+    .description('reassign the replicas of a partition, and wait until the new ones have caught up and are voters')
+    .argument('<partition>', 'for example events-0', argument(partitionName))
     .requiredOption('--to <ids>', 'node ids, for example 1,2,4', nodeIds)
     .addHelpText(
       'after',
       `
-Records are taken and acknowledged all the time. Interrupted, it may be run again: it goes on where it was.
+The partition stays available throughout. If the command is interrupted, run it again to resume.
 
 Example:
   $ varve partition move events-0 --to 1,2,4 --broker 127.0.0.1:9101`,
@@ -65,26 +71,35 @@ Example:
     .action(move);
   command
     .command('transfer')
-    .description('hand the leadership of a partition to another of its nodes')
-    .argument('<partition>', 'for example events-0', partitionName)
+    .description('transfer the leadership of a partition to another replica')
+    .argument('<partition>', 'for example events-0', argument(partitionName))
     .requiredOption('--to <id>', 'node id', nodeId)
     .addHelpText('after', '\nExample:\n  $ varve partition transfer events-0 --to 2 --broker 127.0.0.1:9101')
     .action(transfer);
   command
     .command('recover')
     .description(
-      'bring back a partition of which a majority forgot acknowledged records (relaxed flush and a power cut)',
+      'unclean recovery of partitions whose majority may have lost acknowledged records (a power cut under flush=async or none)',
     )
-    .argument('<partition>', 'for example events-0', partitionName)
-    .option('--allow <longest-log>', 'the longest log leads; what is not in it is lost', allowed)
-    .option('--without <ids>', 'nodes that will never come back; what only they had is lost, too', nodeIds)
+    .argument('[partition]', 'a partition such as events-0, or a topic')
+    .option('--topic <name>', 'every offline partition of this topic, even if its name ends like a partition')
+    .option('--all', 'every offline partition of the cluster')
+    .option('--dry-run', 'show what would be lost and change nothing (the default without --allow)')
+    .option(
+      '--allow <longest-log>',
+      'elect the replica with the longest log; records it lacks are lost',
+      argument((text) => parseChoice(text, ['longest-log'])),
+    )
+    .option('--without <ids>', 'nodes that are permanently gone; records that only they had are lost too', nodeIds)
     .addHelpText(
       'after',
       `
-Without --allow it shows what each replica has, and changes nothing. The permission is for this partition, and ends with its
-use. Afterwards it says from which offset on acknowledged records are lost.
+--allow applies once, and only to partitions that are offline now. The result names the offset from which acknowledged records
+may be lost.
 
-Example:
+Examples:
+  $ varve partition recover --all --dry-run --broker 127.0.0.1:9101
+  $ varve partition recover events --allow longest-log --broker 127.0.0.1:9101
   $ varve partition recover events-0 --allow longest-log --broker 127.0.0.1:9101`,
     )
     .action(recover);
@@ -92,20 +107,15 @@ Example:
   return command;
 }
 
-const LOOKING = '\nExit code: 0 all is well, 1 something is not, 2 it could not be asked.\n';
+const LOOKING = '\nExit code: 0 healthy, 1 problems found, 2 the request failed.\n';
 
 // ---- arguments ----
 
 /** A topic's name may hold hyphens and digits itself. */
 function partitionName(text: string): PartitionName {
-  const match = /^(.+)-(\d{1,9})$/.exec(text);
-  if (match === null) throw new InvalidArgumentError(`"${text}" is no partition: give topic-number, as in events-0`);
+  const match = PARTITION_NAME.exec(text);
+  if (match === null) throw invalidValue('partition', text, 'topic-number, such as events-0');
   return { topic: match[1]!, partition: Number(match[2]) };
-}
-
-function allowed(text: string): 'longest-log' {
-  if (text !== 'longest-log') throw new InvalidArgumentError(`"${text}": what can be allowed is longest-log`);
-  return text;
 }
 
 // ---- actions ----
@@ -123,7 +133,7 @@ async function list(flags: BrokerFlags & { readonly topic?: string; readonly unh
   const found = await withAdmin(flags, (admin) => asked(describeAll(admin, flags.topic), flags));
   const shown = flags.unhealthy === true ? found.filter(({ advice }) => advice.length > 0) : found;
   const isAllWell = shown.length === 0 && flags.json !== true;
-  if (isAllWell) print(`nothing to do: ${found.length} partitions are well`);
+  if (isAllWell) print(`no problems: ${plural(found.length, 'partition')} healthy`);
   else print(flags.json === true ? shown : renderPartitions(shown));
   if (found.some(({ advice }) => advice.length > 0)) process.exitCode = SOMETHING_WRONG;
 }
@@ -158,7 +168,7 @@ async function move({ topic, partition }: PartitionName, flags: MoveFlags & { re
     const options = { onProgress, ...(throttle !== undefined && { throttle }) };
     await admin.moveReplicas(topic, partition, to, options).finally(() => line.end());
     if (flags.json === true) print(await admin.describePartition(topic, partition));
-    else print(`${topic}-${partition} is on nodes ${to.join(', ')}`);
+    else print(`moved ${topic}-${partition} to nodes ${to.join(', ')}`);
   });
 }
 
@@ -174,9 +184,29 @@ async function transfer(
 interface RecoverFlags extends BrokerFlags {
   readonly allow?: 'longest-log';
   readonly without?: number[];
+  readonly topic?: string;
+  readonly all?: boolean;
+  readonly dryRun?: boolean;
 }
 
-async function recover({ topic, partition }: PartitionName, flags: RecoverFlags): Promise<void> {
+async function recover(target: string | undefined, { allow, ...given }: RecoverFlags): Promise<void> {
+  if ([target, given.topic, given.all].filter((choice) => choice !== undefined).length !== 1) {
+    throw new VarveError('INVALID_ARGUMENT', 'specify exactly one of a partition, a topic and --all');
+  }
+  const flags = allow === undefined || given.dryRun === true ? given : { ...given, allow };
+  if (target !== undefined && PARTITION_NAME.test(target)) await recoverOne(partitionName(target), flags);
+  else await recoverMany(target ?? flags.topic, flags);
+}
+
+async function recoverMany(topic: string | undefined, flags: RecoverFlags): Promise<void> {
+  const { allow, without = [] } = flags;
+  const options = { without, ...(topic !== undefined && { topic }), ...(allow !== undefined && { allow }) };
+  const results = await withAdmin(flags, (admin) => admin.recoverPartitions(options));
+  print(flags.json === true ? results : withBrokerFlag(renderRecoveries(results), flags));
+  if (results.some(({ outcome }) => outcome !== 'recovered')) process.exitCode = SOMETHING_WRONG;
+}
+
+async function recoverOne({ topic, partition }: PartitionName, flags: RecoverFlags): Promise<void> {
   const { allow, without = [], json = false } = flags;
   if (allow === undefined) {
     await describe({ topic, partition }, flags);
@@ -184,7 +214,7 @@ async function recover({ topic, partition }: PartitionName, flags: RecoverFlags)
   }
   const recovered = await withAdmin(flags, (admin) => admin.recoverUnclean(topic, partition, { allow, without }));
   const { leader, keptUntilMs } = recovered;
-  const kept = keptUntilMs < 0 ? '' : `; the last batch kept is of ${new Date(keptUntilMs).toISOString()}`;
+  const kept = keptUntilMs < 0 ? '' : `; the last batch kept was written at ${new Date(keptUntilMs).toISOString()}`;
   const text = `node ${leader} leads ${topic}-${partition}: ${describeLoss(recovered)}${kept}`;
   print(json ? { topic, partition, ...recovered } : text);
 }

@@ -1,121 +1,213 @@
-/** `varve produce`: lines of standard input become records. Exit code: 0 all stored, 1 not all, 2 asked the wrong way. */
+/** `varve produce`: lines of standard input become records. Exit code: 0 all written, 1 not all, 2 invalid input or flags. */
 import { addAbortSignal } from 'node:stream';
 import { Command, Option } from 'commander';
-import type { Acks, SendCallback } from '../client/options.js';
-import { Producer } from '../client/producer.js';
+import { ClusterClient } from '../client/cluster-client.js';
+import type { TopicMetadata } from '../client/metadata-cache.js';
+import type { Acks, ProducerRecord } from '../client/options.js';
+import { Producer } from '../client/producer/producer.js';
+import { recordBytesMax } from '../client/producer/record-size.js';
+import { checkTopic } from '../client/resolved-options.js';
 import { VarveError } from '../errors.js';
+import { argument } from '../input/argument.js';
+import { type Line, LineError, readLines } from '../input/lines.js';
+import { quoted } from '../input/terminal-text.js';
+import { cannotRead } from '../input/text-file.js';
+import { parseAcks, parseChoice } from '../input/values.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
-import { COMPRESSIONS, type Compression, type RecordInput } from '../record/types.js';
-import { type BrokerFlags, explained, print, tellIfNobodyAnswers, wholeNumber, withBroker } from './broker-command.js';
-import { fromJson, fromPlain, linesOf } from './record-text.js';
+import { BATCH_HEADER_BYTES } from '../record/record-batch.js';
+import { COMPRESSIONS, type Compression } from '../record/types.js';
+import {
+  type BrokerFlags,
+  explained,
+  partitionIndex,
+  print,
+  tellIfNobodyAnswers,
+  withBroker,
+} from './broker-command.js';
+import { fromJson, fromPlain, type LineRecord, typedSeparator } from './records/record-text.js';
+import { plural } from './reports/plural.js';
+import { ProduceOutcome } from './reports/produce-outcome.js';
 import { tlsOf } from './tls-flags.js';
 
 interface ProduceFlags extends BrokerFlags {
   readonly keySeparator?: string;
   readonly fromJson?: boolean;
   readonly partition?: number;
-  readonly acks: 'all' | '1' | '0';
+  readonly keepPartition?: boolean;
+  readonly acks: Acks;
   readonly compression: Compression;
 }
 
+/** JSON may spell one byte with six characters. */
+const JSON_LINE_BYTES_MAX = 6 * MAX_STORED_BATCH_BYTES;
+
 export function produceCommand(): Command {
   const command = new Command('produce')
-    .description('store lines of standard input as records')
+    .description('write each line of standard input as a record')
     .argument('<topic>')
-    .option('--key-separator <text>', 'what is before it in a line is the key of the record')
+    .option('--key-separator <text>', 'split each line into key and value at the first occurrence of this text')
     .option(
       '--from-json',
-      'each line is a JSON object: key, value, headers, timestamp; as "varve consume --json" writes them',
+      'each line is a JSON object with key, value, headers and timestamp, as from "varve consume --json"',
     )
-    .option('--partition <n>', 'all records go there (default: where their keys belong)', wholeNumber)
+    .option('--partition <n>', 'write all records to this partition (default: by the hash of the key)', partitionIndex)
     .addOption(
-      new Option('--acks <acks>', 'who has a record when it counts as stored')
-        .choices(['all', '1', '0'])
+      new Option('--keep-partition', 'read JSON, and write each record to the partition that it names')
+        .implies({ fromJson: true })
+        .conflicts('partition'),
+    )
+    .addOption(
+      new Option('--acks <acks>', 'replicas that must have a record: none, the leader, or a majority (all or -1)')
+        .choices(['0', '1', 'all', '-1'])
+        .argParser(argument(parseAcks))
         .default('all'),
     )
-    .addOption(new Option('--compression <codec>').choices(COMPRESSIONS).default('none'))
+    .addOption(
+      new Option('--compression <codec>', 'compression codec')
+        .choices(COMPRESSIONS)
+        .argParser(argument((text) => parseChoice(text, COMPRESSIONS)))
+        .default('none'),
+    )
     .addHelpText(
       'after',
       `
-At the first record that cannot be stored it stops, and says which line that was.
+It stops at the first line that cannot be written, names that line, and says which lines were written.
 
-Exit code: 0 all records are stored, 1 not all, 2 asked the wrong way.
+A byte order mark and CRLF line endings are removed, and UTF-16 is converted to UTF-8. Otherwise plain lines are written
+byte for byte, and a blank line is an empty record. JSON lines must be valid UTF-8, and blank ones are skipped.
+
+Exit code: 0 all records written, 1 not all written, 2 invalid input or flags.
 
 Examples:
   $ echo "hello" | varve produce events --broker 127.0.0.1:9101
   $ varve produce events --key-separator : --broker 127.0.0.1:9101 < lines.txt
   $ varve consume events --json --exit-at-end --broker 127.0.0.1:9101 |
-      varve produce copy --from-json --broker 127.0.0.1:9101`,
+      varve produce copy --keep-partition --broker 127.0.0.1:9101`,
     )
     .action(produce);
   return withBroker(command);
 }
 
 async function produce(topic: string, flags: ProduceFlags): Promise<void> {
-  const { broker, compression, partition } = flags;
-  const acks = flags.acks === 'all' ? 'all' : (Number(flags.acks) as Acks);
-  const producer = new Producer({ brokers: broker, ...tlsOf(flags), acks, compression });
+  const { broker, acks, compression } = flags;
+  const writer = new LineWriter(
+    new Producer({ brokers: broker, ...tlsOf(flags), acks, compression }),
+    checkTopic(topic),
+    flags,
+  );
+  const { outcome } = writer;
   void tellIfNobodyAnswers(flags);
-  const tally = new Tally();
   // A person ends the input with Ctrl-D, or in a hurry with Ctrl-C: what was typed until then is stored all the same.
-  const interrupt = new AbortController();
-  process.once('SIGINT', () => interrupt.abort());
-  process.once('SIGTERM', () => interrupt.abort());
-  const input = addAbortSignal(interrupt.signal, process.stdin);
-  if (process.stdin.isTTY) process.stderr.write('One record a line; Ctrl-D ends.\n');
-  // The one that is being read, or was read last.
-  let number = 1;
+  const stop = new AbortController();
+  process.once('SIGINT', () => stop.abort());
+  process.once('SIGTERM', () => stop.abort());
+  // The input may be a pipe that stays open and silent.
+  outcome.onFailure = () => stop.abort();
+  if (process.stdin.isTTY) process.stderr.write('Type one record per line; end with Ctrl-D.\n');
+  const limits =
+    flags.fromJson === true
+      ? { maxBytes: JSON_LINE_BYTES_MAX }
+      : { maxBytes: MAX_STORED_BATCH_BYTES, mayBeBinary: true };
   try {
-    for await (const line of linesOf(input, MAX_STORED_BATCH_BYTES)) {
-      const onStored = tally.next();
-      const record = flags.fromJson === true ? fromJson(line) : fromPlain(line, flags.keySeparator);
-      await enqueue(producer, { ...record, topic, ...(partition !== undefined && { partition }) }, onStored);
-      if (tally.failure !== undefined) break;
-      number++;
+    for await (const line of readLines(addAbortSignal(stop.signal, process.stdin), limits)) {
+      await writer.write(line).catch((error: unknown) => outcome.fail(line.number, error));
+      if (outcome.hasFailed) break;
     }
   } catch (error) {
-    if (!interrupt.signal.aborted) tally.fail(error, number);
+    if (error instanceof LineError) outcome.fail(error.line, error);
+    else if (!stop.signal.aborted)
+      outcome.fail(writer.lastLine + 1, cannotRead('standard input', error, 'INVALID_ARGUMENT'));
   }
-  await producer.close();
-  const { failure } = tally;
-  if (failure !== undefined) throw failure instanceof VarveError ? explained(failure, flags) : failure;
-  const sentence = `${tally.stored} ${tally.stored === 1 ? 'record' : 'records'} ${acks === 0 ? 'sent to' : 'stored in'} ${topic}`;
-  if (flags.json === true) print({ topic, records: tally.stored });
-  else process.stderr.write(`${sentence}\n`);
+  await writer.close();
+  for (const warning of writer.warnings()) process.stderr.write(`varve: warning: ${warning}\n`);
+  const verb = acks === 0 ? 'sent' : 'written';
+  if (outcome.hasFailed) throw outcome.failure(verb, (error) => explained(error, flags));
+  if (flags.json === true) print({ topic, records: outcome.written });
+  else process.stderr.write(`${plural(outcome.written, 'record')} ${verb} to ${topic}\n`);
 }
 
-async function enqueue(
-  producer: Producer,
-  record: RecordInput & { readonly topic: string },
-  onStored: SendCallback,
-): Promise<void> {
-  while (!producer.enqueue(record, onStored)) await producer.whenWritable();
-}
+/**
+ * Sends lines in full batches, except those that the node may refuse for their own sake. A node refuses whole batches, and
+ * later ones are on their way by then. So such a record travels alone, after everything before it and before anything after it.
+ */
+class LineWriter {
+  readonly outcome = new ProduceOutcome();
+  lastLine = 0;
+  readonly #producer: Producer;
+  readonly #name: string;
+  readonly #flags: ProduceFlags;
+  #topic: TopicMetadata | undefined;
+  #separator: string | undefined;
+  #hasSentKeyless = false;
+  #linesWithoutKey = 0;
+  #firstLineWithoutKey = 0;
+  #hasOnlyCarriageReturns = false;
 
-/** Which lines are stored, and the first one that is not. */
-class Tally {
-  stored = 0;
-  #lines = 0;
-  #failure: { readonly line: number; readonly error: unknown } | undefined;
-
-  /** Another line was read. @returns to be called with what became of it */
-  next(): SendCallback {
-    const line = ++this.#lines;
-    return (error) => {
-      if (error === null) this.stored++;
-      else this.fail(error, line);
-    };
+  constructor(producer: Producer, topic: string, flags: ProduceFlags) {
+    this.#producer = producer;
+    this.#name = topic;
+    this.#flags = flags;
   }
 
-  fail(error: unknown, line: number): void {
-    if (this.#failure === undefined || line < this.#failure.line) this.#failure = { line, error };
+  async write(line: Line): Promise<void> {
+    this.lastLine = line.number;
+    const parsed = this.#flags.fromJson === true ? fromJson(line) : this.#fromPlain(line);
+    if (parsed === undefined) return;
+    const isFirst = this.#topic === undefined;
+    this.#topic ??= await this.#lookUpTopic();
+    const record = this.#place(parsed, this.#topic);
+    // A compacted topic refuses records without a key. After the first one it is known whether this topic does.
+    const isFirstKeyless = record.key == null && !this.#hasSentKeyless;
+    this.#hasSentKeyless ||= isFirstKeyless;
+    const mayBeTooLarge =
+      BATCH_HEADER_BYTES + recordBytesMax(record) > (this.#topic.maxBatchBytes ?? Number.POSITIVE_INFINITY);
+    const isAlone =
+      isFirst || isFirstKeyless || mayBeTooLarge || (record.partition ?? 0) >= this.#topic.partitions.length;
+    if (isAlone) await this.#producer.flush();
+    if (this.outcome.hasFailed) return;
+    while (!this.#producer.enqueue(record, this.outcome.callbackFor(line.number))) await this.#producer.whenWritable();
+    if (isAlone) await this.#producer.flush();
   }
 
-  get failure(): unknown {
-    if (this.#failure === undefined) return undefined;
-    const { line, error } = this.#failure;
-    if (!(error instanceof VarveError)) return error;
-    const message = `line ${line}: ${error.message}. Stored are ${this.stored} of the ${this.#lines} records that were read`;
-    return new VarveError(error.code, message, { cause: error });
+  close(): Promise<void> {
+    return this.#producer.close();
+  }
+
+  *warnings(): Generator<string> {
+    if (this.#hasOnlyCarriageReturns)
+      yield 'the input is one record: it has CR characters, but lines end with LF or CRLF';
+    if (this.#linesWithoutKey === 0) return;
+    const lines = `${plural(this.#linesWithoutKey, 'line')} (first: line ${this.#firstLineWithoutKey})`;
+    yield `the key separator ${quoted(this.#flags.keySeparator!)} was not found in ${lines}; such a record has no key`;
+  }
+
+  #fromPlain({ number, bytes, isTerminated }: Line): LineRecord {
+    const { keySeparator } = this.#flags;
+    if (number === 1 && !isTerminated) this.#hasOnlyCarriageReturns = bytes.includes('\r');
+    if (keySeparator === undefined) return { value: bytes };
+    this.#separator ??= typedSeparator(keySeparator, bytes);
+    const record = fromPlain(bytes, this.#separator);
+    if (record.key === undefined && this.#linesWithoutKey++ === 0) this.#firstLineWithoutKey = number;
+    return record;
+  }
+
+  /** A copied record without a key stays in its partition if the topic has it, which keeps its order. */
+  #place({ partition: source, ...record }: LineRecord, { partitions }: TopicMetadata): ProducerRecord {
+    const { keepPartition = false } = this.#flags;
+    if (keepPartition && source === undefined) {
+      throw new VarveError('INVALID_ARGUMENT', '--keep-partition needs a "partition" in every record');
+    }
+    const isKept = keepPartition || (record.key == null && source !== undefined && source < partitions.length);
+    const partition = this.#flags.partition ?? (isKept ? source : undefined);
+    return { ...record, topic: this.#name, ...(partition !== undefined && { partition }) };
+  }
+
+  async #lookUpTopic(): Promise<TopicMetadata> {
+    const cluster = new ClusterClient(this.#producer.options);
+    try {
+      return await cluster.topic(this.#name);
+    } finally {
+      cluster.close();
+    }
   }
 }

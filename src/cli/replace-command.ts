@@ -10,16 +10,16 @@ interface ReplaceFlags extends MoveFlags {
 
 export function replaceCommand(): Command {
   const command = new Command('replace')
-    .description('give a node with a new disk, or another node, the place of the old one in all its partitions')
+    .description('replace the replicas of a node that lost its disk, on its new disk or on another node')
     .argument('<id>', 'the node whose disk was lost', nodeId)
-    .option('--by <id>', 'the node that takes its place (default: the same node, as it runs now)', nodeId)
+    .option('--by <id>', 'the replacement node (default: the same node with its new data directory)', nodeId)
     .addHelpText(
       'after',
       `
-Start the node with an empty data directory first (--format-if-missing). It gets everything from the leaders, and counts once it
-has it; the old disk never counts again. Interrupted, the command may be run again: it goes on where it was.
+Start the node with an empty data directory first (--format-if-missing). It copies each partition from the leader and
+then becomes a voter. The old data directory can never rejoin. If the command is interrupted, run it again to resume.
 
-Exit code: 0 all partitions are done, 1 some are not, 2 asked the wrong way.
+Exit code: 0 all partitions are done, 1 some are not, 2 usage error.
 
 Examples:
   $ varve node replace 3 --broker 127.0.0.1:9101
@@ -32,7 +32,9 @@ Examples:
 async function replace(node: number, flags: ReplaceFlags): Promise<void> {
   const { by = node } = flags;
   const replaced = await withAdmin(flags, (admin) =>
-    reportMoves(flags, `node ${by} holds it all, and counts`, (options) => admin.replaceNode(node, { by, ...options })),
+    reportMoves(flags, `node ${by} has caught up and is a voter`, (options) =>
+      admin.replaceNode(node, { by, ...options }),
+    ),
   );
   if (replaced.length === 0) throw new VarveError('CHANGE_FAILED', `node ${node} has no replica of any partition`);
 }

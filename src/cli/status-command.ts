@@ -1,21 +1,22 @@
 /** `varve status`: asks one node what it knows about itself, its peers and its partitions. */
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { wholeStatus } from '../client/node-status.js';
 import type { NodeStatus } from '../cluster/status.js';
 import { VarveError } from '../errors.js';
+import { formatAddress, type HostAndPort, parseAddress } from '../input/address.js';
+import { argument } from '../input/argument.js';
+import { parseDuration } from '../input/values.js';
 import { dial } from '../rpc/dial.js';
 import { FrameType } from '../rpc/protocol.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 import { clientTransport } from '../rpc/tls-transport.js';
-import { explained } from './broker-command.js';
-import { address } from './settings.js';
-import { render } from './status-report.js';
-import { watchStatus } from './status-watch.js';
-import { type TlsFlags, tlsOf, withTls } from './tls-flags.js';
+import { type BrokerFlags, brokerOption, explained, print } from './broker-command.js';
+import { lineOf } from './exit.js';
+import { render } from './reports/status-report.js';
+import { watchStatus } from './reports/status-watch.js';
+import { tlsOf, withTls } from './tls-flags.js';
 
-interface StatusFlags extends TlsFlags {
-  readonly broker: { readonly host: string; readonly port: number };
-  readonly json?: boolean;
+interface StatusFlags extends BrokerFlags {
   readonly watch?: number | true;
 }
 
@@ -23,10 +24,14 @@ const TIMEOUT_MS = 5000;
 
 export function statusCommand(): Command {
   const command = new Command('status')
-    .description('show what a running node says about itself')
-    .requiredOption('--broker <host:port>', 'address of the node', broker)
-    .option('--json', 'everything, as one JSON object')
-    .option('--watch [seconds]', 'look again and again, every second: rates, and what needs somebody first', seconds)
+    .description('show the status of a running node')
+    .addOption(brokerOption('address of the node; of several, the first that answers'))
+    .option('--json', 'print the full status as one JSON object')
+    .option(
+      '--watch [seconds]',
+      'refresh at this interval (default: 1s), with rates, and partitions with problems first',
+      argument((text) => parseDuration(text, 's', [0.1, 86_400])),
+    )
     .addHelpText(
       'after',
       `
@@ -39,26 +44,17 @@ Examples:
   return withTls(command);
 }
 
-function broker(text: string): { host: string; port: number } {
-  try {
-    return address(text);
-  } catch (error) {
-    throw new InvalidArgumentError((error as Error).message);
-  }
-}
-
-function seconds(text: string): number {
-  const value = Number(text);
-  if (value >= 0.1 && value <= 86_400) return value;
-  throw new InvalidArgumentError(`"${text}" is not a number of seconds from 0.1 to 86400`);
-}
-
 async function show(flags: StatusFlags): Promise<void> {
-  const { broker, json, watch } = flags;
-  const fetch = (): Promise<NodeStatus> => {
-    return fetchStatus(broker, tlsOf(flags).tls).catch((error: unknown) => {
+  const { json, watch } = flags;
+  const broker = flags.broker.map((address) => parseAddress(address));
+  // A watch stays with the cluster that answered first.
+  let clusterId = '';
+  const fetch = async (): Promise<NodeStatus> => {
+    const status = await firstStatus(broker, clusterId, tlsOf(flags).tls).catch((error: unknown) => {
       throw error instanceof VarveError ? explained(error) : error;
     });
+    clusterId = status.clusterId;
+    return status;
   };
   if (watch !== undefined) {
     const interrupt = new AbortController();
@@ -70,14 +66,27 @@ async function show(flags: StatusFlags): Promise<void> {
     return watchStatus({ fetch, output: process.stdout, intervalMs, json: json === true, signal });
   }
   const status = await fetch();
-  process.stdout.write(json === true ? `${JSON.stringify(status, null, 2)}\n` : render(status));
+  print(json === true ? JSON.stringify(status, null, 2) : render(status).trimEnd());
 }
 
-async function fetchStatus({ host, port }: StatusFlags['broker'], tls?: TlsOptions): Promise<NodeStatus> {
+/** Of the first node that answers. */
+async function firstStatus(brokers: readonly HostAndPort[], clusterId: string, tls?: TlsOptions): Promise<NodeStatus> {
+  const [first, ...others] = brokers;
+  try {
+    return await fetchStatus(first!, clusterId, tls);
+  } catch (error) {
+    const isDown = error instanceof VarveError && ['CONNECTION_LOST', 'TIMEOUT'].includes(error.code);
+    if (!isDown || others.length === 0) throw error;
+    process.stderr.write(`${lineOf(error)}; trying ${formatAddress(others[0]!)}\n`);
+    return firstStatus(others, clusterId, tls);
+  }
+}
+
+async function fetchStatus({ host, port }: HostAndPort, clusterId: string, tls?: TlsOptions): Promise<NodeStatus> {
   const { connection } = await dial({
     host,
     port,
-    handshake: { kind: 'client', channel: 'client', clusterId: '', nodeId: 0, directoryId: '', incarnation: '' },
+    handshake: { kind: 'client', channel: 'client', clusterId, nodeId: 0, directoryId: '', incarnation: '' },
     transport: clientTransport(tls),
     timeoutMs: TIMEOUT_MS,
   });

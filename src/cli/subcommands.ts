@@ -7,12 +7,12 @@ export function guardSubcommands(command: Command): void {
   command.hook('preSubcommand', (_, subcommand) => {
     const early = command.options.find((option) => command.getOptionValueSource(option.attributeName()) === 'cli');
     if (early === undefined) return;
-    command.error(`${early.long} has no effect before "${subcommand.name()}": put flags behind that word`);
+    command.error(`${early.long} has no effect before "${subcommand.name()}": put flags after the subcommand`);
   });
   command.allowExcessArguments().hook('preAction', (_, acting) => {
     const [word] = command.args;
     if (acting !== command || word === undefined) return;
     const names = command.commands.map((each) => each.name()).join(', ');
-    command.error(`there is no "varve ${command.name()} ${word}"; there are ${names}`);
+    command.error(`unknown command "varve ${command.name()} ${word}"; expected one of ${names}`);
   });
 }

@@ -1,5 +1,6 @@
 /** The certificates with which a command connects: flags, or variables of the environment for all commands of a shell. */
 import { type Command, Option } from 'commander';
+import { shellWord } from '../input/terminal-text.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 import { tlsOptions } from './settings.js';
 
@@ -11,9 +12,9 @@ export interface TlsFlags {
 
 export function withTls(command: Command): Command {
   return command
-    .addOption(new Option('--tls-cert-file <path>', 'your certificate, in PEM').env('VARVE_TLS_CERT_FILE'))
+    .addOption(new Option('--tls-cert-file <path>', 'client certificate, in PEM').env('VARVE_TLS_CERT_FILE'))
     .addOption(new Option('--tls-key-file <path>', 'its private key').env('VARVE_TLS_KEY_FILE'))
-    .addOption(new Option('--tls-ca-file <path>', 'the authority of the cluster').env('VARVE_TLS_CA_FILE'));
+    .addOption(new Option('--tls-ca-file <path>', "the cluster's CA certificate").env('VARVE_TLS_CA_FILE'));
 }
 
 /** Nothing without certificates. @throws VarveError INVALID_CONFIG */
@@ -26,5 +27,5 @@ export function tlsOf({ tlsCertFile, tlsKeyFile, tlsCaFile }: TlsFlags): { reado
 export function tlsArguments(flags: TlsFlags): string {
   const { tls } = tlsOf(flags);
   if (tls === undefined) return '';
-  return ` --tls-cert-file ${tls.certFile} --tls-key-file ${tls.keyFile} --tls-ca-file ${tls.caFile}`;
+  return ` --tls-cert-file ${shellWord(tls.certFile)} --tls-key-file ${shellWord(tls.keyFile)} --tls-ca-file ${shellWord(tls.caFile)}`;
 }

@@ -1,28 +1,32 @@
-/** `varve topic`: topics are made, changed and deleted while the cluster runs. Exit code: 0 done, 1 not done, 2 asked the wrong way. */
-import { Command, InvalidArgumentError } from 'commander';
-import type { Admin } from '../client/admin.js';
-import type { TopicChanges, TopicDescription } from '../client/topics.js';
-import type { TopicOptions } from '../cluster/node-options.js';
+/** `varve topic`: topics are made, changed and deleted while the cluster runs. Exit code: 0 done, 1 not done, 2 usage error. */
+import { Command } from 'commander';
+import type { TopicChanges, TopicDescription } from '../client/admin/topics.js';
+import { MAX_PARTITIONS, type TopicOptions } from '../cluster/node-options.js';
 import { VarveError } from '../errors.js';
-import { argument } from './argument.js';
-import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withAdmin, withBroker } from './broker-command.js';
-import { topicChanges, topicSpec } from './settings.js';
-import { renderTopic, renderTopics } from './topic-report.js';
+import { argument, integerArgument } from '../input/argument.js';
+import { ask, type BrokerFlags, print, withBroker } from './broker-command.js';
+import { effectiveSettings, type TopicAlteration, topicChanges, topicSpec } from './topic-spec.js';
+import { renderTopic, renderTopics } from './reports/topic-report.js';
 
 const EXIT_CODES =
-  '\nExit code: 0 done, 1 not done (TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES …), 2 asked the wrong way.\n';
+  '\nExit code: 0 success, 1 failure (TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES …), 2 usage error.\n';
 
 export function topicCommand(): Command {
-  const command = new Command('topic').description('topics: make, change, delete, show');
+  const command = new Command('topic').description('create, alter, delete, list and describe topics');
   command
     .command('create')
-    .description('make a topic')
+    .description('create a topic')
     .argument(
       '<topic>',
-      'its name, and settings as in varve node --topic: events:partitions=3,flush=sync',
+      'name and settings, as for varve node --topic: events:partitions=3,flush=sync',
       argument(topicSpec),
     )
-    .option('--replicas <n>', 'nodes that have each partition (default: 3, or as many as there are)', count)
+    .option('--partitions <n>', 'number of partitions (default: 1)', integerArgument(1, MAX_PARTITIONS))
+    .option(
+      '--replicas <n>',
+      'replication factor (default: 3, or the number of nodes if smaller)',
+      integerArgument(1, 99),
+    )
     .addHelpText(
       'after',
       `
@@ -30,22 +34,22 @@ The replicas of each partition are spread over racks (varve node --rack), then e
 ${EXIT_CODES}
 Examples:
   $ varve topic create events --broker 127.0.0.1:9101
-  $ varve topic create events:partitions=12,flush=async,retentionMs=86400000 --replicas 3 --broker 127.0.0.1:9101`,
+  $ varve topic create events:flush=async,retentionMs=1d --partitions 12 --replicas 3 --broker 127.0.0.1:9101`,
     )
     .action(create);
   command
     .command('alter')
-    .description('change settings of a topic, or give it more partitions')
+    .description('change settings of a topic, or add partitions')
     .argument(
       '<changes>',
-      'events:retentionMs=86400000,partitions=6; a setting may be "default"',
+      'events:retentionMs=1d,partitions=6; the value "default" resets a setting',
       argument(topicChanges),
     )
     .addHelpText(
       'after',
       `
-Each node opens the topic's logs anew with the new settings, and hands over what it leads before. Partitions are added, never taken
-away; keys are then spread over all of them.
+Settings apply at once, except flush, segmentBytes and indexIntervalBytes: for those each node transfers its leaderships and
+reopens the topic's logs. Partitions can be added but not removed, and adding them changes the partition of some keys.
 ${EXIT_CODES}
 Example:
   $ varve topic alter events:retentionBytes=1GiB,flush=default --broker 127.0.0.1:9101`,
@@ -53,41 +57,23 @@ Example:
     .action(alter);
   command
     .command('delete')
-    .description('delete a topic and all its records, for good')
+    .description('permanently delete a topic and its records')
     .argument('<name>')
     .addHelpText('after', `${EXIT_CODES}\nExample:\n  $ varve topic delete events --broker 127.0.0.1:9101`)
     .action(remove);
   command
     .command('list')
-    .description('show all topics')
+    .description('list all topics')
     .addHelpText('after', `${EXIT_CODES}\nExample:\n  $ varve topic list --broker 127.0.0.1:9101 --json`)
     .action(list);
   command
     .command('describe')
-    .description('show the settings of a topic, and who has its partitions')
+    .description('show all settings of a topic, defaults included, and the replicas of its partitions')
     .argument('<name>')
     .addHelpText('after', `${EXIT_CODES}\nExample:\n  $ varve topic describe events --broker 127.0.0.1:9101`)
     .action(describe);
   for (const each of command.commands) withBroker(each);
   return command;
-}
-
-// ---- arguments ----
-
-function count(text: string): number {
-  if (!/^[1-9]\d?$/.test(text)) throw new InvalidArgumentError(`"${text}" is not a whole number from 1 to 99`);
-  return Number(text);
-}
-
-// ---- actions ----
-
-async function ask<T>(flags: BrokerFlags, question: (admin: Admin) => Promise<T>): Promise<T> {
-  void tellIfNobodyAnswers(flags);
-  try {
-    return await withAdmin(flags, question);
-  } catch (error) {
-    throw error instanceof VarveError ? explained(error, flags) : error;
-  }
 }
 
 function done(flags: BrokerFlags, topic: string, sentence: string): void {
@@ -96,21 +82,20 @@ function done(flags: BrokerFlags, topic: string, sentence: string): void {
 
 async function create(
   { name, ...options }: TopicOptions,
-  flags: BrokerFlags & { readonly replicas?: number },
+  flags: BrokerFlags & { readonly partitions?: number; readonly replicas?: number },
 ): Promise<void> {
-  const { replicas } = flags;
-  await ask(flags, (admin) => admin.createTopic(name, { ...options, ...(replicas !== undefined && { replicas }) }));
-  done(flags, name, `topic ${name} is made`);
+  const { replicas, partitions = options.partitions ?? 1 } = flags;
+  if (partitions !== (options.partitions ?? partitions)) {
+    const message = `--partitions ${partitions} contradicts partitions=${options.partitions}: give only one of them`;
+    throw new VarveError('INVALID_CONFIG', message);
+  }
+  await ask(flags, (admin) =>
+    admin.createTopic(name, { ...options, partitions, ...(replicas !== undefined && { replicas }) }),
+  );
+  done(flags, name, `created topic "${name}"`);
 }
 
-async function alter(
-  {
-    name,
-    partitions,
-    settings,
-  }: { readonly name: string; readonly partitions?: number; readonly settings: TopicChanges },
-  flags: BrokerFlags,
-): Promise<void> {
+async function alter({ name, partitions, settings }: TopicAlteration, flags: BrokerFlags): Promise<void> {
   await ask(flags, async (admin) => {
     // All or nothing: a number that is refused must not leave the other changes behind.
     const [topic] = partitions === undefined ? [] : await admin.describeTopics([name]);
@@ -126,7 +111,7 @@ async function alter(
       throw error;
     }
   });
-  done(flags, name, `topic ${name} is changed`);
+  done(flags, name, `altered topic "${name}"`);
 }
 
 /** After any other failure they may be there. */
@@ -141,7 +126,7 @@ function settingsBefore(topic: TopicDescription, changes: TopicChanges): TopicCh
 
 async function remove(name: string, flags: BrokerFlags): Promise<void> {
   await ask(flags, (admin) => admin.deleteTopic(name));
-  done(flags, name, `topic ${name} is deleted`);
+  done(flags, name, `deleted topic "${name}"`);
 }
 
 async function list(flags: BrokerFlags): Promise<void> {
@@ -151,5 +136,6 @@ async function list(flags: BrokerFlags): Promise<void> {
 
 async function describe(name: string, flags: BrokerFlags): Promise<void> {
   const [topic] = await ask(flags, (admin) => admin.describeTopics([name]));
-  print(flags.json === true ? topic : renderTopic(topic!));
+  const effective = effectiveSettings(topic!.settings);
+  print(flags.json === true ? { ...topic, effectiveSettings: effective } : renderTopic(topic!, effective));
 }

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
-const HISTORIES = fileURLToPath(new URL('../checker/histories/', import.meta.url));
+const HISTORIES = fileURLToPath(new URL('../torture/checker/histories/', import.meta.url));
 
 function check(args: readonly string[], input?: string): { code: number | null; stdout: string; stderr: string } {
   const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, 'check', ...args], {
@@ -23,7 +23,7 @@ test('0 no anomaly, 1 anomalies, 2 it could not be read', () => {
 
   const permitted = check([`${HISTORIES}lost-write.near.jsonl`]);
   expect(permitted).toMatchObject({ code: 0, stderr: '' });
-  expect(permitted.stdout).toContain('1 × lost-write: acks 1, and the leader was replaced (line 2)');
+  expect(permitted.stdout).toContain('1 × lost-write: acks=1 and a leader change (line 2)');
   expect(permitted.stdout).toContain('No anomaly was found.');
 
   for (const args of [[], [`${HISTORIES}nothing.jsonl`], [`${HISTORIES}expectations.json`], ['-', '--show', 'x']]) {

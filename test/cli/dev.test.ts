@@ -41,13 +41,13 @@ test('a command that nobody answers says so while it tries again', async () => {
   const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'ignore', 'pipe'] });
   onTestFinished(() => void child.kill('SIGKILL'));
   const [line] = await once(createInterface({ input: child.stderr }), 'line');
-  expect(line).toMatch(/^varve: CONNECTION_LOST: .* Is the node running, .* Trying again …$/);
+  expect(line).toMatch(/^varve: CONNECTION_LOST: .* Is the node running, .* Retrying …$/);
 });
 
 test('a folder that cannot be made is one line and code 2', async () => {
   expect(await varve(['dev', '--data', PROGRAM])).toMatchObject({
     code: 2,
-    stderr: expect.stringMatching(/^varve: INVALID_CONFIG: .* cannot be used: EEXIST.* Take another --data\n$/),
+    stderr: expect.stringMatching(/^varve: INVALID_CONFIG: .* cannot be used: EEXIST.* Choose another --data\n$/),
   });
 });
 
@@ -62,9 +62,17 @@ test('records go in and come out, also after a node was killed and after the clu
   const broker = ['--broker', brokers.join()];
 
   const produced = await varve(['produce', 'lines', '--key-separator', ':', ...broker], 'a:1\r\nb:2\n3');
-  expect(produced).toEqual({ code: 0, stdout: '', stderr: '3 records stored in lines\n' });
+  expect(produced).toEqual({
+    code: 0,
+    stdout: '',
+    stderr: expect.stringMatching(/not found in 1 line .*\n3 records written to lines\n$/),
+  });
   const whole = await varve(['consume', 'lines', '--exit-at-end', '--key-separator', ':', ...broker]);
   expect(whole.stdout.split('\n').sort()).toEqual(['', '3', 'a:1', 'b:2']);
+
+  const [unused] = await freePorts(1);
+  const status = await varve(['status', '--json', '--broker', `127.0.0.1:${unused}, ${brokers[0]}`]);
+  expect(JSON.parse(status.stdout)).toMatchObject({ nodeId: 1 });
 
   process.kill(pids[0]!, 'SIGKILL');
   const first = await varve(['consume', 'lines', '--name', 'me', '--count', '1', ...broker]);
@@ -74,15 +82,22 @@ test('records go in and come out, also after a node was killed and after the clu
 
   const json = await varve(['consume', 'lines', '--exit-at-end', '--json', ...broker]);
   const bad = await varve(['produce', 'lines', '--from-json', ...broker], `${json.stdout}{"value":7}\n`);
-  expect(bad).toMatchObject({ code: 2, stderr: expect.stringMatching(/INVALID_ARGUMENT: line 4: .* 3 of the 4/) });
+  expect(bad).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/INVALID_ARGUMENT: line 4: .* 3 records written: lines 1-3/),
+  });
   expect(await varve(['produce', 'liens', ...broker], 'x')).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(`UNKNOWN_TOPIC: line 1: .* "varve topic create liens ${broker.join(' ')}" makes it`),
+    stderr: expect.stringMatching(
+      `UNKNOWN_TOPIC: line 1: .* create it with "varve topic create liens ${broker.join(' ')}"`,
+    ),
   });
 
   expect(await varve(['dev', ...args])).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/^varve: CLOSED: node 1 ended by itself \(code 1\): varve: DIRECTORY_LOCKED: .*\n$/),
+    stderr: expect.stringMatching(
+      /^varve: CLOSED: node 1 exited unexpectedly \(code 1\): varve: DIRECTORY_LOCKED: .*\n$/,
+    ),
   });
 
   expect(await stop(dev.child)).toBe(0);
@@ -90,7 +105,7 @@ test('records go in and come out, also after a node was killed and after the clu
   expect(await once(other.child, 'exit')).toEqual([2, null]);
   const again = startDev(args);
   onTestFinished(() => void stop(again.child));
-  expect(await again.line()).toMatch(/^A cluster of 1/);
+  expect(await again.line()).toMatch(/^Started 1 node/);
   const kept = await varve(['consume', 'lines', '--exit-at-end', ...broker]);
   expect(kept.stdout.split('\n').sort()).toEqual(['', '1', '1', '2', '2', '3', '3']);
   expect(await stop(again.child)).toBe(0);

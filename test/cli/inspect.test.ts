@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { inspectCommand } from '../../src/cli/inspect-command.js';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
@@ -29,7 +29,7 @@ test('0 when all is right, 1 when damage was found, 2 when it could not be looke
   const path = await store();
   const sound = inspect(path);
   expect(sound).toMatchObject({ code: 0, stderr: '' });
-  expect(sound.stdout).toContain('No damage was found.');
+  expect(sound.stdout).toContain('No corruption found.');
 
   const partition = join(path, readdirSync(path).find((name) => name.startsWith('events-0.'))!);
   const file = join(partition, '00000000000000000000.log');
@@ -38,7 +38,7 @@ test('0 when all is right, 1 when damage was found, 2 when it could not be looke
   writeFileSync(file, bytes);
   const rotten = inspect(path);
   expect(rotten.code).toBe(1);
-  expect(rotten.stdout).toMatch(/DAMAGE .*00000000000000000000\.log, position 0: a batch's CRC32C does not match/);
+  expect(rotten.stdout).toMatch(/CORRUPT .*00000000000000000000\.log, position 0: a batch's CRC32C does not match/);
 
   for (const args of [
     [join(path, 'nothing')],
@@ -79,8 +79,8 @@ test('after kill -9 nothing that was acknowledged from memory is said to be miss
   await opened.close();
   const { code, stdout } = inspect(killed);
   expect(code).toBe(0);
-  expect(stdout).toContain('nothing of it is missing');
-  expect(stdout).not.toContain('may be gone');
+  expect(stdout).toContain('none are lost');
+  expect(stdout).not.toContain('may be lost');
 });
 
 test('the lines for people: batches, records, the journal', async () => {
@@ -114,5 +114,5 @@ test('no more is read than whoever reads the output takes', async () => {
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
   await done;
-  expect(written.join('')).toContain('No damage was found.');
+  expect(written.join('')).toContain('No corruption found.');
 });

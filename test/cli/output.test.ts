@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { batchOf, startCluster } from '../cluster/harness.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { rename } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { remarksOf } from '../../src/cli/status-report.js';
+import { remarksOf } from '../../src/cli/reports/status-report.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster, type FakeRequest } from '../client/fake-cluster.js';
 import { freePorts, startCluster, until } from '../cluster/harness.js';
@@ -29,7 +29,7 @@ test('exit codes tell whether all is well, something is not, or nobody could be 
     stdout: expect.stringContaining('events-0'),
   });
   expect((await varve('partition', 'list', '--unhealthy', ...broker)).stdout).toBe(
-    'nothing to do: 3 partitions are well\n',
+    'no problems: 3 partitions healthy\n',
   );
   expect(await varve('partition', 'transfer', 'events-0', '--to', `${heir}`, ...broker)).toMatchObject({
     code: 0,
@@ -40,27 +40,27 @@ test('exit codes tell whether all is well, something is not, or nobody could be 
   expect(described.code).toBe(1);
   expect(JSON.parse(described.stdout)).toMatchObject({
     leader: heir,
-    advice: [expect.stringMatching(`node ${other} does not answer .*: start it`)],
+    advice: [expect.stringMatching(`node ${other} is unreachable .*: start it`)],
   });
   expect(await varve('partition', 'describe', 'events-9', ...broker)).toMatchObject({ code: 2 });
   expect(await varve('partition', 'move', 'events-0', '--to', '1,9', ...broker)).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/^varve: CHANGE_FAILED: .*node 9 does not answer/),
+    stderr: expect.stringMatching(/^varve: CHANGE_FAILED: .*node 9 is unreachable/),
   });
   expect(await varve('partition', 'move', 'events-0', '--to', '1', '--throttle', '1KiB', ...broker)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('throttle 1024: give a whole number of bytes per second, from 1048576 on'),
+    stderr: expect.stringContaining('invalid throttle 1024: expected an integer of at least 1048576 bytes per second'),
   });
   expect(await varve('node', 'drain', '1', '--throttle', '1KiB', ...broker)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('throttle 1024: give a whole number of bytes per second, from 4194304 on'),
+    stderr: expect.stringContaining('invalid throttle 1024: expected an integer of at least 4194304 bytes per second'),
   });
   expect(await varve('node', 'replace', '9', ...broker)).toMatchObject({
     code: 1,
     stderr: 'varve: CHANGE_FAILED: node 9 has no replica of any partition\n',
   });
   expect((await varve('node', 'replace', `${other}`, ...broker)).stdout).toMatch(
-    /^events-0: NOT DONE: node \d does not/m,
+    /^events-0: FAILED: node \d is unreachable/m,
   );
   await rename(cluster.directoryOf(other), `${cluster.directoryOf(other)}.old`);
   const stranger = await cluster.startNode(other);
@@ -89,7 +89,9 @@ test('status says what is so now, and not what was when the node was started', a
   const partition = status.partitions[0]!;
   const recovered = { ...partition, recovery: { ...partition.recovery, mayHaveForgotten: true } };
   expect(remarksOf(recovered, status)).toEqual([]);
-  expect(remarksOf({ ...recovered, forgetful: true }, status)).toEqual([expect.stringMatching(/^may have forgotten/)]);
+  expect(remarksOf({ ...recovered, forgetful: true }, status)).toEqual([
+    expect.stringMatching(/^may have lost unflushed data/),
+  ]);
 });
 
 test('a list asks for all partitions at once: a node that hangs is waited for once', async () => {

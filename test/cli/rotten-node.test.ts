@@ -4,7 +4,7 @@
  * and in the end its segments are those of the others, byte for byte; of a compacted partition, whose segments are each
  * replica's own, the last value of every key is.
  *
- * Runs with `npm run rot`: a cluster for every kind of file takes ten seconds.
+ * Runs with `npm run test:long -- corruption`: a cluster for every kind of file takes ten seconds.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -14,8 +14,8 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { NodeStatus, PartitionStatus } from '../../src/cluster/status.js';
-import { staticTopicId } from '../../src/cluster/topic-id.js';
-import { openStore } from '../../src/log/store.js';
+import { staticTopicId } from '../../src/cluster/control/topic-id.js';
+import { openStore } from '../../src/store/store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeBatch } from '../../src/record/decode.js';
 import { batchSizeAt, isControlAt, stampBatch } from '../../src/record/record-batch.js';

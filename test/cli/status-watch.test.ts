@@ -1,6 +1,6 @@
 /** What `varve status --watch` writes, and when it ends. */
 import { expect, test } from 'vitest';
-import { watchStatus } from '../../src/cli/status-watch.js';
+import { watchStatus } from '../../src/cli/reports/status-watch.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 import { VarveError } from '../../src/errors.js';
 import { startCluster } from '../cluster/harness.js';
@@ -27,7 +27,7 @@ test('rates, what needs somebody, what is busy; a node that is gone for a while 
   const cluster = await startCluster(1, { topics: [{ name: 'events', partitions: 9 }] });
   const real = cluster.node(1).status();
   const at = (uptimeMs: number, ends: readonly number[]): NodeStatus => ({
-    ...{ ...real, uptimeMs },
+    ...{ ...real, uptimeMs, warnings: [] },
     partitions: real.partitions.map((p, i) => ({ ...p, logEnd: ends[i] ?? 0, throttled: i === 7 })),
   });
   const gone = new VarveError('CONNECTION_LOST', 'cannot connect');

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { topicChanges } from '../../src/cli/settings.js';
+import { TOPIC_SETTING_NAMES, topicChanges } from '../../src/cli/topic-spec.js';
 import { VarveError } from '../../src/errors.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from '../client/fake-cluster.js';
@@ -27,7 +27,7 @@ test('topics are made, shown, changed and deleted, and exit codes tell what happ
   const { host, port } = cluster.peers[0]!;
   const varve = varveAt(`${host}:${port}`);
   const created = await varve('topic', 'create', 'orders:partitions=2,retentionMs=1000');
-  expect(created).toEqual({ code: 0, stdout: 'topic orders is made\n', stderr: '' });
+  expect(created).toEqual({ code: 0, stdout: 'created topic "orders"\n', stderr: '' });
   expect(await varve('topic', 'create', 'orders')).toMatchObject({
     code: 1,
     stderr: expect.stringMatching(/^varve: TOPIC_EXISTS: .*\n$/),
@@ -45,7 +45,26 @@ test('topics are made, shown, changed and deleted, and exit codes tell what happ
     stdout: '{"topic":"orders","done":true}\n',
   });
   expect(await varve('topic', 'delete', 'orders')).toMatchObject({ code: 1 });
-  expect((await varve('topic', 'list')).stdout).toBe('there are no topics\n');
+  expect((await varve('topic', 'list')).stdout).toBe('no topics\n');
+});
+
+test('create takes --partitions and --replicas, and describe shows the settings in effect', async () => {
+  const cluster = await startCluster(1, { topics: [{ name: 'static', partitions: 1, flush: 'async' }] });
+  const varve = varveAt(`127.0.0.1:${cluster.peers[0]!.port}`);
+  expect(await varve('topic', 'create', 'a:partitions=2', '--partitions', '3')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('--partitions 3 contradicts partitions=2'),
+  });
+  await varve('topic', 'create', 'a:retentionMs=36h', '--partitions', '3', '--replicas', '1');
+  for (const [topic, partitions] of Object.entries({ a: 3, static: 1 })) {
+    const described = JSON.parse((await varve('topic', 'describe', topic, '--json')).stdout);
+    expect(described.partitions).toHaveLength(partitions);
+    expect(described.effectiveSettings).toMatchObject(cluster.node(1).replica(topic, 0).log.options);
+    expect(['partitions', ...Object.keys(described.effectiveSettings)].sort()).toEqual([...TOPIC_SETTING_NAMES].sort());
+  }
+  const { stdout } = await varve('topic', 'describe', 'a');
+  expect(stdout).toMatch(/retentionMs +│ 36h +│ topic/);
+  expect(stdout).toMatch(/segmentBytes +│ 256MiB +│ default/);
 });
 
 test('changes are written as settings are, and "default" takes one back', () => {
@@ -54,9 +73,9 @@ test('changes are written as settings are, and "default" takes one back', () => 
     partitions: 3,
     settings: { flush: 'none', retentionMs: null },
   });
-  expect(() => topicChanges('a')).toThrow(/changes nothing/);
+  expect(() => topicChanges('a')).toThrow(/invalid change "a"/);
   expect(() => topicChanges('a:partitions=default')).toThrow(/partitions/);
-  expect(() => topicChanges('a:retention=default')).toThrow(/no setting "retention"/);
+  expect(() => topicChanges('a:retention=default')).toThrow(/unknown topic setting "retention"/);
 });
 
 test('settings are as before when the partitions that were asked for with them are refused', async () => {

@@ -5,9 +5,9 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { plantMutant } from '../../bench/kill/mutant.js';
-import { whyNoPowerCut } from '../../torture/power/powered-disk.js';
-import type { TimelineData } from '../../torture/timeline.js';
+import { plantMutant } from '../../harness/mutant.js';
+import { whyNoPowerCut } from '../../harness/power/powered-disk.js';
+import type { TimelineData } from '../../torture/outcome/timeline.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
 const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
@@ -26,12 +26,12 @@ test('a seed is played again with the same trace, and the result can be had as J
   const result = JSON.parse(stdout);
   expect(result).toMatchObject({ first: 0xc0ffee, seeds: 1, failures: [], options: { simulatedMs: 2000, nodes: 3 } });
   expect(first.stdout).toContain(`trace ${result.trace}`);
-  expect(first.stdout).toMatch(/^every promise was kept$/m);
+  expect(first.stdout).toMatch(/^passed: no guarantee was violated$/m);
 });
 
 test('a run that is kept is the same run, and its timeline has leaders, logs, faults and acknowledgements', () => {
   const out = temporaryDirectory();
-  const run = ['sim', '--seed', '3', '--seconds', '12', '--nodes', '3', '--partitions', '1', '--out', out, '--json'];
+  const run = ['sim', '--seed', '3', '--seconds', '8', '--nodes', '3', '--partitions', '1', '--out', out, '--json'];
   const plain = JSON.parse(torture(...run).stdout);
   expect(readdirSync(out)).toEqual([]);
   expect(JSON.parse(torture(...run, '--keep').stdout).trace).toBe(plain.trace);
@@ -52,14 +52,14 @@ test('a run that must fail does: with a planted bug the exit code is 10, a timel
   const { status, stdout } = varve('torture sim --seed 1');
   expect(status, stdout).toBe(10);
   const line = /^replay +npx varve (.*)$/m.exec(stdout)![1]!;
-  const left = /^left in +(.*): timeline/m.exec(stdout)![1]!;
+  const left = /^saved in +(.*): timeline/m.exec(stdout)![1]!;
   expect(readFileSync(join(left, 'timeline.html'), 'utf8')).toContain(`${line}\nFAILED (correctness)`);
   expect(varve(line).stdout).toContain(stdout.slice(0, stdout.indexOf('\nreplay ')));
 });
 
 test.each([
   ['--seed 3 sim --budget 1s', '--seed has no effect before "sim"'],
-  ['simm', 'there is no "varve torture simm"; there are sim, images, kill'],
+  ['simm', 'unknown command "varve torture simm"; expected one of sim, images, kill'],
 ])('torture %s is refused: %s', (args, why) => {
   expect(torture(...args.split(' '))).toMatchObject({ status: 2, stderr: expect.stringContaining(why) });
 });
@@ -67,7 +67,7 @@ test.each([
 test('a run says what it has done, and which of the faults that were asked for never struck', () => {
   const { stdout } = torture('sim', '--seed', '1', '--seconds', '1', '--only', 'kill', '--only-faults', '999');
   expect(stdout).toMatch(/^faults 0, acknowledged appends \d+$/m);
-  expect(stdout).toContain('WARNING: asked for, and never struck: kill');
+  expect(stdout).toContain('WARNING: requested but never injected: kill');
 });
 
 test.each(['1-5', '9..1'])('--seeds %s is answered with the form of a range', (seeds) => {
@@ -130,5 +130,5 @@ test('crash images of one operation are taken and counted', () => {
 test('an operation that is none is answered with those that are', () => {
   const { status, stderr } = torture('images', '--only', 'restart:nothing');
   expect(status).toBe(2);
-  expect(stderr).toMatch(/"restart:nothing" is none of append, .*, recovery, restart/);
+  expect(stderr).toMatch(/"restart:nothing"; expected one of append, .*, recovery, restart/);
 });

@@ -190,32 +190,32 @@ describe('varve node', () => {
 
   test.each<[string, string[], RegExp]>([
     ['an unknown flag', ['--idd', '1'], /INVALID_CONFIG: unknown option '--idd' \(Did you mean --id\?\)/],
-    ['a flag that is no number', ['--id', 'one'], /INVALID_CONFIG: .*"one" is not a whole number/],
+    ['a flag that is no number', ['--id', 'one'], /INVALID_CONFIG: .*invalid value "one"/],
     ['a missing flag', ['--id', '1'], /INVALID_CONFIG: --cluster-id <name> is missing.*--data .*--listen /],
     [
       'a topic that leaves the directory',
       single('d', '--topic', '../up', '--format-if-missing'),
-      /INVALID_TOPIC: "\.\.\/up"/,
+      /INVALID_TOPIC: invalid topic name "\.\.\/up"/,
     ],
     [
       'a limit of a topic',
       single('d', '--format-if-missing', '--topic', 'a:segmentBytes=1'),
-      /INVALID_CONFIG: .*--topic.* segmentBytes: "1"/,
+      /INVALID_CONFIG: .*--topic.* segmentBytes: invalid size "1"/,
     ],
     [
       'a limit of the store',
       single('d', '--format-if-missing', '--async-max-ms', '0'),
-      /INVALID_CONFIG: .*--async-max-ms.* "0" is not from 1/,
+      /INVALID_CONFIG: .*--async-max-ms.* "0": expected 1ms to/,
     ],
     [
       'a journal below two files',
       single('d', '--format-if-missing', '--journal-max-bytes', '1MiB'),
-      /INVALID_CONFIG: store: journalMaxBytes/,
+      /INVALID_CONFIG: store: invalid journalMaxBytes/,
     ],
     ['an unknown setting of a topic', single('d', '--topic', 'a:flsh=sync'), /did you mean "flush"/],
     ['plain text beyond loopback', single('d', '--listen', '0.0.0.0:0'), /INVALID_CONFIG: .*--allow-plaintext/],
     ['a file that is not there', ['--config', 'none.yaml'], /INVALID_CONFIG: cannot read none.yaml/],
-    ['a stray word', [...single('d'), 'extra'], /INVALID_CONFIG: there is no "varve node extra"/],
+    ['a stray word', [...single('d'), 'extra'], /INVALID_CONFIG: unknown command "varve node extra"/],
   ])('%s ends with 2 and one line', async (_, args, line) => {
     const { code, stdout, stderr } = await varve('node', ...args);
     expect(code).toBe(2);
@@ -233,7 +233,7 @@ describe('varve format', () => {
     expect(JSON.parse(made.stdout)).toMatchObject({ event: 'formatted', nodeId: 1, clusterId: 'demo' });
     expect(await varve('format', '--data', 'd1', '--id', '1', '--cluster-id', 'demo')).toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(/^varve: DIRECTORY_MISMATCH: d1 is formatted already.*\n$/),
+      stderr: expect.stringMatching(/^varve: DIRECTORY_MISMATCH: d1 is already formatted.*\n$/),
     });
     await startNode(...single('d1'));
   });
@@ -246,7 +246,7 @@ describe('varve format', () => {
     const before = await readdir(directory, { recursive: true });
     const format = (data: string, clusterId: string) =>
       varve('format', '--data', data, '--id', `${ready.nodeId}`, '--cluster-id', clusterId);
-    expect(await format('d1', 'demo')).toMatchObject({ code: 1, stderr: expect.stringContaining('formatted already') });
+    expect(await format('d1', 'demo')).toMatchObject({ code: 1, stderr: expect.stringContaining('already formatted') });
     expect(await format('music', 'demo')).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('not empty (song)'),
@@ -270,7 +270,7 @@ describe('varve status', () => {
     const listen = `127.0.0.1:${port}`;
     const peers = ['--peers', `1@${listen},2@127.0.0.1:${other}`];
     await startNode(...single('d1', '--format-if-missing', '--listen', listen, ...peers));
-    expect((await varve('status', '--broker', listen)).stdout).toMatch(/^WAITING: .*needs all its nodes.*: 2$/m);
+    expect((await varve('status', '--broker', listen)).stdout).toMatch(/^WAITING: .*all initial voters.*: 2$/m);
   });
 
   test('of nobody is one line and code 1', async () => {

@@ -1,6 +1,8 @@
 /** Partitions and their replicas as text, for people. */
 import Table from 'cli-table3';
-import type { PartitionDescription, ReplicaDescription } from '../client/partition-description.js';
+import type { PartitionDescription, ReplicaDescription } from '../../client/admin/partition-description.js';
+import type { RecoveryResult } from '../../client/admin/unclean-recovery.js';
+import { plural } from './plural.js';
 
 export function renderPartitions(partitions: readonly PartitionDescription[]): string {
   const table = new Table({
@@ -13,7 +15,7 @@ export function renderPartitions(partitions: readonly PartitionDescription[]): s
       const isWell = role === 'voter' && (state === 'leading' || state === 'following');
       return isWell ? node : `${node} (${role === 'voter' ? state : role})`;
     });
-    const remark = advice.length === 0 ? '' : `${advice.length} to do: see describe`;
+    const remark = advice.length === 0 ? '' : `${plural(advice.length, 'problem')}: see describe`;
     const name = `${topic}-${partition}`;
     table.push([name, leader || 'none', epoch || '', nodes.join(', '), logStart, highWatermark, remark]);
   }
@@ -22,18 +24,36 @@ export function renderPartitions(partitions: readonly PartitionDescription[]): s
 
 export function renderPartition(description: PartitionDescription): string {
   const { topic, partition, leader, epoch, logStart, highWatermark, replicas, advice } = description;
-  const led = leader === 0 ? 'nobody leads' : `node ${leader} leads in epoch ${epoch}`;
+  const led = leader === 0 ? 'no leader' : `node ${leader} leads in epoch ${epoch}`;
   const table = new Table({
-    head: ['node', 'role', 'state', 'log end', 'last epoch', 'behind', 'data directory'],
+    head: ['node', 'role', 'state', 'log end', 'last epoch', 'lag', 'directory id'],
     style: { head: [], border: [] },
     colAligns: ['right', 'left', 'left', 'right', 'right', 'right', 'left'],
   });
   for (const replica of replicas) table.push(rowOf(replica));
   return [
-    `${topic}-${partition}: ${led}; records from ${logStart}, committed up to ${highWatermark}`,
+    `${topic}-${partition}: ${led}; log start ${logStart}, high watermark ${highWatermark}`,
     table.toString(),
     ...advice.map((sentence) => `- ${sentence}`),
   ].join('\n');
+}
+
+export function renderRecoveries(results: readonly RecoveryResult[]): string {
+  if (results.length === 0) return 'no partition needs unclean recovery';
+  const lines = results.map((result) => {
+    const name = `${result.topic}-${result.partition}`;
+    if (result.outcome === 'failed') return `${name}: cannot be recovered: ${result.reason}`;
+    const [leads, are] = result.outcome === 'planned' ? ['would lead', 'would be'] : ['leads', 'are'];
+    return `${name}: node ${result.leader} ${leads}; any acknowledged records from offset ${result.lostFrom} on ${are} lost`;
+  });
+  const count = (outcome: RecoveryResult['outcome']): number =>
+    results.filter((each) => each.outcome === outcome).length;
+  const offline = plural(results.length, 'offline partition');
+  const summary =
+    count('planned') > 0
+      ? `dry run: --allow longest-log would recover ${count('planned')} of ${offline}`
+      : `recovered ${count('recovered')} of ${offline}`;
+  return [...lines, summary].join('\n');
 }
 
 function rowOf({ node, role, state, logEnd, lastEpoch, behind, directory }: ReplicaDescription): (string | number)[] {

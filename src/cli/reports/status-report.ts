@@ -1,19 +1,23 @@
 /** A node's status as people read it: what is wrong first, then a table of its partitions. */
 import Table from 'cli-table3';
-import type { NodeStatus, PartitionStatus } from '../cluster/status.js';
+import type { NodeStatus, PartitionStatus } from '../../cluster/status.js';
+import { shortageText } from '../../disk/disk-errors.js';
 
 /** One line per partition, none between them: there may be hundreds. */
 const DENSE = { mid: '', 'left-mid': '', 'mid-mid': '', 'right-mid': '' };
 
 export function render(status: NodeStatus): string {
   const { uptimeMs, memory, journal } = status;
-  const title = `up ${(uptimeMs / 1000).toFixed(0)} s, ${mib(memory.rss)} MiB, ${journal.syncs} syncs`;
+  const title = `up ${(uptimeMs / 1000).toFixed(0)} s, ${mib(memory.rss)} MiB, ${journal.syncs} fsyncs`;
   const table = newTable(['partition', 'flush', 'role', 'leader', 'term', 'start', 'high watermark', 'durable', 'end']);
   for (const p of status.partitions) {
     const offsets = [p.logStart, p.highWatermark, p.durable, p.logEnd];
     table.push([nameOf(p), p.flush, p.role, leaderOf(p), p.term, ...offsets, remarksOf(p, status).join('; ')]);
   }
-  return `${[...headOf(status, title), table.toString()].join('\n')}\n`;
+  const internal = (status.replication?.internalLogs ?? []).map(({ topic, voters }) => {
+    return `voters of ${topic}: ${voters.toSorted((a, b) => a - b).join(', ') || 'unknown'}`;
+  });
+  return `${[...headOf(status, title), ...internal, table.toString()].join('\n')}\n`;
 }
 
 /**
@@ -27,9 +31,9 @@ export function renderChange(status: NodeStatus, before: NodeStatus, lines: numb
     `up ${(status.uptimeMs / 1000).toFixed(0)} s`,
     `${mib(status.memory.rss)} MiB`,
     `${(cpuMs / seconds / 10).toFixed(0)} % of a core`,
-    `${((status.journal.syncs - before.journal.syncs) / seconds).toFixed(0)} syncs/s`,
+    `${((status.journal.syncs - before.journal.syncs) / seconds).toFixed(0)} fsyncs/s`,
     `${mib((status.journal.payloadBytes - before.journal.payloadBytes) / seconds, 1)} MiB/s`,
-    `event loop late by ${status.eventLoopDelay.p99Ms.toFixed(0)} ms (p99)`,
+    `event loop delay ${status.eventLoopDelay.p99Ms.toFixed(0)} ms (p99)`,
   ].join(', ');
   const ends = new Map(before.partitions.map((p) => [nameOf(p), p.logEnd]));
   const rows = status.partitions
@@ -37,7 +41,7 @@ export function renderChange(status: NodeStatus, before: NodeStatus, lines: numb
     .sort((a, b) => b.remarks.length - a.remarks.length || b.added - a.added);
   const head = headOf(status, title);
   const shown = rows.slice(0, Math.max(lines - head.length - TABLE_FRAME_LINES - 1, 1));
-  const table = newTable(['partition', 'role', 'leader', 'term', 'records/s', 'not committed', 'not on disk', 'end']);
+  const table = newTable(['partition', 'role', 'leader', 'term', 'records/s', 'uncommitted', 'unflushed', 'end']);
   for (const { p, remarks, added } of shown) {
     const behind = [p.logEnd - p.highWatermark, p.logEnd - p.durable];
     const rate = (added / seconds).toFixed(0);
@@ -52,14 +56,17 @@ const TABLE_FRAME_LINES = 4;
 
 /** What the node is, and what is wrong with it or with its connections. */
 function headOf(status: NodeStatus, title: string): string[] {
-  const { nodeId, clusterId, diskFailure, missingFounders, peers } = status;
+  // Older nodes send no warnings.
+  const { nodeId, clusterId, diskFailure, missingFounders, peers, warnings = [] } = status;
   const missing = missingFounders.join(', ');
   return [
     `node ${nodeId} of cluster ${clusterId}, ${title}`,
     ...(diskFailure === '' ? [] : [`DISK FAILED: ${diskFailure}`]),
+    ...(status.store.full ? [`WRITES REFUSED: ${shortageText(status.store)}`] : []),
     ...(missing === ''
       ? []
-      : [`WAITING: the first start of a cluster needs all its nodes, once; not heard of yet: ${missing}`]),
+      : [`WAITING: all initial voters must connect once to form the cluster; missing: ${missing}`]),
+    ...warnings.map((warning) => `WARNING: ${warning}`),
     ...peers.map((peer) => {
       const state =
         peer.control && peer.data ? 'connected' : `not connected${peer.lastError && ` (${peer.lastError})`}`;
@@ -102,14 +109,12 @@ export function remarksOf(
   const isReplaced = !isIn && missingFounders.length === 0 && members.some(({ id }) => id === nodeId);
   return [
     stopped && `stopped: ${stopped}`,
-    isReplaced && `counts for nothing with this data directory: "varve node replace ${nodeId}" takes it in`,
+    isReplaced && `this data directory is not a member: add it with "varve node replace ${nodeId}"`,
     throttled && 'throttled',
     // Who is no replica any more has given it up.
-    forgetful &&
-      isIn &&
-      "may have forgotten acknowledged records: it counts for nothing until it has all of a leader's log",
-    health === 'damaged' && `${damaged.length} damaged ranges: it does not lead until a peer has helped`,
-    health === 'suspect' && 'something could not be read, and is looked at',
+    forgetful && isIn && 'may have lost unflushed data: not counted in quorums until it has caught up with a leader',
+    health === 'damaged' && `${damaged.length} corrupted ranges: cannot lead until repaired from a peer`,
+    health === 'suspect' && 'a read failed; verifying the log',
   ].filter((remark): remark is string => typeof remark === 'string' && remark !== '');
 }
 

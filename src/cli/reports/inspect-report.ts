@@ -9,9 +9,10 @@ import type {
   JournalInspection,
   PartitionInspection,
   SegmentInspection,
-} from '../inspect/inspection.js';
-import type { RecoveryReport } from '../log/log.js';
-import type { Record as StoredRecord } from '../record/types.js';
+} from '../../inspect/inspection.js';
+import type { RecoveryReport } from '../../log/log.js';
+import type { Record as StoredRecord } from '../../record/types.js';
+import { plural } from './plural.js';
 
 const MAX_SHOWN_BYTES = 60;
 
@@ -19,9 +20,9 @@ export function renderInspection(found: DirectoryInspection): string {
   const lines = [
     `${found.path}: node ${found.nodeId} of cluster ${found.clusterId}, directory ${found.directoryId}, format ${found.formatVersion}`,
     ...openLines(found),
-    row('clean mark', cleanMark(found)),
+    row('clean shutdown', cleanMark(found)),
     row('checkpoint', checkpointText(found.checkpoint)),
-    row('the one before', checkpointText(found.previousCheckpoint)),
+    row('previous', checkpointText(found.previousCheckpoint)),
     row('journal', journalText(found.journal)),
   ];
   if (found.reserveBytes > 0) lines.push(row('reserve', `${found.reserveBytes} bytes for a full disk`));
@@ -38,19 +39,21 @@ function row(name: string, text: string): string {
 function openLines({ openIn, changing }: DirectoryInspection): string[] {
   if (openIn === undefined) return [];
   const who = openIn === 0 ? 'another process' : `process ${openIn}`;
-  const lines = [row('open', `in ${who}: what is seen here is what a crash at this moment would leave`)];
+  const lines = [row('open', `in ${who}: this is the state that a crash would leave now`)];
   if (changing)
-    lines.push(row('', 'it changed while it was looked at, so findings may mean nothing: look again, or stop it'));
+    lines.push(
+      row('', 'it changed during the inspection, so findings may be false: inspect it again, or stop the process'),
+    );
   return lines;
 }
 
 function cleanMark({ cleanMark: mark, openIn }: DirectoryInspection): string {
-  if (mark !== undefined) return `closed with checkpoint ${mark}`;
-  return openIn === undefined ? 'none: it was not closed' : 'none, as long as it is open';
+  if (mark !== undefined) return `yes, at checkpoint ${mark}`;
+  return openIn === undefined ? 'no' : 'no, it is still open';
 }
 
 function checkpointText(checkpoint: CheckpointInspection | undefined): string {
-  if (checkpoint === undefined) return 'none that can be read';
+  if (checkpoint === undefined) return 'missing or unreadable';
   const { sequence, bytes, logs, journalFile, sameBoot } = checkpoint;
   const boot = sameBoot === undefined ? '' : sameBoot ? ', written since this boot' : ', written before this boot';
   return `${sequence}: ${plural(logs, 'log')}, ${bytes} bytes, needs the journal from file ${journalFile}${boot}`;
@@ -81,7 +84,7 @@ function partitionLines(partition: PartitionInspection): string[] {
     row('durable', mark),
     row(
       'term',
-      `${term}, vote ${partition.vote || 'none'}, generation ${generation}${partition.relaxed ? ', relaxed: acknowledgements may have been given from memory' : ''}`,
+      `${term}, vote ${partition.vote || 'none'}, generation ${generation}${partition.relaxed ? ', records may have been acknowledged before fsync' : ''}`,
     ),
     row(
       'epochs',
@@ -89,7 +92,9 @@ function partitionLines(partition: PartitionInspection): string[] {
     ),
   ];
   if (partition.snapshots + partition.txnIndexes > 0) {
-    lines.push(row('beside', `${plural(partition.snapshots, 'producer snapshot')}, ${partition.txnIndexes} .txnindex`));
+    lines.push(
+      row('other files', `${plural(partition.snapshots, 'producer snapshot')}, ${partition.txnIndexes} .txnindex`),
+    );
   }
   if (partition.segments.length > 0) lines.push(segmentTable(partition.segments));
   return lines;
@@ -125,7 +130,7 @@ function segmentTable(segments: readonly SegmentInspection[]): string {
       indexText(s.index),
       indexText(s.timeIndex),
       s.seal,
-      s.damaged.length > 0 ? `DAMAGED (${s.damaged.length})` : s.verified ? 'right' : 'not read',
+      s.damaged.length > 0 ? `CORRUPTED (${s.damaged.length})` : s.verified ? 'ok' : 'not read',
     ]);
   }
   return table
@@ -153,13 +158,13 @@ function timeText(timestamp: number): string {
 }
 
 function indexText({ state, entries }: SegmentInspection['index']): string {
-  if (state === 'rebuilt') return `${entries}, once opened`;
+  if (state === 'rebuilt') return `${entries}, rebuilt on open`;
   return state === 'missing' || state === 'unusable' ? state : `${entries}, ${state}`;
 }
 
 function openingLines({ clean, partitions }: DirectoryInspection): string[] {
-  if (clean === undefined) return ['Opening it would be refused; the partitions are shown as the checkpoint has them.'];
-  if (clean) return ['Opening it has nothing to recover.'];
+  if (clean === undefined) return ['Opening it would fail; the partitions are shown as of the checkpoint.'];
+  if (clean) return ['Opening it needs no recovery.'];
   const lines = ['Opening it would recover:'];
   for (const { name, recovery, relaxed } of partitions) {
     const done = recoveryText(recovery, relaxed);
@@ -173,14 +178,14 @@ function recoveryText(report: RecoveryReport, relaxed: boolean): string[] {
   return [
     replayedRecords > 0 &&
       `${plural(replayedRecords, 'journal record')} replayed, ${replayedBytes} bytes written into segments`,
-    rewrittenBytes > 0 && `${rewrittenBytes} bytes beyond the durable mark kept, written again and synced`,
+    rewrittenBytes > 0 && `${rewrittenBytes} bytes beyond the durable mark kept, rewritten and fsynced`,
     ...cuts.map(
       ({ segmentBaseOffset, position, bytes, reason }) =>
-        `${bytes} bytes cut off segment ${segmentBaseOffset} at position ${position} (${reason})`,
+        `${bytes} bytes truncated from segment ${segmentBaseOffset} at position ${position} (${reason})`,
     ),
     setAside.length > 0 && `${setAside.join(', ')} set aside`,
-    rebuiltIndexes > 0 && `indexes of ${plural(rebuiltIndexes, 'segment')} written anew`,
-    damaged.length > 0 && `${plural(damaged.length, 'damaged range')} kept and not served`,
+    rebuiltIndexes > 0 && `indexes of ${plural(rebuiltIndexes, 'segment')} rebuilt`,
+    damaged.length > 0 && `${plural(damaged.length, 'corrupted range')} kept and not served`,
     report.mayHaveForgotten && forgottenText(report, relaxed),
   ].filter((text) => text !== false);
 }
@@ -188,14 +193,14 @@ function recoveryText(report: RecoveryReport, relaxed: boolean): string[] {
 /** Memory that outlived the process held everything that was acknowledged; unless something in it does not check out. */
 function forgottenText({ pageCacheSurvived, cuts, damaged }: RecoveryReport, relaxed: boolean): string {
   return relaxed && pageCacheSurvived && cuts.length === 0 && damaged.length === 0
-    ? 'acknowledgements were given from memory, and the machine has not restarted since: nothing of it is missing'
-    : 'records that were acknowledged from memory may be gone';
+    ? 'records were acknowledged before fsync, but the machine has not rebooted since: none are lost'
+    : 'records acknowledged before fsync may be lost';
 }
 
 function skippedLines({ skipped }: DirectoryInspection): string[] {
   if (skipped.segments === 0) return [];
   return [
-    `Not read: the batches of ${plural(skipped.segments, 'segment')} (${skipped.bytes} bytes). With --verify they are.`,
+    `Not read: the batches of ${plural(skipped.segments, 'segment')} (${skipped.bytes} bytes). Use --verify to read them.`,
   ];
 }
 
@@ -203,9 +208,9 @@ function findingLines(findings: readonly Finding[]): string[] {
   const damage = findings.filter(({ severity }) => severity === 'damage');
   const notes = findings.filter(({ severity }) => severity === 'note');
   return [
-    ...damage.map(({ where, what, advice }) => `DAMAGE  ${where}: ${what}\n        ${advice}`),
+    ...damage.map(({ where, what, advice }) => `CORRUPT ${where}: ${what}\n        ${advice}`),
     ...notes.map(({ where, what, advice }) => `note    ${where}: ${what}; ${advice}`),
-    damage.length === 0 ? 'No damage was found.' : `Damage was found: ${plural(damage.length, 'place')}.`,
+    damage.length === 0 ? 'No corruption found.' : `Corruption found in ${plural(damage.length, 'place')}.`,
   ];
 }
 
@@ -240,8 +245,4 @@ function bytesText(bytes: Buffer | null): string {
   if (bytes === null) return 'null';
   const shown = JSON.stringify(bytes.toString('utf8', 0, MAX_SHOWN_BYTES));
   return bytes.length > MAX_SHOWN_BYTES ? `${shown}… (${bytes.length} bytes)` : shown;
-}
-
-function plural(count: number, what: string): string {
-  return `${count} ${what}${count === 1 ? '' : 's'}`;
 }

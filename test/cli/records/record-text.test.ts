@@ -1,8 +1,7 @@
-import { Readable } from 'node:stream';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { fromJson, fromPlain, linesOf, toJson, toPlain } from '../../src/cli/record-text.js';
-import type { ConsumerRecord } from '../../src/client/options.js';
+import { fromJson, fromPlain, toJson, toPlain } from '../../../src/cli/records/record-text.js';
+import type { ConsumerRecord } from '../../../src/client/options.js';
 
 const record = (fields: Partial<ConsumerRecord>): ConsumerRecord => ({
   ...{ topic: 'events', partition: 1, offset: 7, epoch: 2, timestamp: 1000, key: null, value: null, headers: [] },
@@ -17,32 +16,7 @@ const orNull = fc.option(
   ),
 );
 
-describe('lines', () => {
-  async function lines(chunks: readonly Buffer[], maxBytes = 1000): Promise<string[]> {
-    const found: string[] = [];
-    for await (const line of linesOf(Readable.from(chunks), maxBytes)) found.push(line.toString('latin1'));
-    return found;
-  }
-
-  test('are the same however the stream was cut', async () => {
-    await fc.assert(
-      fc.asyncProperty(fc.array(fc.constantFrom('a', 'bc', '\n', '\r\n', 'ü')), async (parts) => {
-        const whole = parts.join('');
-        const expected = whole.split(/\r?\n/);
-        if (expected.at(-1) === '') expected.pop();
-        const one = await lines([Buffer.from(whole, 'latin1')]);
-        const many = await lines([...Buffer.from(whole, 'latin1')].map((byte) => Buffer.of(byte)));
-        expect(one).toEqual(expected);
-        expect(many).toEqual(expected);
-      }),
-    );
-  });
-
-  test('without an end are refused before they fill the memory', async () => {
-    const endless = Array.from({ length: 20 }, () => Buffer.alloc(100, 'x'));
-    await expect(lines(endless)).rejects.toMatchObject({ code: 'BATCH_TOO_LARGE' });
-  });
-});
+const jsonLine = (bytes: Buffer) => fromJson({ number: 1, bytes, isTerminated: true })!;
 
 describe('plain', () => {
   test('a key is what is before the first separator', () => {
@@ -65,7 +39,7 @@ describe('JSON', () => {
       fc.property(orNull, orNull, fc.array(fc.record({ key: fc.string(), value: orNull })), (key, value, headers) => {
         const line = toJson(record({ key, value, headers }));
         expect(line.indexOf('\n')).toBe(line.length - 1);
-        const read = fromJson(line.subarray(0, -1));
+        const read = jsonLine(line.subarray(0, -1));
         const asBytes = (given: unknown) => (typeof given === 'string' ? Buffer.from(given) : given);
         expect(asBytes(read.key)).toEqual(key);
         expect(asBytes(read.value)).toEqual(value);
@@ -76,15 +50,16 @@ describe('JSON', () => {
   });
 
   test.each([
-    ['{', /no JSON/],
-    ['[1]', /no JSON object/],
-    ['{"vlaue":"x"}', /no "vlaue"/],
-    ['{"value":1}', /value must be a text/],
-    ['{"value":{"base64":"?"}}', /value must be a text/],
+    ['{', /invalid JSON/],
+    ['[1]', /expected a JSON object/],
+    ['{"vlaue":"x"}', /unknown field "vlaue"/],
+    ['{"key":"\\ud800"}', /unpaired surrogate/],
+    ['{"value":1}', /value must be a string/],
+    ['{"value":{"base64":"?"}}', /value must be a string/],
     ['{"value":"x","timestamp":"now"}', /timestamp/],
     ['{"value":"x","headers":{"a":"b"}}', /headers/],
     ['{"value":"x","headers":[{"value":"b"}]}', /header/],
   ])('%s is refused', (line, message) => {
-    expect(() => fromJson(Buffer.from(line))).toThrow(message);
+    expect(() => jsonLine(Buffer.from(line))).toThrow(message);
   });
 });

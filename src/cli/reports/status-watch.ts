@@ -4,8 +4,9 @@
  * restarts it wants to see it come back.
  */
 import { setTimeout } from 'node:timers/promises';
-import type { NodeStatus } from '../cluster/status.js';
-import { VarveError } from '../errors.js';
+import type { NodeStatus } from '../../cluster/status.js';
+import { VarveError } from '../../errors.js';
+import { printableLines } from '../../input/terminal-text.js';
 import type { ProgressOutput } from './progress-line.js';
 import { renderChange } from './status-report.js';
 
@@ -43,6 +44,7 @@ export async function watchStatus({ fetch, output, intervalMs, json, signal }: W
         if (!(error instanceof VarveError && ASK_AGAIN.includes(error.code))) throw error;
         text = json ? JSON.stringify({ error: error.code, message: error.message }) : error.message;
       }
+      text = printableLines(text);
       output.write(isScreen ? FROM_THE_TOP + text : `${text}\n`);
       await setTimeout(intervalMs, undefined, { signal }).catch(() => {});
     }

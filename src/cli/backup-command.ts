@@ -1,0 +1,112 @@
+/** `varve backup`: back up a running cluster, verify a backup, and restore it as a new cluster. */
+import { Command } from 'commander';
+import { createBackup } from '../backup/create-backup.js';
+import type { BackupLog, BackupManifest } from '../backup/manifest.js';
+import { restoreBackup } from '../backup/restore-backup.js';
+import { verifyBackup } from '../backup/verify-backup.js';
+import { isInternalTopic } from '../cluster/node-options.js';
+import { VarveError } from '../errors.js';
+import { shellWord } from '../input/terminal-text.js';
+import { type BrokerFlags, explained, nodeId, print, withBroker } from './broker-command.js';
+import { plural } from './reports/plural.js';
+import { ProgressLine } from './reports/progress-line.js';
+import { tlsOf } from './tls-flags.js';
+
+const EXIT_CODES = 'Exit code: 0 success, 1 failure, 2 usage error.';
+
+interface RestoreFlags {
+  readonly data: string;
+  readonly clusterId: string;
+  readonly id: number;
+  readonly clearRetention?: boolean;
+  readonly json?: boolean;
+}
+
+export function backupCommand(): Command {
+  const command = new Command('backup').description('create, verify and restore backups');
+  withBroker(command.command('create'))
+    .description('back up all topics, their settings and the committed offsets of a running cluster')
+    .argument('<directory>', 'a missing or empty directory')
+    .addHelpText(
+      'after',
+      `
+The backup has everything that was committed when the command started. Every partition needs a leader.
+${EXIT_CODES}
+
+Example:
+  $ varve backup create /backups/monday --broker 127.0.0.1:9101`,
+    )
+    .action(create);
+  command
+    .command('verify')
+    .description('check that a backup is complete and that its checksums match')
+    .argument('<directory>', 'the backup')
+    .option('--json', 'print JSON instead of text')
+    .addHelpText('after', `\n${EXIT_CODES}\n\nExample:\n  $ varve backup verify /backups/monday`)
+    .action(async (directory: string, { json }: { readonly json?: boolean }) => {
+      const manifest = await verifyBackup(directory);
+      print(json === true ? manifest : `verified ${summaryOf(manifest)}`);
+    });
+  command
+    .command('restore')
+    .description('restore a backup as the first node of a new cluster')
+    .argument('<directory>', 'the backup')
+    .requiredOption('--data <directory>', 'data directory of the new node: missing or empty')
+    .requiredOption('--cluster-id <name>', 'id of the new cluster; it must differ from the original')
+    .option('--id <number>', 'id of the new node', nodeId, 1)
+    .option(
+      '--clear-retention',
+      'remove retentionMs and retentionBytes from all topics, so that old records do not expire',
+    )
+    .option('--json', 'print JSON instead of text')
+    .addHelpText(
+      'after',
+      `
+Start the node afterwards, and add others with "varve node add": topics regain their replication factor by themselves.
+${EXIT_CODES}
+
+Example:
+  $ varve backup restore /backups/monday --data ./r1 --cluster-id demo-restored`,
+    )
+    .action(restore);
+  return command;
+}
+
+async function create(directory: string, flags: BrokerFlags): Promise<void> {
+  const manifest = await withProgress((onProgress) =>
+    createBackup({ brokers: flags.broker, ...tlsOf(flags), directory, onProgress }),
+  ).catch((error: unknown) => {
+    throw error instanceof VarveError ? explained(error, flags) : error;
+  });
+  print(flags.json === true ? manifest : `created ${summaryOf(manifest)}`);
+}
+
+async function restore(directory: string, flags: RestoreFlags): Promise<void> {
+  const { data: dataDirectory, clusterId, id, clearRetention = false } = flags;
+  const manifest = await withProgress((onProgress) =>
+    restoreBackup({ directory, dataDirectory, clusterId, nodeId: id, clearRetention, onProgress }),
+  );
+  const start = `varve node --id ${id} --cluster-id ${clusterId} --data ${shellWord(dataDirectory)} --listen host:port`;
+  const text = `restored ${summaryOf(manifest)}\nStart the new cluster with: ${start}`;
+  print(flags.json === true ? { clusterId, nodeId: id, data: dataDirectory, backup: manifest } : text);
+}
+
+function withProgress<T>(work: (onProgress: (log: BackupLog) => void) => Promise<T>): Promise<T> {
+  const line = new ProgressLine(process.stderr, 10_000);
+  let [partitions, bytes] = [0, 0];
+  return work((log) => {
+    bytes += log.bytes;
+    line.show(`${plural(++partitions, 'partition')} done, ${mib(bytes)}`);
+  }).finally(() => line.end());
+}
+
+function summaryOf({ clusterId, startedAt, logs }: BackupManifest): string {
+  const partitions = logs.filter(({ topic }) => !isInternalTopic(topic));
+  const topics = plural(new Set(partitions.map(({ topicId }) => topicId)).size, 'topic');
+  const size = mib(logs.reduce((sum, { bytes }) => sum + bytes, 0));
+  return `backup of cluster "${clusterId}" as of ${startedAt}: ${topics}, ${plural(partitions.length, 'partition')}, ${size}`;
+}
+
+function mib(bytes: number): string {
+  return `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+}

@@ -1,0 +1,24 @@
+/** From a broker's settings in flags and file to the options of its listener. */
+import type { ListenerOptions } from '../../brokers/shared/options.js';
+import { VarveError } from '../../errors.js';
+import { flagOf } from './table.js';
+
+/** @param given by option, as in `tls.certFile` @throws VarveError INVALID_CONFIG */
+export function listenerOptions(broker: string, given: Readonly<Record<string, unknown>>): ListenerOptions {
+  const { 'tls.certFile': certFile, 'tls.keyFile': keyFile, 'tls.caFile': caFile, plaintext, ...options } = given;
+  const flag = (option: string): string => flagOf(broker, option);
+  if (options['listen'] === undefined) {
+    throw invalid(`${flag(Object.keys(given)[0]!)} needs ${flag('listen')} <host:port> (in a file: ${broker}.listen)`);
+  }
+  if ((certFile ?? keyFile ?? caFile) === undefined) return { ...options, ...(plaintext === true && { tls: false }) };
+  if (plaintext === true)
+    throw invalid(`${flag('plaintext')} contradicts the listener's TLS files: remove one or the other`);
+  if (typeof certFile !== 'string' || typeof keyFile !== 'string') {
+    throw invalid(`TLS for this listener requires both ${flag('tls.certFile')} and ${flag('tls.keyFile')}`);
+  }
+  return { ...options, tls: { certFile, keyFile, ...(typeof caFile === 'string' && { caFile }) } };
+}
+
+function invalid(message: string): VarveError {
+  return new VarveError('INVALID_CONFIG', message);
+}

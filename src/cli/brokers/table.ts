@@ -1,0 +1,95 @@
+/** The brokers that `varve node` and `varve dev` can run. A row gives both commands their flags; its code is loaded only when used. */
+import type { ListenerOptions } from '../../brokers/shared/options.js';
+import type { Node, NodeOptions } from '../../main.js';
+
+export type SettingKind = 'switch' | 'address' | 'path' | 'integer' | 'size' | 'duration' | 'names';
+
+/** `tls.certFile` is `--kafka-tls-cert-file`, and `certFile` under `tls` under `kafka` in the file. */
+export type ListenerSetting = readonly [option: string, kind: SettingKind, help: string];
+
+export interface RunningListener {
+  readonly port: number;
+  close(): Promise<void>;
+}
+
+export interface LoadedBroker {
+  readonly machines: NonNullable<NodeOptions['machines']>;
+  /** Checks the broker's own `settings`. @throws VarveError INVALID_ARGUMENT */
+  check(options: object): void;
+  listen(node: Node, options: ListenerOptions): Promise<RunningListener>;
+}
+
+export interface BrokerRow {
+  /** Of the listener, its flags and its section of the file. */
+  readonly name: string;
+  /** Its clients, for help texts. */
+  readonly clients: string;
+  /** Options of `listen`, besides `LISTENER_SETTINGS`. */
+  readonly settings: readonly ListenerSetting[];
+  /** What `varve dev` adds to the flags of its nodes. */
+  readonly devFlags: readonly string[];
+  load(): Promise<LoadedBroker>;
+}
+
+export const BROKERS: readonly BrokerRow[] = [
+  {
+    name: 'kafka',
+    clients: 'Kafka clients',
+    settings: [
+      ['autoCreateTopics', 'switch', 'create unknown topics that clients ask for'],
+      ['defaultPartitions', 'integer', 'partitions of a topic that is created without a number (default: 1)'],
+      ['maxRequestBytes', 'size', 'largest request (default: 100MiB)'],
+      ['fetchMaxBytes', 'size', 'most record bytes in one fetch response (default: 16MiB)'],
+      ['connectionIdleMs', 'duration', 'idle time after which a connection is closed; 0: never (default: 10m)'],
+      ['transactionMaxTimeoutMs', 'duration', 'longest timeout of a transaction (default: 15m)'],
+      ['groupInitialRebalanceDelayMs', 'duration', 'how long an empty group waits for a second member (default: 0)'],
+      ['groupMinSessionTimeoutMs', 'duration', 'shortest session timeout of a classic member (default: 6s)'],
+      ['groupMaxSessionTimeoutMs', 'duration', 'longest session timeout of a classic member (default: 30m)'],
+      ['consumerSessionTimeoutMs', 'duration', 'session timeout of a KIP-848 member (default: 45s)'],
+      ['consumerHeartbeatIntervalMs', 'duration', 'heartbeat interval of a KIP-848 member (default: 5s)'],
+      ['offsetsRetentionMs', 'duration', 'how long committed offsets are kept once unused (default: 7d)'],
+      ['offsetsRetentionCheckMs', 'duration', 'how often expired offsets are removed (default: 10m)'],
+    ],
+    devFlags: ['--kafka-auto-create-topics'],
+    load: async () => {
+      const { kafkaMachines, listenKafka } = await import('../../brokers/kafka/main.js');
+      const { resolveKafkaOptions } = await import('../../brokers/kafka/server/options.js');
+      return { machines: kafkaMachines, check: resolveKafkaOptions, listen: listenKafka };
+    },
+  },
+  {
+    name: 'amqp',
+    clients: 'RabbitMQ clients (AMQP 0-9-1)',
+    settings: [
+      ['vhosts', 'names', 'virtual hosts that clients may open (default: /)'],
+      ['maxMessageBytes', 'size', 'largest message body (default and maximum: 16MiB)'],
+      [
+        'consumerTimeoutMs',
+        'duration',
+        'time for which a delivery may stay unacknowledged; 0: no limit (default: 30m)',
+      ],
+    ],
+    devFlags: [],
+    load: async () => {
+      const { amqpMachines, listenAmqp } = await import('../../brokers/amqp/main.js');
+      const { resolveAmqpSettings } = await import('../../brokers/amqp/server/options.js');
+      return { machines: amqpMachines, check: resolveAmqpSettings, listen: listenAmqp };
+    },
+  },
+];
+
+/** What every broker has, besides `listen`. */
+export const LISTENER_SETTINGS: readonly ListenerSetting[] = [
+  ['tls.certFile', 'path', "the listener's certificate, in PEM (default: the node's certificate and CA)"],
+  ['tls.keyFile', 'path', 'its private key'],
+  ['tls.caFile', 'path', 'the CA that signs client certificates (default: clients need none)'],
+  ['plaintext', 'switch', 'serve plain text although the node has certificates'],
+  ['allowAnonymous', 'switch', 'admit clients that do not authenticate'],
+  ['maxConnections', 'integer', 'most open connections (default: 4096)'],
+  ['maxTotalBytes', 'size', "memory for all clients' requests, and again for their responses (default: 256MiB)"],
+];
+
+/** `--kafka-tls-cert-file` for `tls.certFile`. */
+export function flagOf(broker: string, option: string): string {
+  return `--${broker}-${option.replaceAll('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+}

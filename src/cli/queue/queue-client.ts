@@ -1,0 +1,56 @@
+/** The connection of `varve queue` to a node that runs the queue engine. */
+import { ClusterClient } from '../../client/cluster-client.js';
+import type { ClientOptions } from '../../client/options.js';
+import { resolveClientOptions } from '../../client/resolved-options.js';
+import { responseOf } from '../../cluster/machine/channels.js';
+import { VarveError } from '../../errors.js';
+import { ADMIN_CHANNEL, type AdminRequests } from '../../queue/administration.js';
+import { SHARD_TOPIC } from '../../queue/shard-reader.js';
+import { FrameType } from '../../rpc/protocol.js';
+
+type Name = keyof AdminRequests;
+type Response<N extends Name> = Promise<Awaited<ReturnType<AdminRequests[N]>>>;
+
+/** Longer than the engine waits for a leader. */
+const CHANGE_TIMEOUT_MS = 60_000;
+
+export class QueueClient {
+  readonly #cluster: ClusterClient;
+
+  constructor(options: ClientOptions) {
+    this.#cluster = new ClusterClient(resolveClientOptions(options));
+  }
+
+  /** Without this check, a cluster that has no queues would be asked until the timeout. */
+  async connect(): Promise<void> {
+    await this.#cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
+      if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
+      const message = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
+      throw new VarveError('UNKNOWN_QUEUE', message, { cause });
+    });
+  }
+
+  /** Asks any node, and again after a failure. */
+  async read<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
+    const reply = await this.#cluster.requestAny('the queue engine', FrameType.ChannelCall, headerOf(name, args));
+    return responseOf(reply) as Awaited<Response<N>>;
+  }
+
+  /** Asks once. */
+  async change<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
+    const node = await this.read('node');
+    await this.#cluster.lookFor(node);
+    const reply = await this.#cluster
+      .link(node)
+      .request(FrameType.ChannelCall, headerOf(name, args), CHANGE_TIMEOUT_MS);
+    return responseOf(reply) as Awaited<Response<N>>;
+  }
+
+  close(): void {
+    this.#cluster.close();
+  }
+}
+
+function headerOf(name: Name, args: readonly unknown[]): unknown[] {
+  return [ADMIN_CHANNEL, 0, [name, ...args]];
+}

@@ -1,0 +1,107 @@
+/** `varve queue`: the queues of the brokers. Exit code: 0 done, 1 not done, 2 usage error. */
+import { Command } from 'commander';
+import { VarveError } from '../../errors.js';
+import { integerArgument } from '../../input/argument.js';
+import { quoted } from '../../input/terminal-text.js';
+import { PEEK_BODY_BYTES, PEEK_MAX, type QueueSummary } from '../../queue/administration.js';
+import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from '../broker-command.js';
+import { QueueClient } from './queue-client.js';
+import { plural } from '../reports/plural.js';
+import { messageJson, queueJson, renderMessages, renderQueue, renderQueues } from './queue-report.js';
+import { tlsOf } from '../tls-flags.js';
+
+export function queueCommand(): Command {
+  const command = new Command('queue').description('list, describe, peek at, purge and redrive queues');
+  command.command('list').description('list all queues with their counts').action(list);
+  command
+    .command('describe')
+    .description('show the counts and settings of a queue')
+    .argument('<queue>')
+    .action(describe);
+  command
+    .command('peek')
+    .description(`show messages from the head without taking them; bodies are cut after ${PEEK_BODY_BYTES / 1024} KiB`)
+    .argument('<queue>')
+    .option('--count <n>', `how many, up to ${PEEK_MAX}`, integerArgument(1, PEEK_MAX), 10)
+    .action(peek);
+  command
+    .command('purge')
+    .description('drop the ready and delayed messages of a queue; unacknowledged ones stay')
+    .argument('<queue>')
+    .action(purge);
+  command
+    .command('redrive')
+    .description('move dead letters back to the queues that they came from')
+    .argument('<queue>', 'the dead-letter queue')
+    .option('--to <queue>', 'move them to this queue instead')
+    .option('--limit <n>', 'at most this many (default: as many as are ready now)', integerArgument(1, 999_999_999_999))
+    .addHelpText(
+      'after',
+      '\nEach message is moved atomically, so the command can be interrupted and run again.\n\nExample:\n  $ varve queue redrive failed --limit 100',
+    )
+    .action(redrive);
+  for (const each of command.commands) withBroker(each);
+  return command;
+}
+
+async function list(flags: BrokerFlags): Promise<void> {
+  const queues: QueueSummary[] = [];
+  await withQueues(flags, async (client) => {
+    for (
+      let page = await client.read('list', '');
+      page.length > 0;
+      page = await client.read('list', page.at(-1)!.name)
+    ) {
+      queues.push(...page);
+    }
+  });
+  print(flags.json === true ? queues.map(queueJson) : renderQueues(queues));
+}
+
+async function describe(name: string, flags: BrokerFlags): Promise<void> {
+  const queue = await withQueues(flags, (client) => client.read('describe', name));
+  print(flags.json === true ? queueJson(queue) : renderQueue(queue));
+}
+
+async function peek(name: string, flags: BrokerFlags & { readonly count: number }): Promise<void> {
+  const messages = await withQueues(flags, (client) => client.read('peek', name, flags.count));
+  print(flags.json === true ? messages.map(messageJson) : renderMessages(messages));
+}
+
+async function purge(queue: string, flags: BrokerFlags): Promise<void> {
+  const purged = await withQueues(flags, (client) => client.change('purge', queue));
+  print(flags.json === true ? { queue, purged } : `purged ${plural(purged, 'message')} from ${quoted(queue)}`);
+}
+
+async function redrive(
+  queue: string,
+  flags: BrokerFlags & { readonly to?: string; readonly limit?: number },
+): Promise<void> {
+  let moved = 0;
+  const report = (): void =>
+    print(flags.json === true ? { queue, moved } : `moved ${plural(moved, 'message')} from ${quoted(queue)}`);
+  await withQueues(flags, async (client) => {
+    // Messages that fail again come back to the tail, and must not be moved for ever.
+    const limit = Math.min(flags.limit ?? Infinity, (await client.read('describe', queue)).ready);
+    for (let count = 1; count > 0 && moved < limit; moved += count) {
+      count = await client.change('redrive', queue, flags.to ?? null, limit - moved);
+    }
+  }).catch((error: unknown) => {
+    if (moved > 0) report();
+    throw error;
+  });
+  report();
+}
+
+async function withQueues<T>(flags: BrokerFlags, action: (client: QueueClient) => Promise<T>): Promise<T> {
+  void tellIfNobodyAnswers(flags);
+  const client = new QueueClient({ brokers: flags.broker, ...tlsOf(flags) });
+  try {
+    await client.connect();
+    return await action(client);
+  } catch (error) {
+    throw error instanceof VarveError ? explained(error, flags) : error;
+  } finally {
+    client.close();
+  }
+}

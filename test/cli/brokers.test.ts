@@ -1,0 +1,151 @@
+/** Brokers in `varve node` and `varve dev`, and `varve user`. */
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { expect, onTestFinished, test } from 'vitest';
+import { freePorts } from '../../harness/free-ports.js';
+import { compiled } from '../../harness/package-root.js';
+import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
+import { Authenticator } from '../../src/brokers/shared/authenticator.js';
+import { explained } from '../../src/cli/broker-command.js';
+import { parseConfig } from '../../src/cli/config-file.js';
+import { nodeSettings } from '../../src/cli/settings.js';
+import { parseUsers } from '../../src/cluster/users.js';
+import type { BrokerSecurity } from '../../src/main.js';
+import { dial } from '../../src/rpc/dial.js';
+import { RawClient } from '../brokers/kafka/support/client.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+
+const PROGRAM = compiled('src/cli/main.js');
+const varve = (args: string[], input = '') =>
+  spawnSync(process.execPath, [PROGRAM, ...args], { input, encoding: 'utf8' });
+const brokersOf = (text: string) =>
+  nodeSettings(parseConfig(`id: 1\nclusterId: a\ndata: d\nlisten: 127.0.0.1:1\n${text}`, 'node.yaml')).brokers;
+
+test("a broker's section becomes the options of its listener", () => {
+  expect(brokersOf('kafka:\n')).toEqual([]);
+  const text =
+    'kafka:\n  listen: 0.0.0.0:9092\n  maxRequestBytes: 1MiB\n  tls:\n    certFile: a.pem\n    keyFile: a.key\n';
+  expect(brokersOf(text)[0]!.options).toEqual({
+    listen: { host: '0.0.0.0', port: 9092 },
+    maxRequestBytes: 2 ** 20,
+    tls: { certFile: 'a.pem', keyFile: 'a.key' },
+  });
+  expect(brokersOf('kafka: { listen: "a:1", plaintext: true }')[0]!.options.tls).toBe(false);
+  expect(brokersOf('amqp: { listen: "a:1", vhosts: [/, 007] }')[0]!.options).toMatchObject({ vhosts: ['/', '007'] });
+});
+
+test.each([
+  ['kafka: { autoCreateTopics: true }', '--kafka-auto-create-topics needs --kafka-listen'],
+  ['kafka: { listen: "a:1", tls: { caFile: a } }', 'requires both --kafka-tls-cert-file and --kafka-tls-key-file'],
+  ['kafka: { listen: "a:1", plaintext: true, tls: { certFile: a, keyFile: b } }', '--kafka-plaintext contradicts'],
+  ['kafka: { tls: { certfile: a } }', 'node.yaml:5: unknown setting "kafka.tls.certfile"; did you mean "certFile"'],
+  ['kafka: 9092', 'node.yaml:5: kafka must be a mapping'],
+])('%s is refused', (text, message) => {
+  expect(() => brokersOf(text)).toThrow(message);
+});
+
+test.each([
+  ['--kafka-listen 0.0.0.0:0', 'kafka listener: listening on 0.0.0.0 without TLS'],
+  ['--kafka-listen 127.0.0.1:0 --kafka-default-partitions 0', 'invalid defaultPartitions 0'],
+])(
+  'varve node %s exits with 2 before it formats the directory',
+  (flags, message) => {
+    const data = join(temporaryDirectory(), 'data');
+    const args = `node --id 1 --cluster-id a --listen 127.0.0.1:0 --format-if-missing ${flags}`.split(' ');
+    expect(varve([...args, '--data', data])).toMatchObject({ status: 2, stderr: expect.stringContaining(message) });
+    expect(existsSync(data)).toBe(false);
+  },
+  120_000,
+);
+
+test.each([
+  ['Kafka', '', /Is it a Kafka listener, [^?]*\? Is the node running/],
+  ['AMQP', 'AMQP\0\0\x09\x01', /answered in another protocol .* Is it an AMQP listener/],
+])(
+  'a native client that gets the answer of a listener for %s names the likely mistake',
+  async (_name, answer, message) => {
+    const server = createServer((socket) => socket.on('error', () => {}).once('data', () => socket.end(answer)));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void server.close());
+    const target = { host: '127.0.0.1', port: (server.address() as AddressInfo).port, timeoutMs: 100_000 };
+    const handshake = {
+      kind: 'client',
+      channel: 'client',
+      clusterId: '',
+      nodeId: 0,
+      directoryId: '',
+      incarnation: '',
+    } as const;
+    const error = await dial({ ...target, handshake }).catch((reason) => reason);
+    expect(explained(error).message).toMatch(message);
+  },
+);
+
+test('varve dev refuses overlapping ports', () => {
+  expect(varve(['dev', '--kafka', '9099'])).toMatchObject({
+    status: 2,
+    stderr: expect.stringContaining('--kafka 9099 overlaps --port 9101'),
+  });
+});
+
+test('varve dev serves Kafka clients on every node, and creates topics on demand', async () => {
+  const [port, , ...kafkaPorts] = await freePorts(4, { consecutive: true });
+  const args = [
+    'dev',
+    '--json',
+    '--nodes',
+    '2',
+    '--port',
+    `${port}`,
+    '--kafka',
+    `${kafkaPorts[0]}`,
+    '--data',
+    temporaryDirectory(),
+  ];
+  const dev = spawn(process.execPath, [PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const exited = once(dev, 'exit');
+  onTestFinished(async () => void (dev.kill('SIGINT') && (await exited)));
+  const [line] = await once(createInterface({ input: dev.stdout }), 'line');
+  expect(JSON.parse(line).kafka).toEqual(kafkaPorts.map((each) => `127.0.0.1:${each}`));
+
+  const client = await RawClient.connect(kafkaPorts[1]!);
+  const ask = () => client.send(Metadata, 4, { topics: [{ name: 'new' }], allowAutoTopicCreation: true });
+  await expect.poll(async () => (await ask()).topics[0]!.errorCode, { timeout: 60_000 }).toBe(0);
+  const ports = async () => (await ask()).brokers.map((broker) => broker.port).sort();
+  await expect.poll(ports, { timeout: 60_000 }).toEqual(kafkaPorts.toSorted());
+  dev.kill('SIGINT');
+  expect(await exited).toEqual([0, null]);
+}, 120_000);
+
+test('varve user edits the file, keeps what else it holds, and stores no password', async () => {
+  const path = join(temporaryDirectory(), 'users.yaml');
+  const user = (command: string[], input?: string) => varve(['user', ...command, '--users-file', path], input);
+  expect(user(['set', 'alice'], '\ufeffpäss word \r\n').status).toBe(0);
+  expect(statSync(path).mode & 0o777).toBe(0o600);
+  writeFileSync(path, `${readFileSync(path)}  # legacy\n  007: { password: 0042 }\n  bob: { password: x }\n`);
+  expect(user(['remove', 'bob']).status).toBe(0);
+  expect(user(['list']).stdout).toBe('alice\n007\n');
+
+  const text = readFileSync(path, 'utf8');
+  expect(text).toContain('# legacy');
+  expect(text).not.toContain('päss');
+  const authenticator = new Authenticator({ users: parseUsers(text, path) } as unknown as BrokerSecurity, undefined);
+  await authenticator.checkPassword('alice', 'päss word ');
+  await authenticator.checkPassword('007', '0042');
+});
+
+test.each([
+  ['', 'users.yaml:1: expected one key, "users"'],
+  ['users:\n  - alice\n', 'users.yaml:1: expected one key, "users"'],
+  ['users:\n  alice: hunter2\n', 'users.yaml:2: user "alice" needs either'],
+  ['users:\n  alice:\n    scram: hunter2\n', 'users.yaml:3: invalid SCRAM credential'],
+  ['users:\n  alice:\n    password: *hunter2\n', 'users.yaml:3: invalid YAML'],
+  ['users:\n  alice:\n    password: >hunter2\n', 'users.yaml:3: invalid YAML'],
+])('the users file %j is refused, without quoting a secret', (text, message) => {
+  expect(() => parseUsers(text, 'users.yaml')).toThrow(message);
+  expect(() => parseUsers(text, 'users.yaml')).not.toThrow('hunter2');
+});

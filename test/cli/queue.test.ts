@@ -1,0 +1,59 @@
+// `varve queue` and the queue metrics, on one node.
+import { execFile } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { openQueues, queueMachines } from '../../src/queue/main.js';
+import { startCluster, until } from '../cluster/harness.js';
+
+const PROGRAM = fileURLToPath(new URL('../../dist/src/cli/main.js', import.meta.url));
+
+test('an operator lists, inspects, redrives and purges queues, and sees their metrics', async () => {
+  const cluster = await startCluster(1, { machines: queueMachines() });
+  const env = { ...process.env, VARVE_BROKERS: `127.0.0.1:${cluster.peers[0]!.port}` };
+  const varve = (...args: string[]) =>
+    new Promise<string>((resolve) => {
+      execFile(process.execPath, [PROGRAM, 'queue', ...args], { env }, (error, stdout, stderr) =>
+        resolve(error ? `${stdout}exit ${error.code}: ${stderr}` : stdout),
+      );
+    });
+  expect(await varve('list')).toMatch(/exit 1: .*this cluster has no queues/);
+
+  const engine = await openQueues(cluster.node(1), { shards: 2 });
+  const name = 'jobs\u001b[2J';
+  const { queue } = await engine.declare(name, { deadLetter: { queue: 'failed' }, deduplicationMs: 3_600_000 });
+  for (const body of [Buffer.from('first'), Buffer.of(0xff)]) {
+    await engine.publish([queue], { body, id: `${body}`, properties: { long: 1n } });
+    await (await engine.get(queue))!.delivery.reject();
+  }
+  const failed = () => engine.topology.queue('failed')!;
+  await until('both are dead', async () => failed() !== undefined && (await engine.stats(failed())).ready === 2);
+  await engine.publish([failed()], { body: Buffer.from('stray') });
+
+  const [list, described, peeked, unknown] = await Promise.all([
+    varve('list'),
+    varve('describe', name, '--json'),
+    varve('peek', 'failed', '--json', '--count', '2'),
+    varve('peek', 'nothing'),
+  ]);
+  expect(list).toMatch(/failed\W+3\W+0\W+0\W+0\W+\d+ s[\s\S]*jobs\\u001b\[2J\W+0/);
+  expect(JSON.parse(described)).toMatchObject({ name, ready: 0, oldestAt: null, settings: queue.settings });
+  expect(JSON.parse(peeked)).toMatchObject([
+    { body: 'first', deadLetterQueue: name, deadLetterReason: 'rejected', properties: { long: '1' } },
+    { body: '/w==', bodyEncoding: 'base64', bodyBytes: 1 },
+  ]);
+  expect(unknown).toMatch(/exit 1: .*queue "nothing" does not exist/);
+
+  expect(await varve('redrive', 'failed')).toMatch(
+    /^moved 2 messages from "failed"\nexit 1: .*is not a dead letter.*--to/,
+  );
+  expect(await engine.peek(failed(), 9)).toMatchObject([{ redeliveries: 0 }]);
+  await engine.get(queue);
+  const metrics = await cluster.node(1).addedMetrics();
+  const value = (metric: string) =>
+    metrics
+      .find((each) => each.name === `varve_queue_${metric}`)!
+      .samples.find(([, labels]) => labels!['queue'] === name)![0];
+  expect([value('ready_messages'), value('unacknowledged_messages')]).toEqual([1, 1]);
+  expect(value('oldest_age_seconds')).toBeGreaterThan(0);
+  expect(await varve('purge', 'failed')).toBe('purged 1 message from "failed"\n');
+});
