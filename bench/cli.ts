@@ -2,29 +2,32 @@
 import { mkdirSync, renameSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
-import { ARRIVALS } from './arrivals.js';
-import { Cleanup } from './cleanup.js';
+import { ARRIVALS } from './load/arrivals.js';
+import { Cleanup } from '../harness/cleanup.js';
 import { abCommand } from './compare/ab-command.js';
 import { compareCommand } from './compare/command.js';
 import { readResult } from './compare/read-result.js';
-import { existingFolder } from './data-folder.js';
-import { readUnfinishedRun, type UnfinishedRun } from './findings.js';
+import { existingFolder } from '../harness/data-folder.js';
+import { readUnfinishedRun, type UnfinishedRun } from './result/findings.js';
 import { kneeCommand } from './knee/command.js';
-import { LatencyLogs } from './latency-logs.js';
-import { type BenchFlags, planFrom } from './options.js';
+import { LatencyLogs } from './report/latency-logs.js';
+import { type BenchFlags, planFrom } from './plan/options.js';
 import { peersCommand } from './peers/command.js';
-import { type BenchPlan, cellsOf, PRESETS } from './plan.js';
-import { Progress, type StepKinds } from './progress.js';
-import { bytes, duration } from './report/format.js';
+import { type BenchPlan, cellsOf, PRESETS } from './plan/plan.js';
+import { Progress, type StepKinds } from '../harness/report/progress.js';
+import { bytes } from '../harness/report/format.js';
 import { resultCsv } from './report/csv.js';
-import { resultPage } from './report/html.js';
 import { resultJunit } from './report/junit.js';
 import { resultMarkdown } from './report/markdown.js';
-import { resultTables } from './report/table.js';
-import type { BenchResult } from './result.js';
+import { resultText } from './report/table.js';
+import type { BenchResult } from './result/result.js';
+import { checkDistinct, outputPath, writeOutput } from '../harness/output-paths.js';
+import { printable, shellWord } from '../src/input/terminal-text.js';
+import { parsePath } from '../src/input/values.js';
+import { strikesOf } from './plan/strikes.js';
 import { runBench } from './run.js';
-import { readScenario } from './scenario-file.js';
-import { FAULT_NAMES } from './survival/fault.js';
+import { readScenario } from './plan/scenario-file.js';
+import { FAULT_NAMES } from './plan/fault.js';
 
 /** Where a run happens, and what is written about it. */
 interface OutputFlags {
@@ -38,17 +41,19 @@ interface OutputFlags {
   readonly keep?: boolean;
 }
 
-/** Exit code when a promise was broken, or the run could not be finished. */
+const FILE_FLAGS = ['json', 'html', 'csv', 'markdown', 'junit'] as const;
+type OutputPaths = Partial<Record<(typeof FILE_FLAGS)[number] | 'hgrm', string>>;
+
 const EXIT_FAILED = 1;
 const EXIT_HELP = `
-Exit code: 0 done; 1 a promise was broken, or the run could not be finished; 2 a flag is wrong.`;
+Exit code: 0 done; 1 a guarantee was violated, or the run could not finish; 2 invalid flag.`;
 
 export function benchCommand(): Command {
   const presets = Object.entries(PRESETS)
     .map(([name, preset]) => `  ${name.padEnd(9)} ${preset.about}`)
     .join('\n');
   const command = new Command('bench')
-    .description('measure what each setting costs, and what it loses, on a cluster of three processes on this machine')
+    .description('measure the throughput, latency and data loss of each setting on a local three-node cluster')
     // What follows a subcommand's name is the subcommand's.
     .enablePositionalOptions()
     .addCommand(runCommand())
@@ -57,55 +62,54 @@ export function benchCommand(): Command {
     .addCommand(peersCommand())
     .addCommand(kneeCommand())
     .option('--preset <name>', `one of ${Object.keys(PRESETS).join(', ')}`, 'default')
-    .option('--acks <list>', 'of 0, 1, all')
-    .option('--flush <list>', 'of sync, async, none')
-    .option('--batch <list>', 'bytes at which a batch is closed (16k, 256k), or 1 for a batch per record')
-    .option('--compression <list>', 'of none, gzip, snappy, lz4, zstd')
-    .option('--size <list>', 'bytes of a record: 100, 1k')
-    .option('--rounds <n>', 'times each cell is measured')
+    .option('--acks <list>', 'any of 0, 1, all')
+    .option('--flush <list>', 'any of sync, async, none')
+    .option('--batch <list>', 'batch sizes (16k, 256k), or 1 for one record per batch')
+    .option('--compression <list>', 'any of none, gzip, snappy, lz4, zstd')
+    .option('--size <list>', 'record sizes: 100, 1k')
+    .option('--rounds <n>', 'how often each setting is measured')
     .option('--repeats <n>', 'the same as --rounds')
     .option('--seconds <s>', 'length of one measurement')
-    .option('--warmup <s>', 'before each measurement')
-    .option('--producers <list>', 'connections that send')
-    .option('--processes <n>', 'client processes, each with a part of the producers (default: 1)')
-    .option('--partitions <list>', 'each producer sends to all of them in turn (default: 1)')
-    .option('--replicas <list>', 'nodes that have each partition, of 1, 2, 3 (default: 3)')
+    .option('--warmup <s>', 'warm-up before each measurement')
+    .option('--producers <list>', 'numbers of producers, one connection each')
+    .option('--processes <n>', 'client processes that share the producers (default: 1)')
+    .option('--partitions <list>', 'partition counts; each producer sends to all in turn (default: 1)')
+    .option('--replicas <list>', 'replication factors: any of 1, 2, 3 (default: 3)')
     .option('--linger <list>', 'milliseconds that a batch waits for more records (default: 0)')
     .option('--window <n>', 'records in flight per producer')
-    .option('--rate <n>', 'open loop: records per second over all producers (default: as fast as the windows allow)')
-    .option('--arrivals <how>', `when records are due at that rate: ${ARRIVALS.join(', ')} (default: "constant")`)
+    .option('--rate <n>', 'open loop: records per second over all producers (default: closed loop)')
+    .option('--arrivals <how>', `arrival pattern at --rate: ${ARRIVALS.join(', ')} (default: "constant")`)
     .option(
       '--payload <file>',
-      'events to make records of, one a line (default: the USGS earthquakes that ship with varve)',
+      'your events, one per line: each is a record, or with --size the file is cut into records (default: USGS earthquakes)',
     )
-    .option('--compressible <ratio>', 'records made to be so many times smaller as zstd packs them, instead of events')
-    .option('--seed <n>', 'of nonces and of the statistics')
-    .option(
-      '--survival <which>',
-      'kill -9 and power cuts under load, for "every" cell, for one of each acks × flush ("cells"), or "none"',
-    )
-    .option('--faults <list>', `of ${FAULT_NAMES.join(', ')} (default: all)`)
+    .option('--compressible <ratio>', 'generated records with this zstd compression ratio, instead of events')
+    .option('--seed <n>', 'seed for record ids and the statistics')
+    .option('--survival <which>', 'inject faults for "every" setting, for each acks × flush ("cells"), or for "none"')
+    .option('--faults <list>', `any of ${FAULT_NAMES.join(', ')}`)
+    .option('--strikes <n>', 'how often each fault is injected, at a high and a low rate in turn')
+    .option('--simulate-power-cut', "simulate power cuts from the store's recorded writes (default: only without root)")
     .option('--no-kill', 'the same as --survival none')
-    .option('--no-curves', 'leave latency over throughput out')
-    .option('--rerun <file>', 'repeat the run whose result.json this is, instead of all flags above')
-    .option('--resume <file>', 'go on with a run that was interrupted, from its unfinished.json');
+    .option('--no-curves', 'skip the latency curves')
+    .option('--rerun <file>', 'repeat the run of a result.json or report.html; the flags above are ignored')
+    .option('--resume <file>', 'continue an interrupted run from its unfinished.json');
   return withOutputs(command)
     .addHelpText(
       'after',
-      `\nPresets:\n${presets}\n\nThe acks × flush grid runs at 256k and none, if these are among what is asked for; all batches and codecs are\ncrossed at acks=all, flush=sync.\n${EXIT_HELP}`,
+      `\nPresets:\n${presets}\n\nacks × flush is measured with 256k batches and no compression, if those are selected. Every\nbatch size and codec is measured with acks=all, flush=sync.\n${EXIT_HELP}`,
     )
     .action((flags: BenchFlags & OutputFlags & { readonly rerun?: string; readonly resume?: string }) => {
       if (flags.resume !== undefined) {
-        const resumed = readUnfinishedRun(flags.resume);
-        return bench(resumed.plan, flags, new KeptRun(flags.resume), resumed);
+        const resumed = readUnfinishedRun(parsePath(flags.resume));
+        return bench(resumed.plan, flags, new KeptRun(parsePath(flags.resume)), resumed);
       }
       return bench(flags.rerun === undefined ? planFrom(flags) : readResult(flags.rerun).plan, flags);
     });
 }
 
 function runCommand(): Command {
-  return withOutputs(new Command('run').description('measure what a file asks for'))
-    .argument('<scenario>', 'YAML: the flags of "varve bench" by their names')
+  return withOutputs(new Command('run').description('run a scenario file'))
+    .argument('<scenario>', 'YAML file whose keys are the flags of "varve bench"')
     .addHelpText(
       'after',
       `
@@ -116,19 +120,19 @@ A scenario:
   rounds: 9
 ${EXIT_HELP}`,
     )
-    .action((scenario: string, flags: OutputFlags) => bench(readScenario(scenario), flags));
+    .action((scenario: string, flags: OutputFlags) => bench(readScenario(parsePath(scenario)), flags));
 }
 
 function withOutputs(command: Command): Command {
   return command
-    .option('--dir <folder>', 'where the nodes keep their data (default: the folder for temporary files)')
-    .option('--keep', 'leave data and logs of the nodes where they are')
-    .option('--json <file>', 'where the result goes as JSON')
-    .option('--html <file>', 'where the page goes (default: varve-bench-<time>/report.html, beside result.json)')
-    .option('--csv <file>', 'a line per round of each cell')
-    .option('--markdown <file>', 'a summary, for a pull request or the page of a CI run')
-    .option('--hgrm <folder>', 'latencies of each cell, as the tools of HdrHistogram read them')
-    .option('--junit <file>', 'a test per cell and kill test, for a CI server');
+    .option('--dir <folder>', 'data folder of the nodes (default: the temporary folder)')
+    .option('--keep', 'keep the data and logs of the nodes')
+    .option('--json <file>', 'write the result as JSON')
+    .option('--html <file>', 'write the report (default: varve-bench-<time>/report.html, beside result.json)')
+    .option('--csv <file>', 'write one line per setting and round')
+    .option('--markdown <file>', 'write a summary for a pull request or a CI run')
+    .option('--hgrm <folder>', 'write an HdrHistogram percentile file per setting')
+    .option('--junit <file>', 'write a JUnit test per setting and fault');
 }
 
 /** The file from which an interrupted run can go on. It is there from the first round on, until there is a result. */
@@ -140,19 +144,19 @@ class KeptRun {
     this.#file = file;
   }
 
-  save(run: UnfinishedRun): void {
+  save(run: UnfinishedRun, say: (line: string) => void): void {
     if (this.#isGivenUp) return;
     try {
       if (this.#file === undefined) {
         this.#file = join(folderOf(run.startedAt), 'unfinished.json');
         mkdirSync(dirname(this.#file), { recursive: true });
-        process.stderr.write(`if this is interrupted: varve bench --resume ${this.#file}\n`);
+        say(`if this is interrupted: varve bench --resume ${this.#file}`);
       }
       writeFileSync(`${this.#file}.tmp`, JSON.stringify(run));
       renameSync(`${this.#file}.tmp`, this.#file);
     } catch (error) {
       this.#isGivenUp = true;
-      process.stderr.write(`this run cannot be resumed: ${(error as Error).message}\n`);
+      say(`this run cannot be resumed: ${(error as Error).message}`);
     }
   }
 
@@ -179,6 +183,7 @@ async function bench(
   resumed?: UnfinishedRun,
 ): Promise<void> {
   const output = process.stderr;
+  const paths = outputPaths(flags, plan, resumed?.startedAt ?? new Date().toISOString());
   const cleanup = new Cleanup();
   cleanup.keepFolders = flags.keep === true;
   let folder: string | undefined;
@@ -187,8 +192,14 @@ async function bench(
     const dir = given === undefined ? undefined : existingFolder(given);
     folder = cleanup.folder(dir);
     output.write(`${intentionOf(plan)}\n`);
-    const command = ['varve', 'bench', ...process.argv.slice(process.argv.indexOf('bench') + 1)].join(' ');
-    const progress = (kinds: StepKinds) => new Progress(output, kinds);
+    const command = ['varve', 'bench', ...process.argv.slice(process.argv.indexOf('bench') + 1).map(shellWord)].join(
+      ' ',
+    );
+    let shown: Progress | undefined;
+    const progress = (kinds: StepKinds): Progress => {
+      shown = new Progress(output, kinds);
+      return shown;
+    };
     const latencies = new LatencyLogs();
     if (resumed !== undefined) latencies.restore(resumed.latencies);
     const result = await runBench({
@@ -198,59 +209,59 @@ async function bench(
       cleanup,
       progress,
       latencies,
-      save: (run) => kept.save({ ...run, ...(dir !== undefined && { dir }) }),
+      save: (run) => kept.save({ ...run, ...(dir !== undefined && { dir }) }, (line) => shown?.say(line)),
       ...(resumed !== undefined && { resumed }),
     });
-    process.stdout.write(`${resultTables(result)}\n`);
-    writeConclusions(result);
-    for (const file of writeFiles(result, flags)) process.stdout.write(`${file}\n`);
-    if (flags.hgrm !== undefined) {
-      process.stdout.write(`latencies of ${latencies.write(flags.hgrm)} cells: ${resolve(flags.hgrm)}\n`);
+    process.stdout.write(resultText(result));
+    await writeFiles(result, paths);
+    if (paths.hgrm !== undefined) {
+      process.stdout.write(`latencies of ${latencies.write(paths.hgrm)} settings: ${printable(paths.hgrm)}\n`);
     }
     kept.done();
     if (result.failed) process.exitCode = EXIT_FAILED;
   } finally {
-    if (flags.keep && folder !== undefined) output.write(`data and logs of the nodes are kept in ${folder}\n`);
+    if (flags.keep && folder !== undefined)
+      output.write(`data and logs of the nodes are kept in ${printable(folder)}\n`);
     await cleanup.finish();
   }
 }
 
 function intentionOf(plan: BenchPlan): string {
-  const cells = cellsOf(plan).length;
+  const counted = (count: number, what: string): string => `${count} ${what}${count === 1 ? '' : 's'}`;
   return (
-    `varve bench: ${cells} ${cells === 1 ? 'cell' : 'cells'} × ${plan.rounds} rounds of ${plan.seconds} s, records of ` +
-    `${plan.recordBytes.map(bytes).join(' and ')}, ${plan.producers} producers × window ${plan.window}, seed ${plan.seed}`
+    `varve bench: ${counted(cellsOf(plan).length, 'setting')} × ${counted(plan.rounds, 'round')} of ${plan.seconds} s, ` +
+    `${counted(strikesOf(plan).length, 'strike')}, records of ${plan.recordBytes.map(bytes).join(' and ')}, seed ${plan.seed}`
   );
 }
 
-function writeConclusions(result: BenchResult): void {
-  const say = (title: string, lines: readonly string[]) => {
-    if (lines.length > 0) process.stdout.write(`\n${title}\n${lines.map((line) => `  - ${line}`).join('\n')}\n`);
-  };
-  say('In plain words', result.advice);
-  say('Keep in mind', result.warnings);
-  say('Not valid: do not quote these figures', result.problems);
-  say('FAILED: promises were broken', result.failures);
-  process.stdout.write(`\nTook ${duration(result.seconds)}.\n`);
+/** @throws VarveError INVALID_CONFIG when one of them cannot be written */
+function outputPaths(flags: OutputFlags, plan: BenchPlan, startedAt: string): OutputPaths {
+  const paths: OutputPaths = {};
+  for (const name of FILE_FLAGS) if (flags[name] !== undefined) paths[name] = outputPath(`--${name}`, flags[name]);
+  if (flags.hgrm !== undefined) paths.hgrm = outputPath('--hgrm', flags.hgrm, 'folder');
+  checkDistinct(
+    { ...Object.fromEntries(FILE_FLAGS.map((name) => [`--${name}`, paths[name]])), '--payload': plan.payloadFile },
+    { '--hgrm': paths.hgrm, '--dir': flags.dir },
+  );
+  if (paths.json === undefined && paths.html === undefined) {
+    outputPath('the default folder for results (see --json and --html)', folderOf(startedAt), 'folder');
+  }
+  return paths;
 }
 
-/** Returns a line for each file written. */
-function writeFiles(result: BenchResult, flags: OutputFlags): string[] {
-  const folder = folderOf(result.startedAt);
-  const byDefault = flags.json === undefined && flags.html === undefined;
-  const json = flags.json ?? (byDefault ? join(folder, 'result.json') : undefined);
-  const html = flags.html ?? (byDefault ? join(folder, 'report.html') : undefined);
-  const lines: string[] = [];
-  const write = (what: string, file: string | undefined, text: string) => {
-    if (file === undefined) return;
-    mkdirSync(dirname(resolve(file)), { recursive: true });
-    writeFileSync(file, text);
-    lines.push(`${what}: ${resolve(file)}`);
+async function writeFiles(result: BenchResult, given: OutputPaths): Promise<void> {
+  const folder = resolve(folderOf(result.startedAt));
+  const defaults = { json: join(folder, 'result.json'), html: join(folder, 'report.html') };
+  const paths = given.json === undefined && given.html === undefined ? { ...given, ...defaults } : given;
+  const write = async (what: string, path: string | undefined, text: () => string | Promise<string>): Promise<void> => {
+    if (path === undefined) return;
+    writeOutput(path, await text());
+    process.stdout.write(`${what}: ${printable(path)}\n`);
   };
-  write('JSON', json, `${JSON.stringify(result, null, 1)}\n`);
-  write('page', html, resultPage(result));
-  write('CSV', flags.csv, resultCsv(result));
-  write('Markdown', flags.markdown, resultMarkdown(result));
-  write('JUnit', flags.junit, resultJunit(result));
-  return lines;
+  await write('JSON', paths.json, () => `${JSON.stringify(result, null, 1)}\n`);
+  // The chart library takes a while to load.
+  await write('page', paths.html, async () => (await import('./report/html.js')).resultPage(result));
+  await write('CSV', paths.csv, () => resultCsv(result));
+  await write('Markdown', paths.markdown, () => resultMarkdown(result));
+  await write('JUnit', paths.junit, () => resultJunit(result));
 }

@@ -5,47 +5,59 @@
 import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { VarveError } from '../src/errors.js';
-import type { Cleanup } from './cleanup.js';
-import { BenchCluster } from './cluster.js';
-import { captureEnvironment } from './environment.js';
-import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './findings.js';
-import { firstLoadSeconds, loadCluster, loadFloor } from './first-load.js';
+import type { Cleanup } from '../harness/cleanup.js';
+import { BenchCluster } from './cluster/cluster.js';
+import { captureEnvironment } from './machine/environment.js';
+import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
+import { firstLoadSeconds, loadCluster, loadFloor } from './round/first-load.js';
 import { FloorCluster, type FloorStorage } from './floor/floor-cluster.js';
 import { runSyncLoop } from './floor/sync-loop.js';
-import type { LatencyLogs } from './latency-logs.js';
+import type { LatencyLogs } from './report/latency-logs.js';
 import { CURVE_LOADS, curveCells, pointPlan, pointSeconds } from './knee/curve.js';
 import { measureAtRate } from './knee/rate-point.js';
-import { RecordSource, type RecordTemplates, runIdentity } from './payload/record-source.js';
-import { templatesOf } from './payload/templates.js';
-import { type BenchPlan, type CellSettings, cellName, cellsOf, floorOf, type PlanStep, roundSteps } from './plan.js';
-import type { Progress, StepKinds } from './progress.js';
-import { adviceFor } from './report/advice.js';
-import { bytes, count, milliseconds, whole } from './report/format.js';
+import { RecordSource, runIdentity } from './payload/record-source.js';
+import { type Payload, type PayloadFigures, templatesOf } from './payload/templates.js';
+import {
+  type BenchPlan,
+  type CellSettings,
+  cellName,
+  cellsOf,
+  floorOf,
+  type PlanStep,
+  roundSteps,
+} from './plan/plan.js';
+import type { Progress, StepKinds } from '../harness/report/progress.js';
+import { type AdviceInput, adviceFor } from './report/advice.js';
+import { bytes, count, milliseconds, ratio, whole } from '../harness/report/format.js';
 import {
   type BenchResult,
   type Environment,
   type CellResult,
   type FloorResult,
-  type KillResult,
   type RatePoint,
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
-  type SurvivalResult,
-} from './result.js';
-import { measureCell, measureFloor } from './round.js';
-import { marksOf, notesOnMarks, quotable } from './round-marks.js';
-import { median } from './statistics.js';
-import { FAULTS, faultName } from './survival/fault.js';
-import { type SurvivalStep, SurvivalTest } from './survival/survival-test.js';
-import { floorProblem, summarizeCell, summarizeFloor } from './summary.js';
-import { readTimers, timerDoubt } from './timers.js';
-import { durabilityDoubts, fileSystemOf, Yardstick, type YardstickReading } from './yardstick.js';
+} from './result/result.js';
+import { measureCell, measureFloor } from './round/round.js';
+import { marksOf, notesOnMarks, quotable } from './result/round-marks.js';
+import { median } from '../harness/statistics.js';
+import { FAULTS, faultKind, faultName } from './plan/fault.js';
+import { type Strike, strikesOf } from './plan/strikes.js';
+import { summarizeStrikes } from './result/losses.js';
+import { findPowerSupply, type PowerSupply } from './survival/power-supply.js';
+import { SurvivalTest } from './survival/survival-test.js';
+import { floorProblem, summarizeCell, summarizeFloor } from './result/summary.js';
+import { readTimers, timerDoubt } from './machine/timers.js';
+import { durabilityDoubts, fileSystemOf, Yardstick, type YardstickReading } from './machine/yardstick.js';
 
 /** Floor (a): records written at a time. 64 KiB is what floor (b) has in a frame. */
 const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
-/** What a fault takes, most of it the election and the restart, until one was seen. */
+/** What a strike takes, mostly the restart and the election. */
 const STRIKE_SECONDS = 5;
+/** Rounds and curves leave at most this part of a time budget to the strikes. */
+const STRIKES_BUDGET_SHARE = 0.5;
+const RATIO_TOLERANCE = 0.1;
 /** What is due in so much time may be late at the end; with more, --rate was not reached, and the latencies are those of another load. */
 const LATE_SECONDS = 0.1;
 
@@ -67,14 +79,15 @@ export interface RunOptions {
 class Run {
   readonly #options: RunOptions;
   readonly #plan: BenchPlan;
-  readonly #templates: ReadonlyMap<number, RecordTemplates>;
+  readonly #templates: ReadonlyMap<number, Payload>;
   readonly #findings: Findings;
   readonly #yardstick: Yardstick;
   #environment: Environment | undefined;
+  #power: PowerSupply | undefined;
   readonly #startedAt: string;
   readonly #beganMs: number;
 
-  constructor(options: RunOptions, templates: ReadonlyMap<number, RecordTemplates>) {
+  constructor(options: RunOptions, templates: ReadonlyMap<number, Payload>) {
     this.#options = options;
     this.#plan = options.plan;
     const { resumed } = options;
@@ -87,19 +100,24 @@ class Run {
 
   async execute(): Promise<BenchResult> {
     this.#environment = this.#captureEnvironment();
-    const survival = await SurvivalTest.prepare(this.#plan, this.#options.folder, this.#options.cleanup);
-    const strikes = survival.steps.length - this.#findings.strikes;
+    const planned = strikesOf(this.#plan);
+    if (planned.some(({ fault }) => faultKind(fault).power)) {
+      const { folder, cleanup } = this.#options;
+      this.#power = await findPowerSupply(this.#plan.simulatePowerCut === true, folder, cleanup);
+    }
+    const strikes = planned.length - this.#findings.strikesDone;
     const progress = this.#options.progress(this.#stepKinds(strikes));
     await this.#preflight(progress);
     const curves = curveCells(this.#plan).slice(this.#findings.curves.length);
     if (this.#findings.rounds < this.#plan.rounds || curves.length > 0) await this.#measure(curves, strikes, progress);
-    await this.#survive(survival, progress);
+    await this.#survive(planned, progress);
     progress.close();
     return this.#result();
   }
 
   /** Rounds and curves. */
   async #measure(curves: readonly CellSettings[], strikes: number, progress: Progress): Promise<void> {
+    const reserved = Math.min(strikes * STRIKE_SECONDS, STRIKES_BUDGET_SHARE * (this.#plan.budgetSeconds ?? 0));
     const floors = await this.#startFloors();
     const cluster = await this.#startCluster();
     await this.#firstLoads(cluster, floors, progress);
@@ -109,7 +127,7 @@ class Run {
       this.#findings.rounds += 1;
       this.#save();
       const { rounds } = this.#findings;
-      const another = this.#elapsed - before + strikes * STRIKE_SECONDS;
+      const another = this.#elapsed - before + reserved;
       if (
         rounds < this.#plan.rounds &&
         this.#isOver(this.#elapsed + another, `only ${rounds} of ${this.#plan.rounds} rounds were measured`)
@@ -119,29 +137,26 @@ class Run {
     }
     for (const floor of floors.values()) await floor.stop();
     for (const cell of curves) {
-      const seconds = CURVE_LOADS.length * pointSeconds(this.#plan) + strikes * STRIKE_SECONDS;
-      if (this.#isOver(this.#elapsed + seconds, 'some curves of latency are missing')) break;
+      const seconds = CURVE_LOADS.length * pointSeconds(this.#plan) + reserved;
+      if (this.#isOver(this.#elapsed + seconds, 'some latency curves are missing')) break;
       await this.#curve(cluster, cell, progress);
       this.#save();
     }
     const killed = await cluster.stop();
     if (killed.length > 0)
-      this.#findings.warnings.push(`node ${killed.join(', ')} did not close by itself and was killed`);
+      this.#findings.warnings.push(`node ${killed.join(', ')} did not shut down in time and was killed`);
   }
 
-  async #survive(test: SurvivalTest, progress: Progress): Promise<void> {
-    if (test.steps.length === 0) return;
-    const { power } = test;
-    if (this.#findings.powerCut === undefined && typeof power === 'string') {
-      this.#findings.warnings.push(`No power was cut: ${power}.`);
-    }
-    this.#findings.powerCut = typeof power === 'string' ? `no power was cut: ${power}` : power.name;
-    while (this.#findings.strikes < test.steps.length) {
-      const { strikes } = this.#findings;
-      const consequence = `only ${strikes} of ${test.steps.length} faults were tried`;
-      if (this.#isOver(this.#elapsed + STRIKE_SECONDS, consequence)) break;
-      await this.#strike(test, test.steps[strikes] as SurvivalStep, progress);
-      this.#findings.strikes += 1;
+  async #survive(planned: readonly Strike[], progress: Progress): Promise<void> {
+    const test = new SurvivalTest(this.#power, this.#options.folder, this.#options.cleanup);
+    let seconds = STRIKE_SECONDS;
+    for (const strike of planned.slice(this.#findings.strikesDone)) {
+      const before = this.#elapsed;
+      const consequence = `only ${this.#findings.strikesDone} of ${planned.length} strikes were made`;
+      if (!strike.isRequired && this.#isOver(before + seconds, consequence)) break;
+      await this.#strike(test, strike, progress);
+      seconds = this.#elapsed - before;
+      this.#findings.strikesDone += 1;
       this.#save();
     }
     await test.close();
@@ -183,7 +198,7 @@ class Run {
     const { budgetSeconds } = this.#plan;
     if (budgetSeconds === undefined || secondsThen <= budgetSeconds) return false;
     this.#findings.warnings.push(
-      `This machine was too slow for the ${budgetSeconds} s of the preset "${this.#plan.preset}": ${consequence}. --preset full takes the time it needs.`,
+      `The ${budgetSeconds} s of the preset "${this.#plan.preset}" ran out: ${consequence}. The default preset has no time limit.`,
     );
     return true;
   }
@@ -207,21 +222,20 @@ class Run {
     const reading = this.#yardstick.read();
     const fileSystem = fileSystemOf(this.#options.folder);
     progress.say(
-      `disk: ${fileSystem}, 4 KiB write + fdatasync ${reading.medianMs.toFixed(3)} ms (p90 ${reading.p90Ms.toFixed(3)}, max ${reading.maxMs.toFixed(1)})`,
+      `disk: ${fileSystem}, fsync latency (4 KiB) ${reading.medianMs.toFixed(3)} ms (p90 ${reading.p90Ms.toFixed(3)}, max ${reading.maxMs.toFixed(1)})`,
     );
-    for (const doubt of durabilityDoubts(fileSystem, reading)) {
-      this.#warnOnce(`No durable claim here: ${doubt}.`);
-      progress.say(`warning: no durable claim here: ${doubt}`);
+    if (this.#power !== undefined) progress.say(`power cuts: ${this.#power.name}`);
+    const timers = timerDoubt(await readTimers());
+    const warnings = [
+      ...durabilityDoubts(fileSystem, reading).map((doubt) => `The fsync figures do not show durability: ${doubt}.`),
+      ...(timers === undefined ? [] : [`${timers}.`]),
+      ...[...this.#templates.values()].flatMap(({ figures }) => payloadWarnings(figures)),
+    ];
+    for (const warning of new Set(warnings)) {
+      progress.say(`warning: ${warning}`);
+      // A resumed run has some of them already.
+      if (!this.#findings.warnings.includes(warning)) this.#findings.warnings.push(warning);
     }
-    const doubt = timerDoubt(await readTimers());
-    if (doubt === undefined) return;
-    progress.say(`warning: ${doubt}`);
-    this.#warnOnce(`${doubt}.`);
-  }
-
-  /** A run that goes on says what it said before. */
-  #warnOnce(warning: string): void {
-    if (!this.#findings.warnings.includes(warning)) this.#findings.warnings.push(warning);
   }
 
   async #startFloors(): Promise<Map<FloorStorage, FloorCluster>> {
@@ -248,7 +262,7 @@ class Run {
     const cells = cellsOf(this.#plan);
     const cell = cells.find(({ acks }) => acks === 'all') ?? (cells[0] as CellSettings);
     const load = () => ({ plan: this.#plan, seconds, source: this.#source(cell.recordBytes) });
-    progress.say(`loading everything for ${seconds.toFixed(1)} s each until its code is compiled`);
+    progress.say(`warming up the cluster and the baselines for ${seconds.toFixed(1)} s each`);
     for (const floor of floors.values()) await loadFloor(floor, load());
     const fault = await loadCluster(cluster, cell, load());
     if (fault !== undefined) this.#findings.failures.push(`${cellName(cell)}, before the first round: ${fault}`);
@@ -302,7 +316,7 @@ class Run {
     );
     if (fault !== undefined) this.#findings.failures.push(`${name}, round ${round + 1}: ${fault}`);
     if (leaderChanged)
-      this.#findings.warnings.push(`${name}, round ${round + 1}: the leader changed while it was measured`);
+      this.#findings.warnings.push(`${name}, round ${round + 1}: the leader changed during the measurement`);
     if (measured.errors > 0) {
       this.#findings.warnings.push(
         `${name}, round ${round + 1}: ${measured.errors} sends failed (${measured.firstError})`,
@@ -312,7 +326,7 @@ class Run {
     const behind = measured.behindRecords ?? 0;
     if (due !== undefined && behind > Math.min(producers * window, LATE_SECONDS * due)) {
       this.#findings.problems.push(
-        `${name}, round ${round + 1}: it took ${count(measured.recordsPerSecond)} of the ${count(due)} records/s of --rate, and was ${behind} behind in the end`,
+        `${name}, round ${round + 1}: reached ${count(measured.recordsPerSecond)} of the ${count(due)} records/s of --rate, and ended ${behind} records behind`,
       );
     }
     this.#options.latencies?.add(step.cell, latency);
@@ -334,7 +348,7 @@ class Run {
       const mbPerSecond = (recordsPerSecond * recordBytes) / 1e6;
       const floor = { kind: 'sync-loop', storage: 'disk', recordBytes, recordsPerSync } as const;
       this.#findings.addFloor(floor, { round, recordsPerSecond, mbPerSecond, yardstickMs });
-      said.push(`${count(recordsPerSecond)} records/s at ${recordsPerSync} a sync`);
+      said.push(`${count(recordsPerSecond)} records/s at ${recordsPerSync} per fsync`);
     }
     return said.join(', ');
   }
@@ -356,17 +370,21 @@ class Run {
     this.#findings.curves.push({ settings: cell, points });
   }
 
-  async #strike(test: SurvivalTest, step: SurvivalStep, progress: Progress): Promise<void> {
-    const { fault, cells } = step;
-    const [{ flush, recordBytes }] = cells as [CellSettings];
-    const name = `${FAULTS[fault].about}, flush=${flush}`;
+  async #strike(test: SurvivalTest, strike: Strike, progress: Progress): Promise<void> {
+    const { fault, rate, cells } = strike;
+    const [first] = cells as [CellSettings];
+    const how = faultKind(fault).power && this.#power?.isSimulated ? 'simulated ' : '';
+    const name = `${how}${FAULTS[fault].about}, ${rate === 'max' ? cellName(first) : `flush=${first.flush}`}, ${rate} rate`;
     progress.begin(name);
-    const sources = cells.map(() => this.#source(recordBytes));
-    const results = await test.run(step, sources);
+    const sources = cells.map(() => this.#source(first.recordBytes));
+    const results = await test.run(strike, sources);
     for (const { settings, broken } of results) {
-      if (broken !== undefined) this.#findings.failures.push(`${faultName(fault, settings)}: ${broken}`);
+      if (broken === undefined) continue;
+      this.#findings.failures.push(
+        `${faultName(fault, settings)}: ${broken}${how === '' ? '' : ' (simulated power cut)'}`,
+      );
     }
-    this.#findings.survival.push(...results);
+    this.#findings.strikeResults.push(...results);
     const lost = results.map(({ settings: { acks }, acknowledged, verified }) =>
       verified ? `acks=${acks} ${whole(verified.lost)} of ${whole(acknowledged)}` : `acks=${acks} everything`,
     );
@@ -376,7 +394,7 @@ class Run {
   #source(recordBytes: number): RecordSource {
     this.#findings.loads += 1;
     return new RecordSource(
-      this.#templates.get(recordBytes) as RecordTemplates,
+      this.#templates.get(recordBytes) as Payload,
       runIdentity(this.#plan.seed, this.#findings.loads),
     );
   }
@@ -389,8 +407,7 @@ class Run {
 
   #result(): BenchResult {
     const plan = this.#plan;
-    const { yardstick, curves, survival, powerCut, failures, warnings, problems } = this.#findings;
-    const kills = killsOf(survival);
+    const { yardstick, curves, strikeResults, failures, warnings, problems } = this.#findings;
     const floors = this.#findings.floors.map((floor) => ({
       ...floor,
       summary: summarizeFloor(floor.rounds),
@@ -404,7 +421,7 @@ class Run {
     const notes = notesOnMarks(cells);
     problems.push(...notes.problems);
     warnings.push(...notes.warnings);
-    return {
+    const result: AdviceInput = {
       schema: RESULT_SCHEMA,
       schemaVersion: RESULT_SCHEMA_VERSION,
       command: this.#options.command,
@@ -421,32 +438,25 @@ class Run {
       floors,
       cells,
       curves,
-      kills,
-      survival,
-      ...(powerCut !== undefined && { powerCut }),
-      advice:
-        plan.ratePerSecond !== undefined
-          ? []
-          : adviceFor({ plan, cells, floors, curves, kills, isBroken: failures.length > 0 }),
+      ...summarizeStrikes(strikeResults),
+      ...(this.#power !== undefined && { powerCut: this.#power.name, powerCutSimulated: this.#power.isSimulated }),
+      payload: [...this.#templates.values()].map(({ figures }) => figures),
     };
+    return { ...result, ...adviceFor(result) };
   }
 }
 
-/** kill -9 of the leader, as a result of its own. */
-function killsOf(survival: readonly SurvivalResult[]): KillResult[] {
-  return survival.flatMap(({ fault, settings, verified, unavailableMs, promise, ...rest }) => {
-    if (fault !== 'kill-leader' || verified === undefined || unavailableMs === undefined) return [];
-    const { acks, flush, recordBytes } = settings;
-    const { acknowledgedBeforeKill, acknowledged, inFlightAtKill, catchUpMs, timeline } = rest;
-    const counts = {
-      acknowledgedBeforeKill,
-      acknowledged,
-      inFlightAtKill,
-      ...(catchUpMs !== undefined && { catchUpMs }),
-    };
-    const mustLoseNothing = promise.mayLose === 'nothing';
-    return [{ acks, flush, recordBytes, ...counts, verified, unavailableMs, timeline, mustLoseNothing }];
-  });
+function payloadWarnings({ recordBytes, sourceRatio, recordsRatio, isExtended }: PayloadFigures): string[] {
+  const extended =
+    'The payload file is smaller than a batch. So that it does not repeat within one, it is followed by copies with ' +
+    'substituted letters and digits.';
+  const differs =
+    `Records of ${bytes(recordBytes)} compress ${ratio(recordsRatio)}× with zstd, but their source ${ratio(sourceRatio)}×, ` +
+    'so the compression figures are not those of the source. Use a larger file or larger records.';
+  return [
+    ...(isExtended ? [extended] : []),
+    ...(Math.abs(recordsRatio / sourceRatio - 1) > RATIO_TOLERANCE ? [differs] : []),
+  ];
 }
 
 /** Each round of a cell beside the same round of its floor. */
@@ -461,7 +471,7 @@ function pair(cell: FoundCell, floors: readonly FloorResult[], seed: number): Ce
   const usualMs = median(floors.flatMap((one) => one.rounds.map((round) => round.yardstickMs)));
   const rounds = cell.rounds.map((round) => {
     const beside = floor?.rounds.find((candidate) => candidate.round === round.round);
-    if (beside === undefined) throw new VarveError('INVARIANT_BROKEN', `round ${round.round} has no floor`);
+    if (beside === undefined) throw new VarveError('INVARIANT_BROKEN', `round ${round.round} has no baseline`);
     const marks = marksOf(round, storage, usualMs);
     return { ...round, marks, ratioToFloor: round.recordsPerSecond / beside.recordsPerSecond };
   });
@@ -470,13 +480,13 @@ function pair(cell: FoundCell, floors: readonly FloorResult[], seed: number): Ce
 
 function stepName(step: PlanStep): string {
   if (step.kind === 'cell') return cellName(step.cell);
-  if (step.kind === 'floor') return `floor: 3 bare servers, ${step.storage}, ${bytes(step.recordBytes)}`;
-  return `floor: write + fdatasync, ${bytes(step.recordBytes)}`;
+  if (step.kind === 'floor') return `baseline: 3 minimal servers, ${step.storage}, ${bytes(step.recordBytes)}`;
+  return `baseline: write + fsync, ${bytes(step.recordBytes)}`;
 }
 
 export async function runBench(options: RunOptions): Promise<BenchResult> {
   const { plan } = options;
-  const templates = new Map<number, RecordTemplates>();
+  const templates = new Map<number, Payload>();
   for (const size of plan.recordBytes) templates.set(size, await templatesOf(plan, size));
   const run = new Run(options, templates);
   try {

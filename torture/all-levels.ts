@@ -1,25 +1,26 @@
 /** `varve torture` without a level: one after the other, within a time, and a summary that is read in ten seconds. */
 import { availableParallelism } from 'node:os';
 import Table from 'cli-table3';
-import { duration, whole } from '../bench/report/format.js';
-import { PLAIN } from '../bench/report/table.js';
+import { duration, whole } from '../harness/report/format.js';
+import { PLAIN } from '../harness/report/table.js';
 import { examine, type Findings, missingFrom, possibleOf } from './doctor.js';
-import { about, versionLine } from './exit.js';
+import { about, versionLine } from './outcome/exit.js';
 import { MAX_SEED } from './flags.js';
 import { OPERATIONS } from './images/operations.js';
 import { playInMemory } from './images-command.js';
-import { imageFailureText } from './images-report.js';
+import { imagesFailure } from './images-report.js';
 import { Players } from './players.js';
 import { LEVELS, type Level } from './processes/arena.js';
 import { playCampaign } from './processes/campaign.js';
 import { nemesesOf } from './processes/nemeses.js';
 import { ATTACK_DEFAULTS } from './processes/plan.js';
-import { attackFailureText, happeningsOf } from './processes/report.js';
+import { attackFailureText, happeningsOf, notAppliedLines } from './processes/report.js';
 import { failureText } from './report.js';
 import { playSeeds } from './seeds.js';
-import type { FailureKind } from './sim/outcome.js';
+import { failureOf } from './outcome/blame.js';
+import { type FailureKind, headline, PASSED } from './outcome/outcome.js';
 import { resolveSimulation } from './simulate.js';
-import { StatusLine } from './status-line.js';
+import { ProgressLine } from '../src/cli/reports/progress-line.js';
 import { VarveError } from '../src/errors.js';
 
 export interface AllOptions {
@@ -39,6 +40,8 @@ interface LevelOutcome {
   readonly leftOut?: string;
   /** Faults that were, and why: a line for each reason. */
   readonly missing?: readonly string[];
+  /** Faults that were planned and could not be applied: a line for each reason. */
+  readonly notApplied?: readonly string[];
   readonly failure?: { readonly kind: FailureKind; readonly text: string };
 }
 
@@ -57,24 +60,43 @@ const IMAGES = 10;
 const AROUND_MS = 20_000;
 const STRIKES_MAX = 1000;
 /** What the other columns leave of a terminal of 120 characters. */
-const DID_WIDTH = 76;
+const DID_WIDTH = 74;
 
 export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promise<AllOutcome> {
   const beganMs = performance.now();
-  const status = new StatusLine(process.stderr);
+  const status = new ProgressLine(process.stderr, 30_000);
   const onProgress = (text: string): void => status.show(`${duration((performance.now() - beganMs) / 1000)}  ${text}`);
   const findings = await examine();
   const levels: LevelOutcome[] = [
-    await simulated(seed, budgetMs * SIM_SHARE, out, onProgress),
-    await imagined(seed, budgetMs * IMAGES_SHARE, onProgress),
+    await guarded('sim', seed, () => simulated(seed, budgetMs * SIM_SHARE, out, onProgress)),
+    await guarded('images', seed, () => imagined(seed, budgetMs * IMAGES_SHARE, onProgress)),
   ];
   for (const [i, level] of LEVELS.entries()) {
     const leftMs = Math.max(0, beganMs + budgetMs - performance.now());
     const strikesMs = Math.max(0, leftMs / (LEVELS.length - i) - AROUND_MS);
-    levels.push(await attacked(level, seed, strikesMs, out, findings, onProgress));
+    levels.push(await guarded(level, seed, () => attacked(level, seed, strikesMs, out, findings, onProgress)));
   }
-  status.close();
+  status.end();
   return { seed, tookMs: performance.now() - beganMs, levels };
+}
+
+/** Runs report their own failures, with their counts. This catches a level that cannot start, so that the others still run. */
+async function guarded(
+  level: LevelOutcome['level'],
+  seed: number,
+  play: () => Promise<LevelOutcome>,
+): Promise<LevelOutcome> {
+  const beganMs = performance.now();
+  try {
+    return await play();
+  } catch (error) {
+    const nothing = { level, did: '', acknowledged: 0, tookMs: performance.now() - beganMs };
+    if (error instanceof VarveError && error.code === 'UNSUPPORTED_PLATFORM')
+      return { ...nothing, leftOut: error.message };
+    const replay = `replay   npx varve torture ${level} --seed ${seed}`;
+    const text = `${headline('tool')}: ${level}, seed ${seed}\n${replay}\n\n${failureOf(error).message}`;
+    return { ...nothing, failure: { kind: 'tool', text } };
+  }
 }
 
 async function simulated(
@@ -105,13 +127,13 @@ async function simulated(
 }
 
 async function imagined(seed: number, budgetMs: number, onProgress: (text: string) => void): Promise<LevelOutcome> {
-  const { tally, tookMs } = await playInMemory({
+  const played = await playInMemory({
     ...{ first: seed, last: MAX_SEED, images: IMAGES, operations: OPERATIONS, budgetMs },
-    onProgress: ({ total }) => onProgress(`images: ${total} states that a power cut could leave of a store`),
+    onProgress: ({ total }) => onProgress(`images: ${total} crash images`),
   });
-  const did = `${whole(tally.total)} states that a power cut could leave of a store, opened and checked`;
-  const [failed] = tally.failures;
-  const failure = failed && { kind: 'correctness' as const, text: imageFailureText(failed) };
+  const { tally, tookMs } = played;
+  const did = `${whole(tally.total)} crash images of a store, opened and checked`;
+  const failure = imagesFailure(played, 1);
   return { level: 'images', did, acknowledged: 0, tookMs, ...(failure && { failure }) };
 }
 
@@ -123,76 +145,76 @@ async function attacked(
   findings: Findings,
   onProgress: (text: string) => void,
 ): Promise<LevelOutcome> {
-  try {
-    const possible = possibleOf(level, findings);
-    const nemeses = possible.length < nemesesOf(level).length ? possible : undefined;
-    const campaign = await playCampaign({
-      ...{
-        first: seed,
-        last: seed,
-        repeat: 1,
-        budgetMs: Number.POSITIVE_INFINITY,
-        strikesMs,
-        out,
-        keep: false,
-        onProgress,
-      },
-      options: {
-        level,
-        strikes: STRIKES_MAX,
-        records: ATTACK_DEFAULTS.records,
-        nodes: 3,
-        partitions: 1,
-        ...(nemeses && { nemeses }),
-      },
-    });
-    const { happened, acknowledged, tookMs, failed } = campaign;
-    const failure = failed && { kind: failed.failure.kind, text: attackFailureText(failed, versionLine()) };
-    const missing = missingFrom(level, findings);
-    return { level, did: happeningsOf(happened), acknowledged, tookMs, missing, ...(failure && { failure }) };
-  } catch (error) {
-    const nothing = { level, did: '', acknowledged: 0, tookMs: 0 };
-    if (error instanceof VarveError && error.code === 'UNSUPPORTED_PLATFORM')
-      return { ...nothing, leftOut: error.message };
-    // Whatever it is, the summary must come: another level may have failed before.
-    const text = `FAILED (crash): ${level}, seed ${seed}: ${(error as Error).stack}`;
-    return { ...nothing, failure: { kind: 'crash', text } };
-  }
+  const possible = possibleOf(level, findings);
+  const nemeses = possible.length < nemesesOf(level).length ? possible : undefined;
+  const campaign = await playCampaign({
+    ...{
+      first: seed,
+      last: seed,
+      repeat: 1,
+      budgetMs: Number.POSITIVE_INFINITY,
+      strikesMs,
+      out,
+      keep: false,
+      onProgress,
+    },
+    options: {
+      level,
+      strikes: STRIKES_MAX,
+      records: ATTACK_DEFAULTS.records,
+      nodes: 3,
+      partitions: 1,
+      ...(nemeses && { nemeses }),
+    },
+  });
+  const { happened, acknowledged, tookMs, failed } = campaign;
+  const failure = failed && { kind: failed.failure.kind, text: attackFailureText(failed, versionLine()) };
+  const missing = missingFrom(level, findings);
+  const notApplied = notAppliedLines(campaign);
+  return { level, did: happeningsOf(happened), acknowledged, tookMs, missing, notApplied, ...(failure && { failure }) };
 }
 
 export function allLevelsText({ seed, tookMs, levels }: AllOutcome): string {
   const failures = levels.flatMap(({ failure }) => (failure === undefined ? [] : `${failure.text}\n`));
   const table = new Table({
-    head: ['level', 'outcome', 'time', 'acknowledged', 'what was done'],
+    head: ['level', 'result', 'time', 'acknowledged', 'faults and checks'],
     colAligns: ['left', 'left', 'right', 'right', 'left'],
     colWidths: [null, null, null, null, DID_WIDTH],
     wordWrap: true,
     ...PLAIN,
   });
   for (const { level, did, acknowledged, tookMs: levelMs, leftOut, failure } of levels) {
-    if (leftOut !== undefined) table.push([level, 'left out', '', '', leftOut]);
+    if (leftOut !== undefined) table.push([level, 'skipped', '', '', leftOut]);
     else
       table.push([
         level,
-        failure ? 'FAILED' : 'ok',
+        failure === undefined ? 'ok' : failure.kind === 'tool' ? 'TOOL ERROR' : 'FAILED',
         duration(levelMs / 1000),
         level === 'images' ? '' : whole(acknowledged),
         did,
       ]);
   }
-  const records = levels.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
-  const verdict =
-    failures.length > 0
-      ? `${failures.length} of ${levels.length} levels FAILED: the lines that replay them are above`
-      : `every promise was kept: ${whole(records)} records acknowledged, none lost that had to be kept`;
-  const missing = levels.flatMap((level) => level.missing ?? []);
+  const missing = levels.flatMap(({ notApplied = [], missing = [] }) => [...notApplied, ...missing]);
   return [
     ...failures,
     table.toString().replaceAll(/ +$/gm, ''),
     '',
     ...missing,
-    `${verdict} (seed ${seed}, ${duration(tookMs / 1000)})`,
+    `${verdictOf(levels)} (seed ${seed}, ${duration(tookMs / 1000)})`,
   ].join('\n');
+}
+
+function verdictOf(levels: readonly LevelOutcome[]): string {
+  const kinds = levels.flatMap(({ failure }) => failure?.kind ?? []);
+  const unjudged = kinds.filter((kind) => kind === 'tool').length;
+  const failed = kinds.length - unjudged;
+  const records = levels.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
+  if (kinds.length === 0) return `${PASSED}; ${whole(records)} records acknowledged`;
+  return [
+    failed === 0 ? 'no violation was found' : `${failed} of ${levels.length} levels FAILED`,
+    ...(unjudged === 0 ? [] : [`the tool could not finish ${unjudged} of ${levels.length} levels`]),
+    'the replay commands are above',
+  ].join('; ');
 }
 
 export function allLevelsJson(outcome: AllOutcome): object {

@@ -4,7 +4,7 @@ import { Command, InvalidArgumentError } from 'commander';
 import { allLevelsJson, allLevelsText, playAllLevels } from './all-levels.js';
 import { attackCommand } from './attack-command.js';
 import { doctorCommand } from './doctor.js';
-import { EXIT_CODES, EXIT_HELP } from './exit.js';
+import { EXIT_HELP, exitCodeOf } from './outcome/exit.js';
 import { newSeed, seedOf, timeOf } from './flags.js';
 import { imagesCommand } from './images-command.js';
 import { simCommand } from './sim-command.js';
@@ -18,7 +18,9 @@ const LEAST_MS = 2 * 60_000;
 function budgetOf(text: string): number {
   const time = timeOf(text);
   if (time >= LEAST_MS) return time;
-  throw new InvalidArgumentError('give at least 2m; one level alone needs less, as in "varve torture kill".');
+  throw new InvalidArgumentError(
+    'expected at least 2m; for a shorter run choose one level, as in "varve torture kill".',
+  );
 }
 
 interface AllFlags {
@@ -32,20 +34,28 @@ export function tortureCommand(): Command {
   return (
     new Command('torture')
       .description(
-        'attack the log: crashes, power cuts, partitions, broken disks, every promise checked; without a level, all of them',
+        'inject crashes, power cuts, network partitions and disk faults, and check the guarantees (default: all levels)',
       )
       // What follows the name of a level is that level's.
       .enablePositionalOptions()
-      .option('--seed <n>', 'decimal or 0x…: the same faults (default: a new one)', seedOf)
-      .option('--budget <time>', 'about as long as it takes: 3m, 10m (default: 4m)', budgetOf)
-      .option('--out <folder>', 'where a run that failed leaves what it left behind', 'varve-torture')
-      .option('--json', 'the result as one JSON object')
+      .option('--seed <n>', 'decimal or 0x…; fixes the faults (default: random)', seedOf)
+      .option('--budget <time>', 'approximate duration: 3m, 10m (default: 4m)', budgetOf)
+      .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
+      .option('--json', 'print the result as JSON')
       .addCommand(simCommand())
       .addCommand(imagesCommand())
       .addCommand(attackCommand('kill', 'real processes under load: kill -9, SIGSTOP, restarts'))
-      .addCommand(attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets'))
+      .addCommand(
+        attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets, floods'),
+      )
       .addCommand(attackCommand('power', 'real processes on disks that lose power (as root on Linux)'))
-      .addCommand(attackCommand('disk', 'real processes whose disks rot, are lost, fill up and fail'))
+      .addCommand(attackCommand('disk', 'real processes whose disks are corrupted, lost, full or failing'))
+      .addCommand(
+        attackCommand(
+          'kafka',
+          'Kafka clients with groups and transactions, through kills, partitions and power cuts (needs kafkajs)',
+        ),
+      )
       .addCommand(doctorCommand())
       .addHelpText('after', EXIT_HELP)
       .action(all)
@@ -55,6 +65,5 @@ export function tortureCommand(): Command {
 async function all({ seed = newSeed(), budget = BUDGET_MS, out, json = false }: AllFlags): Promise<void> {
   const outcome = await playAllLevels({ seed, budgetMs: budget, out: resolve(out) });
   process.stdout.write(json ? `${JSON.stringify(allLevelsJson(outcome))}\n` : `${allLevelsText(outcome)}\n`);
-  const failure = outcome.levels.find((level) => level.failure !== undefined)?.failure;
-  if (failure !== undefined) process.exitCode = EXIT_CODES[failure.kind];
+  process.exitCode = exitCodeOf(outcome.levels.flatMap(({ failure }) => failure ?? []));
 }

@@ -2,16 +2,16 @@
 import { createServer } from 'node:net';
 import { Command } from 'commander';
 import Table from 'cli-table3';
-import { Cleanup } from '../bench/cleanup.js';
-import { PLAIN } from '../bench/report/table.js';
+import { Cleanup } from '../harness/cleanup.js';
+import { PLAIN } from '../harness/report/table.js';
 import { VarveError } from '../src/errors.js';
-import { type FileSystem, whyNoPowerCut } from './power/powered-disk.js';
+import { type FileSystem, whyNoPowerCut } from '../harness/power/powered-disk.js';
 import { LEVELS, type Level } from './processes/arena.js';
-import { whyNoClock } from './processes/faked-clock.js';
-import { PROXY_HOST } from './processes/faulty-network.js';
+import { whyNoClock } from './processes/injection/faked-clock.js';
+import { PROXY_HOST } from './processes/network/faulty-network.js';
 import { NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
-import { whyNoPackets } from './processes/packet-network.js';
-import { whyNoTracer } from './processes/tracer.js';
+import { whyNoPackets } from './processes/network/packet-network.js';
+import { whyNoTracer } from './processes/injection/tracer.js';
 
 /** Why something cannot be done here, and what would change that: a sentence each. */
 export interface Obstacle {
@@ -52,10 +52,10 @@ export async function examine(fileSystem?: FileSystem): Promise<Findings> {
 function remedyForDisks(): string {
   if (process.platform !== 'linux') return 'run it on Linux, as root';
   if (process.getuid?.() !== 0) return 'sudo env "PATH=$PATH" npx varve torture …';
-  return 'install e2fsprogs (xfsprogs, btrfs-progs), util-linux and python3; in a container, start that with --privileged';
+  return 'install e2fsprogs (xfsprogs, btrfs-progs), util-linux and python3; in a container, use --privileged';
 }
 
-export async function whyNoDisks(fileSystem?: FileSystem): Promise<string | undefined> {
+async function whyNoDisks(fileSystem?: FileSystem): Promise<string | undefined> {
   const cleanup = new Cleanup();
   try {
     return await whyNoPowerCut(fileSystem, cleanup.folder(), (undo) => cleanup.atEnd(undo));
@@ -67,7 +67,7 @@ export async function whyNoDisks(fileSystem?: FileSystem): Promise<string | unde
 function whyNoProxy(): Promise<string | undefined> {
   return new Promise((resolve) => {
     const server = createServer();
-    server.once('error', (error) => resolve(`nobody can listen on ${PROXY_HOST}: ${error.message}`));
+    server.once('error', (error) => resolve(`cannot listen on ${PROXY_HOST}: ${error.message}`));
     server.listen(0, PROXY_HOST, () => server.close(() => resolve(undefined)));
   });
 }
@@ -89,10 +89,7 @@ export function possibleOf(level: Level, findings: Findings, names?: readonly Ne
   const missing = wanted.find((name) => !possible.includes(name));
   if (missing === undefined || (names === undefined && possible.length > 0)) return possible;
   const { reason, remedy } = obstacleTo(missing, findings)!;
-  throw new VarveError(
-    'UNSUPPORTED_PLATFORM',
-    `"${missing}" cannot be done here: ${reason}. What would help: ${remedy}`,
-  );
+  throw new VarveError('UNSUPPORTED_PLATFORM', `"${missing}" is not available here: ${reason}. To fix: ${remedy}`);
 }
 
 /** Of a level that runs without them: faults that cannot be made here, a line for each reason. */
@@ -123,26 +120,26 @@ export function faultsOn(
   const left = possible.filter((name) => whyNot(name) === undefined);
   const other = only?.find((name) => whyNot(name) !== undefined) ?? (left.length === 0 ? possible[0] : undefined);
   if (other === undefined) return left;
-  throw new VarveError('INVALID_CONFIG', `"${other}" cannot be done with ${whyNot(other)}`);
+  throw new VarveError('INVALID_CONFIG', `"${other}" is not available with ${whyNot(other)}`);
 }
 
 /** The faults of `--packets`. @throws VarveError UNSUPPORTED_PLATFORM; INVALID_CONFIG when another one was asked for */
 export function cutsByPackets({ packets }: Findings, names?: readonly NemesisName[]): readonly NemesisName[] {
   if (packets !== undefined)
-    throw new VarveError('UNSUPPORTED_PLATFORM', `--packets: ${packets.reason}. What would help: ${packets.remedy}`);
+    throw new VarveError('UNSUPPORTED_PLATFORM', `--packets: ${packets.reason}. To fix: ${packets.remedy}`);
   const cuts = (Object.keys(NEMESES) as NemesisName[]).filter((name) => NEMESES[name].cutsLinks);
   const other = names?.find((name) => !cuts.includes(name));
   if (other === undefined) return names ?? cuts;
   throw new VarveError(
     'INVALID_CONFIG',
-    `--packets: "${other}" does more than to cut links between nodes; these do not: ${cuts.join(', ')}`,
+    `--packets: "${other}" is not a partition between nodes; expected one of ${cuts.join(', ')}`,
   );
 }
 
 export function doctorCommand(): Command {
   return new Command('doctor')
-    .description('which faults can be made on this machine, and why the others cannot')
-    .option('--json', 'the same as one JSON object')
+    .description('list the faults that this machine can inject, and what the others need')
+    .option('--json', 'print the result as JSON')
     .action(async ({ json = false }: { json?: boolean }) => {
       const findings = await examine();
       process.stdout.write(json ? `${JSON.stringify(asJson(findings))}\n` : `${asText(findings)}\n`);
@@ -150,21 +147,21 @@ export function doctorCommand(): Command {
 }
 
 function asText(findings: Findings): string {
-  const table = new Table({ head: ['level', 'fault', 'here', 'what it does'], ...PLAIN });
+  const table = new Table({ head: ['level', 'fault', 'available', 'description'], ...PLAIN });
   table.push(['sim', 'all', 'yes', 'simulated clusters: disks, network, clocks, processes, operators']);
-  table.push(['images', 'all', 'yes', 'one store: every state that a power cut could leave of its files']);
+  table.push(['images', 'all', 'yes', "the states that a power cut could leave in a store's files"]);
   for (const level of LEVELS) {
     for (const name of nemesesOf(level)) {
       const isPossible = obstacleTo(name, findings) === undefined;
       table.push([level, name, isPossible ? 'yes' : 'NO', NEMESES[name].about]);
     }
   }
-  table.push(['net', '--packets', findings.packets === undefined ? 'yes' : 'NO', 'links are cut by dropping packets']);
+  table.push(['net', '--packets', findings.packets === undefined ? 'yes' : 'NO', 'partitions by dropping packets']);
   const obstacles = [findings.network, findings.disks, findings.tracer, findings.clocks, findings.packets].filter(
     (obstacle) => obstacle !== undefined,
   );
-  const rest = obstacles.map(({ reason, remedy }) => `\nNO: ${reason}\n    what would help: ${remedy}`);
-  return [table.toString(), ...(rest.length === 0 ? ['\nEverything can be done here.'] : rest)].join('\n');
+  const rest = obstacles.map(({ reason, remedy }) => `\nNO: ${reason}\n    to fix: ${remedy}`);
+  return [table.toString(), ...(rest.length === 0 ? ['\nAll faults are available.'] : rest)].join('\n');
 }
 
 function asJson(findings: Findings): object {

@@ -1,9 +1,10 @@
 /** What the flags of `varve torture` may say, and what is answered to anything else. */
 import { InvalidArgumentError } from 'commander';
 import { VarveError } from '../src/errors.js';
+import { argument, integerArgument } from '../src/input/argument.js';
+import { parseChoice, parseDuration, parseList } from '../src/input/values.js';
 
 export const MAX_SEED = 2 ** 32 - 1;
-const UNITS_MS: Readonly<Record<string, number>> = { '': 1000, s: 1000, m: 60_000, h: 3_600_000 };
 
 /** Leaves room for those after it. */
 export function newSeed(): number {
@@ -11,13 +12,9 @@ export function newSeed(): number {
 }
 
 /** A whole number, decimal or 0x…, for one of commander's options. */
-export function number(min: number, max: number): (text: string) => number {
-  return (text) => {
-    const value = /^(\d+|0x[\da-f]+)$/i.test(text) ? Number(text) : Number.NaN;
-    if (value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`give a whole number from ${min} to ${max}.`);
-  };
-}
+export const number = integerArgument;
+
+export const listOf = argument(parseList);
 
 export const seedOf = number(0, MAX_SEED);
 
@@ -34,23 +31,20 @@ function notARange(): InvalidArgumentError {
 }
 
 export function numbersOf(text: string): number[] {
-  return text === 'none' ? [] : text.split(',').map(number(1, Number.MAX_SAFE_INTEGER));
+  return text === 'none' ? [] : listOf(text).map(number(1, Number.MAX_SAFE_INTEGER));
 }
 
 /** Some of these names, separated by commas. */
 export function someOf<Name extends string>(names: readonly Name[]): (text: string) => Name[] {
-  return (text) =>
-    text.split(',').map((word) => {
-      const name = names.find((each) => each === word);
-      if (name === undefined) throw new InvalidArgumentError(`"${word}" is none of ${names.join(', ')}.`);
-      return name;
-    });
+  return (text) => listOf(text).map((word) => oneOf(names)(word));
 }
 
-export function decimal(text: string): number {
-  if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
-  throw new InvalidArgumentError('give a number of seconds.');
+export function oneOf<Name extends string>(names: readonly Name[]): (text: string) => Name {
+  return argument((text) => parseChoice(text, names));
 }
+
+/** A duration in seconds, which is also the unit of a number without one. */
+export const secondsOf = argument((text) => parseDuration(text, 's'));
 
 /** @returns milliseconds */
 export function positiveTimeOf(text: string): number {
@@ -61,9 +55,7 @@ export function positiveTimeOf(text: string): number {
 
 /** @returns milliseconds */
 export function timeOf(text: string): number {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?)([smh]?)$/.exec(text) ?? [];
-  if (amount === undefined) throw new InvalidArgumentError('give a time: 90s, 10m or 2h.');
-  return Number(amount) * UNITS_MS[unit!]!;
+  return secondsOf(text) * 1000;
 }
 
 export interface SeedFlags {
@@ -81,7 +73,7 @@ export interface SeedRange {
 /** One seed, a range, new ones as long as there is time, or one new one. @throws VarveError INVALID_CONFIG for two of these at once */
 export function seedsFrom({ seed, seeds, budget }: SeedFlags): SeedRange {
   if (seed !== undefined && seeds !== undefined)
-    throw new VarveError('INVALID_CONFIG', '--seed and --seeds exclude each other: give one of them');
+    throw new VarveError('INVALID_CONFIG', '--seed and --seeds are mutually exclusive');
   const budgetMs = budget ?? Number.POSITIVE_INFINITY;
   const first = seed ?? seeds?.[0] ?? newSeed();
   const last = seeds?.[1] ?? (seed === undefined && budget !== undefined ? MAX_SEED : first);

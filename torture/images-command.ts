@@ -1,15 +1,16 @@
 /** `varve torture images`: what its flags mean, what is shown, how it ends. */
 import { Command, InvalidArgumentError } from 'commander';
-import { Cleanup } from '../bench/cleanup.js';
-import { memoryFolder } from '../bench/data-folder.js';
-import { duration, whole } from '../bench/report/format.js';
-import { about, EXIT_CODES, EXIT_HELP, versionLine } from './exit.js';
-import { number, positiveTimeOf, rangeOf, type SeedFlags, seedOf, seedsFrom } from './flags.js';
+import { Cleanup } from '../harness/cleanup.js';
+import { memoryFolder } from '../harness/data-folder.js';
+import { duration, whole } from '../harness/report/format.js';
+import { about, EXIT_HELP, exitCodeOf, versionLine } from './outcome/exit.js';
+import { PASSED } from './outcome/outcome.js';
+import { listOf, number, oneOf, positiveTimeOf, rangeOf, type SeedFlags, seedOf, seedsFrom } from './flags.js';
 import { IMAGE_KINDS, type ImageKind } from './images/image-kinds.js';
 import { OPERATIONS, type Operation } from './images/operations.js';
 import { type ImagesPlan, type ImagesPlayed, playImages } from './images/play.js';
-import { imageFailureText, tallyTable } from './images-report.js';
-import { StatusLine } from './status-line.js';
+import { imageFailureText, imagesFailure, tallyTable } from './images-report.js';
+import { ProgressLine } from '../src/cli/reports/progress-line.js';
 
 /** Of each operation, with each seed. */
 const IMAGES = 150;
@@ -26,14 +27,14 @@ interface ImagesFlags extends SeedFlags {
 
 export function imagesCommand(): Command {
   return new Command('images')
-    .description('one store: every state that a power cut could leave of its files, opened and checked')
-    .option('--seed <n>', 'decimal or 0x…: the same work on the store (default: a new one)', seedOf)
-    .option('--seeds <a..b>', 'one after the other', rangeOf)
-    .option('--budget <time>', 'new seeds, and no operation begins later than that: 90s, 10m, 2h', positiveTimeOf)
-    .option('--images <n>', 'of each operation, with each seed', number(1, 1_000_000), IMAGES)
-    .option('--only <list>', 'only these operations, separated by commas', operationsFrom)
-    .option('--kind <kind>', 'only images of this kind', kindFrom)
-    .option('--json', 'the result as one JSON object')
+    .description("crash images: open and check the states that a power cut could leave in a store's files")
+    .option('--seed <n>', 'seed of the workloads, decimal or 0x… (default: random)', seedOf)
+    .option('--seeds <a..b>', 'range of seeds', rangeOf)
+    .option('--budget <time>', 'start new operations for this long: 90s, 10m, 2h', positiveTimeOf)
+    .option('--images <n>', 'images per operation and seed', number(1, 1_000_000), IMAGES)
+    .option('--only <list>', 'comma-separated operations to check', operationsFrom)
+    .option('--kind <kind>', 'only images of this kind', oneOf(IMAGE_KINDS))
+    .option('--json', 'print the result as JSON')
     .addHelpText(
       'after',
       `
@@ -45,7 +46,7 @@ ${EXIT_HELP}`,
 }
 
 async function images({ images, only = OPERATIONS, kind, json = false, ...flags }: ImagesFlags): Promise<void> {
-  const status = new StatusLine(process.stderr);
+  const status = new ProgressLine(process.stderr, 30_000);
   const played = await playInMemory({
     ...seedsFrom(flags),
     images,
@@ -53,9 +54,10 @@ async function images({ images, only = OPERATIONS, kind, json = false, ...flags 
     ...(kind !== undefined && { kinds: [kind] }),
     onProgress: (tally, seed) => status.show(`images, seed ${seed}: ${whole(tally.total)}`),
   });
-  status.close();
+  status.end();
   process.stdout.write(json ? `${JSON.stringify(asJson(played))}\n` : `${asText(played, only)}\n`);
-  if (played.tally.failures.length > 0) process.exitCode = EXIT_CODES.correctness;
+  const failure = imagesFailure(played, 0);
+  if (failure !== undefined) process.exitCode = exitCodeOf([failure]);
 }
 
 /** Where a sync costs nothing: to an image it means nothing either. */
@@ -68,47 +70,46 @@ export async function playInMemory(plan: Omit<ImagesPlan, 'folder'>): Promise<Im
   }
 }
 
-export interface ImagesResult {
-  readonly images: number;
-  /** What each failure says, with the line that replays it. */
-  readonly failures: readonly string[];
-}
-
-function asJson({ tally, seeds, tookMs }: ImagesPlayed): object {
+function asJson({ tally, seeds, tookMs, aborted }: ImagesPlayed): object {
   const counts = Object.fromEntries([...tally.counts].map(([name, kinds]) => [name, Object.fromEntries(kinds)]));
-  const result: ImagesResult = { images: tally.total, failures: tally.failures.map(imageFailureText) };
-  return { ...about(), seeds, tookMs, counts, ...result };
+  return {
+    ...about(),
+    seeds,
+    tookMs,
+    counts,
+    images: tally.total,
+    failures: tally.failures.map(imageFailureText),
+    aborted,
+  };
 }
 
-function asText({ tally, tookMs }: ImagesPlayed, operations: readonly Operation[]): string {
-  const { failures, total } = tally;
+function asText(played: ImagesPlayed, operations: readonly Operation[]): string {
+  const { tally, tookMs } = played;
+  const failure = imagesFailure(played, FAILURES_SHOWN);
   const left = operations.filter(({ name }) => !tally.counts.has(name)).map(({ name }) => name);
+  const counted = `${whole(tally.total)} crash images`;
   return [
-    ...failures.slice(0, FAILURES_SHOWN).map((failure) => `${imageFailureText(failure)}\n`),
+    ...(failure === undefined ? [] : [`${failure.text}\n`]),
     tallyTable(tally),
     '',
-    ...(left.length === 0 ? [] : [`left out, for the time was up: ${left.join(', ')}`]),
-    failures.length > 0
-      ? `${whole(failures.length)} of ${whole(total)} crash images FAILED (${versionLine()})`
-      : `every promise was kept: ${whole(total)} crash images in ${duration(tookMs / 1000)}`,
+    ...(left.length === 0 ? [] : [`not reached: ${left.join(', ')}`]),
+    failure === undefined
+      ? `${PASSED}; ${counted} in ${duration(tookMs / 1000)}`
+      : `${tally.failures.length === 0 ? 'aborted after' : `FAILED: ${whole(tally.failures.length)} of`} ${counted} (${versionLine()})`,
   ].join('\n');
 }
 
 /** `recovery:truncate` is the recovery from that workload. */
 function operationsFrom(text: string): Operation[] {
-  return text.split(',').map((one) => {
+  return listOf(text).map((one) => {
     const [name, workload] = one.split(':');
     const operation = OPERATIONS.find((each) => each.name === name);
     const workloads = operation?.workloads.filter((each) => workload === undefined || each.name === workload) ?? [];
     if (operation === undefined || workloads.length === 0) {
-      throw new InvalidArgumentError(`"${one}" is none of ${OPERATIONS.map((each) => each.name).join(', ')}.`);
+      throw new InvalidArgumentError(
+        `unknown operation "${one}"; expected one of ${OPERATIONS.map((each) => each.name).join(', ')}.`,
+      );
     }
     return { ...operation, workloads };
   });
-}
-
-function kindFrom(text: string): ImageKind {
-  const kind = IMAGE_KINDS.find((each) => each === text);
-  if (kind === undefined) throw new InvalidArgumentError(`"${text}" is none of ${IMAGE_KINDS.join(', ')}.`);
-  return kind;
 }

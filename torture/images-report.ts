@@ -1,10 +1,12 @@
 /** What `varve torture images` says of the images that were taken, and of those that were refuted. */
 import Table from 'cli-table3';
-import { whole } from '../bench/report/format.js';
-import { PLAIN } from '../bench/report/table.js';
+import { whole } from '../harness/report/format.js';
+import { PLAIN } from '../harness/report/table.js';
 import type { ImageFailure, Tally } from './images/campaign.js';
 import { IMAGE_KINDS } from './images/image-kinds.js';
 import { OPERATIONS } from './images/operations.js';
+import type { ImagesPlayed } from './images/play.js';
+import { type FailureKind, headline } from './outcome/outcome.js';
 
 const PROBLEMS_MAX = 5;
 
@@ -12,7 +14,7 @@ const PROBLEMS_MAX = 5;
 function imageReplayLine({ operation, seed, kind }: ImageFailure): string {
   // Some operations are there for the tests alone.
   if (!OPERATIONS.some(({ name }) => name === operation.split(':')[0]))
-    return `IMAGES=2000 IMAGES_OPERATION=${operation} IMAGES_SEED=${seed} IMAGES_KIND=${kind} npx vitest run test/images/images.test.ts`;
+    return `IMAGES=2000 IMAGES_OPERATION=${operation} IMAGES_SEED=${seed} IMAGES_KIND=${kind} npx vitest run test/torture/images/images.test.ts`;
   return `npx varve torture images --seed ${seed} --only ${operation} --kind ${kind} --images 2000`;
 }
 
@@ -25,6 +27,20 @@ export function imageFailureText(failure: ImageFailure): string {
     ...problems.slice(0, PROBLEMS_MAX).map((problem) => `  ${problem}`),
     ...context.map((line) => `    after: ${line}`),
   ].join('\n');
+}
+
+/** The report of a run that failed, with up to `shown` of the images. Undefined: it passed. */
+export function imagesFailure(
+  { tally, aborted }: ImagesPlayed,
+  shown: number,
+): { kind: FailureKind; text: string } | undefined {
+  if (tally.failures.length > 0) {
+    return { kind: 'correctness', text: tally.failures.slice(0, shown).map(imageFailureText).join('\n\n') };
+  }
+  if (aborted === undefined) return undefined;
+  const { kind, operation, seed, message } = aborted;
+  const replay = `replay   npx varve torture images --seed ${seed} --only ${operation}`;
+  return { kind, text: `${headline(kind)}: images of ${operation}, seed ${seed}\n${replay}\n\n${message}` };
 }
 
 /** operation × kind of image × count × failures */

@@ -9,10 +9,10 @@ export {
   type AnomalyName,
   type PermitReason,
   type Permitted,
-} from '../src/checker/anomaly.js';
-export { type CheckOptions, checkHistory, HistoryChecker, type Verdict } from '../src/checker/history-checker.js';
-export { checkHistoryFile, checkHistoryStream } from '../src/checker/history-file.js';
-export type * from '../src/checker/operation.js';
+} from './checker/anomaly.js';
+export { type CheckOptions, checkHistory, HistoryChecker, type Verdict } from './checker/history-checker.js';
+export { checkHistoryFile, checkHistoryStream } from './checker/history-file.js';
+export type * from './checker/operation.js';
 export { VarveError } from '../src/errors.js';
 export {
   cutPower,
@@ -21,12 +21,12 @@ export {
   PoweredDisk,
   type PoweredMachine,
   whyNoPowerCut,
-} from './power/powered-disk.js';
-export type { Conditions, Direction, NodePlace } from './processes/cluster-network.js';
-export { PacketNetwork, whyNoPackets } from './processes/packet-network.js';
+} from '../harness/power/powered-disk.js';
+export type { Conditions, Direction, NodePlace } from './processes/network/cluster-network.js';
+export { PacketNetwork, whyNoPackets } from './processes/network/packet-network.js';
 export { FAULTS as faults, type Fault as SimulatedFault, type FaultCounts } from './sim/cluster-faults.js';
 export type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
-export type { FailureKind } from './sim/outcome.js';
+export type { FailureKind } from './outcome/outcome.js';
 export type { MachineTrial, SeededRandom, TrialClient } from './sim/machine-trial.js';
 export {
   type FailedRun,

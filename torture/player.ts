@@ -3,6 +3,7 @@
  * promise that nobody awaits and that fails, a crash of native code) ends it, and the other side says which seed it was.
  */
 
+import { failureOf } from './outcome/blame.js';
 import type { Outcome, Run } from './players.js';
 import type { SimulationReport } from './sim/cluster-simulation.js';
 import { SimulationError, simulate } from './simulate.js';
@@ -18,12 +19,14 @@ async function play({ seed, options, twice, keepIn }: Run): Promise<Outcome> {
     if (!twice) return ended(report);
     const again = await simulate(seed, options);
     if (again.trace === report.trace) return ended(report);
-    const { events: step, simulatedMs, struck } = again;
+    const { events: step, simulatedMs, struck, acknowledged } = again;
     const message = `two runs of one seed differ: traces ${report.trace} and ${again.trace}`;
-    return { failure: { seed, options, kind: 'correctness', message, step, simulatedMs, struck, log: [] } };
+    return {
+      failure: { seed, options, kind: 'correctness', message, step, simulatedMs, struck, acknowledged, log: [] },
+    };
   } catch (error) {
     if (error instanceof SimulationError) return { failure: error.run };
-    throw error;
+    return { failure: { seed, options, ...failureOf(error), step: 0, simulatedMs: 0, struck: [], log: [] } };
   }
 }
 

@@ -3,12 +3,11 @@
  * never comes to an end, is a failure like any other.
  */
 import { type ChildProcess, fork } from 'node:child_process';
-import { setPriority } from 'node:os';
 import { join } from 'node:path';
-import { compiled } from '../bench/package-root.js';
+import { compiled } from '../harness/package-root.js';
 import { memoryFlags } from './memory-flags.js';
 import type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
-import type { FailureKind } from './sim/outcome.js';
+import type { FailureKind } from './outcome/outcome.js';
 import type { FailedRun } from './simulate.js';
 
 export interface Run {
@@ -38,9 +37,8 @@ export class Players {
   readonly #waiting: ((player: Player) => void)[] = [];
   readonly #all: readonly Player[];
 
-  /** @param priority of the processes, as of os.setPriority: 19 leaves the cores to everybody else */
-  constructor(jobs: number, priority = 0) {
-    this.#all = Array.from({ length: jobs }, () => new Player(priority));
+  constructor(jobs: number) {
+    this.#all = Array.from({ length: jobs }, () => new Player());
     this.#idle = [...this.#all];
   }
 
@@ -70,12 +68,7 @@ export class Players {
 }
 
 class Player {
-  readonly #priority: number;
   #process: ChildProcess | undefined;
-
-  constructor(priority: number) {
-    this.#priority = priority;
-  }
 
   play(run: Run): Promise<Outcome> {
     const child = this.#process ?? this.#start();
@@ -87,7 +80,7 @@ class Player {
       const ends = (outcome: Outcome): void => {
         clearTimeout(deadline);
         child.stderr!.off('data', listen);
-        child.off('message', ends).off('close', onClose);
+        child.off('message', ends).off('close', onClose).off('error', onError);
         resolve(outcome);
       };
       const fails = (kind: FailureKind, message: string): void => {
@@ -96,11 +89,17 @@ class Player {
         ends({ failure: { seed, options, kind, message, step: 0, simulatedMs: 0, struck: [], log: [] } });
       };
       const onClose = (code: number | null, signal: string | null): void => {
-        fails('crash', `the process ended (${signal ?? `exit code ${code}`})\n${errors.trim()}`);
+        // The engine never sends these signals: they come from the OOM killer or another program.
+        const isKilled = signal === 'SIGKILL' || signal === 'SIGTERM';
+        fails(isKilled ? 'tool' : 'crash', `the process ended (${signal ?? `exit code ${code}`})\n${errors.trim()}`);
       };
-      const deadline = setTimeout(() => fails('liveness', `no end after ${RUN_MAX_MS / 60_000} minutes`), RUN_MAX_MS);
+      const onError = (error: Error): void => fails('tool', `cannot run a simulator process: ${error.message}`);
+      const deadline = setTimeout(
+        () => fails('liveness', `timed out after ${RUN_MAX_MS / 60_000} minutes`),
+        RUN_MAX_MS,
+      );
       child.stderr!.on('data', listen);
-      child.on('message', ends).on('close', onClose);
+      child.on('message', ends).on('close', onClose).on('error', onError);
       child.send(run);
     });
   }
@@ -115,8 +114,6 @@ class Player {
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       execArgv: [...process.execArgv, ...memoryFlags()],
     });
-    // Without a number it did not start, which its end tells.
-    if (child.pid !== undefined && this.#priority !== 0) setPriority(child.pid, this.#priority);
     this.#process = child;
     return child;
   }

@@ -1,7 +1,8 @@
 /** What `varve torture` says of seeds that were played, and of those that failed. */
 import Table from 'cli-table3';
-import { count, duration, whole } from '../bench/report/format.js';
-import { PLAIN } from '../bench/report/table.js';
+import { count, duration, whole } from '../harness/report/format.js';
+import { PLAIN } from '../harness/report/table.js';
+import { headline } from './outcome/outcome.js';
 import { replayLine } from './replay-line.js';
 import type { Played } from './seeds.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';
@@ -30,8 +31,8 @@ export function densityLine({ acknowledged, faults, simulatedMs, cpuMs }: Played
   const seconds = simulatedMs / 1000;
   const perCore = simulatedMs / HOUR_MS / (cpuMs / MINUTE_MS);
   return (
-    `${(acknowledged / seconds).toFixed(1)} acknowledged appends a simulated second, a fault every ` +
-    `${(seconds / faults).toFixed(1)} s; ${perCore.toFixed(1)} simulated hours per minute of one core`
+    `${(acknowledged / seconds).toFixed(1)} acknowledged appends per simulated second, a fault every ` +
+    `${(seconds / faults).toFixed(1)} s; ${perCore.toFixed(1)} simulated hours per CPU minute`
   );
 }
 
@@ -43,14 +44,14 @@ export function countsLine({ faults, acknowledged, twice }: Played): string {
 /** A run that passes says nothing about these. */
 export function unstruckLines({ happened }: Played, { faults = [] }: SimulationOptions): string[] {
   const unstruck = faults.filter((fault) => !happened[`fault: ${fault}`]);
-  return unstruck.length === 0 ? [] : [`WARNING: asked for, and never struck: ${unstruck.join(', ')}`];
+  return unstruck.length === 0 ? [] : [`WARNING: requested but never injected: ${unstruck.join(', ')}`];
 }
 
 /** What happened per thousand seeds, and what never did. */
 export function coverageTable(played: Played, options: SimulationOptions): string {
   const { seeds, failures, happened } = played;
   const ended = seeds - failures.length;
-  const table = new Table({ head: ['what happened', 'per 1000 seeds'], colAligns: ['left', 'right'], ...PLAIN });
+  const table = new Table({ head: ['event', 'per 1000 seeds'], colAligns: ['left', 'right'], ...PLAIN });
   for (const [what, times] of Object.entries(happened)) table.push([what, count((times * 1000) / ended)]);
   const kind = missing(played, options).length > 0 ? 'FAILED (coverage)' : 'WARNING';
   return [table.toString(), ...unseen(happened).map((what) => `${kind}: never happened: ${what}`)].join('\n');
@@ -72,10 +73,8 @@ export function failureText(run: FailedRun, version: string): string {
   const { seed, kind, message, options, step, simulatedMs, struck, log, folder } = run;
   const faults = struck.map(([number, fault]) => `${number} ${fault}`).join(', ');
   return [
-    `FAILED (${kind}): seed ${seed}: ${message}`,
-    ...(log.length === 0
-      ? []
-      : ['', 'What happened last (simulated milliseconds):', ...log.map((line) => `  ${line}`)]),
+    `${headline(kind)}: seed ${seed}: ${message}`,
+    ...(log.length === 0 ? [] : ['', 'Last events (simulated milliseconds):', ...log.map((line) => `  ${line}`)]),
     '',
     `version  ${version}`,
     `options  ${JSON.stringify(options)}`,
@@ -87,5 +86,5 @@ export function failureText(run: FailedRun, version: string): string {
 }
 
 export function leftLine(folder: string): string {
-  return `left in  ${folder}: timeline.html, timeline.json, history.jsonl`;
+  return `saved in ${folder}: timeline.html, timeline.json, history.jsonl`;
 }

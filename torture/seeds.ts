@@ -55,7 +55,11 @@ export async function playSeeds(players: Pick<Players, 'play'>, plan: SeedsPlan)
       const outcome = await players.play({ seed, options, twice });
       sum.seeds++;
       if (outcome.failure !== undefined) {
+        const { simulatedMs, acknowledged = 0, struck } = outcome.failure;
         failures.push(outcome.failure);
+        sum.simulatedMs += simulatedMs;
+        sum.acknowledged += acknowledged;
+        sum.faults += struck.length;
       } else {
         const { report } = outcome;
         if (twice) sum.twice++;

@@ -4,10 +4,10 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Operation } from '../src/checker/operation.js';
+import type { Operation } from './checker/operation.js';
 import type { Witness } from './sim/witness.js';
-import { type ReplicaSample, Timeline } from './timeline.js';
-import { type TimelineStory, writeTimeline } from './timeline-page.js';
+import { type ReplicaSample, Timeline } from './outcome/timeline.js';
+import { type TimelineStory, writeTimeline } from './outcome/timeline-page.js';
 
 export class SimRecording implements Witness {
   readonly #folder: string;

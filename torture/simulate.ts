@@ -10,7 +10,8 @@ import { FAULTS } from './sim/cluster-faults.js';
 import { ClusterSimulation, type SimulationOptions, type SimulationReport } from './sim/cluster-simulation.js';
 import { SeededFailpoints } from './sim/failpoints.js';
 import type { MachineTrial } from './sim/machine-trial.js';
-import { type FailureKind, RunError } from './sim/outcome.js';
+import { isSimulatorBug } from './outcome/blame.js';
+import { type FailureKind, headline, PASSED, RunError } from './outcome/outcome.js';
 
 /** A cluster under faults: at least ten acknowledged appends a second, and a fault every four to five. */
 export const SIMULATION_DEFAULTS = Object.freeze({
@@ -41,6 +42,8 @@ export interface FailedRun {
   /** Events that had happened. */
   readonly step: number;
   readonly simulatedMs: number;
+  /** Appends acknowledged until then. Absent if the run's process died. */
+  readonly acknowledged?: number;
   /** The faults that had struck. */
   readonly struck: SimulationReport['struck'];
   /** What happened last in the cluster, a line each. */
@@ -77,7 +80,7 @@ export function resolveSimulation(seed: number, given: RunOptions): SimulationOp
   checkOptionNames(given, names);
   const { keepIn, ...options } = given;
   if (keepIn !== undefined && (typeof keepIn !== 'string' || keepIn === ''))
-    throw new VarveError('INVALID_ARGUMENT', `keepIn: ${shown(keepIn)} is no path of a folder`);
+    throw new VarveError('INVALID_ARGUMENT', `keepIn: expected the path of a folder, got ${shown(keepIn)}`);
   checkWhole('seed', seed, 0, MAX_SEED);
   for (const [name, [min, max]] of Object.entries(SIMULATION_LIMITS)) {
     const value = options[name as keyof typeof SIMULATION_LIMITS];
@@ -89,17 +92,17 @@ export function resolveSimulation(seed: number, given: RunOptions): SimulationOp
 }
 
 function checkFaults(faults: unknown): void {
-  const advice = `give a list of one or more of ${FAULTS.join(', ')}`;
+  const advice = `expected a list of one or more of ${FAULTS.join(', ')}`;
   if (!Array.isArray(faults) || faults.length === 0) throw new VarveError('INVALID_ARGUMENT', `faults: ${advice}`);
   for (const name of faults) {
     if (!FAULTS.includes(name))
-      throw new VarveError('INVALID_ARGUMENT', `faults: there is no ${shown(name)}; ${advice}`);
+      throw new VarveError('INVALID_ARGUMENT', `faults: unknown fault ${shown(name)}; ${advice}`);
   }
 }
 
 function checkWhole(name: string, value: unknown, min: number, max: number): void {
   if (Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max) return;
-  throw new VarveError('INVALID_ARGUMENT', `${name}: ${shown(value)} is no whole number from ${min} to ${max}`);
+  throw new VarveError('INVALID_ARGUMENT', `${name}: ${shown(value)} is not an integer from ${min} to ${max}`);
 }
 
 /**
@@ -179,12 +182,13 @@ async function run(seed: number, given: RunOptions, trial?: MachineTrial<StateMa
   };
   const simulation = new ClusterSimulation(seed, options, trial, recording);
   const report = await simulation.run().catch((error: Error) => {
-    const kind = error instanceof RunError ? error.kind : 'correctness';
+    const kind = error instanceof RunError ? error.kind : isSimulatorBug(error) ? 'tool' : 'correctness';
+    const message = isSimulatorBug(error) ? (error.stack ?? error.message) : error.message;
     const { position, log } = simulation;
-    const failed = { seed, options, kind, message: error.message, ...position, log, ...(folder && { folder }) };
-    keep(failed, `FAILED (${kind}): ${error.message}`);
+    const failed = { seed, options, kind, message, ...position, log, ...(folder && { folder }) };
+    keep(failed, `${headline(kind)}: ${message}`);
     throw new SimulationError(failed, error);
   });
-  keep(report, 'every promise was kept');
+  keep(report, PASSED);
   return report;
 }

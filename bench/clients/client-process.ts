@@ -1,7 +1,7 @@
 /** One of the processes that make a load together (client-processes.ts): answers questions, one after the other. */
 import hdr from 'hdr-histogram-js';
-import { ProcessLoad } from '../../src/cluster/process-load.js';
-import { latencyHistogram } from '../load.js';
+import { ProcessLoad } from '../../src/cluster/node/process-load.js';
+import { latencyHistogram } from '../load/load.js';
 import { RecordSource } from '../payload/record-source.js';
 import { templatesOf } from '../payload/templates.js';
 import type { Answered, Asked, ProcessOrder, Questions } from './client-processes.js';

@@ -1,14 +1,14 @@
 /** Several processes that make one load: each has a part of the producers, and all measure at the same time. */
 import { type ChildProcess, fork } from 'node:child_process';
 import hdr from 'hdr-histogram-js';
-import type { LoadFigures } from '../../src/cluster/process-load.js';
+import type { LoadFigures } from '../../src/cluster/node/process-load.js';
 import { VarveError } from '../../src/errors.js';
-import { Ledger } from '../ledger.js';
-import { latencyHistogram, type Measured } from '../load.js';
-import { compiled } from '../package-root.js';
+import { Ledger } from '../load/ledger.js';
+import { latencyHistogram, type Measured } from '../load/load.js';
+import { compiled } from '../../harness/package-root.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { RecordsPlan } from '../payload/templates.js';
-import type { TimelineFigures } from '../timeline.js';
+import type { TimelineFigures } from '../load/timeline.js';
 import type { Clients, LoadShape, Target } from './clients.js';
 
 /** What a process is told first. */
@@ -57,7 +57,7 @@ class ClientProcess {
       else resolve(answered.value);
     });
     this.#child.once('exit', (code, signal) => {
-      const error = new VarveError('CLOSED', `a client process ended by itself (${signal ?? `code ${code}`})`);
+      const error = new VarveError('CLOSED', `a client process exited unexpectedly (${signal ?? `code ${code}`})`);
       for (const { reject } of this.#waiting.splice(0)) reject(error);
     });
   }

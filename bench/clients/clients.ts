@@ -2,15 +2,15 @@
  * Who makes the load of a measurement: producers in this process, or in several others when one is not fast enough
  * (client-processes.ts).
  */
-import type { LoadFigures } from '../../src/cluster/process-load.js';
-import type { OfferedRate } from '../arrivals.js';
-import { bufferBytesFor, CellProducer, producerOptions } from '../cell-producer.js';
+import type { LoadFigures } from '../../src/cluster/node/process-load.js';
+import type { OfferedRate } from '../load/arrivals.js';
+import { bufferBytesFor, CellProducer, producerOptions } from './cell-producer.js';
 import { FloorProducer } from '../floor/floor-producer.js';
-import type { Ledger } from '../ledger.js';
-import { Load, type Measured } from '../load.js';
+import type { Ledger } from '../load/ledger.js';
+import { Load, type Measured } from '../load/load.js';
 import type { RecordSource } from '../payload/record-source.js';
-import type { CellSettings } from '../plan.js';
-import type { TargetProducer } from '../target.js';
+import type { CellSettings } from '../plan/plan.js';
+import type { TargetProducer } from '../load/target.js';
 
 export interface Clients {
   /** Of all producers. Final once they are drained. */
@@ -52,7 +52,7 @@ export class LocalClients implements Clients {
   }
 
   static async open(target: Target, source: RecordSource, shape: LoadShape): Promise<LocalClients> {
-    const bufferBytes = bufferBytesFor(shape.window, source.recordBytes);
+    const bufferBytes = bufferBytesFor(shape.window, source.maxRecordBytes);
     const targets: TargetProducer[] = [];
     for (let i = 0; i < shape.producers; i += 1) targets.push(await connect(target, bufferBytes));
     return new LocalClients(targets, source, shape);

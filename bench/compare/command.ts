@@ -2,10 +2,11 @@
 import Table from 'cli-table3';
 import { Command } from 'commander';
 import { VarveError } from '../../src/errors.js';
-import { cellName } from '../plan.js';
-import { ratio } from '../report/format.js';
-import { PLAIN } from '../report/table.js';
-import { type Comparison, compareResults } from './compare-results.js';
+import { printableLines, quoted } from '../../src/input/terminal-text.js';
+import { cellName } from '../plan/plan.js';
+import { ratio } from '../../harness/report/format.js';
+import { PLAIN } from '../../harness/report/table.js';
+import { type Comparison, compareResults, type Verdict } from './compare-results.js';
 import { readResult } from './read-result.js';
 import { checkSameWork, otherDifferences } from './same-work.js';
 
@@ -13,15 +14,15 @@ const EXIT_REGRESSION = 1;
 
 export function compareCommand(): Command {
   return new Command('compare')
-    .description('say which cells of two runs differ, and fail if the second one is slower')
-    .argument('<base>', 'result.json of the run to compare with')
-    .argument('<new>', 'result.json of the run that is judged')
-    .option('--tolerance <percent>', 'what is slower by up to this much is no regression', '10')
+    .description('compare two results, and fail if the second is slower')
+    .argument('<base>', 'result.json or report.html of the reference run')
+    .argument('<new>', 'the same of the new run')
+    .option('--tolerance <percent>', 'the largest slowdown that is not a regression', '10')
     .option('--json', 'print the comparison as JSON')
     .addHelpText(
       'after',
       `
-Records/s are compared as parts of what the bare servers of the same run reached, so the runs may be of different hours.
+Throughput is compared relative to each run's own baseline, so the runs may be hours apart.
 
   $ varve bench --json base.json && git switch my-change && varve bench --json new.json
   $ varve bench compare base.json new.json
@@ -46,7 +47,10 @@ Exit code: 0 nothing is slower beyond the tolerance; 1 something is; 2 the files
 export function toleranceOf(text: string): number {
   const percent = /^\d+(\.\d+)?%?$/.test(text) ? Number.parseFloat(text) : Number.NaN;
   if (percent < 100) return percent / 100;
-  throw new VarveError('INVALID_CONFIG', `--tolerance: "${text}" is no percentage below 100, such as 10`);
+  throw new VarveError(
+    'INVALID_CONFIG',
+    `--tolerance: invalid percentage ${quoted(text)}: expected a number below 100`,
+  );
 }
 
 export function comparisonText(
@@ -54,19 +58,33 @@ export function comparisonText(
   differences: readonly string[],
 ): string {
   const table = new Table({
-    head: ['cell', 'new ÷ base', '95 % of such ratios', 'by chance', 'verdict'],
+    head: ['setting', 'new ÷ base', '95 % interval', 'p-value', 'verdict'],
     colAligns: ['left', 'right', 'right', 'right', 'left'],
     ...PLAIN,
   });
   for (const { settings, ratio: value, interval, chance, verdict } of cells) {
     const between = Number.isFinite(interval.high) ? `${ratio(interval.low)}–${ratio(interval.high)}` : 'unknown';
-    table.push([cellName(settings), ratio(value), between, chance < 0.001 ? '< 0.001' : chance.toFixed(3), verdict]);
+    table.push([
+      cellName(settings),
+      ratio(value),
+      between,
+      chance < 0.001 ? '< 0.001' : chance.toFixed(3),
+      verdictText(verdict),
+    ]);
   }
-  table.push(['all together', ratio(all.ratio), '', '', all.verdict]);
+  table.push(['all together', ratio(all.ratio), '', '', verdictText(all.verdict)]);
   const told = cells.filter(({ verdict }) => verdict !== 'not distinguishable').length;
-  const lines = [table.toString(), '', `${told} of ${cells.length} cells can be told apart.`];
+  const lines = [table.toString(), '', `${told} of ${cells.length} settings differ significantly.`];
   if (unmatched.length > 0) lines.push(`Only one of the runs has: ${unmatched.join(', ')}.`);
-  if (differences.length > 0) lines.push(`Not only the engine differs. ${differences.join('; ')}.`);
-  lines.push(regressions.length === 0 ? 'No regression.' : `REGRESSION: ${regressions.join(', ')}.`);
-  return lines.join('\n');
+  if (differences.length > 0) lines.push(`The environments differ. ${differences.join('; ')}.`);
+  lines.push(
+    regressions.length === 0
+      ? 'No regression.'
+      : `REGRESSION: ${regressions.join(', ').replace('all cells', 'all settings')}.`,
+  );
+  return printableLines(lines.join('\n'));
+}
+
+function verdictText(verdict: Verdict): string {
+  return verdict === 'not distinguishable' ? 'not statistically significant' : verdict;
 }

@@ -13,11 +13,11 @@
  * A change that all cells share says more than any of them. It counts when every round of one run lies on the same side
  * of every round of the other, and further away than their scatter makes likely.
  */
-import { type CellSettings, cellName } from '../plan.js';
-import type { BenchResult, CellResult } from '../result.js';
-import { type ByChance, Noise } from '../noise.js';
-import { quotable } from '../round-marks.js';
-import { chanceOfEqualMeans, type Interval, median } from '../statistics.js';
+import { type CellSettings, cellName } from '../plan/plan.js';
+import type { BenchResult, CellResult } from '../result/result.js';
+import { type ByChance, Noise } from '../result/noise.js';
+import { quotable } from '../result/round-marks.js';
+import { chanceOfEqualMeans, type Interval, median } from '../../harness/statistics.js';
 
 export type Verdict = 'slower' | 'faster' | 'not distinguishable';
 

@@ -1,7 +1,8 @@
 /** Reads what `varve bench` wrote, as JSON or as page, and refuses what it did not write, with what to do. */
-import { readFileSync } from 'node:fs';
 import { VarveError } from '../../src/errors.js';
-import { type BenchResult, RESULT_SCHEMA, RESULT_SCHEMA_VERSION } from '../result.js';
+import { readTextFile } from '../../src/input/text-file.js';
+import { parsePath } from '../../src/input/values.js';
+import { type BenchResult, RESULT_SCHEMA, RESULT_SCHEMA_VERSION } from '../result/result.js';
 
 /** The page holds the result once more. */
 const RESULT_IN_PAGE = /^<!doctype html>[\s\S]*<script type="application\/json" id="result">([\s\S]*?)<\/script>/;
@@ -11,29 +12,24 @@ export function readResult(file: string): BenchResult {
   const result = parsed(file);
   const { schema, schemaVersion } = result ?? {};
   if (schema !== RESULT_SCHEMA) {
-    throw refused(file, 'is no result of "varve bench": give the result.json or the report.html that it wrote');
+    throw refused(file, 'is not a result of "varve bench": give its result.json or report.html');
   }
   if (schemaVersion !== RESULT_SCHEMA_VERSION) {
     throw refused(
       file,
-      `has version ${schemaVersion} of the result format, and this varve reads version ${RESULT_SCHEMA_VERSION}: measure again with one varve`,
+      `has version ${JSON.stringify(schemaVersion)} of the result format, and this varve reads version ${RESULT_SCHEMA_VERSION}: repeat the run with this version`,
     );
   }
   return result as BenchResult;
 }
 
 function parsed(file: string): Partial<BenchResult> | undefined {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch (cause) {
-    throw refused(file, `cannot be read: ${(cause as Error).message}`, cause);
-  }
+  const text = readTextFile(parsePath(file), { code: 'INVALID_ARGUMENT' });
   try {
     const value: unknown = JSON.parse(RESULT_IN_PAGE.exec(text)?.[1] ?? text);
     return typeof value === 'object' && value !== null ? value : undefined;
   } catch (cause) {
-    throw refused(file, `is no JSON: ${(cause as Error).message}`, cause);
+    throw refused(file, `is not valid JSON: ${(cause as Error).message}`, cause);
   }
 }
 

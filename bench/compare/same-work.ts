@@ -1,11 +1,11 @@
 /** Whether two runs did the same work, and what else was different between them. */
 import { VarveError } from '../../src/errors.js';
-import { type BenchPlan, cellName } from '../plan.js';
-import type { BenchResult, Environment } from '../result.js';
+import { type BenchPlan, cellName } from '../plan/plan.js';
+import type { BenchResult, Environment } from '../result/result.js';
 
 const WORK = ['producers', 'processes', 'window', 'ratePerSecond', 'arrivals', 'payloadFile', 'compressible'] as const;
 const MACHINE: Readonly<Partial<Record<keyof Environment, string>>> = {
-  cpu: 'processor',
+  cpu: 'CPU',
   cores: 'cores',
   kernel: 'kernel',
   node: 'Node.js',
@@ -25,24 +25,21 @@ export function checkSameWork(base: BenchResult, next: BenchResult): void {
     if (was === is) continue;
     throw new VarveError(
       'INVALID_ARGUMENT',
-      `the runs did other work: ${name} was ${was ?? 'not set'} and is ${is ?? 'not set'}. Repeat one of them with the flags of the other: ${base.command}`,
+      `the runs have different loads: ${name} was ${was ?? 'not set'} and is ${is ?? 'not set'}. Repeat one of them with the flags of the other: ${base.command}`,
     );
   }
   if (base.plan.ratePerSecond !== undefined) {
-    const message = 'both runs took what --rate gave them: compare their latencies, or repeat them without it';
+    const message = 'both runs have a fixed --rate: compare their latencies, or repeat them without it';
     throw new VarveError('INVALID_ARGUMENT', message);
   }
   const known = new Set(base.cells.map(({ settings }) => cellName(settings)));
   if (!next.cells.some(({ settings }) => known.has(cellName(settings)))) {
-    const message = `the runs have no cell in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`;
+    const message = `the runs have no setting in common, so nothing can be compared. Repeat one of them with the flags of the other: ${base.command}`;
     throw new VarveError('INVALID_ARGUMENT', message);
   }
   for (const [name, { valid, problems }] of Object.entries({ first: base, second: next })) {
     if (valid) continue;
-    throw new VarveError(
-      'INVALID_ARGUMENT',
-      `the ${name} run is not valid, so nothing follows from it: ${problems[0]}`,
-    );
+    throw new VarveError('INVALID_ARGUMENT', `the ${name} run is invalid: ${problems[0]}`);
   }
 }
 

@@ -3,12 +3,12 @@
  * can be told from the machine's moods, which no comparison of two hours can do.
  */
 import { VarveError } from '../../src/errors.js';
-import type { BenchCluster } from '../cluster.js';
-import { FIRST_LOAD_SECONDS, loadCluster } from '../first-load.js';
+import type { BenchCluster } from '../cluster/cluster.js';
+import { FIRST_LOAD_SECONDS, loadCluster } from '../round/first-load.js';
 import { RecordSource, type RecordTemplates, runIdentity } from '../payload/record-source.js';
-import type { BenchPlan, CellSettings } from '../plan.js';
-import { measureCell } from '../round.js';
-import { comparePairs, type PairComparison } from '../statistics.js';
+import type { BenchPlan, CellSettings } from '../plan/plan.js';
+import { measureCell } from '../round/round.js';
+import { comparePairs, type PairComparison } from '../../harness/statistics.js';
 
 export interface SideBySide {
   readonly clusters: readonly [base: BenchCluster, next: BenchCluster];
@@ -51,5 +51,5 @@ export async function measureSideBySide(options: SideBySide): Promise<SideBySide
 }
 
 function requireKept(fault: string | undefined): void {
-  if (fault !== undefined) throw new VarveError('INVARIANT_BROKEN', `a promise was broken: ${fault}`);
+  if (fault !== undefined) throw new VarveError('INVARIANT_BROKEN', `a guarantee was violated: ${fault}`);
 }

@@ -2,8 +2,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { VarveError } from '../../src/errors.js';
-import type { Cleanup } from '../cleanup.js';
-import { compiled } from '../package-root.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import { compiled } from '../../harness/package-root.js';
 import type { FloorServerOptions, FloorServerReady } from './server.js';
 
 export type FloorStorage = 'disk' | 'memory';

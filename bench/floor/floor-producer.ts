@@ -3,12 +3,17 @@
  * they cost a cell, over a transport that does nothing but write frames and count answers.
  */
 import { connect, type Socket } from 'node:net';
-import { Accumulator, type PartResult, type ProducePart, type ProduceTransport } from '../../src/client/accumulator.js';
+import {
+  Accumulator,
+  type PartResult,
+  type ProducePart,
+  type ProduceTransport,
+} from '../../src/client/producer/accumulator.js';
 import type { SendCallback } from '../../src/client/options.js';
-import type { PartitionQueue } from '../../src/client/partition-queue.js';
+import type { PartitionQueue } from '../../src/client/producer/partition-queue.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
-import type { TargetProducer } from '../target.js';
+import type { TargetProducer } from '../load/target.js';
 
 const FRAME_BYTES = 64 * 1024;
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -43,7 +48,7 @@ class FloorTransport implements ProduceTransport {
   }
 
   recover(): Promise<void> {
-    return Promise.reject(new VarveError('CONNECTION_LOST', 'the floor does not recover: its connection ended'));
+    return Promise.reject(new VarveError('CONNECTION_LOST', 'the baseline server does not reconnect'));
   }
 
   send(_node: number, parts: readonly ProducePart[]): Promise<readonly PartResult[]> {
@@ -79,7 +84,7 @@ class FloorTransport implements ProduceTransport {
   }
 
   #fail(): void {
-    const error = new VarveError('OUTCOME_UNKNOWN', 'the connection to the floor ended');
+    const error = new VarveError('OUTCOME_UNKNOWN', 'the connection to the baseline server was closed');
     for (const request of this.#requests.splice(0)) request.reject(error);
   }
 }
@@ -112,7 +117,7 @@ export class FloorProducer implements TargetProducer {
 
   send(value: Buffer, done: SendCallback): void {
     if (!this.#accumulator.tryAppend(this.#queue, { value }, done)) {
-      throw new VarveError('OVERLOADED', 'more records are in flight than the floor was told to hold');
+      throw new VarveError('OVERLOADED', 'more records are in flight than the baseline client can buffer');
     }
   }
 

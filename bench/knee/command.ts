@@ -1,17 +1,20 @@
 /** `varve bench knee`: the most that one setting takes while 99 of 100 records are acknowledged in time. */
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
-import { withCellOptions } from '../cell-options.js';
+import { withCellOptions } from '../plan/cell-options.js';
 import { VarveError } from '../../src/errors.js';
-import { Cleanup } from '../cleanup.js';
-import { BenchCluster } from '../cluster.js';
-import { captureEnvironment } from '../environment.js';
-import { type BenchFlags, planFrom } from '../options.js';
-import { loadEvents, makeTemplates, RecordSource, runIdentity } from '../payload/record-source.js';
-import { type BenchPlan, type CellSettings, cellName, cellsOf } from '../plan.js';
-import { count, milliseconds } from '../report/format.js';
-import type { RatePoint } from '../result.js';
-import { measureCell } from '../round.js';
+import { named, parseDuration } from '../../src/input/values.js';
+import { Cleanup } from '../../harness/cleanup.js';
+import { existingFolder } from '../../harness/data-folder.js';
+import { checkDistinct, outputPath, writeOutput } from '../../harness/output-paths.js';
+import { templatesOf } from '../payload/templates.js';
+import { BenchCluster } from '../cluster/cluster.js';
+import { captureEnvironment } from '../machine/environment.js';
+import { type BenchFlags, planFrom } from '../plan/options.js';
+import { RecordSource, type RecordTemplates, runIdentity } from '../payload/record-source.js';
+import { type BenchPlan, type CellSettings, cellName, cellsOf } from '../plan/plan.js';
+import { count, milliseconds } from '../../harness/report/format.js';
+import type { RatePoint } from '../result/result.js';
+import { measureCell } from '../round/round.js';
 import { measureAtRate } from './rate-point.js';
 import { findKnee } from './search.js';
 
@@ -25,47 +28,49 @@ const EXIT_NOT_HELD = 1;
 
 export function kneeCommand(): Command {
   const command = new Command('knee')
-    .description('search the highest rate at which 99 of 100 records are acknowledged in time')
-    .requiredOption('--p99 <ms>', 'the time, in milliseconds')
+    .description('find the highest rate at which p99 latency stays within a limit')
+    .requiredOption('--p99 <ms>', 'the limit, in milliseconds')
     .option('--seconds <s>', 'length of one measurement', '1')
-    .option('--warmup <s>', 'before each measurement', '0.3')
-    .option('--payload <file>', 'events to make records of, one a line')
-    .option('--seed <n>', 'of nonces')
-    .option('--json <file>', 'where every measurement goes as JSON')
+    .option('--warmup <s>', 'warm-up before each measurement', '0.3')
+    .option('--payload <file>', 'your events, one per line, cut into records of --size')
+    .option('--seed <n>', 'seed for record ids')
+    .option('--json <file>', 'write every measurement as JSON')
     .addHelpText(
       'after',
       `
-Records are due by the clock, and latency counts from then: a queue that grows shows at once. The rate that is found was held
-three times.
+The load is an open loop, so a growing queue counts as latency. The result is confirmed twice.
 
   $ varve bench knee --p99 10 --size 1k
 
-Exit code: 0 found; 1 not even a hundredth of what the setting takes holds the limit, or a promise was broken; 2 a flag is wrong.`,
+Exit code: 0 found; 1 the limit is exceeded even at 1 % of the maximum rate, or a guarantee was
+violated; 2 invalid flag.`,
     )
     .action(knee);
   return withCellOptions(command);
 }
 
 async function knee(flags: KneeFlags): Promise<void> {
-  const limitMs = Number(flags.p99);
-  if (!(limitMs > 0)) throw new VarveError('INVALID_CONFIG', `--p99: "${flags.p99}" is no number of milliseconds`);
+  const limitMs = Number(flags.p99) || named('--p99', () => parseDuration(flags.p99, 's')) * 1000;
+  if (!(limitMs > 0)) throw new VarveError('INVALID_CONFIG', '--p99: expected a duration above 0');
   const plan = planFrom({ ...flags, preset: 'headline' });
   const [cell, ...others] = cellsOf(plan);
   if (cell === undefined || others.length > 0) {
-    throw new VarveError('INVALID_CONFIG', 'the knee is searched for one setting: give one value of each flag');
+    throw new VarveError('INVALID_CONFIG', 'knee measures one setting: give one value per flag');
   }
+  const json = flags.json === undefined ? undefined : outputPath('--json', flags.json);
+  checkDistinct({ '--json': json, '--payload': plan.payloadFile });
+  const templates = await templatesOf(plan, cell.recordBytes);
   const cleanup = new Cleanup();
   try {
-    if (flags.dir !== undefined) mkdirSync(flags.dir, { recursive: true });
-    const folder = cleanup.folder(flags.dir);
+    const folder = cleanup.folder(flags.dir === undefined ? undefined : existingFolder(flags.dir));
     const environment = captureEnvironment(folder);
     const cluster = await BenchCluster.start({ folder }, cleanup);
-    const found = await searchOn(cluster, plan, cell, limitMs);
+    const found = await searchOn(cluster, plan, cell, templates, limitMs);
     await cluster.stop();
     process.stdout.write(`${conclusion(found, cell, limitMs)}\n`);
-    if (flags.json !== undefined) {
-      writeFileSync(
-        flags.json,
+    if (json !== undefined) {
+      writeOutput(
+        json,
         `${JSON.stringify({ schema: 'varve-bench-knee', schemaVersion: 1, limitMs, plan, environment, ...found }, null, 1)}\n`,
       );
     }
@@ -83,24 +88,29 @@ interface Found {
   readonly points: readonly RatePoint[];
 }
 
-async function searchOn(cluster: BenchCluster, plan: BenchPlan, cell: CellSettings, limitMs: number): Promise<Found> {
-  const templates = makeTemplates(loadEvents(plan.payloadFile), cell.recordBytes);
+async function searchOn(
+  cluster: BenchCluster,
+  plan: BenchPlan,
+  cell: CellSettings,
+  templates: RecordTemplates,
+  limitMs: number,
+): Promise<Found> {
   const points: RatePoint[] = [];
   let runs = 0;
   const source = () => new RecordSource(templates, runIdentity(plan.seed, ++runs));
   const kept = (fault: string | undefined) => {
-    if (fault !== undefined) throw new VarveError('INVARIANT_BROKEN', `a promise was broken: ${fault}`);
+    if (fault !== undefined) throw new VarveError('INVARIANT_BROKEN', `a guarantee was violated: ${fault}`);
   };
   const full = await measureCell(cluster, plan, cell, source());
   kept(full.fault);
-  process.stderr.write(`${cellName(cell)}: ${count(full.recordsPerSecond)} records/s with every window full\n`);
+  process.stderr.write(`${cellName(cell)}: ${count(full.recordsPerSecond)} records/s at most\n`);
   const { ratePerSecond, isOpen } = await findKnee({
     ratePerSecondMax: full.recordsPerSecond,
     measure: async (rate) => {
       const { point, fault } = await measureAtRate(cluster, plan, cell, source(), rate);
       kept(fault);
       points.push(point);
-      const verdict = holds(point, limitMs) ? 'holds' : 'does not hold';
+      const verdict = holds(point, limitMs) ? 'within the limit' : 'over the limit';
       process.stderr.write(
         `${count(rate)}/s: p50 ${milliseconds(point.p50Ms)} ms, p99 ${milliseconds(point.p99Ms)} ms: ${verdict}\n`,
       );
@@ -117,8 +127,8 @@ function holds({ p99Ms, behindMs }: RatePoint, limitMs: number): boolean {
 }
 
 function conclusion({ ratePerSecond, isOpen, fullPerSecond }: Found, cell: CellSettings, limitMs: number): string {
-  const limit = `99 of 100 records within ${limitMs} ms`;
-  if (ratePerSecond === undefined) return `${cellName(cell)} does not hold ${limit}, at whatever rate.`;
-  const part = `${Math.round((100 * ratePerSecond) / fullPerSecond)} % of what it takes with every window full`;
-  return `${cellName(cell)} holds ${limit} up to ${isOpen ? 'at least ' : ''}${count(ratePerSecond)} records/s, ${part}.`;
+  const limit = `p99 within ${limitMs} ms`;
+  if (ratePerSecond === undefined) return `${cellName(cell)} does not keep ${limit} at any rate.`;
+  const part = `${Math.round((100 * ratePerSecond) / fullPerSecond)} % of its maximum rate`;
+  return `${cellName(cell)} keeps ${limit} up to ${isOpen ? 'at least ' : ''}${count(ratePerSecond)} records/s, ${part}.`;
 }

@@ -1,5 +1,5 @@
 /** Throughput–latency curves: the same cell at parts of what it takes when every window is full. */
-import { type BenchPlan, type CellSettings, cellsOf, gridOf } from '../plan.js';
+import { type BenchPlan, type CellSettings, cellsOf, gridOf } from '../plan/plan.js';
 
 /** Of the records per second that the closed loop reached. */
 export const CURVE_LOADS = [0.1, 0.3, 0.5, 0.7, 0.85];

@@ -2,11 +2,11 @@
  * What a cell does at a given rate: records are due by the clock, whether those before them were answered or not, and their latency
  * counts from when they were due. That is what a service sees; a full window (the closed loop) only says where the end is.
  */
-import type { BenchCluster } from '../cluster.js';
+import type { BenchCluster } from '../cluster/cluster.js';
 import type { RecordSource } from '../payload/record-source.js';
-import type { BenchPlan, CellSettings } from '../plan.js';
-import type { RatePoint } from '../result.js';
-import { measureCell } from '../round.js';
+import type { BenchPlan, CellSettings } from '../plan/plan.js';
+import type { RatePoint } from '../result/result.js';
+import { measureCell } from '../round/round.js';
 
 export interface MeasuredPoint {
   readonly point: RatePoint;

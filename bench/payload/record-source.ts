@@ -1,238 +1,181 @@
 /**
- * Records of an exact size, made of real events, different in every record, cheap to make, and makeable again: what a
- * record must contain follows from (run, producer, sequence) alone, so that whoever reads it back can compare every byte
- * without having kept it.
+ * The records of a load: a 10-byte header that identifies the record, then bytes of the payload, unchanged.
  *
- *   {"id":"1f9c03aa-03-0000000042","n":"k3v0q8x1m5tz","mag":1.6,"place":"2km E of San Marino, CA",…,"x":"4km W of C"}
- *          run id   |  sequence         nonce          fields of one event, as many as fit         filler: the text of
- *                   producer                                                                       another event, cut
+ *   | run id: 4 | producer: 1 | sequence: 5 | one whole event, or the next slice of the events joined by line feeds |
  *
- * Every record is one valid JSON object. Run id, sequence and nonce are fresh in each record and the event changes from
- * record to record, so a batch holds no event twice (until it holds more records than there are templates): a codec
- * finds what it would find in a real stream of such events, and no more.
- *
- * Making a record is one copy of a template and 24 bytes patched over it.
+ * A record's content follows from (run, producer, sequence) alone, so a reader can compare every byte without having kept it.
+ * Consecutive records of a producer are consecutive parts of the payload, so a batch compresses as the payload does.
  */
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { packageRoot } from '../../harness/package-root.js';
+import { Prng } from '../../harness/prng.js';
 import { VarveError } from '../../src/errors.js';
-import { packageRoot } from '../package-root.js';
+import { readTextFile } from '../../src/input/text-file.js';
 
-/** `{"id":"` run `-` producer `-` sequence `","n":"` nonce `"` … */
-const RUN_AT = 7;
-const RUN_LENGTH = 8;
-const PRODUCER_AT = RUN_AT + RUN_LENGTH + 1;
-const PRODUCER_LENGTH = 2;
-const SEQUENCE_AT = PRODUCER_AT + PRODUCER_LENGTH + 1;
-const SEQUENCE_LENGTH = 10;
-const NONCE_AT = SEQUENCE_AT + SEQUENCE_LENGTH + 7;
-const NONCE_LENGTH = 12;
-const HEAD_LENGTH = NONCE_AT + NONCE_LENGTH + 1;
+const PRODUCER_AT = 4;
+const SEQUENCE_AT = 5;
+const SEQUENCE_BYTES = 5;
+export const HEADER_BYTES = SEQUENCE_AT + SEQUENCE_BYTES;
 
-/** `,"x":""}`: the least that can close a record. */
-const FILLER_LENGTH = 8;
-
-export const MIN_RECORD_BYTES = HEAD_LENGTH + FILLER_LENGTH;
+export const MIN_RECORD_BYTES = 32;
 export const MAX_RECORD_BYTES = 1024 * 1024;
 export const MAX_PRODUCERS = 100;
 
-/** Enough that a batch of the usual size holds no template twice, few enough to stay in the processor's cache. */
-const TEMPLATES_MIN = 4096;
-const TEMPLATE_BYTES_MAX = 4 * 1024 * 1024;
-
-const NONCE_ALPHABET = Buffer.from('0123456789abcdefghjkmnpqrstvwxyz', 'latin1');
-const ZERO = 48;
+/** Producers start this many records apart in the payload. */
+const PRODUCER_STRIDE = 509;
+const DEFAULT_BATCH_BYTES = 256 * 1024;
+/** Digits, capitals, small letters and UTF-8 continuation bytes, as [first, count]. */
+const BYTE_CLASSES = [
+  [0x30, 10],
+  [0x41, 26],
+  [0x61, 26],
+  [0x80, 64],
+] as const;
 
 export interface RecordIdentity {
   readonly producer: number;
   readonly sequence: number;
 }
 
-/** The events that ship with the package, or the lines of a file. Empty lines are left out. */
+/** The bodies of all records: that of record `n` is `bodyBytes(n)` bytes of `bytes` from `start(n)` on. */
+export interface RecordTemplates {
+  /** Header included; the mean where sizes vary. */
+  readonly recordBytes: number;
+  readonly maxRecordBytes: number;
+  /** Records in one pass over `bytes`. */
+  readonly count: number;
+  readonly bytes: Buffer;
+  start(n: number): number;
+  bodyBytes(n: number): number;
+}
+
+/** The lines of a file, or the events that ship with the package. Blank lines are skipped. */
 export function loadEvents(file?: string): string[] {
   const path = file ?? join(packageRoot(), 'bench', 'payload', 'earthquakes.ndjson');
-  let text: string;
-  try {
-    text = readFileSync(path, 'utf8');
-  } catch (cause) {
-    throw new VarveError(
-      'INVALID_CONFIG',
-      `cannot read the payload file ${path}; --payload wants a file of one event a line`,
-      {
-        cause,
-      },
-    );
-  }
-  const events = text.split('\n').filter((line) => line.trim() !== '');
+  const events = readTextFile(path)
+    .split('\n')
+    .filter((line) => line.trim() !== '');
   if (events.length === 0) throw new VarveError('INVALID_CONFIG', `the payload file ${path} has no events`);
   return events;
 }
 
-/** Eight characters that no other run has, from a seed and a number. */
+/** Eight hex digits that differ for each number of one seed. */
 export function runIdentity(seed: number, run: number): string {
-  const high = mix(seed ^ mix(run + 1));
-  return (high >>> 0).toString(16).padStart(RUN_LENGTH, '0');
+  return ((new Prng(seed).below(2 ** 32) + run) >>> 0).toString(16).padStart(8, '0');
 }
 
 export class RecordSource {
   readonly recordBytes: number;
+  readonly maxRecordBytes: number;
   readonly runId: string;
-  readonly #templates: Buffer;
-  readonly #templateCount: number;
-  readonly #runSeed: number;
+  readonly #templates: RecordTemplates;
+  readonly #run: number;
   readonly #expected: Buffer;
 
   constructor(templates: RecordTemplates, runId: string) {
     if (!/^[0-9a-f]{8}$/.test(runId))
       throw new VarveError('INVALID_ARGUMENT', `a run id is 8 hex digits, not "${runId}"`);
     this.recordBytes = templates.recordBytes;
+    this.maxRecordBytes = templates.maxRecordBytes;
     this.runId = runId;
-    this.#templates = Buffer.from(templates.bytes);
-    this.#templateCount = templates.count;
-    this.#runSeed = Number.parseInt(runId, 16) | 0;
-    for (let i = 0; i < templates.count; i += 1) this.#templates.write(runId, i * this.recordBytes + RUN_AT, 'latin1');
-    this.#expected = Buffer.alloc(this.recordBytes);
+    this.#templates = templates;
+    this.#run = Number.parseInt(runId, 16);
+    this.#expected = Buffer.alloc(this.maxRecordBytes);
   }
 
-  /** Makes the record of (producer, sequence) in target[0, recordBytes). */
-  fill(target: Buffer, producer: number, sequence: number): void {
-    const start = this.#template(producer, sequence) * this.recordBytes;
-    this.#templates.copy(target, 0, start, start + this.recordBytes);
-    target[PRODUCER_AT] = ZERO + ((producer / 10) | 0);
-    target[PRODUCER_AT + 1] = ZERO + (producer % 10);
-    let rest = sequence;
-    for (let at = SEQUENCE_AT + SEQUENCE_LENGTH - 1; rest > 0; at -= 1) {
-      const next = Math.floor(rest / 10);
-      target[at] = ZERO + (rest - next * 10);
-      rest = next;
-    }
-    const salt = mix(this.#runSeed ^ Math.imul(producer + 1, 0x9e3779b1));
-    writeNonce(target, NONCE_AT, mix(salt ^ sequence));
-    writeNonce(target, NONCE_AT + NONCE_LENGTH / 2, mix(~salt + Math.imul(sequence, 0x5bd1e995)));
+  /** Writes the record of (producer, sequence) to the start of `target`. @returns its length */
+  fill(target: Buffer, producer: number, sequence: number): number {
+    const n = sequence + producer * PRODUCER_STRIDE;
+    const start = this.#templates.start(n);
+    const bodyBytes = this.#templates.bodyBytes(n);
+    target.writeUInt32BE(this.#run, 0);
+    target[PRODUCER_AT] = producer;
+    target.writeUIntBE(sequence, SEQUENCE_AT, SEQUENCE_BYTES);
+    this.#templates.bytes.copy(target, HEADER_BYTES, start, start + bodyBytes);
+    return HEADER_BYTES + bodyBytes;
   }
 
-  /** Who wrote this record, undefined when it is none of this run's. Says nothing about the rest of its bytes. */
+  /** Who wrote this record; undefined when it is not of this run or has the wrong length. Does not check the body. */
   identify(bytes: Buffer, start: number, length: number): RecordIdentity | undefined {
-    if (length !== this.recordBytes) return undefined;
-    for (let i = 0; i < RUN_LENGTH; i += 1) {
-      if (bytes[start + RUN_AT + i] !== this.runId.charCodeAt(i)) return undefined;
-    }
-    const producer = readDecimal(bytes, start + PRODUCER_AT, PRODUCER_LENGTH);
-    const sequence = readDecimal(bytes, start + SEQUENCE_AT, SEQUENCE_LENGTH);
-    return producer < 0 || sequence < 0 ? undefined : { producer, sequence };
+    if (length < HEADER_BYTES || bytes.readUInt32BE(start) !== this.#run) return undefined;
+    const producer = bytes[start + PRODUCER_AT] as number;
+    const sequence = bytes.readUIntBE(start + SEQUENCE_AT, SEQUENCE_BYTES);
+    const bodyBytes = this.#templates.bodyBytes(sequence + producer * PRODUCER_STRIDE);
+    return length === HEADER_BYTES + bodyBytes ? { producer, sequence } : undefined;
   }
 
-  /** True when bytes[start, start + recordBytes) are, byte for byte, what `fill` makes of (producer, sequence). */
+  /** True when the bytes from `start` on are exactly the record of (producer, sequence). */
   matches(bytes: Buffer, start: number, producer: number, sequence: number): boolean {
-    this.fill(this.#expected, producer, sequence);
-    return this.#expected.compare(bytes, start, start + this.recordBytes) === 0;
-  }
-
-  /** Neighbours in sequence are neighbours in the file of events; producers start at different places. */
-  #template(producer: number, sequence: number): number {
-    return (sequence + producer * 509) % this.#templateCount;
+    const length = this.fill(this.#expected, producer, sequence);
+    return this.#expected.compare(bytes, start, start + length, 0, length) === 0;
   }
 }
 
-/** The events cut to one record size, once per run of the benchmark. */
-export interface RecordTemplates {
-  readonly recordBytes: number;
-  readonly bytes: Buffer;
-  readonly count: number;
-}
-
-export function makeTemplates(events: readonly string[], recordBytes: number): RecordTemplates {
+/** Records of one size: consecutive slices of the events. */
+export function makeTemplates(
+  events: readonly string[],
+  recordBytes: number,
+  batchBytes = DEFAULT_BATCH_BYTES,
+): RecordTemplates {
   if (!Number.isInteger(recordBytes) || recordBytes < MIN_RECORD_BYTES || recordBytes > MAX_RECORD_BYTES) {
     throw new VarveError(
       'INVALID_CONFIG',
-      `a record of ${recordBytes} B cannot be made: sizes are whole numbers from ${MIN_RECORD_BYTES} B to ${MAX_RECORD_BYTES} B`,
+      `invalid record size ${recordBytes}: expected ${MIN_RECORD_BYTES} to ${MAX_RECORD_BYTES} bytes`,
     );
   }
-  if (events.length === 0) throw new VarveError('INVALID_ARGUMENT', 'no events to make records of');
-  const wanted = Math.max(TEMPLATES_MIN, events.length);
-  const count = Math.max(1, Math.min(wanted, Math.floor(TEMPLATE_BYTES_MAX / recordBytes)));
-  const fields = events.slice(0, count).map(eventFields);
-  const bytes = Buffer.alloc(count * recordBytes);
-  for (let i = 0; i < count; i += 1) {
-    // Later rounds through the events pair each with another one's text, and begin at another field.
-    const round = Math.floor(i / fields.length);
-    const own = fields[i % fields.length] as string[];
-    // From far away, so that the filler does not repeat a neighbour in the same batch.
-    const other = events[(i + (events.length >> 1) + round * 7) % events.length] as string;
-    writeTemplate(bytes.subarray(i * recordBytes, (i + 1) * recordBytes), rotate(own, round * 2), other);
+  const body = recordBytes - HEADER_BYTES;
+  const stream = extended(Buffer.from(`${events.join('\n')}\n`), Math.max(batchBytes, recordBytes));
+  return {
+    recordBytes,
+    maxRecordBytes: recordBytes,
+    count: stream.length / body,
+    // The last slice continues at the beginning.
+    bytes: Buffer.concat([stream, stream.subarray(0, body)]),
+    start: (n) => (n * body) % stream.length,
+    bodyBytes: () => body,
+  };
+}
+
+/** One record per event, each of its own size. */
+export function wholeEventTemplates(events: readonly string[], batchBytes = DEFAULT_BATCH_BYTES): RecordTemplates {
+  const starts = [0];
+  let longest = 0;
+  for (const event of events) {
+    const length = Buffer.byteLength(event);
+    longest = Math.max(longest, length);
+    starts.push((starts.at(-1) as number) + length);
   }
-  return { recordBytes, bytes, count };
+  const passBytes = starts.at(-1) as number;
+  const bytes = extended(Buffer.from(events.join('')), batchBytes);
+  const startInPass = (i: number): number => starts[i] as number;
+  const { length } = events;
+  return {
+    recordBytes: HEADER_BYTES + Math.round(passBytes / length),
+    maxRecordBytes: HEADER_BYTES + longest,
+    count: (length * bytes.length) / passBytes,
+    bytes,
+    start: (n) => ((Math.floor(n / length) * passBytes) % bytes.length) + startInPass(n % length),
+    bodyBytes: (n) => startInPass((n % length) + 1) - startInPass(n % length),
+  };
 }
 
-/** `,"mag":1.6` and so on: one text per field of the event; a line that is no JSON object is one field. */
-function eventFields(line: string): string[] {
-  let event: unknown;
-  try {
-    event = JSON.parse(line);
-  } catch {
-    event = undefined;
+/**
+ * A payload smaller than a batch would repeat inside it and compress far too well. It is therefore followed by copies in which
+ * letters and digits are substituted: each copy compresses like the original, and has little in common with it.
+ */
+function extended(bytes: Buffer, minBytes: number): Buffer {
+  if (bytes.length >= minBytes) return bytes;
+  const all = Buffer.alloc(Math.ceil(minBytes / bytes.length) * bytes.length, bytes);
+  const random = new Prng(1);
+  const table = Uint8Array.from({ length: 256 }, (_, byte) => byte);
+  for (let copy = bytes.length; copy < all.length; copy += bytes.length) {
+    for (const [first, count] of BYTE_CLASSES) {
+      for (let i = count - 1; i > 0; i -= 1) {
+        const [a, b] = [first + i, first + random.below(i + 1)];
+        [table[a], table[b]] = [table[b] as number, table[a] as number];
+      }
+    }
+    for (let at = copy; at < copy + bytes.length; at += 1) all[at] = table[all[at] as number] as number;
   }
-  if (typeof event !== 'object' || event === null || Array.isArray(event))
-    return [`,"event":${ascii(JSON.stringify(line))}`];
-  const ranked = Object.entries(event).filter(([name]) => name !== 'id' && name !== 'n' && name !== 'x');
-  // What tells one event from another first, so that small records keep it.
-  const first = ['mag', 'place', 'time', 'longitude', 'latitude'];
-  const rank = (name: string) => (first.includes(name) ? first.indexOf(name) : first.length);
-  ranked.sort(([a], [b]) => rank(a) - rank(b));
-  return ranked.map(([name, value]) => `,${ascii(JSON.stringify(name))}:${ascii(JSON.stringify(value))}`);
-}
-
-function rotate<T>(list: readonly T[], by: number): T[] {
-  const cut = list.length === 0 ? 0 : by % list.length;
-  return [...list.slice(cut), ...list.slice(0, cut)];
-}
-
-function writeTemplate(target: Buffer, fields: readonly string[], other: string): void {
-  const zeros = (length: number) => '0'.repeat(length);
-  let text = `{"id":"${zeros(RUN_LENGTH)}-${zeros(PRODUCER_LENGTH)}-${zeros(SEQUENCE_LENGTH)}","n":"${zeros(NONCE_LENGTH)}"`;
-  for (const field of fields) {
-    if (text.length + field.length + FILLER_LENGTH <= target.length) text += field;
-  }
-  const room = target.length - text.length - FILLER_LENGTH;
-  text += `,"x":"${fillerText(other, room)}"}`;
-  target.write(text, 'latin1');
-}
-
-/** Exactly `length` characters of an event's text that need no escaping in JSON, from its end, where events differ most. */
-function fillerText(event: string, length: number): string {
-  const plain = event.replace(/[^\x20-\x7e]|["\\]/g, ' ');
-  const repeats = Math.ceil(length / Math.max(1, plain.length));
-  return length === 0 ? '' : plain.repeat(Math.max(1, repeats)).slice(-length);
-}
-
-/** Escapes whatever is not ASCII, so that characters and bytes are the same number. */
-function ascii(json: string | undefined): string {
-  return (json ?? 'null').replace(/[^\x20-\x7e]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
-}
-
-/** Six characters of five bits each. */
-function writeNonce(target: Buffer, start: number, hash: number): void {
-  let word = hash;
-  for (let at = start; at < start + NONCE_LENGTH / 2; at += 1) {
-    target[at] = NONCE_ALPHABET[word & 31] as number;
-    word >>>= 5;
-  }
-}
-
-function readDecimal(bytes: Buffer, start: number, length: number): number {
-  let value = 0;
-  for (let at = start; at < start + length; at += 1) {
-    const digit = (bytes[at] as number) - ZERO;
-    if (digit < 0 || digit > 9) return -1;
-    value = value * 10 + digit;
-  }
-  return value;
-}
-
-/** A 32-bit integer hash (the finalizer of MurmurHash3): every bit of the input reaches every bit of the output. */
-function mix(value: number): number {
-  let h = value | 0;
-  h = Math.imul(h ^ (h >>> 16), 0x85ebca6b);
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35);
-  return h ^ (h >>> 16);
+  return all;
 }

@@ -1,18 +1,125 @@
-/** What the records of a run are made of. Every process makes the same of it. */
-import { compressibleTemplates } from './compressible.js';
-import { loadEvents, makeTemplates, type RecordTemplates } from './record-source.js';
+/**
+ * Builds the records of a run and checks that they compress like their source. The result depends only on the plan, so every
+ * client process builds the same records.
+ */
+import { Prng } from '../../harness/prng.js';
+import { VarveError } from '../../src/errors.js';
+import { codecFor } from '../../src/record/codecs.js';
+import { loadEvents, makeTemplates, RecordSource, type RecordTemplates, wholeEventTemplates } from './record-source.js';
 
 export interface RecordsPlan {
   /** Default: the events that ship with the package. */
   readonly payloadFile?: string;
-  /** Instead of events: records that zstd makes so many times smaller. */
+  /** One record per event of the file, instead of slices of one size. */
+  readonly wholeEvents?: boolean;
+  /** Instead of events: generated text with this zstd compression ratio. */
   readonly compressible?: number;
+  /** Batch sizes: no part of the payload repeats within the largest. */
+  readonly batch?: readonly ('record' | number)[];
 }
 
-export async function templatesOf(
-  { payloadFile, compressible }: RecordsPlan,
-  recordBytes: number,
-): Promise<RecordTemplates> {
-  if (compressible !== undefined) return compressibleTemplates(compressible, recordBytes);
-  return makeTemplates(loadEvents(payloadFile), recordBytes);
+/** zstd compression ratios, measured on samples of 256 KiB. */
+export interface PayloadFigures {
+  readonly recordBytes: number;
+  /** Of the payload file, or as requested by --compressible. */
+  readonly sourceRatio: number;
+  readonly recordsRatio: number;
+  /** The file is smaller than a batch, and is followed by copies with substituted letters and digits. */
+  readonly isExtended: boolean;
+}
+
+export interface Payload extends RecordTemplates {
+  readonly figures: PayloadFigures;
+}
+
+const SAMPLE_BYTES = 256 * 1024;
+const SAMPLES = 4;
+const BISECTION_STEPS = 10;
+/** Slices that compress within this fraction of their source are left as they are. */
+const CLOSE_ENOUGH = 0.05;
+const LETTERS = Buffer.from('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
+const GENERATED_PERIOD = 64;
+
+export async function templatesOf(plan: RecordsPlan, recordBytes: number): Promise<Payload> {
+  const batchBytes = Math.max(SAMPLE_BYTES, ...(plan.batch ?? []).filter((batch) => batch !== 'record'));
+  if (plan.compressible !== undefined) return generated(plan.compressible, recordBytes, batchBytes);
+  const events = loadEvents(plan.payloadFile);
+  const source = Buffer.from(events.join('\n'));
+  const sourceRatio = await ratioOf((at) => {
+    const from = Math.floor(at * Math.max(0, source.length - SAMPLE_BYTES));
+    return source.subarray(from, from + SAMPLE_BYTES);
+  });
+  const templates = plan.wholeEvents
+    ? wholeEventTemplates(events, batchBytes)
+    : await calibrated(makeTemplates(events, recordBytes, batchBytes), sourceRatio);
+  const recordsRatio = await recordsRatioOf(templates);
+  return { ...templates, figures: { recordBytes, sourceRatio, recordsRatio, isExtended: source.length < batchBytes } };
+}
+
+/**
+ * Headers interrupt the matches that a codec would find, so small slices compress worse than their source. To make up for that,
+ * some records repeat the slice of the record before.
+ */
+async function calibrated(slices: RecordTemplates, ratio: number): Promise<RecordTemplates> {
+  if ((await recordsRatioOf(slices)) >= ratio * (1 - CLOSE_ENOUGH)) return slices;
+  return bisect(ratio, (fresh) => ({
+    ...slices,
+    count: slices.count / fresh,
+    start: (n) => slices.start(Math.floor(n * fresh)),
+  }));
+}
+
+/** Text in which a part of every 64 characters is random. */
+async function generated(ratio: number, recordBytes: number, batchBytes: number): Promise<Payload> {
+  const withRandomPart = (part: number): RecordTemplates => {
+    const random = new Prng(1);
+    const text = Buffer.alloc(Math.max(batchBytes, recordBytes), '-');
+    for (let at = 0; at < text.length; at += GENERATED_PERIOD) {
+      const end = at + Math.floor(part * GENERATED_PERIOD + random.next());
+      for (let i = at; i < end; i += 1) text[i] = LETTERS[random.below(LETTERS.length)] as number;
+    }
+    return makeTemplates([text.toString('latin1')], recordBytes, batchBytes);
+  };
+  const [least, most] = [await recordsRatioOf(withRandomPart(1)), await recordsRatioOf(withRandomPart(0))];
+  if (ratio < least || ratio > most) {
+    throw new VarveError(
+      'INVALID_CONFIG',
+      `--compressible: records of ${recordBytes} B allow ratios from ${least.toFixed(1)} to ${most.toFixed(1)}, not ${ratio}`,
+    );
+  }
+  const templates = await bisect(ratio, withRandomPart);
+  const recordsRatio = await recordsRatioOf(templates);
+  return { ...templates, figures: { recordBytes, sourceRatio: ratio, recordsRatio, isExtended: false } };
+}
+
+/** @param make records whose compression ratio falls as the argument grows from 0 to 1 */
+async function bisect(ratio: number, make: (part: number) => RecordTemplates): Promise<RecordTemplates> {
+  let [low, high] = [0, 1];
+  for (let step = 0; step < BISECTION_STEPS; step += 1) {
+    const middle = (low + high) / 2;
+    if ((await recordsRatioOf(make(middle))) > ratio) low = middle;
+    else high = middle;
+  }
+  return make((low + high) / 2);
+}
+
+function recordsRatioOf(templates: RecordTemplates): Promise<number> {
+  const source = new RecordSource(templates, '1f9c03aa');
+  return ratioOf((at) => {
+    const sample = Buffer.alloc(SAMPLE_BYTES + source.maxRecordBytes);
+    let sequence = Math.floor(at * Math.max(0, templates.count - SAMPLE_BYTES / source.recordBytes));
+    for (let end = 0; end < SAMPLE_BYTES; ) end += source.fill(sample.subarray(end), 0, sequence++);
+    return sample.subarray(0, SAMPLE_BYTES);
+  });
+}
+
+/** @param sampleAt a sample from this part (0 to 1) of the data */
+async function ratioOf(sampleAt: (at: number) => Buffer): Promise<number> {
+  let [plain, compressed] = [0, 0];
+  for (let i = 0; i < SAMPLES; i += 1) {
+    const sample = sampleAt(i / (SAMPLES - 1));
+    plain += sample.length;
+    compressed += (await codecFor('zstd').compress(sample)).length;
+  }
+  return plain / compressed;
 }

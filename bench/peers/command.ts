@@ -1,16 +1,16 @@
 /** `varve bench peers`: Varve beside other systems, where an acknowledgement means the same. */
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
 import { Command } from 'commander';
 import { VarveError } from '../../src/errors.js';
-import { Cleanup } from '../cleanup.js';
-import { existingFolder } from '../data-folder.js';
-import { decimal, items, recordBytesOf, wholeNumber } from '../options.js';
+import { named, parseList, parsePath } from '../../src/input/values.js';
+import { Cleanup } from '../../harness/cleanup.js';
+import { existingFolder } from '../../harness/data-folder.js';
+import { checkDistinct, outputPath, writeOutput } from '../../harness/output-paths.js';
+import { items, recordBytesOf, seconds, wholeNumber } from '../plan/options.js';
 import { MAX_PRODUCERS } from '../payload/record-source.js';
-import { Progress } from '../progress.js';
-import { duration } from '../report/format.js';
+import { Progress } from '../../harness/report/progress.js';
+import { duration } from '../../harness/report/format.js';
 import { PEERS } from './list.js';
-import { peersMarkdown, peersSentences, peersTables } from './report.js';
+import { bulletList, listenerSentences, peersMarkdown, peersSentences, peersTables } from './report.js';
 import type { LoadShape, PeersPlan, PeersResult } from './result.js';
 import { runPeers } from './run.js';
 
@@ -24,6 +24,7 @@ interface PeersFlags {
   readonly seed: string;
   readonly payload?: string;
   readonly dir?: string;
+  readonly install?: boolean;
   readonly keep?: boolean;
   readonly json?: string;
   readonly markdown?: string;
@@ -36,8 +37,9 @@ const MAX_WINDOW = 100_000;
 
 export function peersCommand(): Command {
   const command = new Command('peers')
-    .description('measure other systems on the same work, where an acknowledgement means the same')
+    .description('compare Varve with other systems at the same durability')
     .argument('[names...]', `some of ${PEERS.map(({ name }) => name).join(', ')}; default: all that are installed`)
+    .option('--install', 'download or build the servers and clients, and exit')
     .option('--size <list>', 'bytes of a record', '100,1k')
     .option('--rounds <n>', 'times each row is measured', '5')
     .option('--seconds <s>', 'length of one measurement', '1')
@@ -57,16 +59,38 @@ export function peersCommand(): Command {
     .addHelpText(
       'after',
       `
-Servers are started from what is installed here, on free ports of the loopback interface, three where the system replicates, and
-ended with the run; or give the address of running ones. What is not installed is left out, with the command that installs it.
-The clients come from npm, into tools/peers, at the first run.
+Each system is driven by its makers' own Java or Go client, which is fetched and compiled on first
+use. Its servers are started on free loopback ports, unless you give the address of running ones.
+A system that is not installed is skipped, and the output says how to install it.
+Servers and clients are kept in $VARVE_PEERS_DIR (default: ~/.cache/varve/peers).
 
-  $ varve bench peers                           all that are here
+  $ varve bench peers --install                 install all; needs JDK 17, Maven, Go and micromamba
+  $ varve bench peers                           all that are installed; about 20 minutes
   $ varve bench peers nats redis --size 1k      two of them
 
-Exit code: 0 done; 1 a system, or Varve, did other than it promises, or the run could not be finished; 2 a flag is wrong.`,
+Exit code: 0 done; 1 a system broke its guarantee, or the run or an installation failed;
+2 a flag is invalid.`,
     )
-    .action((names: string[], flags: PeersFlags) => comparePeers(planFrom(names, flags), flags));
+    .action((names: string[], flags: PeersFlags) => {
+      const plan = planFrom(names, flags);
+      return flags.install ? installPeers(plan.peers) : comparePeers(plan, flags);
+    });
+}
+
+/** One failure does not stop the others. */
+function installPeers(names: readonly string[]): void {
+  const failures: string[] = [];
+  const installed: string[] = [];
+  for (const peer of PEERS.filter(({ name }) => names.includes(name))) {
+    try {
+      peer.install?.((line) => process.stderr.write(`${line}\n`));
+      installed.push(peer.name);
+    } catch (error) {
+      failures.push(`${peer.name}: ${(error as Error).message}`);
+    }
+  }
+  process.stdout.write(bulletList('Installed', installed) + bulletList('Not installed', failures));
+  if (failures.length > 0) process.exitCode = EXIT_FAILED;
 }
 
 /** @throws VarveError INVALID_CONFIG */
@@ -81,20 +105,27 @@ function planFrom(names: readonly string[], flags: PeersFlags): PeersPlan {
   const sizes = items('--size', flags.size).map(recordBytesOf);
   const loads: LoadShape[] = sizes.map((recordBytes) => ({ recordBytes, producers, window }));
   if (producers * window > 1) loads.push({ recordBytes: sizes.at(-1) as number, producers: 1, window: 1 });
-  const addresses = known.flatMap((name) => (typeof flags[name] === 'string' ? [[name, flags[name]]] : []));
+  const addresses = known.flatMap((name) =>
+    typeof flags[name] === 'string'
+      ? [[name, named(`--${name}`, () => parseList(flags[name] as string)).join(',')]]
+      : [],
+  );
   return {
     peers: names.length === 0 ? known : names,
     addresses: Object.fromEntries(addresses) as Record<string, string>,
     loads,
     rounds: wholeNumber('--rounds', flags.rounds, 1, 1000),
-    seconds: decimal('--seconds', flags.seconds, 0.05, 3600),
-    warmUpSeconds: decimal('--warmup', flags.warmup, 0, 600),
+    seconds: seconds('--seconds', flags.seconds, 0.05, 3600),
+    warmUpSeconds: seconds('--warmup', flags.warmup, 0, 600),
     seed: wholeNumber('--seed', flags.seed, 0, 2 ** 32 - 1),
-    ...(flags.payload !== undefined && { payloadFile: flags.payload }),
+    ...(flags.payload !== undefined && { payloadFile: parsePath(flags.payload) }),
   };
 }
 
 async function comparePeers(plan: PeersPlan, flags: PeersFlags): Promise<void> {
+  const json = flags.json === undefined ? undefined : outputPath('--json', flags.json);
+  const markdown = flags.markdown === undefined ? undefined : outputPath('--markdown', flags.markdown);
+  checkDistinct({ '--json': json, '--markdown': markdown, '--payload': plan.payloadFile });
   const output = process.stderr;
   const cleanup = new Cleanup();
   cleanup.keepFolders = flags.keep === true;
@@ -109,8 +140,8 @@ async function comparePeers(plan: PeersPlan, flags: PeersFlags): Promise<void> {
     });
     process.stdout.write(`${peersTables(result)}\n`);
     writeSentences(result);
-    write('JSON', flags.json, `${JSON.stringify(result, null, 1)}\n`);
-    write('Markdown', flags.markdown, peersMarkdown(result));
+    write('JSON', json, `${JSON.stringify(result, null, 1)}\n`);
+    write('Markdown', markdown, peersMarkdown(result));
     if (result.failures.length > 0) process.exitCode = EXIT_FAILED;
   } finally {
     if (flags.keep && folder !== undefined) output.write(`data and logs of the servers are kept in ${folder}\n`);
@@ -119,22 +150,19 @@ async function comparePeers(plan: PeersPlan, flags: PeersFlags): Promise<void> {
 }
 
 function writeSentences(result: PeersResult): void {
-  const say = (title: string, lines: readonly string[]) => {
-    if (lines.length > 0) process.stdout.write(`\n${title}\n${lines.map((line) => `  - ${line}`).join('\n')}\n`);
-  };
-  say('In plain words', peersSentences(result));
-  say(
-    'Not measured',
-    result.missing.map(({ peer, reason, install }) => `${peer}: ${reason}. To have it: ${install}`),
+  const missing = result.missing.map(({ peer, reason, install }) => `${peer}: ${reason}. To measure it, ${install}.`);
+  process.stdout.write(
+    bulletList('Summary', peersSentences(result)) +
+      bulletList('Speed with the same client', listenerSentences(result)) +
+      bulletList('Not measured', missing) +
+      bulletList('Warnings', result.warnings) +
+      bulletList('FAILED', result.failures),
   );
-  say('Keep in mind', result.warnings);
-  say('FAILED: not what was promised', result.failures);
   process.stdout.write(`\nTook ${duration(result.seconds)}.\n`);
 }
 
 function write(what: string, file: string | undefined, text: string): void {
   if (file === undefined) return;
-  mkdirSync(dirname(resolve(file)), { recursive: true });
-  writeFileSync(file, text);
-  process.stdout.write(`${what}: ${resolve(file)}\n`);
+  writeOutput(file, text);
+  process.stdout.write(`${what}: ${file}\n`);
 }

@@ -5,9 +5,11 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { VERSION } from '../../src/cluster/version.js';
+import { VarveError } from '../../src/errors.js';
 import { openStore } from '../../src/main.js';
-import { findPeers, type PeerStore } from '../store/peers.js';
+import { findPeers, type PeerStore } from '../measure/scenarios/peers.js';
 import { type Commit, GroupingProducer } from './grouping-producer.js';
+import { localLoad } from './local-load.js';
 import type { Contender, EmptyLog, Peer, StartedPeer } from './peer.js';
 
 const SHARED = { ack: 'library-disk', isDefault: false, processes: () => [[process.pid]] } as const;
@@ -23,7 +25,7 @@ function peerContender(store: PeerStore, folder: string, settings: string): Cont
       written += values.length;
     };
     return {
-      connect: async () => new GroupingProducer(commit),
+      ...localLoad(async () => new GroupingProducer(commit)),
       stored: async () => written,
       async remove() {
         await opened.close();
@@ -41,7 +43,7 @@ async function varveContender(folder: string): Promise<{ contender: Contender; c
   const open = async (): Promise<EmptyLog> => {
     const start = log.end;
     return {
-      connect: async () => new GroupingProducer((values) => log.append(values.map((value) => ({ value })))),
+      ...localLoad(async () => new GroupingProducer((values) => log.append(values.map((value) => ({ value }))))),
       stored: async () => log.end - start,
       async remove() {
         await log.deleteBefore(log.end);
@@ -55,11 +57,15 @@ async function varveContender(folder: string): Promise<{ contender: Contender; c
   };
 }
 
-const SETTINGS = { 'better-sqlite3': 'WAL, synchronous=FULL', lmdb: 'as it comes' } as const;
+const SETTINGS = { 'better-sqlite3': 'WAL, synchronous=FULL', lmdb: 'defaults' } as const;
 
 export const embedded: Peer = {
   name: 'embedded',
   missing: () => undefined,
+  install(say) {
+    const found = findPeers(say).length;
+    if (found < Object.keys(SETTINGS).length) throw new VarveError('INVALID_CONFIG', 'npm install failed');
+  },
   async start({ folder, say }): Promise<StartedPeer> {
     const peers = findPeers(say);
     const own = await varveContender(folder);

@@ -1,144 +1,50 @@
-/**
- * etcd: no log of records but the best known store on Raft, with a key per record. A put is answered when a majority has synced it, which
- * cannot be set otherwise.
- */
-import type { SendCallback } from '../../src/client/options.js';
-import { freePorts } from '../free-ports.js';
-import type { TargetProducer } from '../target.js';
-import { clientPackage } from './client-packages.js';
-import type { Contender, EmptyLog, Peer, PeerContext, StartedPeer } from './peer.js';
-import { findProgram, ServerProcess, untilReady } from './server-process.js';
+/** etcd: a key-value store on Raft, with a key per record. A put is acknowledged when a majority has fsynced it. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { freePorts } from '../../harness/free-ports.js';
+import type { Broker, Row } from './broker.js';
+import { goDriver } from './driver-build.js';
+import type { Reply } from './driver-process.js';
+import { findInstalled, goPackage } from './install.js';
+import { ServerProcess } from './server-process.js';
 
 const NODES = 3;
-/** A benchmark writes more than the default of 2 GiB allows. */
+const SERVER = goPackage('etcd', '3.7.5', 'go.etcd.io/etcd/server/v3', 'etcd');
+/** A long run writes more than the default of 2 GiB. */
 const QUOTA_BYTES = 8 * 2 ** 30;
 
-interface Client {
-  readonly maintenance: {
-    status(): Promise<{
-      readonly version: string;
-      readonly leader: string;
-      readonly header: { readonly member_id: string };
-    }>;
-  };
-  readonly cluster: { memberList(request: object): Promise<{ readonly members: readonly unknown[] }> };
-  put(key: string): { value(value: Buffer): Promise<unknown> };
-  getAll(): { prefix(prefix: string): { count(): Promise<number> } };
-  delete(): { all(): unknown; prefix(prefix: string): Promise<unknown> };
-  close(): void;
+function rows(info: Reply): Row[] {
+  const ack = Number(info['nodes']) < NODES ? 'one-disk' : 'majority-disk';
+  return [{ name: 'etcd, a key per record', ack, settings: 'defaults', isDefault: true }];
 }
 
-function connectTo(address: string): Client {
-  const { Etcd3 } = clientPackage<{ Etcd3: new (options: object) => Client }>('etcd3');
-  return new Etcd3({ hosts: `http://${address}` });
-}
-
-let producers = 0;
-
-class KeyProducer implements TargetProducer {
-  readonly #client: Client;
-  readonly #prefix: string;
-  #next = 0;
-
-  constructor(client: Client, prefix: string) {
-    this.#client = client;
-    producers += 1;
-    this.#prefix = `${prefix}${producers}/`;
-  }
-
-  send(value: Buffer, done: SendCallback): void {
-    const key = this.#prefix + `${this.#next++}`.padStart(12, '0');
-    this.#client
-      .put(key)
-      .value(value)
-      .then(
-        () => done(null, -1, 0),
-        (error: Error) => done(error, -1, -1),
-      );
-  }
-
-  async close(): Promise<void> {
-    this.#client.close();
-  }
-}
-
-async function startServers(context: PeerContext): Promise<{ addresses: string[]; servers: ServerProcess[] }> {
-  const command = findProgram('etcd') as string;
-  const ports = await freePorts(2 * NODES);
-  const peerUrls = ports.slice(NODES).map((port) => `http://127.0.0.1:${port}`);
-  const cluster = peerUrls.map((url, i) => `etcd-${i + 1}=${url}`).join(',');
-  const addresses = ports.slice(0, NODES).map((port) => `127.0.0.1:${port}`);
-  const servers = addresses.map((address, i) => {
-    const name = `etcd-${i + 1}`;
-    const [client, peer] = [`http://${address}`, peerUrls[i] as string];
-    const args = [
-      ...['--name', name, '--data-dir', name, '--initial-cluster', cluster, '--log-level', 'warn'],
-      ...['--listen-client-urls', client, '--advertise-client-urls', client],
-      ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
-      ...['--quota-backend-bytes', `${QUOTA_BYTES}`],
-    ];
-    return new ServerProcess({ name, command, args, folder: context.folder }, context.cleanup);
-  });
-  return { addresses, servers };
-}
-
-/** The address that leads: others would have to pass each put on. */
-async function leaderOf(addresses: readonly string[], servers: readonly ServerProcess[]) {
-  return untilReady('etcd to elect a leader', servers, async () => {
-    for (const address of addresses) {
-      const client = connectTo(address);
-      try {
-        const { leader, header, version } = await client.maintenance.status();
-        if (leader === header.member_id) return { address, version };
-      } finally {
-        client.close();
-      }
-    }
-    throw new Error('no node leads');
-  });
-}
-
-export const etcd: Peer = {
+export const etcd: Broker = {
   name: 'etcd',
   addressHelp: 'host:port,… of running etcd nodes',
+  server: SERVER,
+  alternative: 'put etcd on the PATH',
+  driver: () => goDriver('etcd', 'go.etcd.io/etcd/client/v3'),
+  warmUpFactor: 0.1,
+  find: () => findInstalled(SERVER, 'etcd'),
 
-  missing: () =>
-    findProgram('etcd') === undefined
-      ? { reason: 'there is no etcd', install: 'apt-get install etcd-server' }
-      : undefined,
-
-  async start(context): Promise<StartedPeer> {
-    const { addresses, servers } =
-      context.address === undefined
-        ? await startServers(context)
-        : { addresses: context.address.split(','), servers: [] };
-    const { address, version } = await leaderOf(addresses, servers);
-    const client = connectTo(address);
-    const { members } = await client.cluster.memberList({});
-    const ack = members.length < NODES ? 'one-disk' : 'majority-disk';
-    let logs = 0;
-    const open = async (): Promise<EmptyLog> => {
-      logs += 1;
-      const prefix = `varve-bench-${process.pid}-${logs}/`;
-      return {
-        connect: async () => new KeyProducer(connectTo(address), prefix),
-        stored: () => client.getAll().prefix(prefix).count(),
-        remove: async () => {
-          await client.delete().prefix(prefix);
-        },
-      };
-    };
-    const contender: Contender = {
-      ...{
-        name: 'etcd, a key per record',
-        ack,
-        settings: 'as it comes',
-        isDefault: true,
-        role: 'peer',
-      },
-      processes: () => servers.map((server) => server.pids),
-      open,
-    };
-    return { version, contenders: [contender], close: async () => client.close() };
+  async start(command, { folder, cleanup }) {
+    const urls = (await freePorts(2 * NODES)).map((port) => `http://127.0.0.1:${port}`);
+    const [clients, peers] = [urls.slice(0, NODES), urls.slice(NODES)];
+    const cluster = peers.map((url, i) => `etcd-${i + 1}=${url}`).join(',');
+    const servers = clients.map((client, i) => {
+      const [name, peer] = [`etcd-${i + 1}`, peers[i] as string];
+      const home = join(folder, name);
+      mkdirSync(home);
+      const args = [
+        ...['--name', name, '--data-dir', 'data', '--initial-cluster', cluster, '--log-level', 'error'],
+        ...['--listen-client-urls', client, '--advertise-client-urls', client],
+        ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
+        ...['--quota-backend-bytes', `${QUOTA_BYTES}`],
+      ];
+      return new ServerProcess({ name, command, args, folder: home }, cleanup);
+    });
+    return [{ address: clients.join(','), servers, rows }];
   },
+
+  external: (address) => ({ address, servers: [], rows }),
 };

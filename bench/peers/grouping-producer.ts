@@ -1,19 +1,17 @@
 /** For clients that take many records at a time and gather none themselves: what is sent in one turn of the event loop goes together. */
 import type { SendCallback } from '../../src/client/options.js';
-import type { TargetProducer } from '../target.js';
+import type { TargetProducer } from '../load/target.js';
 
 /** Resolves when the records have the durability of the row. */
 export type Commit = (values: readonly Buffer[]) => Promise<unknown>;
 
 export class GroupingProducer implements TargetProducer {
   readonly #commit: Commit;
-  readonly #end: () => Promise<void>;
   #values: Buffer[] = [];
   #callbacks: SendCallback[] = [];
 
-  constructor(commit: Commit, end: () => Promise<void> = async () => {}) {
+  constructor(commit: Commit) {
     this.#commit = commit;
-    this.#end = end;
   }
 
   send(value: Buffer, done: SendCallback): void {
@@ -22,9 +20,7 @@ export class GroupingProducer implements TargetProducer {
     this.#callbacks.push(done);
   }
 
-  close(): Promise<void> {
-    return this.#end();
-  }
+  async close(): Promise<void> {}
 
   #flush(): void {
     const callbacks = this.#callbacks;

@@ -1,198 +1,110 @@
 /**
- * Kafka: with acks=all a record is acknowledged when all replicas in sync have written it, at least two of three here. They sync
- * when the operating system does, unless the topic has `flush.messages=1`.
- *
- * An installation is found by `kafka-server-start.sh` on the PATH, or in KAFKA_HOME; its three nodes are brokers and controllers (KRaft).
+ * Kafka: three KRaft nodes, each both broker and controller. With acks=all a record is acknowledged when all in-sync
+ * replicas have written it. They do not fsync unless the topic has `flush.messages=1`.
  */
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { VarveError } from '../../src/errors.js';
-import { freePorts } from '../free-ports.js';
-import { clientPackage } from './client-packages.js';
-import { GroupingProducer } from './grouping-producer.js';
-import type { Contender, EmptyLog, Peer, PeerContext, StartedPeer } from './peer.js';
-import { findProgram, ServerProcess, untilReady } from './server-process.js';
+import { freePorts } from '../../harness/free-ports.js';
+import type { Broker, Deployment, Row } from './broker.js';
+import { javaDriver } from './driver-build.js';
+import type { Reply } from './driver-process.js';
+import { installedFolder, mavenPackage, runTool } from './install.js';
+import type { PeerContext } from './peer.js';
+import { findProgram, ServerProcess } from './server-process.js';
 
+const VERSION = '4.4.0';
 const NODES = 3;
-/** Base64 of a UUID, as Kafka names clusters: any will do. */
+/** Any base64-encoded UUID will do. */
 const CLUSTER_ID = 'dmFydmUtYmVuY2gtcGVlcg';
-const TIMEOUT_MS = 60_000;
-
-interface Message {
-  readonly value: Buffer;
-  readonly partition: number;
-}
-
-interface Producer {
-  connect(): Promise<void>;
-  send(request: { topic: string; acks: number; messages: Message[] }): Promise<unknown>;
-  disconnect(): Promise<void>;
-}
-
-interface Admin {
-  connect(): Promise<void>;
-  describeCluster(): Promise<{ readonly brokers: readonly unknown[] }>;
-  createTopics(request: object): Promise<boolean>;
-  deleteTopics(request: { topics: string[] }): Promise<void>;
-  fetchTopicOffsets(topic: string): Promise<readonly { readonly high: string; readonly low: string }[]>;
-  disconnect(): Promise<void>;
-}
-
-interface Client {
-  admin(): Admin;
-  producer(options: object): Producer;
-}
-
-interface Library {
-  readonly Kafka: new (options: object) => Client;
-  readonly Partitioners: { readonly DefaultPartitioner: unknown };
-}
-
-interface RowOptions extends Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault'> {
-  readonly replicas: number;
-  readonly topic: Readonly<Record<string, string>>;
-}
-
-const ROWS: readonly RowOptions[] = [
-  {
-    ...{ name: 'Kafka, 3 replicas, flushed', ack: 'majority-disk', settings: 'flush.messages=1', isDefault: false },
-    ...{ replicas: NODES, topic: { 'flush.messages': '1', 'min.insync.replicas': '2' } },
-  },
-  {
-    ...{ name: 'Kafka, 3 replicas', ack: 'majority-memory', settings: 'min.insync.replicas=2', isDefault: false },
-    ...{ replicas: NODES, topic: { 'min.insync.replicas': '2' } },
-  },
-  {
-    ...{ name: 'Kafka, 1 replica', ack: 'one-memory', settings: 'as it comes', isDefault: true },
-    ...{ replicas: 1, topic: {} },
-  },
+/** The heap and collector settings of Kafka's own start script. */
+const JVM_FLAGS = [
+  ...['-Xms1G', '-Xmx1G', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20', '-XX:InitiatingHeapOccupancyPercent=35'],
+  ...['-XX:+ExplicitGCInvokesConcurrent', '-XX:MaxInlineLevel=15'],
 ];
 
-class KafkaServers {
-  readonly #library = clientPackage<Library>('kafkajs');
-  readonly #client: Client;
-  readonly #admin: Admin;
-  readonly #servers: readonly ServerProcess[];
-  #topics = 0;
+const SERVER = mavenPackage(`kafka-${VERSION}`, [
+  `org.apache.kafka:kafka_2.13:${VERSION}`,
+  'org.apache.logging.log4j:log4j-slf4j-impl:2.25.5',
+]);
 
-  constructor(brokers: readonly string[], servers: readonly ServerProcess[]) {
-    const nothing = 0;
-    this.#client = new this.#library.Kafka({ brokers, logLevel: nothing, requestTimeout: TIMEOUT_MS });
-    this.#admin = this.#client.admin();
-    this.#servers = servers;
-  }
+const ROWS: readonly Row[] = [
+  {
+    name: 'Kafka, 3 replicas, flushed',
+    ack: 'majority-disk',
+    settings: 'flush.messages=1',
+    isDefault: false,
+    options: { replicas: NODES, 'flush.messages': 1, 'min.insync.replicas': 2 },
+  },
+  {
+    name: 'Kafka, 3 replicas',
+    ack: 'majority-memory',
+    settings: 'min.insync.replicas=2',
+    isDefault: false,
+    options: { replicas: NODES, 'min.insync.replicas': 2 },
+  },
+  { name: 'Kafka, 1 replica', ack: 'one-memory', settings: 'defaults', isDefault: true, options: { replicas: 1 } },
+];
 
-  /** Resolves with the number of brokers once there are as many as were started. */
-  async ready(): Promise<number> {
-    return untilReady('Kafka to answer', this.#servers, async () => {
-      await this.#admin.connect();
-      const { brokers } = await this.#admin.describeCluster();
-      if (brokers.length < this.#servers.length) throw new Error(`${brokers.length} brokers are there`);
-      return brokers.length;
-    });
-  }
+const rows = (info: Reply) => ROWS.filter(({ options }) => Number(options?.['replicas']) <= Number(info['nodes']));
 
-  contender(row: RowOptions): Contender {
-    const { name, ack, settings, isDefault } = row;
-    return {
-      ...{ name, ack, settings, isDefault, role: 'peer' },
-      processes: () => this.#servers.map((server) => server.pids),
-      open: () => this.#open(row),
-    };
-  }
-
-  async close(): Promise<void> {
-    await this.#admin.disconnect();
-  }
-
-  async #open({ replicas, topic: settings }: RowOptions): Promise<EmptyLog> {
-    this.#topics += 1;
-    const topic = `varve-bench-${process.pid}-${this.#topics}`;
-    const configEntries = Object.entries(settings).map(([name, value]) => ({ name, value }));
-    const topics = [{ topic, numPartitions: 1, replicationFactor: replicas, configEntries }];
-    await this.#admin.createTopics({ topics, waitForLeaders: false, timeout: TIMEOUT_MS });
-    // A broker that has not heard of it says that there is no such topic.
-    await untilReady('the topic to have a leader', this.#servers, () => this.#admin.fetchTopicOffsets(topic));
-    return {
-      connect: async () => {
-        const { DefaultPartitioner } = this.#library.Partitioners;
-        const producer = this.#client.producer({ createPartitioner: DefaultPartitioner });
-        await producer.connect();
-        return new GroupingProducer(
-          (values) => producer.send({ topic, acks: -1, messages: values.map((value) => ({ value, partition: 0 })) }),
-          () => producer.disconnect(),
-        );
-      },
-      stored: async () => {
-        const [partition] = await this.#admin.fetchTopicOffsets(topic);
-        return partition === undefined ? 0 : Number(partition.high) - Number(partition.low);
-      },
-      remove: () => this.#admin.deleteTopics({ topics: [topic] }),
-    };
-  }
+/** The folder of jars: in KAFKA_HOME, in the cache, or beside a start script on the PATH (libexec is Homebrew's). */
+function findJars(): string | undefined {
+  const script = findProgram('kafka-server-start.sh');
+  const release = script && dirname(dirname(realpathSync(script)));
+  return [process.env['KAFKA_HOME'], installedFolder(SERVER), release, release && join(release, 'libexec')]
+    .flatMap((home) => (home && existsSync(join(home, 'libs')) ? [realpathSync(join(home, 'libs'))] : []))
+    .at(0);
 }
 
-function kafkaProgram(): string | undefined {
-  const home = process.env['KAFKA_HOME'];
-  const file = home === undefined ? undefined : join(home, 'bin', 'kafka-server-start.sh');
-  return file !== undefined && existsSync(file) ? file : findProgram('kafka-server-start.sh');
-}
-
-async function startServers(program: string, { folder, cleanup }: PeerContext) {
-  const ports = await freePorts(2 * NODES);
-  const controllers = ports.slice(NODES).map((port, i) => `${i + 1}@127.0.0.1:${port}`);
-  const brokers = ports.slice(0, NODES).map((port) => `127.0.0.1:${port}`);
-  const servers = brokers.map((broker, i) => {
-    const name = `kafka-${i + 1}`;
-    const place = join(folder, name);
-    mkdirSync(place);
-    const file = join(place, 'server.properties');
-    writeFileSync(
-      file,
-      `process.roles=broker,controller
-node.id=${i + 1}
-controller.quorum.voters=${controllers.join(',')}
-listeners=PLAINTEXT://${broker},CONTROLLER://127.0.0.1:${ports[NODES + i]}
-advertised.listeners=PLAINTEXT://${broker}
+function serverProperties(node: number, brokers: readonly string[], controllers: readonly string[]): string {
+  return `process.roles=broker,controller
+node.id=${node + 1}
+controller.quorum.voters=${controllers.map((address, i) => `${i + 1}@${address}`).join(',')}
+listeners=PLAINTEXT://${brokers[node]},CONTROLLER://${controllers[node]}
+advertised.listeners=PLAINTEXT://${brokers[node]}
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs=${join(place, 'data')}
-`,
-    );
-    const format = ['format', '-t', CLUSTER_ID, '-c', file];
-    const env = { ...process.env, LOG_DIR: place };
-    const { status, stderr } = spawnSync(join(dirname(program), 'kafka-storage.sh'), format, { env, encoding: 'utf8' });
-    if (status !== 0) throw new VarveError('INVALID_CONFIG', `kafka-storage.sh failed: ${stderr.trim()}`);
-    return new ServerProcess({ name, command: program, args: [file], env, folder: place }, cleanup);
-  });
-  return { brokers, servers };
+log.dirs=data
+# Free a deleted topic's files before the next measurement, not a minute later during another one.
+log.segment.delete.delay.ms=100
+`;
 }
 
-export const kafka: Peer = {
+/** Starts three nodes, which are not ready yet. @param properties further lines of server.properties */
+export async function startKafka(
+  jars: string,
+  { folder, cleanup }: Pick<PeerContext, 'folder' | 'cleanup'>,
+  jvmFlags: readonly string[],
+  properties = '',
+): Promise<Deployment> {
+  const addresses = (await freePorts(2 * NODES)).map((port) => `127.0.0.1:${port}`);
+  const [brokers, controllers] = [addresses.slice(0, NODES), addresses.slice(NODES)];
+  const classPath = ['-cp', join(jars, '*')];
+  const servers = brokers.map((_, i) => {
+    const name = `kafka-${i + 1}`;
+    const home = join(folder, name);
+    mkdirSync(home);
+    writeFileSync(join(home, 'server.properties'), serverProperties(i, brokers, controllers) + properties);
+    const format = ['kafka.tools.StorageTool', 'format', '-t', CLUSTER_ID, '-c', 'server.properties'];
+    runTool('java', ['-XX:TieredStopAtLevel=1', ...classPath, ...format], home);
+    const args = [...jvmFlags, ...classPath, 'kafka.Kafka', 'server.properties'];
+    return new ServerProcess({ name, command: 'java', args, folder: home }, cleanup);
+  });
+  const version = /^kafka_[\d.]+-([\d.]+)\.jar$/m.exec(readdirSync(jars).join('\n'))?.[1];
+  return { address: brokers.join(','), servers, version, rows };
+}
+
+export const kafka: Broker = {
   name: 'kafka',
   addressHelp: 'host:port,… of running Kafka brokers',
+  server: SERVER,
+  alternative: 'unpack a Kafka release and set KAFKA_HOME',
+  driver: () => javaDriver(['Kafka'], [`org.apache.kafka:kafka-clients:${VERSION}`]),
+  // Four JVMs on two cores keep compiling for about four minutes. The three rows share that time.
+  warmUpFactor: 9,
+  find: findJars,
 
-  missing: () =>
-    kafkaProgram() === undefined
-      ? {
-          reason: 'there is no kafka-server-start.sh on the PATH or in KAFKA_HOME',
-          install: 'unpack a release of kafka.apache.org and set KAFKA_HOME, or give --kafka host:port',
-        }
-      : undefined,
+  start: async (jars, context) => [await startKafka(jars, context, JVM_FLAGS)],
 
-  async start(context): Promise<StartedPeer> {
-    const { brokers, servers } =
-      context.address === undefined
-        ? await startServers(kafkaProgram() as string, context)
-        : { brokers: context.address.split(','), servers: [] };
-    const kafka = new KafkaServers(brokers, servers);
-    const count = await kafka.ready();
-    return {
-      // The protocol has no question for it.
-      version: 'unknown',
-      contenders: ROWS.filter(({ replicas }) => replicas <= count).map((row) => kafka.contender(row)),
-      close: () => kafka.close(),
-    };
-  },
+  external: (address) => ({ address, servers: [], rows }),
 };

@@ -1,10 +1,14 @@
 /** The systems that Varve is compared with. */
+import { type Broker, brokerPeer } from './broker.js';
 import { embedded } from './embedded.js';
+import type { Peer } from './peer.js';
 import { etcd } from './etcd.js';
 import { kafka } from './kafka.js';
 import { nats } from './nats.js';
-import type { Peer } from './peer.js';
 import { rabbitmq } from './rabbitmq.js';
 import { redis } from './redis.js';
+import { varveKafka } from './varve-kafka.js';
 
-export const PEERS: readonly Peer[] = [nats, rabbitmq, redis, etcd, kafka, embedded];
+export const BROKERS: readonly Broker[] = [nats, rabbitmq, redis, etcd, kafka, varveKafka];
+
+export const PEERS: readonly Peer[] = [...BROKERS.map(brokerPeer), embedded];

@@ -4,16 +4,17 @@
  * Rows are compared only where an acknowledgement means the same. What it means is stated here for each row, from the
  * system's documentation, and checked while it runs (sync-check.ts).
  */
-import type { Cleanup } from '../cleanup.js';
-import type { TargetProducer } from '../target.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import type { RecordSource } from '../payload/record-source.js';
+import type { LatencyMs } from '../result/result.js';
 
 /** Where a record is when it is acknowledged; the strongest first. */
 export const ACK_CLASSES = {
-  'majority-disk': 'on the disks of a majority of three nodes: survives any one node, and a power cut of all',
-  'majority-memory': 'in the memory of a majority of three nodes: survives any one node, not a power cut of all',
-  'one-disk': 'on the disk of one node: survives its power cut, not its loss',
-  'library-disk': 'on the disk, by a library in the process that has the records: no server',
-  'one-memory': 'in the memory of one node: survives the end of its process at most',
+  'majority-disk': 'fsynced on a majority of 3 nodes',
+  'majority-memory': 'in memory on a majority of 3 nodes',
+  'one-disk': 'fsynced on one node',
+  'library-disk': 'fsynced by an embedded library',
+  'one-memory': 'in memory on one node',
 } as const;
 
 export type AckClass = keyof typeof ACK_CLASSES;
@@ -27,17 +28,40 @@ export interface Contender {
   readonly settings: string;
   /** What one gets without setting anything. */
   readonly isDefault: boolean;
-  /** For whom the others are measured: 'varve'. For what nobody can be much faster than: 'floor'. */
-  readonly role: 'varve' | 'floor' | 'peer';
+  /**
+   * For whom the others are measured: 'varve'. For what nobody can be much faster than: 'floor'. For Varve with a peer's protocol
+   * and client: 'listener'.
+   */
+  readonly role: 'varve' | 'floor' | 'peer' | 'listener';
   /** Processes of each node, for the check of what is synced when. Empty when they are not ours to look at. */
   processes(): readonly (readonly number[])[];
+  /** The load driver's process. Default: the benchmark's own. */
+  readonly clientPid?: number;
+  /** Scales the load before the first round, which lets JIT compilers finish. Default: 1, which suits Node.js. */
+  readonly warmUpFactor?: number;
   /** An empty log, queue or stream. */
   open(): Promise<EmptyLog>;
 }
 
+/** Milliseconds since 1970, with their fraction. */
+export interface Span {
+  readonly start: number;
+  readonly end: number;
+}
+
+/** A closed-loop load, from `start` until `stop`. */
+export interface RunningLoad {
+  /** Counts the records that are acknowledged in the next `ms`. */
+  measure(ms: number): Promise<{ readonly records: number; readonly seconds: number }>;
+  /** Waits for the records in flight and closes the producers. Rejects if a send failed. */
+  stop(): Promise<{ readonly acknowledged: number; readonly latency: LatencyMs }>;
+}
+
 export interface EmptyLog {
-  /** A connection of its own. `window`: records that will be in flight at most, of at most `recordBytes` each. */
-  connect(window: number, recordBytes: number): Promise<TargetProducer>;
+  /** Each producer has its own connection and keeps `window` records in flight. */
+  start(shape: { readonly producers: number; readonly window: number }, source: RecordSource): Promise<RunningLoad>;
+  /** Sends one record, then `count` more, one at a time. Returns when each of those was sent and acknowledged. */
+  probe(count: number, source: RecordSource): Promise<Span[]>;
   /** Records that can be read from it now; undefined where nothing is kept. */
   stored(): Promise<number | undefined>;
   /** Removes it with all that is in it. Its producers are closed. */
@@ -56,6 +80,8 @@ export interface PeerContext {
 
 export interface StartedPeer {
   readonly version: string;
+  /** The client library and its version, where it is not part of the system. */
+  readonly client?: string;
   readonly contenders: readonly Contender[];
   /** Closes clients. Servers are ended by the run's Cleanup. */
   close(): Promise<void>;
@@ -66,8 +92,10 @@ export interface Peer {
   readonly name: string;
   /** What the flag with its name takes; undefined when there are no servers to point at. */
   readonly addressHelp?: string;
-  /** Undefined when its servers can be started here. */
-  missing(): MissingPeer | undefined;
+  /** Undefined when it can be measured here. With `isExternal` the user runs the servers, so only the client is needed. */
+  missing(isExternal: boolean): MissingPeer | undefined;
+  /** Downloads or builds its server and client. */
+  install?(say: (line: string) => void): void;
   start(context: PeerContext): Promise<StartedPeer>;
 }
 

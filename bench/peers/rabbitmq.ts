@@ -1,188 +1,151 @@
 /**
- * RabbitMQ: quorum queues, streams and the classic queue.
+ * RabbitMQ: three nodes with their own Erlang cookie and port mapper (epmd), apart from any RabbitMQ on the machine.
  *
- * - A quorum queue confirms when a majority has written the message to its log and synced it.
- * - A stream confirms when a majority has written it; streams are never synced, they leave that to the operating system.
- * - A classic queue, which is what one gets without naming a type, lives on one node and confirms a persistent message after its sync.
+ * - A quorum queue confirms a message when a majority has fsynced it.
+ * - A stream confirms when a majority has written it, and never fsyncs.
+ * - A classic queue, the default type, lives on one node. Version 1 of its storage, the default before 4.0, fsyncs
+ *   before it confirms a persistent message; version 2 does not (`sync` in rabbit_classic_queue_store_v2.erl).
  */
-import type { SendCallback } from '../../src/client/options.js';
-import type { TargetProducer } from '../target.js';
-import { clientPackage } from './client-packages.js';
-import type { Contender, EmptyLog, Peer, StartedPeer } from './peer.js';
-import { rabbitmqProgram, startRabbitmq } from './rabbitmq-servers.js';
-import { RabbitmqStreamProducer } from './rabbitmq-stream.js';
-import { type ServerProcess, untilReady } from './server-process.js';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, realpathSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { delimiter, dirname, join } from 'node:path';
+import { freePorts } from '../../harness/free-ports.js';
+import type { Broker, Row } from './broker.js';
+import { javaDriver } from './driver-build.js';
+import type { Reply } from './driver-process.js';
+import { condaPackage, findInstalled } from './install.js';
+import { ServerProcess, untilReady } from './server-process.js';
 
-interface ConfirmChannel {
-  assertQueue(name: string, options: object): Promise<unknown>;
-  checkQueue(name: string): Promise<{ readonly messageCount: number }>;
-  deleteQueue(name: string): Promise<unknown>;
-  publish(
-    exchange: string,
-    routingKey: string,
-    content: Buffer,
-    options: object,
-    done: (error: Error | null) => void,
-  ): boolean;
+const NODES = 3;
+const SERVER = condaPackage('rabbitmq', '4.2.5', 'rabbitmq-server');
+const CLIENTS = ['com.rabbitmq:amqp-client:5.38.0', 'com.rabbitmq:stream-client:1.13.2'];
+/** RabbitMQ's advice for machines that are shared with other processes. */
+const NO_BUSY_WAITING = '+sbwt none +sbwtdcpu none +sbwtdio none';
+
+interface Ports {
+  readonly amqp: number;
+  readonly stream: number;
+  readonly distribution: number;
 }
 
-interface Connection {
-  readonly connection: { readonly serverProperties: { readonly version?: string } };
-  createConfirmChannel(): Promise<ConfirmChannel>;
-  close(): Promise<void>;
-  on(event: 'error', listener: (error: Error) => void): unknown;
+/** Without a port for the stream protocol, the stream is written over AMQP. */
+function rows(info: Reply, streamPort: number | undefined): Row[] {
+  return [
+    {
+      name: 'RabbitMQ, quorum queue',
+      ack: 'majority-disk',
+      settings: 'x-queue-type: quorum',
+      isDefault: false,
+      options: { type: 'quorum' },
+    },
+    {
+      name: 'RabbitMQ, stream',
+      ack: 'majority-memory',
+      settings: streamPort === undefined ? 'over AMQP' : 'stream protocol',
+      isDefault: false,
+      options: { type: 'stream', ...(streamPort !== undefined && { streamPort }) },
+    },
+    {
+      name: 'RabbitMQ, classic queue',
+      ack: Number.parseInt(info['version'] ?? '', 10) < 4 ? 'one-disk' : 'one-memory',
+      settings: 'persistent messages',
+      isDefault: true,
+      options: { type: 'classic' },
+    },
+  ];
 }
 
-const PERSISTENT = { persistent: true };
-
-async function connectTo(url: string): Promise<Connection> {
-  const { connect } = clientPackage<{ connect(url: string, options: object): Promise<Connection> }>('amqplib');
-  const connection = await connect(url, { noDelay: true });
-  // What is under way fails with it: nobody needs to hear it a second time.
-  connection.on('error', () => {});
-  return connection;
+/** Packages link to a wrapper that changes the user and the folder. The real script lies beside the wrapper. */
+function unwrapped(program: string): string {
+  const script = join(dirname(realpathSync(program)), 'rabbitmq-server');
+  return existsSync(script) ? script : program;
 }
 
-class QueueProducer implements TargetProducer {
-  readonly #connection: Connection;
-  readonly #channel: ConfirmChannel;
-  readonly #queue: string;
-
-  constructor(connection: Connection, channel: ConfirmChannel, queue: string) {
-    this.#connection = connection;
-    this.#channel = channel;
-    this.#queue = queue;
-  }
-
-  send(value: Buffer, done: SendCallback): void {
-    // The default exchange hands it to the queue of that name.
-    this.#channel.publish('', this.#queue, value, PERSISTENT, (error) => done(error, -1, 0));
-  }
-
-  close(): Promise<void> {
-    return this.#connection.close();
-  }
+function nodeName(index: number): string {
+  return `varve-bench-${index + 1}@localhost`;
 }
 
-type QueueType = 'classic' | 'quorum' | 'stream';
-
-class RabbitmqServers {
-  readonly #url: string;
-  readonly #streamPort: number | undefined;
-  readonly #servers: readonly ServerProcess[];
-  readonly #connection: Connection;
-  readonly #channel: ConfirmChannel;
-  #queues = 0;
-
-  private constructor(
-    place: { readonly url: string; readonly streamPort?: number },
-    servers: readonly ServerProcess[],
-    connection: Connection,
-    channel: ConfirmChannel,
-  ) {
-    this.#url = place.url;
-    this.#streamPort = place.streamPort;
-    this.#servers = servers;
-    this.#connection = connection;
-    this.#channel = channel;
-  }
-
-  static async connect(
-    place: { readonly url: string; readonly streamPort?: number },
-    servers: readonly ServerProcess[],
-  ) {
-    const connection = await untilReady('RabbitMQ to answer', servers, () => connectTo(place.url));
-    return new RabbitmqServers(place, servers, connection, await connection.createConfirmChannel());
-  }
-
-  get version(): string {
-    return this.#connection.connection.serverProperties.version ?? 'unknown';
-  }
-
-  /**
-   * Where streams are spoken to in their own protocol. Undefined: over AMQP, since the port is not known, or since the node is
-   * older than 3.11 and hangs up on the client at its first question.
-   */
-  get streamPort(): number | undefined {
-    const [major = 0, minor = 0] = this.version.split('.').map(Number);
-    return major > 3 || minor >= 11 ? this.#streamPort : undefined;
-  }
-
-  contender(type: QueueType, given: Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault'>): Contender {
-    return {
-      ...given,
-      role: 'peer',
-      processes: () => this.#servers.map((server) => server.pids),
-      open: () => this.#open(type),
-    };
-  }
-
-  async #open(type: QueueType): Promise<EmptyLog> {
-    this.#queues += 1;
-    const name = `varve-bench-${process.pid}-${this.#queues}`;
-    await this.#channel.assertQueue(name, { durable: true, arguments: { 'x-queue-type': type } });
-    return {
-      connect: async () => {
-        const { streamPort } = this;
-        if (type === 'stream' && streamPort !== undefined) return RabbitmqStreamProducer.connect(streamPort, name);
-        const connection = await connectTo(this.#url);
-        return new QueueProducer(connection, await connection.createConfirmChannel(), name);
-      },
-      stored: async () => (await this.#channel.checkQueue(name)).messageCount,
-      remove: async () => {
-        await this.#channel.deleteQueue(name);
-      },
-    };
-  }
-
-  async close(): Promise<void> {
-    await this.#connection.close();
-  }
+/** Writes a node's configuration into `home` and returns its environment. */
+function configure(home: string, index: number, ports: Ports): NodeJS.ProcessEnv {
+  const seed = `cluster_formation.peer_discovery_backend = classic_config
+cluster_formation.classic_config.nodes.1 = ${nodeName(0)}
+cluster_formation.classic_config.nodes.2 = ${nodeName(index)}
+`;
+  writeFileSync(join(home, 'plugins'), '[rabbitmq_stream].\n');
+  writeFileSync(
+    join(home, 'rabbitmq.conf'),
+    `listeners.tcp.1 = 127.0.0.1:${ports.amqp}
+stream.listeners.tcp.1 = 127.0.0.1:${ports.stream}
+stream.advertised_host = 127.0.0.1
+stream.advertised_port = ${ports.stream}
+distribution.listener.interface = 127.0.0.1
+${index === 0 ? '' : seed}`,
+  );
+  return {
+    RABBITMQ_NODENAME: nodeName(index),
+    RABBITMQ_DIST_PORT: `${ports.distribution}`,
+    RABBITMQ_CONF_ENV_FILE: join(home, 'none'),
+    RABBITMQ_CONFIG_FILE: join(home, 'rabbitmq.conf'),
+    RABBITMQ_ADVANCED_CONFIG_FILE: join(home, 'none.config'),
+    RABBITMQ_ENABLED_PLUGINS_FILE: join(home, 'plugins'),
+    RABBITMQ_PLUGINS_EXPAND_DIR: join(home, 'plugins-expand'),
+    RABBITMQ_GENERATED_CONFIG_DIR: join(home, 'config'),
+    RABBITMQ_MNESIA_BASE: join(home, 'data'),
+    RABBITMQ_LOG_BASE: home,
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: NO_BUSY_WAITING,
+  };
 }
 
-const QUORUM = { name: 'RabbitMQ, quorum queue', ack: 'majority-disk', isDefault: false } as const;
-const STREAM = { name: 'RabbitMQ, stream', ack: 'majority-memory', isDefault: false } as const;
-const CLASSIC = { name: 'RabbitMQ, classic queue', ack: 'one-disk', isDefault: true } as const;
+async function reach(port: number): Promise<void> {
+  const socket = connect(port, '127.0.0.1');
+  await once(socket, 'connect');
+  socket.destroy();
+}
 
-export const rabbitmq: Peer = {
+export const rabbitmq: Broker = {
   name: 'rabbitmq',
-  addressHelp: 'amqp://user:password@host:port of a running RabbitMQ node',
+  addressHelp: 'amqp://user:password@host:port[?stream_port=N] of a running RabbitMQ node',
+  server: SERVER,
+  alternative: 'put rabbitmq-server on the PATH',
+  driver: () => javaDriver(['Rabbitmq', 'RabbitmqStreams'], CLIENTS),
+  warmUpFactor: 2,
+  find: () => findInstalled(SERVER, 'rabbitmq-server'),
 
-  missing: () =>
-    rabbitmqProgram() === undefined
-      ? { reason: 'there is no rabbitmq-server', install: 'apt-get install rabbitmq-server' }
-      : undefined,
-
-  async start(context): Promise<StartedPeer> {
-    const place: { url: string; streamPort?: number } = { url: context.address ?? '' };
-    let processes: ServerProcess[] = [];
-    if (context.address === undefined) {
-      const nodes = await startRabbitmq(
-        rabbitmqProgram() as string,
-        context,
-        async ({ amqpPort, streamPort, server }) => {
-          Object.assign(place, { url: `amqp://guest:guest@127.0.0.1:${amqpPort}`, streamPort });
-          await (await RabbitmqServers.connect(place, [server])).close();
-        },
-      );
-      processes = nodes.map(({ server }) => server);
-      for (const { amqpPort } of nodes) {
-        const url = `amqp://guest:guest@127.0.0.1:${amqpPort}`;
-        await (await RabbitmqServers.connect({ url }, processes)).close();
-      }
-    }
-    const servers = await RabbitmqServers.connect(place, processes);
-    return {
-      version: servers.version,
-      contenders: [
-        servers.contender('quorum', { ...QUORUM, settings: 'x-queue-type: quorum' }),
-        servers.contender('stream', {
-          ...STREAM,
-          settings: servers.streamPort === undefined ? 'over AMQP' : 'its own protocol',
-        }),
-        servers.contender('classic', { ...CLASSIC, settings: 'persistent messages' }),
-      ],
-      close: () => servers.close(),
+  async start(program, { folder, cleanup }) {
+    writeFileSync(join(folder, '.erlang.cookie'), randomBytes(16).toString('hex'), { mode: 0o400 });
+    const [mapperPort, ...free] = await freePorts(1 + 3 * NODES);
+    const nodes = Array.from({ length: NODES }, (_, i): Ports => {
+      const [amqp, stream, distribution] = free.slice(3 * i) as [number, number, number];
+      return { amqp, stream, distribution };
+    });
+    const shared = {
+      HOME: folder,
+      // A conda environment has its Erlang beside the server.
+      PATH: `${dirname(program)}${delimiter}${process.env['PATH']}`,
+      ERL_EPMD_PORT: `${mapperPort}`,
+      ERL_EPMD_ADDRESS: '127.0.0.1',
     };
+    // Erlang would otherwise start one as a daemon and leave it running.
+    const mapper = new ServerProcess({ name: 'epmd', command: 'epmd', args: [], env: shared, folder }, cleanup);
+    await untilReady('epmd', [mapper], () => reach(mapperPort as number));
+    const servers: ServerProcess[] = [];
+    for (const [i, ports] of nodes.entries()) {
+      const name = `rabbitmq-${i + 1}`;
+      const home = join(folder, name);
+      mkdirSync(home);
+      const env = { ...shared, ...configure(home, i, ports) };
+      servers.push(new ServerProcess({ name, command: unwrapped(program), args: [], env, folder: home }, cleanup));
+      // A node listens once it has joined the first one.
+      await untilReady(name, servers, () => reach(ports.amqp));
+    }
+    const { amqp, stream } = nodes[0] as Ports;
+    return [{ address: `amqp://guest:guest@127.0.0.1:${amqp}`, servers, rows: (info) => rows(info, stream) }];
+  },
+
+  external(address) {
+    const streamPort = /[?&]stream_port=(\d+)/.exec(address)?.[1];
+    return { address, servers: [], rows: (info) => rows(info, streamPort === undefined ? undefined : +streamPort) };
   },
 };

@@ -1,77 +1,163 @@
-/** The result for people: a table for each meaning of an acknowledgement, and what follows from it in sentences. */
+/** Formats a result for the terminal and as Markdown. Rows are grouped by what an acknowledgement guarantees. */
 import Table from 'cli-table3';
-import { bytes, count, milliseconds, ratio } from '../report/format.js';
-import { PLAIN } from '../report/table.js';
-import { PAIRS_MIN, spread } from '../statistics.js';
+import { printable, printableLines } from '../../src/input/terminal-text.js';
+import { bytes, count, milliseconds, ratio } from '../../harness/report/format.js';
+import { PLAIN } from '../../harness/report/table.js';
+import { PAIRS_MIN, spread } from '../../harness/statistics.js';
 import { ACK_CLASSES, type AckClass } from './peer.js';
-import { besideVarve, type ContenderResult, isOneAtATime, type LoadShape, type PeersResult } from './result.js';
+import {
+  besideVarve,
+  type ContenderResult,
+  isOneAtATime,
+  type LoadShape,
+  type PeerRound,
+  type PeersResult,
+} from './result.js';
 
-interface ClassTable {
-  readonly title: string;
-  readonly head: readonly string[];
-  readonly rows: readonly (readonly string[])[];
+const COLUMNS = 100;
+const NONE = '–';
+
+const LEGEND = [
+  'Rows are grouped by where a record is when it is acknowledged. * marks default settings.',
+  'Figures are medians. Varve ×: how many times faster Varve was in the same round (min–max).',
+  'server µs, client µs: CPU time per record; the server figure is the sum over all nodes.',
+  'fsync: nodes on which strace saw an fsync between each send and its acknowledgement.',
+];
+
+function groups(result: PeersResult): { title: string; contenders: ContenderResult[] }[] {
+  return (Object.keys(ACK_CLASSES) as AckClass[])
+    .map((ack) => ({ title: ACK_CLASSES[ack], contenders: result.contenders.filter((row) => row.ack === ack) }))
+    .filter(({ contenders }) => contenders.length > 0);
 }
 
-/** Tables in the order of what is promised, the strongest first. */
-function classTables(result: PeersResult): ClassTable[] {
-  const head = ['', 'set to', ...result.plan.loads.flatMap(loadHead), 'synced'];
-  return (Object.keys(ACK_CLASSES) as AckClass[]).flatMap((ack) => {
-    const contenders = result.contenders.filter((contender) => contender.ack === ack);
-    if (contenders.length === 0) return [];
-    const rows = contenders.map((contender) => cellsOf(result, contender));
-    return [{ title: `Acknowledged ${ACK_CLASSES[ack]}`, head, rows }];
-  });
+function label({ name, isDefault }: ContenderResult): string {
+  return isDefault ? `${name} *` : name;
 }
 
-function loadHead(load: LoadShape): string[] {
-  const size = bytes(load.recordBytes);
-  return [isOneAtATime(load) ? 'lone, ms' : `${size}, rec/s`, 'Varve ×'];
+function fsyncs({ syncs }: ContenderResult): string {
+  return syncs === undefined ? '?' : `${syncs.nodes} of ${syncs.of}`;
 }
 
-function cellsOf(result: PeersResult, contender: ContenderResult): string[] {
-  const figures = result.plan.loads.flatMap((load, i) => {
-    const rounds = contender.rounds[i] ?? [];
-    const single = isOneAtATime(load);
-    const middle = spread(rounds.map((round) => (single ? round.p50Ms : round.recordsPerSecond)));
-    if (middle === undefined) return ['–', '–'];
-    const beside = besideVarve(result, contender, i);
-    return [(single ? milliseconds : count)(middle.median), beside === undefined ? '' : ratio(beside.times.median)];
-  });
-  const { name, isDefault, settings, syncs } = contender;
-  const seen = syncs === undefined ? '?' : `${syncs.nodes} of ${syncs.of}`;
-  return [isDefault ? `${name} *` : name, settings, ...figures, seen];
+function microseconds(value: number): string {
+  return value.toFixed(value < 10 ? 1 : 0);
 }
 
-const LEGEND = `* what one gets without setting anything. Figures are medians over the rounds.
-Varve ×: how many times as good Varve is in the same round. lone: one record at a time, median wait.
-synced: nodes on which strace saw a sync between sending a record and its acknowledgement, each time.`;
+/** A row's medians under one load, formatted. */
+function figures(result: PeersResult, contender: ContenderResult, load: number) {
+  const median = (field: keyof PeerRound, format: (value: number) => string) => {
+    const values = spread((contender.rounds[load] ?? []).flatMap((round) => round[field] ?? []));
+    return values === undefined ? NONE : format(values.median);
+  };
+  const times = besideVarve(result, contender, load)?.times;
+  return {
+    rate: median('recordsPerSecond', count),
+    p50: median('p50Ms', milliseconds),
+    p99: median('p99Ms', milliseconds),
+    times: times === undefined ? '' : `${ratio(times.median)} (${ratio(times.min)}–${ratio(times.max)})`,
+    server: median('serverCpuUs', microseconds),
+    client: median('clientCpuUs', microseconds),
+  };
+}
+
+function loadTitle(load: LoadShape): string {
+  const size = `${bytes(load.recordBytes)} records`;
+  if (isOneAtATime(load)) return `${size}, one at a time (Varve × compares p50)`;
+  return `${size}, ${load.producers} ${load.producers === 1 ? 'producer' : 'producers'} × ${load.window} in flight`;
+}
+
+/** One line per peer that has its own server or client. */
+function versions(result: PeersResult): string[] {
+  const lines = result.contenders.flatMap(({ peer, version, client }) =>
+    client === undefined ? [] : [printable(`${peer} ${version}, with ${client}`)],
+  );
+  return [...new Set(lines)];
+}
+
+/** One table for all groups, so that their columns line up, with each group's title above its rows. */
+function groupedTable(
+  result: PeersResult,
+  head: readonly string[],
+  align: 'left' | 'right',
+  cells: (contender: ContenderResult) => string[],
+): string {
+  const table = new Table({ head: ['', ...head], colAligns: ['left', ...head.map(() => align)], ...PLAIN });
+  const all = groups(result);
+  for (const row of all.flatMap(({ contenders }) => contenders)) table.push([`  ${label(row)}`, ...cells(row)]);
+  const [header, ...lines] = `${table}`.split('\n').map((line) => line.trimEnd());
+  return [header, ...all.flatMap(({ title, contenders }) => [title, ...lines.splice(0, contenders.length)])].join('\n');
+}
 
 export function peersTables(result: PeersResult): string {
-  return classTables(result)
-    .map(({ title, head, rows }) => {
-      const colAligns = head.map((_, i) => (i < 2 ? ('left' as const) : ('right' as const)));
-      const table = new Table({ head: [...head], colAligns, ...PLAIN });
-      for (const row of rows) table.push([...row]);
-      return `\n${title}\n${table}`;
-    })
-    .concat(`\n${LEGEND}`)
-    .join('\n');
+  const systems = groupedTable(result, ['settings', 'fsync'], 'left', (row) => [row.settings, fsyncs(row)]);
+  const head = ['records/s', 'p50 ms', 'p99 ms', 'Varve ×', 'server µs', 'client µs'];
+  const loads = result.plan.loads.map((load, i) => {
+    const table = groupedTable(result, head, 'right', (row) => {
+      const { rate, p50, p99, times, server, client } = figures(result, row, i);
+      return [rate, p50, p99, times, server, client];
+    });
+    return `${loadTitle(load)}\n${table}`;
+  });
+  return [`\nSystems\n${systems}`, ...loads, [...LEGEND, ...versions(result)].join('\n')].join('\n\n');
 }
 
+/** One table per group, with the loads side by side. */
 export function peersMarkdown(result: PeersResult): string {
+  const { loads } = result.plan;
   const line = (cells: readonly string[]) => `| ${cells.join(' | ')} |`;
-  return classTables(result)
-    .map(({ title, head, rows }) =>
-      [`${title}:\n`, line(head), line(head.map((_, i) => (i < 2 ? '---' : '---:'))), ...rows.map(line)].join('\n'),
-    )
-    .join('\n\n')
-    .concat('\n');
+  const loadHead = (load: LoadShape) => [
+    isOneAtATime(load) ? 'one at a time, p50 ms' : `${bytes(load.recordBytes)}, records/s`,
+    'Varve ×',
+    'CPU µs',
+  ];
+  const head = ['', 'settings', ...loads.flatMap(loadHead), 'fsync'];
+  const row = (contender: ContenderResult) => {
+    const cells = loads.flatMap((load, i) => {
+      const { rate, p50, times, server, client } = figures(result, contender, i);
+      return [isOneAtATime(load) ? p50 : rate, times, `${server} / ${client}`];
+    });
+    return line([label(contender), contender.settings, ...cells, fsyncs(contender)]);
+  };
+  const rule = line(head.map((_, i) => (i < 2 ? '---' : '---:')));
+  const tables = groups(result).map(({ title, contenders }) =>
+    [`Acknowledged once ${title}:\n`, line(head), rule, ...contenders.map(row)].join('\n'),
+  );
+  return `${[...tables, ['- CPU µs is per record, server / client.', ...versions(result)].join('\n- ')].join('\n\n')}\n`;
+}
+
+/** A title and its items, wrapped at spaces to the width of the tables. Empty without items. */
+export function bulletList(title: string, items: readonly string[]): string {
+  if (items.length === 0) return '';
+  const line = new RegExp(`\\S.{0,${COLUMNS - 5}}(?=\\s|$)|\\S+`, 'g');
+  return `\n${title}\n${items.map((item) => `  - ${printableLines(item).match(line)?.join('\n    ')}\n`).join('')}`;
+}
+
+function loadName(load: LoadShape): string {
+  return isOneAtATime(load) ? 'one record at a time' : `${bytes(load.recordBytes)} records`;
+}
+
+/** Each of Varve's listeners beside the replicated rows of the system whose client it was measured with. */
+export function listenerSentences(result: PeersResult): string[] {
+  const { contenders, plan } = result;
+  return contenders
+    .filter(({ role }) => role === 'listener')
+    .flatMap((own) =>
+      contenders
+        .filter(({ role, client, ack }) => role === 'peer' && client === own.client && ack.startsWith('majority'))
+        .map((peer) => {
+          const ratios = plan.loads.flatMap((load, i) => {
+            const times = besideVarve(result, peer, i, own)?.times;
+            return times
+              ? `${ratio(times.median)}× (${ratio(times.min)}–${ratio(times.max)}) with ${loadName(load)}`
+              : [];
+          });
+          return `${own.name} ÷ ${peer.name}: ${ratios.join('; ')}.`;
+        }),
+    );
 }
 
 /** Where another system was better than Varve at the same promise, and where nothing can be told. */
 export function peersSentences(result: PeersResult): string[] {
-  if (result.plan.rounds < PAIRS_MIN)
-    return [`Which system is better cannot be told from fewer than ${PAIRS_MIN} rounds.`];
+  if (result.plan.rounds < PAIRS_MIN) return [`At least ${PAIRS_MIN} rounds are needed to say which system is faster.`];
   const sentences: string[] = [];
   const unclear: string[] = [];
   let compared = 0;
@@ -82,19 +168,21 @@ export function peersSentences(result: PeersResult): string[] {
       if (beside === undefined) continue;
       compared += 1;
       const { median, min, max } = beside.times;
-      const what = isOneAtATime(load) ? 'one record at a time' : `records of ${bytes(load.recordBytes)}`;
-      if (beside.verdict === 'the other') {
+      const what = loadName(load);
+      // Five rounds are few for the test: a system that won every round must not be listed as a tie.
+      if (beside.verdict === 'the other' || max < 1) {
+        const doubt = beside.verdict === 'the other' ? '' : ', in every round but not statistically significant';
         sentences.push(
-          `${contender.name} is better than Varve at ${what}: ${ratio(1 / median)} times (${ratio(1 / max)} to ${ratio(1 / min)} in single rounds).`,
+          `${contender.name} is faster than Varve with ${what}: ${ratio(1 / median)}× (${ratio(1 / max)}–${ratio(1 / min)})${doubt}.`,
         );
       } else if (beside.verdict === 'not distinguishable') {
-        unclear.push(`${contender.name} at ${what}`);
+        unclear.push(`${contender.name} with ${what}`);
       }
     }
   }
-  if (unclear.length > 0) sentences.push(`Not distinguishable from Varve: ${unclear.join('; ')}.`);
+  if (unclear.length > 0) sentences.push(`Not statistically significant (try more --rounds): ${unclear.join('; ')}.`);
   if (sentences.length === 0 && compared > 0) {
-    sentences.push('At an equal meaning of an acknowledgement Varve was better than each of the others.');
+    sentences.push('Varve was faster than every other system with the same durability.');
   }
   return sentences;
 }

@@ -1,6 +1,6 @@
 /** What a run of `varve bench peers` found, as `--json` writes it and as the tables and sentences are made of it. */
-import type { Environment, LatencyMs } from '../result.js';
-import { comparePairs, type Spread, spread } from '../statistics.js';
+import type { Environment, LatencyMs } from '../result/result.js';
+import { comparePairs, type Spread, spread } from '../../harness/statistics.js';
 import type { Contender, MissingPeer } from './peer.js';
 import type { SyncCheck } from './sync-check.js';
 
@@ -32,11 +32,17 @@ export interface PeerRound extends LatencyMs {
   readonly round: number;
   readonly recordsPerSecond: number;
   readonly yardstickMs: number;
+  /** CPU time per record, summed over all nodes. Absent for libraries and for servers that the user runs. */
+  readonly serverCpuUs?: number;
+  /** CPU time per record of the process that sends the records. */
+  readonly clientCpuUs?: number;
 }
 
 export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault' | 'role'> {
   readonly peer: string;
   readonly version: string;
+  /** The client library and its version, for peers with a load driver. */
+  readonly client?: string;
   /** What strace saw. Absent when it could not look. */
   readonly syncs?: SyncCheck;
   /** In the order of the plan's loads. */
@@ -75,8 +81,12 @@ export interface Beside {
 }
 
 /** Undefined where one of the two was not measured, or the contender is Varve. */
-export function besideVarve(result: PeersResult, contender: ContenderResult, load: number): Beside | undefined {
-  const own = varveBeside(result, contender);
+export function besideVarve(
+  result: PeersResult,
+  contender: ContenderResult,
+  load: number,
+  own = varveBeside(result, contender),
+): Beside | undefined {
   if (own === undefined || own === contender) return undefined;
   const single = isOneAtATime(result.plan.loads[load] as LoadShape);
   const goodness = (round: PeerRound) => (single ? 1 / round.p50Ms : round.recordsPerSecond);

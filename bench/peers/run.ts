@@ -1,5 +1,5 @@
 /**
- * The same records from the same client process to one system after another, in rounds: all servers run all the time, each round
+ * The same load on one system after another, in rounds: all servers run all the time, each round
  * goes through all rows, and every second one backward, so that a slow spell of the machine does not fall on one row alone.
  */
 import { once } from 'node:events';
@@ -7,10 +7,9 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { VarveError } from '../../src/errors.js';
-import type { Cleanup } from '../cleanup.js';
-import { captureEnvironment } from '../environment.js';
-import { firstLoadSeconds } from '../first-load.js';
-import { Load } from '../load.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import { captureEnvironment } from '../machine/environment.js';
+import { firstLoadSeconds } from '../round/first-load.js';
 import {
   loadEvents,
   makeTemplates,
@@ -18,13 +17,11 @@ import {
   type RecordTemplates,
   runIdentity,
 } from '../payload/record-source.js';
-import type { Progress, StepKinds } from '../progress.js';
-import { count, milliseconds } from '../report/format.js';
-import { latencyMs } from '../summary.js';
-import type { Environment } from '../result.js';
-import type { TargetProducer } from '../target.js';
-import { durabilityDoubts, fileSystemOf, Yardstick } from '../yardstick.js';
-import { installClients } from './client-packages.js';
+import type { Progress, StepKinds } from '../../harness/report/progress.js';
+import { count, milliseconds } from '../../harness/report/format.js';
+import type { Environment } from '../result/result.js';
+import { durabilityDoubts, fileSystemOf, Yardstick } from '../machine/yardstick.js';
+import { cpuMeter } from './cpu-meter.js';
 import { PEERS } from './list.js';
 import { ACK_CLASSES, type AckClass, type Contender, type EmptyLog, type Peer, type StartedPeer } from './peer.js';
 import {
@@ -40,9 +37,10 @@ import {
 import { canCheck, checkSyncs, type SyncCheck } from './sync-check.js';
 import { floor, varve } from './varve.js';
 
-const DRAIN_MS = 120_000;
-/** For everything else that belongs to a measurement: a client that is never answered may wait for ever. */
-const ATTEMPT_MS = DRAIN_MS + 60_000;
+/** For all of a measurement besides its load: a client that is never answered may wait for ever. */
+const ATTEMPT_MS = 180_000;
+/** The load before the first round is cut into slices, each on a new topic, so that it does not fill the disk. */
+const FIRST_LOAD_SLICE_SECONDS = 5;
 /** Some count what they hold now and then. */
 const STORED_MS = 20_000;
 const STORED_POLL_MS = 20;
@@ -62,7 +60,7 @@ export interface PeersRunOptions {
 /** A row, and what was found of it so far. */
 interface Entrant {
   readonly peer: string;
-  readonly version: string;
+  readonly started: StartedPeer;
   readonly contender: Contender;
   syncs?: SyncCheck;
   readonly rounds: PeerRound[][];
@@ -127,13 +125,12 @@ class PeersRun {
     const { say } = this.#options;
     const wanted = PEERS.filter((peer) => this.#plan.peers.includes(peer.name));
     const present = wanted.filter((peer) => {
-      const missing = this.#plan.addresses[peer.name] === undefined ? peer.missing() : undefined;
+      const missing = peer.missing(this.#plan.addresses[peer.name] !== undefined);
       if (missing === undefined) return true;
       this.#missing.push({ peer: peer.name, ...missing });
-      say(`${peer.name} is left out: ${missing.reason}. To have it: ${missing.install}`);
+      say(`skipping ${peer.name}: ${missing.reason}`);
       return false;
     });
-    if (present.length > 0) installClients(say);
     for (const peer of [varve, floor, ...present]) {
       say(`starting ${peer.name}…`);
       await this.#start(peer);
@@ -152,57 +149,59 @@ class PeersRun {
       this.#started.push(started);
       if (this.#plan.addresses[peer.name] !== undefined) {
         this.#warnings.push(
-          `${peer.name} was started by somebody else: what its rows say of an acknowledgement holds if it is set so, and was not checked.`,
+          `${peer.name} runs outside the benchmark: its fsync behaviour and server CPU were not measured.`,
         );
       }
       for (const contender of started.contenders) {
         const rounds = this.#plan.loads.map(() => []);
-        this.#entrants.push({ peer: peer.name, version: started.version, contender, rounds, failed: false });
+        this.#entrants.push({ peer: peer.name, started, contender, rounds, failed: false });
       }
     } catch (error) {
       if (peer === varve || peer === floor) throw error;
-      this.#warnings.push(`${peer.name} is left out, it did not start: ${(error as Error).message}`);
+      this.#warnings.push(`${peer.name} was skipped because it did not start: ${(error as Error).message}`);
     }
   }
 
   /** Holds what each row says of its acknowledgements against what its processes do. */
   async #checkAll(): Promise<void> {
     if (!canCheck()) {
-      this.#warnings.push('What is synced before an acknowledgement was not checked: strace is not installed.');
+      this.#warnings.push('The fsync check was skipped: strace is not installed.');
       return;
     }
-    this.#options.say('looking at what is synced before a record is acknowledged…');
+    this.#options.say('checking which nodes fsync before a record is acknowledged…');
     for (const entrant of this.#entrants) {
       const { contender } = entrant;
       await this.#attempt(entrant, async () => {
         const log = await contender.open();
         const { folder, cleanup } = this.#options;
-        const size = this.#plan.loads[0]!.recordBytes;
-        const record = Buffer.alloc(size);
-        this.#source(size).fill(record, 0, 0);
-        const syncs = await checkSyncs(contender, log, record, folder, cleanup);
+        const source = this.#source(this.#plan.loads[0]!.recordBytes);
+        const syncs = await checkSyncs(contender, log, source, folder, cleanup);
         await log.remove();
         if (syncs === undefined) return;
         entrant.syncs = syncs;
         if (syncs.nodes < syncs.expected) {
           this.#failures.push(
-            `${contender.name} says that a record is ${ACK_CLASSES[contender.ack]}, but only ${syncs.nodes} of ${syncs.expected} nodes synced before it was acknowledged`,
+            `${contender.name} should acknowledge a record once it is ${ACK_CLASSES[contender.ack]}, but only ${syncs.nodes} of the ${syncs.expected} required nodes had fsynced`,
           );
         }
       });
     }
   }
 
-  /** All rows alike, so that none is measured while its code is still being compiled. */
+  /** Runs every load on every row, so that none is measured while its code is still being compiled. */
   async #firstLoads(): Promise<void> {
-    const seconds = firstLoadSeconds(this.#plan);
-    if (seconds === 0) return;
-    this.#options.say(`loading each row for ${seconds.toFixed(1)} s before the first round…`);
+    const { loads } = this.#plan;
     for (const entrant of this.#entrants) {
-      if (entrant.failed) continue;
-      await this.#attempt(entrant, async () => {
-        await this.#measure(entrant.contender, this.#plan.loads[0]!, 0, seconds);
-      });
+      const { name, settings, warmUpFactor = 1 } = entrant.contender;
+      const seconds = firstLoadSeconds(this.#plan) * warmUpFactor;
+      if (seconds === 0 || entrant.failed) continue;
+      this.#options.say(`warming up ${name} (${settings}) for ${seconds.toFixed(1)} s…`);
+      const slices = loads.length * Math.ceil(seconds / loads.length / FIRST_LOAD_SLICE_SECONDS);
+      for (let i = 0; i < slices && !entrant.failed; i += 1) {
+        await this.#attempt(entrant, async () => {
+          await this.#measure(entrant.contender, loads[i % loads.length]!, 0, 0, seconds / slices);
+        });
+      }
     }
   }
 
@@ -220,9 +219,9 @@ class PeersRun {
           const name = `round ${round + 1}/${rounds}  ${entrant.contender.name}, ${load.recordBytes} B`;
           progress.begin(name);
           await this.#attempt(entrant, async () => {
-            const measured = await this.#measure(entrant.contender, load, round);
+            const measured = await this.#measure(entrant.contender, load, round, warmUpSeconds, seconds);
             if (measured.recordsPerSecond === 0) {
-              this.#warnings.push(`${name}: nothing was acknowledged in the measured time; --seconds gives it more.`);
+              this.#warnings.push(`${name}: nothing was acknowledged in the measured time; increase --seconds.`);
             } else {
               entrant.rounds[index]!.push(measured);
             }
@@ -240,14 +239,14 @@ class PeersRun {
   #warnDisturbed({ loadAverage, cores }: Environment): void {
     if (loadAverage > cores) {
       this.#warnings.push(
-        `The machine was busy with other work when the run began (load ${loadAverage.toFixed(1)} on ${cores} cores): what has more processes had more of it.`,
+        `The load average was ${loadAverage.toFixed(1)} on ${cores} cores when the run began. A busy machine favours systems with more threads.`,
       );
     }
     const rounds = this.#entrants.flatMap((entrant) => entrant.rounds.flat());
     const slow = rounds.filter(({ yardstickMs }) => yardstickMs > SLOW_SYNC_MS).length;
     if (slow > 0) {
       this.#warnings.push(
-        `In ${slow} of ${rounds.length} measurements the disk took more than ${SLOW_SYNC_MS} ms to make 4 KiB durable: it had a slow spell.`,
+        `The fsync latency was above ${SLOW_SYNC_MS} ms before ${slow} of ${rounds.length} measurements.`,
       );
     }
   }
@@ -256,26 +255,37 @@ class PeersRun {
     contender: Contender,
     load: LoadShape,
     round: number,
-    seconds = this.#plan.seconds,
+    warmUpSeconds: number,
+    seconds: number,
   ): Promise<PeerRound> {
     await this.#settleDisk();
     const yardstickMs = this.#yardstick.read().medianMs;
     const log = await contender.open();
-    const producers: TargetProducer[] = [];
     try {
-      for (let i = 0; i < load.producers; i += 1) producers.push(await log.connect(load.window, load.recordBytes));
-      const running = new Load(producers, this.#source(load.recordBytes), load.window);
-      await delay(this.#plan.warmUpSeconds * 1000);
+      const running = await log.start(load, this.#source(load.recordBytes));
+      await delay(warmUpSeconds * 1000);
+      const clientPid = contender.clientPid ?? process.pid;
+      const serverMeter = cpuMeter(() =>
+        contender
+          .processes()
+          .flat()
+          .filter((pid) => pid !== clientPid),
+      );
+      const clientMeter = cpuMeter(() => [clientPid]);
       const measured = await running.measure(seconds * 1000);
-      if (!(await running.drain(DRAIN_MS))) {
-        throw new VarveError('TIMEOUT', `${running.inFlight} records had no answer after ${DRAIN_MS / 1000} s`);
-      }
-      if (running.firstError !== undefined) throw running.firstError;
-      await this.#checkStored(contender, log, running.ledger.acknowledged);
+      const [clientCores, serverCores] = [clientMeter(), serverMeter()];
+      const { acknowledged, latency } = await running.stop();
+      await this.#checkStored(contender, log, acknowledged);
       const recordsPerSecond = measured.records / measured.seconds;
-      return { round, recordsPerSecond, yardstickMs, ...latencyMs(measured.latency) };
+      return {
+        round,
+        recordsPerSecond,
+        yardstickMs,
+        ...latency,
+        ...(serverCores !== undefined && { serverCpuUs: (1e6 * serverCores) / recordsPerSecond }),
+        ...(clientCores !== undefined && { clientCpuUs: (1e6 * clientCores) / recordsPerSecond }),
+      };
     } finally {
-      await Promise.all(producers.map((producer) => producer.close()));
       await log.remove();
     }
   }
@@ -299,7 +309,7 @@ class PeersRun {
     } catch (error) {
       if (entrant.contender.role !== 'peer') throw error;
       entrant.failed = true;
-      this.#warnings.push(`${entrant.contender.name} is left out, it broke down: ${(error as Error).message}`);
+      this.#warnings.push(`${entrant.contender.name} was dropped after an error: ${(error as Error).message}`);
     }
   }
 
@@ -329,9 +339,10 @@ async function inTime(work: Promise<void>, ms: number): Promise<void> {
   }
 }
 
-function resultOf({ peer, version, contender, syncs, rounds }: Entrant): ContenderResult {
+function resultOf({ peer, started: { version, client }, contender, syncs, rounds }: Entrant): ContenderResult {
   const { name, ack, settings, isDefault, role } = contender;
-  return { peer, version, name, ack, settings, isDefault, role, ...(syncs !== undefined && { syncs }), rounds };
+  const optional = { ...(client !== undefined && { client }), ...(syncs !== undefined && { syncs }) };
+  return { peer, version, name, ack, settings, isDefault, role, ...optional, rounds };
 }
 
 export async function runPeers(options: PeersRunOptions): Promise<PeersResult> {

@@ -1,10 +1,11 @@
 /** Servers that are not ours: found on the PATH, started in a folder of their own, ended with all that they started. */
 import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { accessSync, closeSync, constants, openSync, readdirSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { VarveError } from '../../src/errors.js';
-import type { Cleanup } from '../cleanup.js';
+import type { Cleanup } from '../../harness/cleanup.js';
 
 const READY_MS = 120_000;
 const ASK_AGAIN_MS = 50;
@@ -37,17 +38,28 @@ export interface ServerOptions {
   readonly folder: string;
 }
 
+/** One node. It starts when it is constructed. Its state is in its folder, so it can be killed and started again. */
 export class ServerProcess {
   readonly name: string;
-  readonly #child: ChildProcess;
+  readonly #options: ServerOptions;
+  readonly #cleanup: Cleanup;
   readonly #logFile: string;
+  #child!: ChildProcess;
   #startError: Error | undefined;
 
-  constructor({ name, command, args, env, folder }: ServerOptions, cleanup: Cleanup) {
-    this.name = name;
-    this.#logFile = join(folder, `${name}.log`);
+  constructor(options: ServerOptions, cleanup: Cleanup) {
+    this.name = options.name;
+    this.#options = options;
+    this.#cleanup = cleanup;
+    this.#logFile = join(options.folder, `${options.name}.log`);
+    this.start();
+  }
+
+  start(): void {
+    const { command, args, env, folder } = this.#options;
     const log = openSync(this.#logFile, 'a');
-    this.#child = cleanup.spawn(command, args, {
+    this.#startError = undefined;
+    this.#child = this.#cleanup.spawn(command, args, {
       cwd: folder,
       env: { ...process.env, ...env },
       stdio: ['ignore', log, log],
@@ -59,12 +71,24 @@ export class ServerProcess {
     });
   }
 
+  /** Sends SIGKILL to all its processes and waits until their ports and file locks are free. */
+  async kill(): Promise<void> {
+    if (this.failure !== undefined) return;
+    const exited = once(this.#child, 'exit');
+    process.kill(-(this.#child.pid as number), 'SIGKILL');
+    await exited;
+    while (this.pids.length > 0) await delay(ASK_AGAIN_MS);
+  }
+
   /** The server's processes: all of its group. A server may be the child of a script. */
   get pids(): number[] {
     const leader = this.#child.pid;
     return readdirSync('/proc')
-      .filter((name) => /^\d+$/.test(name) && groupOf(name) === leader)
-      .map(Number);
+      .map(Number)
+      .filter((pid) => {
+        const stat = pid > 0 ? processStat(pid) : undefined;
+        return stat !== undefined && stat.group === leader && !stat.hasExited;
+      });
   }
 
   /** Why it does not run; undefined when it does. */
@@ -72,40 +96,62 @@ export class ServerProcess {
     const { exitCode, signalCode } = this.#child;
     if (this.#startError === undefined && exitCode === null && signalCode === null) return undefined;
     const how = this.#startError?.message ?? signalCode ?? `code ${exitCode}`;
-    const log = readFileSync(this.#logFile, 'utf8').trimEnd().split('\n').slice(-LOG_TAIL_LINES).join('\n');
-    return new VarveError('CLOSED', `${this.name} ended by itself (${how}). Its last words:\n${log}`);
+    return new VarveError('CLOSED', `${this.name} exited (${how}). End of its log:\n${logTail(this.#logFile)}`);
   }
 }
 
-/** The process group's number: the third field after the name, which may hold anything, in parentheses. */
-function groupOf(pid: string): number | undefined {
+export function logTail(file: string): string {
+  return readFileSync(file, 'utf8').trimEnd().split('\n').slice(-LOG_TAIL_LINES).join('\n');
+}
+
+export interface ProcessStat {
+  readonly group: number;
+  /** A zombie whose other threads have exited too. */
+  readonly hasExited: boolean;
+  /** User and system time, of the process and of the children that it has waited for. */
+  readonly cpuTicks: number;
+}
+
+/** Undefined if there is no such process. Fields are numbered as in proc_pid_stat(5). */
+export function processStat(pid: number): ProcessStat | undefined {
+  let stat: string;
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    return Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[2]);
+    stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
   } catch {
     return undefined;
   }
+  // The second field is the name in parentheses, which may contain anything.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  const field = (number: number) => Number(fields[number - 3]);
+  return {
+    group: field(5),
+    hasExited: fields[0] === 'Z' && field(20) <= 1,
+    cpuTicks: field(14) + field(15) + field(16) + field(17),
+  };
 }
 
 /**
  * Asks until there is an answer: servers that have just been started refuse connections, elect leaders and know nothing yet.
  *
- * @throws VarveError CLOSED when a server ends, TIMEOUT when none answers for two minutes
+ * @throws VarveError CLOSED when a server ends, TIMEOUT when there is no answer within `timeoutMs`
  */
 export async function untilReady<T>(
   what: string,
   servers: readonly ServerProcess[],
   ask: () => Promise<T>,
+  timeoutMs = READY_MS,
 ): Promise<T> {
-  const deadline = performance.now() + READY_MS;
+  const deadline = performance.now() + timeoutMs;
   for (;;) {
     try {
       return await ask();
     } catch (cause) {
       const failure = servers.map((server) => server.failure).find((found) => found !== undefined);
       if (failure !== undefined) throw failure;
+      // The load driver has exited.
+      if (cause instanceof VarveError && cause.code === 'CLOSED') throw cause;
       if (performance.now() > deadline) {
-        throw new VarveError('TIMEOUT', `waited in vain for ${what}: ${(cause as Error).message}`, { cause });
+        throw new VarveError('TIMEOUT', `timed out waiting for ${what}: ${(cause as Error).message}`, { cause });
       }
     }
     await delay(ASK_AGAIN_MS);

@@ -6,20 +6,14 @@
 import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Cleanup } from '../cleanup.js';
-import type { AckClass, Contender, EmptyLog } from './peer.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import type { RecordSource } from '../payload/record-source.js';
+import type { AckClass, Contender, EmptyLog, Span } from './peer.js';
 import { findProgram } from './server-process.js';
 
 const RECORDS = 8;
 const ATTACH_MS = 20_000;
-const CLOCK_TICKS = 10;
 const SYSTEM_CALLS = 'fsync,fdatasync,msync,sync_file_range';
-
-export interface Span {
-  /** Milliseconds since 1970, with their fraction. */
-  readonly start: number;
-  readonly end: number;
-}
 
 /** What was seen of a contender. */
 export interface SyncCheck {
@@ -43,19 +37,12 @@ export function canCheck(): boolean {
 export async function checkSyncs(
   contender: Contender,
   log: EmptyLog,
-  record: Buffer,
+  source: RecordSource,
   folder: string,
   cleanup: Cleanup,
 ): Promise<SyncCheck | undefined> {
   const processes = contender.processes();
   if (processes.length === 0 || !canCheck()) return undefined;
-  const producer = await log.connect(1, record.length);
-  const send = () =>
-    new Promise<void>((resolve, reject) => {
-      producer.send(record, (error) => (error === null ? resolve() : reject(error)));
-    });
-  // The first one makes files, elects, resolves names.
-  await send();
   const files = processes.map((_, i) => join(folder, `syncs-${i}`));
   const observers = processes.map((pids, i) => {
     const which = pids.flatMap((pid) => ['-p', `${pid}`]);
@@ -65,19 +52,12 @@ export async function checkSyncs(
   try {
     const attached = await Promise.all(observers.map((observer, i) => isAttached(observer, processes[i]!.length)));
     if (attached.includes(false)) return undefined;
-    const clock = wallClock();
-    const waits: Span[] = [];
-    for (let i = 0; i < RECORDS; i += 1) {
-      const start = clock();
-      await send();
-      waits.push({ start, end: clock() });
-    }
+    const waits = await log.probe(RECORDS, source);
     await detach(observers);
     const syncs = files.map((file) => (existsSync(file) ? syncsOf(readFileSync(file, 'utf8')) : []));
     return { nodes: fewestNodes(waits, syncs), of: syncs.length, expected: nodesThatSync(contender.ack) };
   } finally {
     await detach(observers);
-    await producer.close();
   }
 }
 
@@ -138,19 +118,4 @@ async function detach(observers: readonly Observer[]): Promise<void> {
       await ended;
     }),
   );
-}
-
-/**
- * The time of day as strace reads it, but finer than Date.now(), whose ticks say where milliseconds begin. A tick is noticed late where
- * the processor is busy with others: the earliest notice counts.
- */
-function wallClock(): () => number {
-  const offsets = Array.from({ length: CLOCK_TICKS }, () => {
-    const tick = Date.now();
-    let now = tick;
-    while (now === tick) now = Date.now();
-    return now - performance.now();
-  });
-  const offset = Math.max(...offsets);
-  return () => offset + performance.now();
 }

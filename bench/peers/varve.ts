@@ -3,10 +3,11 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { VERSION } from '../../src/cluster/version.js';
-import { bufferBytesFor, CellProducer, producerOptions } from '../cell-producer.js';
-import { BenchCluster, topicOf } from '../cluster.js';
+import { bufferBytesFor, CellProducer, producerOptions } from '../clients/cell-producer.js';
+import { BenchCluster, topicOf } from '../cluster/cluster.js';
 import { FloorCluster, type FloorStorage } from '../floor/floor-cluster.js';
 import { FloorProducer } from '../floor/floor-producer.js';
+import { localLoad } from './local-load.js';
 import type { AckClass, Contender, EmptyLog, Peer, PeerContext } from './peer.js';
 
 const BATCH_BYTES = 256 * 1024;
@@ -31,10 +32,10 @@ function varveContender(cluster: BenchCluster, { ack, nodes, flush }: (typeof KI
     async open(): Promise<EmptyLog> {
       const start = await cluster.endOffset(topic);
       return {
-        async connect(window, recordBytes) {
+        ...localLoad(async (window, recordBytes) => {
           const cell = { acks: 'all', flush, batch: BATCH_BYTES, compression: 'none', recordBytes } as const;
           return new CellProducer(producerOptions(cell, cluster.brokers, bufferBytesFor(window, recordBytes)), topic);
-        },
+        }),
         stored: async () => (await cluster.endOffset(topic)) - start,
         async remove() {
           const end = await cluster.endOffset(topic);
@@ -76,12 +77,12 @@ async function floorContender(ack: AckClass, { folder, cleanup }: PeerContext): 
   return {
     name: followers === 0 ? 'floor: a bare server' : 'floor: 3 bare servers',
     ack,
-    settings: 'bytes alone',
+    settings: 'baseline',
     isDefault: false,
     role: 'floor',
     processes: () => floor.pids.map((pid) => [pid]),
     open: async () => ({
-      connect: (window, recordBytes) => FloorProducer.connect(floor.port, bufferBytesFor(window, recordBytes)),
+      ...localLoad((window, recordBytes) => FloorProducer.connect(floor.port, bufferBytesFor(window, recordBytes))),
       stored: async () => undefined,
       remove: async () => {},
     }),

@@ -1,220 +1,231 @@
 /**
- * What the figures say, in plain sentences. Each follows from numbers of this run, names them, and is left out when the
- * run did not measure them or could not tell the two sides apart.
+ * The recommendation, and advice on acks, flush, batching and compression. Every figure in it was measured in this run for
+ * exactly the setting that the sentence names. What a setting may lose comes from its guarantee, whatever the run saw.
  */
-import { Noise } from '../noise.js';
-import { type BatchSetting, type BenchPlan, batchName, type CellSettings, gridOf } from '../plan.js';
-import type { CellResult, CurveResult, FloorResult, KillResult } from '../result.js';
-import { quotable } from '../round-marks.js';
-import { median, SIGNIFICANT } from '../statistics.js';
-import { findCell } from '../summary.js';
-import { bytes, count, milliseconds, ratio, whole } from './format.js';
+import { bytes, count, milliseconds, ratio, whole } from '../../harness/report/format.js';
+import { median, SIGNIFICANT } from '../../harness/statistics.js';
+import { resolveStoreOptions } from '../../src/log/resolved-options.js';
+import { NODES } from '../cluster/cluster.js';
+import { FAULTS, faultKind } from '../plan/fault.js';
+import { type BatchSetting, type CellSettings, cellName, gridOf } from '../plan/plan.js';
+import { variantText } from '../plan/variants.js';
+import { Noise } from '../result/noise.js';
+import type { BenchResult, CellResult, SurvivalResult } from '../result/result.js';
+import { quotable } from '../result/round-marks.js';
+import { findCell } from '../result/summary.js';
+import { lostText, strikesText, struckSettings } from './loss-tables.js';
 
-/** Logarithm of a factor that people would like to hear of. */
-const HIDDEN = Math.log(1.5);
-/** One round may be any mood of the machine. */
+export type AdviceInput = Omit<BenchResult, 'advice' | 'recommendation'>;
+
+/** A single round says nothing about noise. */
 const ROUNDS_MIN = 2;
+const { asyncMaxMs, checkpointIntervalMs } = resolveStoreOptions({});
 
-export interface AdviceInput {
-  readonly plan: BenchPlan;
-  readonly cells: readonly CellResult[];
-  readonly floors: readonly FloorResult[];
-  readonly curves?: readonly CurveResult[];
-  readonly kills: readonly KillResult[];
-  /** A promise was broken: nobody is told what is safe. */
-  readonly isBroken?: boolean;
-}
+const ACKS_MEANING = {
+  1: 'waits only for the leader, so a change of leader can lose records',
+  0: 'waits for no acknowledgement, so any fault can lose records unnoticed',
+} as const;
+const FLUSH_MEANING = {
+  async: `acknowledges before the fsync, so a power cut of a majority can lose the last ${asyncMaxMs} ms`,
+  none: `requests no fsync, so a power cut of a majority can lose everything since the last checkpoint (every ${checkpointIntervalMs / 1000} s)`,
+} as const;
 
-export function adviceFor(input: AdviceInput): string[] {
-  const known = new KnownCells(input);
-  const sentences = [
-    strictest(known, input.isBroken === true),
-    roomToBreathe(input),
-    priceOfFlush(known),
-    priceOfMajority(known, input.kills),
-    priceOfSmallBatches(known),
-    ...codecs(known),
-    ...losses(input.kills),
-    failover(input.kills),
+export function adviceFor(input: AdviceInput): Pick<BenchResult, 'advice' | 'recommendation'> {
+  const adviser = new Adviser(input);
+  const advice = [
+    ...adviser.acks(),
+    ...adviser.flush(),
+    adviser.batching(),
+    adviser.compression(),
+    ...adviser.lossByBatching(),
+    ...adviser.headroom(),
+    ...adviser.failover(),
   ];
-  return sentences.filter((sentence) => sentence !== undefined);
+  return { advice, ...(!input.failed && { recommendation: adviser.recommendation() }) };
 }
 
-/** Two settings at one record size. */
-interface Comparison {
-  readonly recordBytes: number;
-  readonly ratio: number;
-  readonly differs: boolean;
-}
-
-class KnownCells {
-  readonly plan: BenchPlan;
-  /** Largest first. */
-  readonly sizes: readonly number[];
-  readonly #cells: readonly CellResult[];
+class Adviser {
+  readonly #input: AdviceInput;
   readonly #noise: Noise;
+  /** The safest measured setting at the largest record size. Every comparison changes one thing in it. */
+  readonly #base: CellSettings;
 
-  constructor({ plan, cells }: AdviceInput) {
-    this.plan = plan;
-    this.sizes = [...plan.recordBytes].sort((a, b) => b - a);
-    this.#cells = cells;
-    this.#noise = new Noise(cells.map(rates));
+  constructor(input: AdviceInput) {
+    const { plan, cells } = input;
+    this.#input = input;
+    this.#noise = new Noise(cells.map(logRates));
+    this.#base = {
+      acks: (['all', 1] as const).find((acks) => plan.acks.includes(acks)) ?? 0,
+      flush: (['sync', 'async'] as const).find((flush) => plan.flush.includes(flush)) ?? 'none',
+      ...gridOf(plan),
+      recordBytes: Math.max(...plan.recordBytes),
+    };
   }
 
-  find(wanted: Partial<CellSettings>): CellResult | undefined {
-    return findCell(this.#cells, wanted);
+  recommendation(): string {
+    const use = 'Use acks=all with flush=sync, the defaults: every other combination can lose acknowledged records.';
+    const { acks, flush, recordBytes } = this.#base;
+    const candidates = this.#input.cells.filter(
+      ({ settings }) =>
+        settings.acks === 'all' &&
+        settings.flush === 'sync' &&
+        settings.recordBytes === recordBytes &&
+        (settings.replicas ?? NODES) === NODES,
+    );
+    const usual = findCell(candidates, this.#base);
+    if (usual === undefined) return `${use} This run did not measure them with replication factor ${NODES}.`;
+    const [faster] = candidates
+      .map((cell) => ({ cell, ...this.#compare(cell, usual) }))
+      .filter(({ gain, isSignificant }) => isSignificant && gain > 1)
+      .sort((a, b) => b.gain - a.gain);
+    const { settings, summary } = faster?.cell ?? usual;
+    const worst = this.#worst({ acks, flush });
+    const lost =
+      worst === undefined
+        ? ''
+        : ` This setting lost ${lostText(worst)} records in ${strikesText(worst)} (injected faults).`;
+    const codec = settings.compression === 'none' ? 'no compression' : settings.compression;
+    return (
+      `${use}${lost} With ${batchesText(settings.batch)} and ${codec}${variantText(settings)} it reached ` +
+      `${count(summary.recordsPerSecond.median)} records/s of ${bytes(recordBytes)}, at a p99 of ${milliseconds(summary.p99Ms.median)} ms.`
+    );
   }
 
-  /** The cell of acks × flush at the batch and codec of the grid. */
-  grid(acks: CellSettings['acks'], flush: CellSettings['flush'], recordBytes: number): CellResult | undefined {
-    return this.find({ acks, flush, recordBytes, ...gridOf(this.plan) });
+  acks(): string[] {
+    return ([1, 0] as const)
+      .filter((acks) => this.#input.plan.acks.includes(acks))
+      .map((acks) => {
+        const facts = this.#facts({ acks }, `acks=${this.#base.acks}`, `With flush=${this.#base.flush}`);
+        return `acks=${acks} ${ACKS_MEANING[acks]}.${facts}`;
+      });
   }
 
-  /** Records/s of one ÷ those of the other, for each size at which both were measured often enough. */
-  compare(pick: (recordBytes: number) => readonly [CellResult | undefined, CellResult | undefined]): Comparison[] {
-    return this.sizes.flatMap((recordBytes) => {
-      const [one, other] = pick(recordBytes);
-      if (one === undefined || other === undefined) return [];
-      const [ofOne, ofOther] = [rates(one), rates(other)];
-      if (Math.min(ofOne.length, ofOther.length) < ROUNDS_MIN) return [];
-      const difference = median(ofOne) - median(ofOther);
-      const { chance, spread } = this.#noise.byChance(difference, ofOne.length, ofOther.length);
-      // Noise that could hide a difference worth knowing does not make two settings equal.
-      if (chance >= SIGNIFICANT && spread > HIDDEN) return [];
-      return [{ recordBytes, ratio: Math.exp(difference), differs: chance < SIGNIFICANT }];
+  flush(): string[] {
+    return (['async', 'none'] as const)
+      .filter((flush) => this.#input.plan.flush.includes(flush))
+      .map((flush) => {
+        const facts = this.#facts({ flush }, `flush=${this.#base.flush}`, `With acks=${this.#base.acks}`);
+        const offline = this.#worst({ flush })?.offlineUntilOperator
+          ? ' After the power cut the partition was offline until an unclean recovery.'
+          : '';
+        return `flush=${flush} ${FLUSH_MEANING[flush]}.${facts}${offline}`;
+      });
+  }
+
+  batching(): string {
+    const { batch: usual } = this.#base;
+    const others = this.#input.plan.batch.flatMap((batch) => {
+      const speed = this.#speed({ batch });
+      return speed === undefined ? [] : [`${batchesText(batch)} gave ${speed}`];
     });
+    if (others.length === 0) return 'Batching: not compared in this run. Use --batch 1,16k,256k without --rate.';
+    return `Batching: relative to the throughput of ${batchesText(usual)}, ${others.join(', and ')}.`;
+  }
+
+  compression(): string {
+    const { compression: usual, recordBytes } = this.#base;
+    const others = this.#input.plan.compression.flatMap((compression) => {
+      const speed = this.#speed({ compression });
+      const stored = this.#cell({ compression })?.summary.compressionRatio.median;
+      if (speed === undefined || stored === undefined) return [];
+      return [`${compression} gave ${speed} at a compression ratio of ${ratio(stored)}`];
+    });
+    if (others.length > 0) {
+      const reference = usual === 'none' ? 'without it' : `of ${usual}`;
+      return `Compression: relative to the throughput ${reference}, ${others.join(', and ')}.`;
+    }
+    const payload = this.#input.payload.find((one) => one.recordBytes === recordBytes);
+    const gain = payload === undefined ? '' : ` zstd compresses these records ${ratio(payload.recordsRatio)}×.`;
+    return `Compression: not compared in this run. Use --compression none,lz4,zstd without --rate.${gain}`;
+  }
+
+  lossByBatching(): string[] {
+    const [first, ...others] = this.#input.lossByBatching;
+    if (first === undefined || others.length === 0) return [];
+    const { acks, flush, batch } = first.settings;
+    const changeOf = (settings: CellSettings): string => {
+      if (settings.lingerMs !== undefined) return `a linger of ${settings.lingerMs} ms`;
+      return settings.batch === batch ? settings.compression : batchesText(settings.batch);
+    };
+    const changed = others.map((one) => `${lostText(one)} with ${changeOf(one.settings)}`);
+    return [
+      'Batch size, linger and compression do not change a guarantee, but they change how many records are at risk. At the ' +
+        `maximum rate with acks=${acks}, flush=${flush}, the loss was ${lostText(first)} records with ${batchesText(batch)}, ` +
+        `${changed.join(', ')} (${this.#faultText(first)}; ${strikesText(first)} each).`,
+    ];
+  }
+
+  /** What the last half of the load costs in latency. */
+  headroom(): string[] {
+    const curve = this.#input.curves?.find(({ settings }) => settings.acks === 'all' && settings.flush === 'sync');
+    const full = curve && findCell(this.#input.cells, curve.settings)?.summary;
+    const half = full && curve?.points.find((point) => point.ratePerSecond >= 0.45 * full.recordsPerSecond.median);
+    if (full === undefined || half === undefined || half.p99Ms * 2 > full.p99Ms.median) return [];
+    return [
+      `Latency: with acks=all, flush=sync, p99 was ${milliseconds(half.p99Ms)} ms at half the maximum rate ` +
+        `(${count(half.ratePerSecond)} records/s) and ${milliseconds(full.p99Ms.median)} ms at the maximum. Plan for half.`,
+    ];
+  }
+
+  failover(): string[] {
+    const times = this.#input.kills.map((kill) => kill.unavailableMs);
+    if (times.length === 0) return [];
+    return [
+      `Failover: after kill -9 of the leader, writes resumed within ${whole(Math.max(...times))} ms. Size producer buffers for that.`,
+    ];
+  }
+
+  /** Throughput and loss of the base setting with one change, as a sentence. */
+  #facts(change: Partial<CellSettings>, reference: string, context: string): string {
+    const speed = this.#speed(change, ` the throughput of ${reference}`);
+    const worst = this.#worst(change);
+    const facts = [...(speed === undefined ? [] : [`gave ${speed}`]), ...(worst ? [this.#lossText(worst)] : [])];
+    return facts.length === 0 ? '' : ` ${context} it ${facts.join(' and ')}.`;
+  }
+
+  #lossText(worst: SurvivalResult): string {
+    if (worst.verified?.lost === 0) return `happened to lose nothing in ${strikesText(worst)}`;
+    const lost = worst.verified === undefined ? 'left the log unreadable' : `lost up to ${lostText(worst)} records`;
+    const violation = worst.broken === undefined ? '' : ', which violates its guarantee';
+    return `${lost} (${this.#faultText(worst)}; worst of ${strikesText(worst)})${violation}`;
+  }
+
+  #faultText({ fault }: SurvivalResult): string {
+    return `${this.#input.powerCutSimulated && faultKind(fault).power ? 'simulated ' : ''}${FAULTS[fault].about}`;
+  }
+
+  /** `1.52×`; undefined for no change, for a setting that was not measured, and at a fixed --rate. */
+  #speed(change: Partial<CellSettings>, unit = ''): string | undefined {
+    const [cell, base] = [this.#cell(change), this.#cell({})];
+    if (cell === undefined || base === undefined || cell === base) return undefined;
+    if (this.#input.plan.ratePerSecond !== undefined) return undefined;
+    const { gain, isSignificant } = this.#compare(cell, base);
+    return `${ratio(gain)}×${unit}${variantText(cell.settings)}${isSignificant ? '' : ' (not statistically significant)'}`;
+  }
+
+  #compare(cell: CellResult, other: CellResult): { readonly gain: number; readonly isSignificant: boolean } {
+    const [ofCell, ofOther] = [logRates(cell), logRates(other)];
+    const difference = median(ofCell) - median(ofOther);
+    const isSignificant =
+      Math.min(ofCell.length, ofOther.length) >= ROUNDS_MIN &&
+      this.#noise.byChance(difference, ofCell.length, ofOther.length).chance < SIGNIFICANT;
+    return { gain: Math.exp(difference), isSignificant };
+  }
+
+  #cell(change: Partial<CellSettings>): CellResult | undefined {
+    return findCell(this.#input.cells, { ...this.#base, ...change });
+  }
+
+  #worst(change: Partial<CellSettings>): SurvivalResult | undefined {
+    const name = cellName({ ...this.#base, ...change });
+    return struckSettings(this.#input).find(({ settings }) => cellName(settings) === name)?.worst;
   }
 }
 
-function rates(cell: CellResult): number[] {
+function logRates(cell: CellResult): number[] {
   return quotable(cell.rounds).map((round) => Math.log(round.recordsPerSecond));
 }
 
-/** `1.52 × the records of flush=sync at 1 KiB, 1.68 × at 100 B`; undefined when nothing can be told apart. */
-function times(compared: readonly Comparison[], other: string): string | undefined {
-  const [first, ...rest] = compared.filter(({ differs }) => differs);
-  if (first === undefined) return undefined;
-  const same = compared.filter(({ differs }) => !differs).map(({ recordBytes }) => bytes(recordBytes));
-  return [
-    `${ratio(first.ratio)} × the records of ${other} at ${bytes(first.recordBytes)}`,
-    ...rest.map((one) => `${ratio(one.ratio)} × at ${bytes(one.recordBytes)}`),
-    ...(same.length === 0 ? [] : [`not distinguishably more or fewer at ${same.join(' and ')}`]),
-  ].join(', ');
-}
-
-function strictest(known: KnownCells, isBroken: boolean): string | undefined {
-  const cells = known.sizes.flatMap((size) => known.grid('all', 'sync', size) ?? []);
-  if (cells.length === 0) return undefined;
-  const taken = cells.map(
-    ({ settings, summary }) => `${count(summary.recordsPerSecond.median)} records of ${bytes(settings.recordBytes)}`,
-  );
-  const parts = cells.map(({ summary }) => ratio(summary.ratioToFloor.median));
-  return (
-    `With acks=all and flush=sync, the default, ${isBroken ? '' : 'nothing acknowledged is lost, whatever single thing fails. '}` +
-    `${isBroken ? 'this' : 'This'} machine takes ${taken.join(' or ')} a second${isBroken ? '' : ' that way'}: ${parts.join(' and ')} of what three bare servers reach that keep no checksum, index or term.`
-  );
-}
-
-/** From the curve of the strictest setting: what the last part of the load costs in latency. */
-function roomToBreathe({ curves = [], cells }: AdviceInput): string | undefined {
-  const curve = curves.find(({ settings }) => settings.acks === 'all' && settings.flush === 'sync');
-  const full = curve === undefined ? undefined : findCell(cells, curve.settings)?.summary;
-  const half = curve?.points.find((point) => full && point.ratePerSecond >= 0.45 * full.recordsPerSecond.median);
-  if (full === undefined || half === undefined || half.p99Ms * 2 > full.p99Ms.median) return undefined;
-  return (
-    `At ${count(half.ratePerSecond)} records/s, half of what it can take, 99 of 100 are acknowledged within ${milliseconds(half.p99Ms)} ms, ` +
-    `with every window full within ${milliseconds(full.p99Ms.median)} ms: plan for the half.`
-  );
-}
-
-function priceOfFlush(known: KnownCells): string | undefined {
-  const flush = known.plan.flush.includes('async') ? 'async' : 'none';
-  const compared = known.compare((size) => [known.grid('all', flush, size), known.grid('all', 'sync', size)]);
-  if (compared.length === 0) return undefined;
-  const told = times(compared, 'flush=sync');
-  if (told === undefined) {
-    return `flush=${flush} is not distinguishable from flush=sync here: keep sync, which also survives a power cut of every node.`;
-  }
-  return compared.some(({ differs, ratio: gain }) => differs && gain > 1)
-    ? `flush=${flush} takes ${told}; the price is what a simultaneous power cut of a majority may lose.`
-    : `flush=${flush} takes ${told}: there is no reason to give the disk up.`;
-}
-
-function priceOfMajority(known: KnownCells, kills: readonly KillResult[]): string | undefined {
-  const compared = known.compare((size) => [known.grid(1, 'sync', size), known.grid('all', 'sync', size)]);
-  if (compared.length === 0) return undefined;
-  const kill = kills.find((k) => k.acks === 1 && k.flush === 'sync');
-  const loss =
-    kill !== undefined && kill.verified.lost > 0
-      ? ` It lost ${whole(kill.verified.lost)} of ${whole(kill.acknowledged)} acknowledged records when the leader was killed.`
-      : '';
-  const told = times(compared, 'acks=all');
-  if (told === undefined)
-    return `acks=1 is not distinguishable from acks=all: it gives up safety for nothing here.${loss}`;
-  return `acks=1 takes ${told}, at flush=sync.${loss}`;
-}
-
-function priceOfSmallBatches(known: KnownCells): string | undefined {
-  const sizes = known.plan.batch.filter((batch) => batch !== 'record');
-  if (sizes.length === 0) return undefined;
-  const largest = Math.max(...sizes);
-  const at = (batch: BatchSetting, recordBytes: number) =>
-    known.find({ acks: 'all', flush: 'sync', compression: 'none', recordBytes, batch });
-  const told = times(
-    known.compare((size) => [at(largest, size), at('record', size)]),
-    'one-record batches',
-  );
-  if (told === undefined) return undefined;
-  return `Batches of up to ${batchName(largest)} take ${told}: a batch is what is stored, checked and sent as one, so let the producer gather.`;
-}
-
-function codecs(known: KnownCells): string[] {
-  return known.plan.compression
-    .filter((name) => name !== 'none')
-    .flatMap((compression) => {
-      const at = (recordBytes: number, codec: CellSettings['compression']) =>
-        known.find({ acks: 'all', flush: 'sync', recordBytes, batch: 256 * 1024, compression: codec });
-      const compared = known.compare((size) => [at(size, compression), at(size, 'none')]);
-      if (compared.length === 0) return [];
-      const stored = compared
-        .map(({ recordBytes }, i) => {
-          const part = `1/${ratio(at(recordBytes, compression)?.summary.compressionRatio.median ?? 1)}`;
-          return `${part}${i === 0 ? ' of the bytes' : ''} at ${bytes(recordBytes)}`;
-        })
-        .join(', ');
-      const told = times(compared, 'no codec') ?? 'as many records as no codec, as far as can be told';
-      return [`${compression} stores ${stored}, and takes ${told}.`];
-    });
-}
-
-function losses(kills: readonly KillResult[]): string[] {
-  const safe = kills.filter((kill) => kill.mustLoseNothing && kill.verified.lost === 0);
-  const lossy = kills.filter((kill) => kill.verified.lost > 0);
-  const sentences: string[] = [];
-  if (safe.length > 0) {
-    const records = safe.reduce((sum, kill) => sum + kill.acknowledged, 0);
-    sentences.push(
-      `kill -9 of the leader lost none of ${whole(records)} records acknowledged under ${safe.map((k) => `acks=${k.acks} ${k.flush}`).join(', ')}. ` +
-        `A killed process leaves its page cache behind, so this says nothing about a power cut.`,
-    );
-  }
-  for (const acks of [0, 1, 'all'] as const) {
-    const of = lossy.filter((kill) => kill.acks === acks);
-    if (of.length === 0) continue;
-    const counts = of
-      .map((kill) => `${kill.flush} ${whole(kill.verified.lost)} of ${whole(kill.acknowledged)}`)
-      .join(', ');
-    const promise = of.some((kill) => kill.mustLoseNothing)
-      ? 'This breaks its promise.'
-      : 'It may: it waits for nobody but the leader.';
-    sentences.push(`acks=${acks} lost acknowledged records when the leader was killed (${counts}). ${promise}`);
-  }
-  return sentences;
-}
-
-function failover(kills: readonly KillResult[]): string | undefined {
-  if (kills.length === 0) return undefined;
-  const down = kills.map((kill) => kill.unavailableMs).sort((a, b) => a - b);
-  const [least, most] = [whole(down[0] as number), whole(down.at(-1) as number)];
-  return `After the leader was killed, records were taken again within ${least === most ? most : `${least} to ${most}`} ms: buffer that much on the producer's side.`;
+function batchesText(batch: BatchSetting): string {
+  return batch === 'record' ? 'one-record batches' : `${bytes(batch)} batches`;
 }

@@ -1,103 +1,166 @@
 /**
- * Charts of one row per thing, as plain HTML: a track, marks placed by percent. No script, no image, nothing to load, so a page
- * also works where scripts are forbidden, as on the artifact pages of CI servers. Text keeps its size on a phone, where a scaled
- * drawing would not, and colours follow the page's theme.
- *
- * What a row knows beyond its figure shows when a mouse is over it, and for all rows when the chart has the keyboard's focus
- * or was tapped.
+ * The page's charts, rendered to SVG by Observable Plot when the page is written, so that the page needs no script. They are
+ * about as wide as a phone and take their colours from the page's style sheet. Labelled things get a row each: labels cannot
+ * overlap, however close the values are.
  */
-import { escapeHtml, type Tone } from './elements.js';
+import * as Plot from '@observablehq/plot';
+import { parseHTML } from 'linkedom';
+import type { Tone } from '../../harness/report/elements.js';
+import { count } from '../../harness/report/format.js';
 
-interface AnyRow {
-  readonly label: string;
-  /** The figure. */
-  readonly text: string;
-  /** More than fits beside it. */
-  readonly detail: string;
+const WIDTH = 400;
+const ROW_HEIGHT = 24;
+/** Of an average character, generously. */
+const CHARACTER_WIDTH = 6.6;
+const LABEL_WIDTH_MAX = 170;
+
+function render(name: string, options: Plot.PlotOptions): string {
+  const { document } = parseHTML('<html></html>') as unknown as Pick<Plot.PlotOptions, 'document'>;
+  return Plot.plot({ document, width: WIDTH, ariaLabel: name, className: 'chart', ...options }).outerHTML;
 }
 
-export interface BarRow extends AnyRow {
+function colour({ tone }: { readonly tone: Tone }): string {
+  return `var(--${tone})`;
+}
+
+function widthOf(texts: readonly string[]): number {
+  return 12 + CHARACTER_WIDTH * Math.max(...texts.map((text) => text.length));
+}
+
+export interface LossRow {
+  readonly label: string;
+  readonly recordsPerSecond: number;
+  readonly speedText: string;
+  readonly lost: number;
+  readonly lossText: string;
+  readonly tone: Tone;
+}
+
+/** Loss to the left on a logarithmic scale, throughput to the right. */
+export function lossChart(rows: readonly LossRow[]): string {
+  const fastest = Math.max(1, ...rows.map((row) => row.recordsPerSecond));
+  const worst = Math.max(1000, ...rows.map((row) => row.lost));
+  const right = (row: LossRow): number => row.recordsPerSecond / fastest;
+  const left = (row: LossRow): number => -Math.log1p(row.lost) / Math.log1p(worst);
+  const bar = { y: 'label', insetTop: 18, insetBottom: 9, rx: 2 };
+  const beside = { y: 'label', dy: 5 };
+  const heading = { x: 0, frameAnchor: 'top', dy: -20, fontWeight: 600 } as const;
+  return render('speed against loss', {
+    height: 28 + 42 * rows.length,
+    marginTop: 26,
+    marginBottom: 2,
+    marginLeft: 52,
+    marginRight: 52,
+    x: { domain: [-1, 1], axis: null },
+    y: { domain: rows.map((row) => row.label), axis: null, padding: 0 },
+    marks: [
+      Plot.text(['← records lost (log scale)'], { ...heading, textAnchor: 'end', dx: -8 }),
+      Plot.text(['throughput, records/s →'], { ...heading, textAnchor: 'start', dx: 8 }),
+      Plot.text(rows, { x: 0, y: 'label', text: 'label', dy: -12 }),
+      Plot.barX(rows, { ...bar, x: left, fill: 'var(--bad)', insetRight: 1 }),
+      Plot.barX(rows, { ...bar, x: right, fill: colour, insetLeft: 1 }),
+      Plot.text(rows, { ...beside, x: left, text: 'lossText', textAnchor: 'end', dx: -5, fontWeight: 600 }),
+      Plot.text(rows, { ...beside, x: right, text: 'speedText', textAnchor: 'start', dx: 5, fontWeight: 600 }),
+    ],
+  });
+}
+
+export interface Row {
+  readonly label: string;
+  /** Written after the row's marks. */
+  readonly text: string;
+  readonly tone: Tone;
+}
+
+function rowOptions(rows: readonly Row[], axisHeight = 0): Plot.PlotOptions {
+  const labels = rows.map((row) => row.label);
+  const lines = Math.ceil(widthOf(labels) / LABEL_WIDTH_MAX);
+  return {
+    height: axisHeight + rows.length * (ROW_HEIGHT + 14 * (lines - 1)),
+    marginTop: 0,
+    marginBottom: axisHeight,
+    marginLeft: Math.min(LABEL_WIDTH_MAX, widthOf(labels)),
+    marginRight: widthOf(rows.map((row) => row.text)),
+    y: { domain: labels, padding: 0.25 },
+  };
+}
+
+function rowLabels(): Plot.Markish {
+  return Plot.axisY({ label: null, tickSize: 0, lineWidth: 13 });
+}
+
+export interface BarRow extends Row {
   readonly value: number;
   /** Ends of the whisker. */
-  readonly low: number;
-  readonly high: number;
-  readonly tone: Tone;
+  readonly low?: number;
+  readonly high?: number;
 }
 
-/** Horizontal bars from zero, with a whisker over the rounds. */
 export function barChart(name: string, rows: readonly BarRow[]): string {
-  const largest = Math.max(...rows.map((row) => row.high), Number.MIN_VALUE);
-  const percent = (value: number) => `${((100 * value) / largest).toFixed(2)}%`;
-  const marks = (row: BarRow) =>
-    `<i class="bar ${row.tone}" style="width:${percent(row.value)}"></i>` +
-    `<i class="whisker" style="left:${percent(row.low)};width:${percent(row.high - row.low)}"></i>`;
-  return chart(name, rows, marks);
+  const end = (row: BarRow): number => row.high ?? row.value;
+  return render(name, {
+    ...rowOptions(rows),
+    x: { axis: null },
+    marks: [
+      rowLabels(),
+      Plot.barX(rows, { x: 'value', y: 'label', fill: colour, rx: 2 }),
+      Plot.ruleY(rows, { x1: (row: BarRow) => row.low ?? row.value, x2: end, y: 'label', strokeWidth: 1.5 }),
+      Plot.text(rows, { x: end, y: 'label', text: 'text', textAnchor: 'start', dx: 5 }),
+    ],
+  });
 }
 
-export interface RangeRow extends AnyRow {
-  /** Ascending: the marks of one row, the first one filled. */
+export interface RangeRow extends Row {
+  /** Ascending milliseconds. */
   readonly values: readonly number[];
+}
+
+/** A dot for each value of a row, on a logarithmic scale. */
+export function rangeChart(name: string, rows: readonly RangeRow[]): string {
+  const dots = rows.flatMap((row) => row.values.map((value) => ({ ...row, value })));
+  return render(name, {
+    ...rowOptions(rows, 36),
+    x: { type: 'log', label: 'ms', labelArrow: 'none', grid: true, ticks: 3, tickFormat: '~g', inset: 6 },
+    marks: [
+      rowLabels(),
+      Plot.line(dots, { x: 'value', y: 'label', z: 'label', stroke: colour, marker: 'dot' }),
+      Plot.text(rows, { frameAnchor: 'right', y: 'label', text: 'text', textAnchor: 'start', dx: 6 }),
+    ],
+  });
+}
+
+export interface LinePoint {
+  readonly x: number;
+  readonly y: number;
+  /** Points of one tone make one line. */
   readonly tone: Tone;
 }
 
-/** A line from the first to the last value with a dot at each, on a logarithmic scale. */
-export function rangeChart(name: string, rows: readonly RangeRow[], axis: (value: number) => string): string {
-  const all = rows.flatMap((row) => row.values).filter((value) => value > 0);
-  if (all.length === 0) return '';
-  const low = Math.floor(Math.log10(Math.min(...all)));
-  const high = Math.max(low + 1, Math.ceil(Math.log10(Math.max(...all))));
-  const at = (value: number) => (100 * (Math.log10(Math.max(value, 10 ** low)) - low)) / (high - low);
-  const marks = (row: RangeRow) => {
-    const places = row.values.map(at);
-    const from = places[0] as number;
-    const to = places.at(-1) as number;
-    const dots = places
-      .map((place, i) => `<i class="dot ${row.tone} d${i}" style="left:${place.toFixed(2)}%"></i>`)
-      .join('');
-    return `<i class="line ${row.tone}" style="left:${from.toFixed(2)}%;width:${(to - from).toFixed(2)}%"></i>${dots}`;
-  };
-  const ticks = Array.from({ length: high - low + 1 }, (_, i) => {
-    const left = ((100 * i) / (high - low)).toFixed(2);
-    return `<span style="left:${left}%">${escapeHtml(axis(10 ** (low + i)))}</span>`;
-  }).join('');
-  return `${chart(name, rows, marks)}<div class="axis" aria-hidden="true"><b></b><div>${ticks}</div><b></b></div>`;
+export interface LineOptions {
+  readonly xLabel: string;
+  readonly yLabel: string;
+  /** Single measurements: each gets a dot, on a logarithmic y scale. Otherwise a timeline with a rule at x = 0. */
+  readonly isCurve: boolean;
 }
 
-/** A value and its interval. */
-export type RatioRow = BarRow;
-
-/** A dot and its interval beside a line at 1. */
-export function ratioChart(name: string, rows: readonly RatioRow[]): string {
-  const largest = Math.max(1.1, ...rows.map((row) => row.high)) * 1.02;
-  const percent = (value: number) => ((100 * value) / largest).toFixed(2);
-  const marks = (row: RatioRow) =>
-    `<i class="reference" style="left:${percent(1)}%"></i>` +
-    `<i class="line ${row.tone}" style="left:${percent(row.low)}%;width:${percent(row.high - row.low)}%"></i>` +
-    `<i class="dot ${row.tone} d0" style="left:${percent(row.value)}%"></i>`;
-  return chart(name, rows, marks);
-}
-
-export interface StackRow extends AnyRow {
-  readonly parts: readonly { readonly value: number; readonly tone: Tone }[];
-}
-
-/** Bars from zero, made of parts. */
-export function stackChart(name: string, rows: readonly StackRow[]): string {
-  const sum = (row: StackRow) => row.parts.reduce((total, part) => total + part.value, 0);
-  const largest = Math.max(...rows.map(sum), Number.MIN_VALUE);
-  const percent = (value: number) => `${((100 * value) / largest).toFixed(2)}%`;
-  const marks = (row: StackRow) =>
-    row.parts.map(({ value, tone }) => `<i class="part ${tone}" style="width:${percent(value)}"></i>`).join('');
-  return chart(name, rows, marks, 'stacked');
-}
-
-function chart<Row extends AnyRow>(name: string, rows: readonly Row[], marks: (row: Row) => string, kind = ''): string {
-  const body = rows
-    .map(
-      (row) =>
-        `<div class="row" role="listitem"><b>${escapeHtml(row.label)}</b><div class="track ${kind}">${marks(row)}</div>` +
-        `<span>${escapeHtml(row.text)}</span><small>${escapeHtml(row.detail)}</small></div>`,
-    )
-    .join('\n');
-  return `<div class="chart" role="list" tabindex="0" aria-label="${escapeHtml(name)}">\n${body}\n</div>\n`;
+export function lineChart(name: string, points: readonly LinePoint[], options: LineOptions): string {
+  const { xLabel, yLabel, isCurve } = options;
+  return render(name, {
+    height: 230,
+    marginTop: 28,
+    marginBottom: 38,
+    marginLeft: 48,
+    x: { label: xLabel, labelArrow: 'none', zero: true, ticks: 5, tickFormat: isCurve ? count : '~g' },
+    y: {
+      label: yLabel,
+      labelArrow: 'none',
+      grid: true,
+      ticks: 4,
+      ...(isCurve ? { type: 'log', tickFormat: '~g' } : { zero: true, tickFormat: count }),
+    },
+    marks: [
+      isCurve ? null : Plot.ruleX([0], { stroke: 'var(--bad)', strokeDasharray: '4 3' }),
+      Plot.line(points, { x: 'x', y: 'y', z: 'tone', stroke: colour, marker: isCurve ? 'dot' : 'none' }),
+    ],
+  });
 }

@@ -1,10 +1,11 @@
-/** Sections about what the speed costs: processor and memory of each process, and what the disk was asked for. */
-import type { BenchResult, CellResult, CellRound, ProcessFigures } from '../result.js';
-import { median } from '../statistics.js';
-import { stackChart } from './charts.js';
-import { figures, legend, type Section } from './elements.js';
-import { bytes, count, milliseconds, ratio } from './format.js';
-import { gridCells, gridLabel, sizesOf } from './grid-sections.js';
+/** Sections of the page about resources: CPU and memory of each process, fsyncs and bytes written. */
+import { figures, type Section } from '../../harness/report/elements.js';
+import { bytes, count, milliseconds, ratio } from '../../harness/report/format.js';
+import { median } from '../../harness/statistics.js';
+import type { BenchResult, CellResult, CellRound, ProcessFigures } from '../result/result.js';
+import { barChart } from './charts.js';
+import { gridCells, panels, settingLabel } from './speed-sections.js';
+import { sizesOf } from './table.js';
 
 /** The cells that are shown: acks × flush at the largest size, as far as it is known what their processes did. */
 function measured(result: BenchResult): CellResult[] {
@@ -12,30 +13,28 @@ function measured(result: BenchResult): CellResult[] {
 }
 
 export function processSection(result: BenchResult): Section {
-  const title = 'Processor and memory';
+  const title = 'CPU and memory';
   const cells = measured(result);
   if (cells.length === 0) return { title, body: '' };
   const size = bytes(sizesOf(result)[0] as number);
   const processes = cells.map((cell) => ({ cell, of: processMedians(cell.rounds) }));
   const chart = (name: string, value: (one: ProcessFigures) => number, text: (sum: number) => string) =>
-    stackChart(
+    barChart(
       name,
-      processes.map(({ cell, of }) => ({
-        label: gridLabel(cell),
-        parts: of.map((one) => ({ value: value(one), tone: one.role })),
-        text: text(of.reduce((sum, one) => sum + value(one), 0)),
-        detail: of.map((one) => `${processName(one)} ${text(value(one))}`).join(', '),
-      })),
+      processes.map(({ cell: { settings }, of }) => {
+        const sum = of.reduce((total, one) => total + value(one), 0);
+        return { label: settingLabel(settings), value: sum, text: text(sum), tone: settings.flush };
+      }),
     );
   const cpu = chart(
-    'processor time per record',
+    'CPU time per record',
     (one) => one.cpuUsPerRecord,
     (us) => `${us.toFixed(1)} µs`,
   );
   const memory = chart('memory', (one) => one.residentBytes, bytes);
   const rows = processes.flatMap(({ cell, of }) =>
     of.map((one) => [
-      gridLabel(cell),
+      settingLabel(cell.settings),
       processName(one),
       `${Math.round(one.cpuPercent)} %`,
       one.cpuUsPerRecord.toFixed(2),
@@ -45,15 +44,15 @@ export function processSection(result: BenchResult): Section {
       `${one.gcPercent.toFixed(1)} %`,
     ]),
   );
-  const head = ['cell', 'process', 'CPU', 'µs/record', 'memory', 'event loop late p99 ms', 'max', 'GC'];
+  const head = ['setting', 'process', 'CPU', 'µs/record', 'memory', 'event loop delay p99 ms', 'max', 'GC'];
   return {
     title,
-    note: `At ${size} records. The client makes, sends and checks off every record in one process, and all four share this machine.`,
-    body: `${legend([
-      ['client', 'client'],
-      ['leader', 'leader'],
-      ['follower', 'followers'],
-    ])}<div class="sizes"><div><h3>Processor time per record</h3>${cpu}</div><div><h3>Memory</h3>${memory}</div></div>${figures('processes', head, rows, 2)}`,
+    note: `Sums over the client and the three nodes, which share this machine, with ${size} records.`,
+    body:
+      panels([
+        ['CPU time per record', cpu],
+        ['Resident memory', memory],
+      ]) + figures('processes', head, rows, 2),
   };
 }
 
@@ -91,7 +90,7 @@ function byRole(processes: readonly ProcessFigures[]): ProcessFigures[] {
 const BUCKET_MS = 0.016;
 
 export function syncSection(result: BenchResult): Section {
-  const title = 'What the disk was asked for';
+  const title = 'fsync and write amplification';
   const cells = measured(result).filter(({ rounds }) => rounds.some(({ syncs }) => syncs !== undefined));
   const strictest = cells.find(({ settings }) => settings.acks === 'all' && settings.flush === 'sync') ?? cells[0];
   if (strictest === undefined) return { title, body: '' };
@@ -101,7 +100,7 @@ export function syncSection(result: BenchResult): Section {
       return values.length === 0 ? '–' : show(median(values));
     };
     return [
-      gridLabel(cell),
+      settingLabel(cell.settings),
       of((round) => round.syncsPerSecond, count),
       of((round) => round.syncs?.p50Ms, milliseconds),
       of((round) => round.syncs?.p99Ms, milliseconds),
@@ -112,13 +111,13 @@ export function syncSection(result: BenchResult): Section {
       of((round) => round.writtenPerByte?.device, ratio),
     ];
   });
-  const head = ['cell', 'syncs/s', 'p50 ms', 'p99 ms', 'records/sync', 'bytes/sync', 'log', 'journal', 'device'];
+  const head = ['setting', 'fsyncs/s', 'p50 ms', 'p99 ms', 'records/fsync', 'bytes/fsync', 'log', 'journal', 'device'];
   return {
     title,
-    note:
-      `How long the leader's syncs took at ${gridLabel(strictest)}, all rounds together. The figures also tell how many records share a sync, and how many bytes ` +
-      'were written for each byte taken: as batches in the log, by the journal, and to the device in all.',
-    body: `${syncHistogram(strictest)}${figures('syncs and written bytes', head, rows, 1)}`,
+    note: 'Measured on the leader. In the table, log, journal and device are bytes written per byte of record value.',
+    body:
+      panels([[`fsync latency, ${settingLabel(strictest.settings)}`, syncHistogram(strictest)]]) +
+      figures('fsyncs and bytes written', head, rows, 1),
   };
 }
 
@@ -129,13 +128,11 @@ function syncHistogram(cell: CellResult): string {
   }
   const first = counts.findIndex((syncs) => syncs > 0);
   const end = counts.findLastIndex((syncs) => syncs > 0) + 1;
-  const [all, most] = [counts.reduce((sum, syncs) => sum + syncs, 0), Math.max(...counts)];
-  const columns = counts.slice(first, end).map((syncs, i) => {
-    const upTo = milliseconds(BUCKET_MS * 2 ** (first + i));
+  if (first < 0) return '';
+  const rows = counts.slice(first, end).map((syncs, i) => {
     const isLast = first + i === counts.length - 1;
-    const text = `${count(syncs)} syncs (${((100 * syncs) / all).toFixed(1)} %) took ${isLast ? 'longer' : `less than ${upTo} ms`}`;
-    const height = ((100 * syncs) / most).toFixed(2);
-    return `<div role="listitem" aria-label="${text}"><div><i class="sync" style="height:${height}%"><span class="tip">${text}</span></i></div><span>${isLast ? '…' : upTo}</span></div>`;
+    const label = isLast ? 'longer' : `under ${milliseconds(BUCKET_MS * 2 ** (first + i))} ms`;
+    return { label, value: syncs, text: count(syncs), tone: 'sync' as const };
   });
-  return `<div class="histogram" role="list" aria-label="how long syncs took">${columns.join('')}</div><div class="x-title">less than … ms</div>`;
+  return barChart('fsync latency', rows);
 }

@@ -1,7 +1,7 @@
 /** One line per round of each cell, for spreadsheets and scripts (RFC 4180). Times in milliseconds. */
-import { batchName } from '../plan.js';
-import type { BenchResult, CellRound } from '../result.js';
-import type { Variant } from '../variants.js';
+import { batchName } from '../plan/plan.js';
+import type { BenchResult, CellRound } from '../result/result.js';
+import type { Variant } from '../plan/variants.js';
 
 const FIGURES = [
   'round',

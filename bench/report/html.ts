@@ -2,41 +2,27 @@
  * One self-contained HTML page for one run: opens from disk, without a network and without scripts, on a phone, in the dark,
  * and on paper. It holds the whole result once more as JSON, so that the page alone is enough to compare with another run.
  */
-import type { BenchResult } from '../result.js';
+import { contents, escapeHtml, legend, type Section, sectionHtml, table } from '../../harness/report/elements.js';
+import { bytes, count, duration } from '../../harness/report/format.js';
+import { STYLE } from '../../harness/report/style.js';
+import { gridOf } from '../plan/plan.js';
+import type { BenchResult } from '../result/result.js';
+import { type LossRow, lossChart } from './charts.js';
 import { processSection, syncSection } from './cost-sections.js';
-import { curveSection } from './curve-section.js';
-import { contents, type DataCell, escapeHtml, sectionHtml, table } from './elements.js';
-import { bytes, count, duration, milliseconds, ratio, whole } from './format.js';
-import {
-  batchingSection,
-  gridCells,
-  latencySection,
-  ratioSection,
-  sizesOf,
-  throughputSection,
-} from './grid-sections.js';
-import { killSection } from './kill-section.js';
-import { lossSection } from './loss-section.js';
-import { STYLE } from './style.js';
-import { survivalSection } from './survival.js';
-import { floorName } from './table.js';
-import { variantText } from '../variants.js';
+import { lossTables, lostText, powerNote, struckSettings, type TextTable, VIOLATED } from './loss-tables.js';
+import { failoverSection, latencySection, settingLabel, throughputSection } from './speed-sections.js';
+import { sizesOf, speedTables } from './table.js';
 
 export function resultPage(result: BenchResult): string {
   const sections = [
-    survivalSection(result),
-    lossSection(result),
+    ...lossTables(result).map(tableSection),
     throughputSection(result),
     latencySection(result),
-    curveSection(result),
-    killSection(result),
-    batchingSection(result),
-    ratioSection(result),
+    failoverSection(result),
     processSection(result),
     syncSection(result),
-    { title: 'Every cell', note: CELLS_NOTE, body: cellTable(result) },
-    { title: 'The machine', body: environment(result) },
-    { title: 'The command', note: AGAIN_NOTE, body: `<pre>${escapeHtml(result.command)}</pre>` },
+    ...speedTables(result).map(tableSection),
+    { title: 'Environment', note: RERUN_NOTE, body: environment(result) },
   ].filter(({ body }) => body !== '');
   const json = JSON.stringify(result).replaceAll('<', '\\u003c');
   return `<!doctype html>
@@ -50,9 +36,10 @@ export function resultPage(result: BenchResult): string {
 <body>
 <header>${header(result)}</header>
 <main>
-${status(result)}
-${tiles(result)}
-${advice(result)}
+${notice('Guarantees were violated', result.failures, 'bad')}
+${notice('Invalid run: do not quote these figures', result.problems, 'bad')}
+<div class="lead">${recommendation(result)}${speedAgainstLoss(result)}${advice(result)}</div>
+${notice('Warnings', result.warnings, '')}
 ${contents(sections)}
 ${sections.map(sectionHtml).join('\n')}
 </main>
@@ -62,129 +49,92 @@ ${sections.map(sectionHtml).join('\n')}
 `;
 }
 
-const CELLS_NOTE =
-  'Medians over the rounds. MB/s counts record values (10⁶ bytes). Syncs are those of the leader. Every record was read back and ' +
-  'compared byte for byte, in order.';
-const AGAIN_NOTE = 'This page holds the whole result: “varve bench --rerun report.html” measures the same once more.';
+const RERUN_NOTE = 'This page contains the whole result: “varve bench --rerun report.html” repeats the run.';
 
-function header(result: BenchResult): string {
-  return (
-    `<h1>What each setting costs, and what it loses</h1>\n<p class="soft">varve ${escapeHtml(result.environment.varve)} · ` +
-    `${escapeHtml(result.startedAt)} · ${escapeHtml(duration(result.seconds))} · ${result.yardstick.length} × ${result.plan.seconds} s for each setting · ` +
-    `${result.plan.producers} producers × window ${result.plan.window} · three nodes as processes of this machine</p>`
-  );
-}
-
-function status(result: BenchResult): string {
-  const list = (title: string, lines: readonly string[], bad: boolean) =>
-    lines.length === 0
-      ? ''
-      : `<div class="status${bad ? ' bad' : ''}"><b>${title}</b><ul>${lines.map((line) => `<li>${escapeHtml(line)}</li>`).join('')}</ul></div>`;
-  return (
-    list('Promises were broken', result.failures, true) +
-    list('Do not quote these figures', result.problems, true) +
-    list('Keep in mind', result.warnings, false)
-  );
-}
-
-function tiles(result: BenchResult): string {
-  const made: string[] = [];
-  const tile = (value: string, label: string) =>
-    made.push(`<div class="tile"><b>${escapeHtml(value)}</b><span>${escapeHtml(label)}</span></div>`);
-  for (const recordBytes of sizesOf(result)) {
-    const cell = gridCells(result, recordBytes).find(
-      ({ settings }) => settings.acks === 'all' && settings.flush === 'sync',
-    );
-    if (cell === undefined) continue;
-    tile(`${count(cell.summary.recordsPerSecond.median)}/s`, `records of ${bytes(recordBytes)}, acks=all, flush=sync`);
-    tile(`${ratio(cell.summary.ratioToFloor.median)} ×`, `the floor on disk, at ${bytes(recordBytes)}`);
-  }
-  tile(
-    count(result.cells.reduce((sum, cell) => sum + cell.summary.verifiedRecords, 0)),
-    'records read back and compared',
-  );
-  const strict = result.kills.filter((kill) => kill.mustLoseNothing);
-  if (strict.length > 0) {
-    const lost = strict.reduce((sum, kill) => sum + kill.verified.lost, 0);
-    tile(whole(lost), 'acknowledged records lost to kill -9 where none may be');
-  }
-  return `<div class="tiles">${made.join('')}</div>`;
-}
-
-function advice(result: BenchResult): string {
-  if (result.advice.length === 0) return '';
-  return `<h2>In plain words</h2>\n<ul>${result.advice.map((sentence) => `<li>${escapeHtml(sentence)}</li>`).join('\n')}</ul>`;
-}
-
-function cellTable(result: BenchResult): string {
-  const head = [
-    'acks',
-    'flush',
-    'batch',
-    'codec',
-    'size',
-    'records/s',
-    'MB/s',
-    'p50 ms',
-    'p99',
-    'p99.9',
-    'syncs/s',
-    'records/sync',
-    'stored ÷',
-    'verified',
-    '÷ floor',
+function header({ environment, startedAt, seconds, yardstick, plan }: BenchResult): string {
+  const facts = [
+    `varve ${environment.varve}`,
+    `3 nodes on one machine with ${environment.cores} cores`,
+    `${yardstick.length} × ${plan.seconds} s per setting`,
+    `${startedAt.slice(0, 10)}, took ${duration(seconds)}`,
   ];
-  const rows: DataCell[][] = result.cells.map(({ settings, summary }) => [
-    `${settings.acks}`,
-    settings.flush,
-    (settings.batch === 'record' ? '1 record' : bytes(settings.batch)) + variantText(settings),
-    settings.compression,
-    bytes(settings.recordBytes),
-    whole(summary.recordsPerSecond.median),
-    count(summary.mbPerSecond.median),
-    milliseconds(summary.p50Ms.median),
-    milliseconds(summary.p99Ms.median),
-    milliseconds(summary.p999Ms.median),
-    whole(summary.syncsPerSecond.median),
-    summary.recordsPerSync === undefined ? '–' : count(summary.recordsPerSync.median),
-    ratio(summary.compressionRatio.median),
-    whole(summary.verifiedRecords),
-    ratio(summary.ratioToFloor.median),
+  return `<h1>What each setting costs, and what it loses</h1>\n<p class="soft">${escapeHtml(facts.join(' · '))}</p>`;
+}
+
+function list(lines: readonly string[]): string {
+  return `<ul>${lines.map((line) => `<li>${escapeHtml(line)}</li>`).join('\n')}</ul>`;
+}
+
+function notice(title: string, lines: readonly string[], kind: string): string {
+  return lines.length === 0 ? '' : `<div class="status ${kind}"><b>${title}</b>${list(lines)}</div>`;
+}
+
+function recommendation({ recommendation: text }: BenchResult): string {
+  return text === undefined ? '' : `<div class="status good"><h2>Recommendation</h2><p>${escapeHtml(text)}</p></div>`;
+}
+
+function advice({ advice: lines }: BenchResult): string {
+  return lines.length === 0 ? '' : `<div class="advice"><h2>Advice</h2>${list(lines)}</div>`;
+}
+
+/** acks × flush at the largest record size, the safest first. */
+function speedAgainstLoss(result: BenchResult): string {
+  const { batch, compression } = gridOf(result.plan);
+  const size = sizesOf(result)[0] as number;
+  const struck = struckSettings(result).filter(
+    ({ settings }) => settings.batch === batch && settings.compression === compression && settings.recordBytes === size,
+  );
+  if (struck.length === 0) return '';
+  const rank = ({ settings }: (typeof struck)[number]): number =>
+    3 * ['all', 1, 0].indexOf(settings.acks) + ['sync', 'async', 'none'].indexOf(settings.flush);
+  const most = Math.max(1000, ...struck.map(({ worst }) => worst.verified?.lost ?? 0));
+  const rows = struck
+    .sort((a, b) => rank(a) - rank(b))
+    .map(({ settings, worst, cell, isSafe }): LossRow => {
+      const speed = cell?.summary.recordsPerSecond.median;
+      const lost = worst.verified?.lost;
+      const none = isSafe ? 'none' : '0 seen, but may lose';
+      return {
+        label: `${settingLabel(settings)}${worst.broken === undefined ? '' : `: ${VIOLATED}`}`,
+        recordsPerSecond: speed ?? 0,
+        speedText: speed === undefined ? 'not measured' : count(speed),
+        lost: lost ?? most,
+        lossText: lost === undefined ? 'all' : lost === 0 ? none : lostText(worst),
+        tone: isSafe ? 'good' : 'risky',
+      };
+    });
+  const strikes = struck.map(({ worst }) => worst.strikes.length);
+  const counts = [...new Set([Math.min(...strikes), Math.max(...strikes)])].join(' to ');
+  const note = `Worst of ${counts} strikes (injected faults) per setting, ${bytes(size)} records. ${powerNote(result)}`;
+  const key = legend([
+    ['good', 'loses no acknowledged record'],
+    ['risky', 'may lose records'],
   ]);
-  for (const floor of result.floors) {
-    const { recordsPerSecond, p50Ms, p99Ms } = floor.summary;
-    const ms = (value: number | undefined) => (value === undefined ? '–' : milliseconds(value));
-    rows.push([
-      floorName(floor),
-      '',
-      '',
-      '',
-      bytes(floor.recordBytes),
-      whole(recordsPerSecond.median),
-      count((recordsPerSecond.median * floor.recordBytes) / 1e6),
-      ms(p50Ms?.median),
-      ms(p99Ms?.median),
-      ...Array.from({ length: 6 }, () => ''),
-    ]);
-  }
-  return table('every cell', head, rows, 5);
+  return `<figure><h2>Speed against loss</h2>${key}${lossChart(rows)}<figcaption class="note">${escapeHtml(note)}</figcaption></figure>`;
+}
+
+function tableSection({ title, head, rows, leftColumns, note }: TextTable): Section {
+  const marked = rows.map((row) => row.map((text) => (text.includes(VIOLATED) ? { bad: text } : text)));
+  return { title, note, body: table(title, head, marked, leftColumns) };
 }
 
 function environment(result: BenchResult): string {
   const { environment: e } = result;
   const readings = result.yardstick.map((reading) => reading.medianMs.toFixed(3)).join(', ');
   const pairs: [string, string | undefined][] = [
-    ['processor', `${e.cpu}, ${e.cores} cores`],
+    ['CPU', `${e.cpu}, ${e.cores} cores`],
     ['memory', bytes(e.memoryBytes)],
     ['system', `${e.platform}, kernel ${e.kernel}`],
     ['Node.js', e.node],
     ['file system', e.mount ?? e.fileSystem],
     ['disk', e.disk],
-    ['4 KiB write + fdatasync, by round', `${readings} ms`],
-    ['load when started', e.loadAverage.toFixed(2)],
+    ['fsync latency (4 KiB), by round', `${readings} ms`],
+    ['load average at the start', e.loadAverage.toFixed(2)],
     ['varve', e.gitCommit === undefined ? e.varve : `${e.varve}, commit ${e.gitCommit}`],
     ['seed', `${result.plan.seed}`],
     ['payload', payloadText(result)],
+    ['load', `${result.plan.producers} producers, ${result.plan.window} records in flight each`],
+    ['command', result.command],
   ];
   const rows = pairs.flatMap(([name, value]) =>
     value === undefined ? [] : [`<dt>${escapeHtml(name)}</dt><dd>${escapeHtml(value)}</dd>`],
@@ -193,6 +143,6 @@ function environment(result: BenchResult): string {
 }
 
 function payloadText({ plan: { payloadFile, compressible } }: BenchResult): string {
-  if (compressible !== undefined) return `made up, to compress ${compressible} times`;
+  if (compressible !== undefined) return `generated for a compression ratio of ${compressible}`;
   return payloadFile ?? 'the USGS earthquakes that ship with varve';
 }

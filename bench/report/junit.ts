@@ -1,45 +1,27 @@
-/** For CI servers: a test per cell and per fault that it went through, which fails where a promise was broken. */
-import { cellName } from '../plan.js';
-import type { BenchResult } from '../result.js';
-import { faultName } from '../survival/fault.js';
-import { escapeHtml } from './elements.js';
-
-interface Case {
-  readonly group: string;
-  readonly name: string;
-  /** What the lines about it begin with. */
-  readonly subject: string;
-  readonly seconds: number;
-}
+/** JUnit XML for CI servers: a test per setting and per fault, which fails where a guarantee was violated. */
+import junit, { type Builder } from 'junit-report-builder';
+import { faultName } from '../plan/fault.js';
+import { cellName } from '../plan/plan.js';
+import type { BenchResult } from '../result/result.js';
 
 export function resultJunit(result: BenchResult): string {
-  const cases: Case[] = [
-    ...result.cells.map(({ settings, rounds }) => {
-      const name = cellName(settings);
-      return { group: 'cells', name, subject: `${name}, `, seconds: rounds.length * result.plan.seconds };
-    }),
-    ...result.survival.map(({ fault, settings, unavailableMs = 0 }) => {
-      const name = faultName(fault, settings);
-      return { group: 'survival', name, subject: `${name}: `, seconds: unavailableMs / 1000 };
-    }),
-  ];
-  const faultsOf = ({ subject }: Case) => result.failures.filter((line) => line.startsWith(subject));
-  // Whatever fails the run fails a test here, also if no cell can be blamed for it.
-  const others = result.failures.filter((line) => !cases.some(({ subject }) => line.startsWith(subject)));
-  const all = [
-    ...cases.map((test) => element(test, faultsOf(test))),
-    element({ group: 'run', name: 'the run', subject: '', seconds: result.seconds }, [...others, ...result.problems]),
-  ];
-  const failed = all.filter((test) => test.includes('<failure')).length;
-  return `<?xml version="1.0" encoding="UTF-8"?>
-<testsuite name="varve bench" tests="${all.length}" failures="${failed}" time="${result.seconds.toFixed(3)}" timestamp="${result.startedAt.slice(0, 19)}">
-${all.join('\n')}
-</testsuite>
-`;
-}
-
-function element({ group, name, seconds }: Case, faults: readonly string[]): string {
-  const open = `  <testcase classname="varve.bench.${group}" name="${escapeHtml(name)}" time="${seconds.toFixed(3)}"`;
-  if (faults.length === 0) return `${open}/>`;
-  return `${open}><failure message="${escapeHtml(faults[0] as string)}">${escapeHtml(faults.join('\n'))}</failure></testcase>`;
+  // The package is CommonJS, and its types describe it as an ES module.
+  const builder = (junit as unknown as Builder).newBuilder();
+  const suite = builder.testSuite().name('varve bench').time(result.seconds).timestamp(result.startedAt.slice(0, 19));
+  if (result.powerCut !== undefined) suite.property('powerCut', result.powerCut);
+  const unclaimed = new Set([...result.failures, ...result.problems]);
+  const add = (group: string, name: string, seconds: number, prefix: string): void => {
+    const test = suite.testCase().className(`varve.bench.${group}`).name(name).time(seconds);
+    const failures = [...unclaimed].filter((line) => line.startsWith(prefix));
+    for (const line of failures) unclaimed.delete(line);
+    if (failures.length > 0) test.failure(failures[0]).stacktrace(failures.join('\n'));
+  };
+  for (const { settings, rounds } of result.cells) {
+    add('cells', cellName(settings), rounds.length * result.plan.seconds, `${cellName(settings)}, `);
+  }
+  for (const { fault, settings, unavailableMs = 0 } of result.survival) {
+    add('survival', faultName(fault, settings), unavailableMs / 1000, `${faultName(fault, settings)}: `);
+  }
+  add('run', 'the run', result.seconds, '');
+  return builder.build();
 }

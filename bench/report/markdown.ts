@@ -1,55 +1,37 @@
 /** A summary for the page of a CI run or a pull request. */
-import { batchText } from '../plan.js';
-import type { BenchResult } from '../result.js';
-import { bytes, count, milliseconds, ratio } from './format.js';
-import { SURVIVAL_NOTE, survivalTable } from './survival.js';
+import { printable } from '../../src/input/terminal-text.js';
+import type { BenchResult } from '../result/result.js';
+import { lossTables, type TextTable } from './loss-tables.js';
+import { speedTables } from './table.js';
 
 export function resultMarkdown(result: BenchResult): string {
-  const { environment, cells } = result;
-  const survival = survivalTable(result);
-  return [
-    `## ${verdictOf(result)}`,
-    `\`${result.command.replaceAll('`', "'")}\`, varve ${environment.varve}, ${escaped(environment.cpu)} × ${environment.cores}, ${environment.fileSystem}`,
-    table(
-      ['acks', 'flush', 'batch', 'codec', 'record', 'records/s', 'p50 ms', 'p99 ms', '÷ floor'],
-      cells.map(({ settings, summary }) => [
-        `${settings.acks}`,
-        settings.flush,
-        batchText(settings),
-        settings.compression,
-        bytes(settings.recordBytes),
-        count(summary.recordsPerSecond.median),
-        milliseconds(summary.p50Ms.median),
-        milliseconds(summary.p99Ms.median),
-        ratio(summary.ratioToFloor.median),
-      ]),
+  const { environment, recommendation } = result;
+  const list = (lines: readonly string[]): string => lines.map((line) => `- ${escaped(line)}`).join('\n');
+  const parts = [
+    `## varve bench: ${verdictOf(result)}`,
+    list([...result.failures, ...result.problems]),
+    recommendation === undefined ? '' : `**Recommendation.** ${escaped(recommendation)}`,
+    list(result.advice),
+    ...[...lossTables(result), ...speedTables(result)].flatMap(section),
+    list(result.warnings),
+    escaped(
+      `${result.command}; varve ${environment.varve}, ${environment.cpu} × ${environment.cores}, ${environment.fileSystem}`,
     ),
-    ...(survival.rows.length === 0
-      ? []
-      : [
-          `${SURVIVAL_NOTE} Power cuts: ${escaped(`${result.powerCut}`)}.`,
-          table(
-            survival.head,
-            survival.rows.map(({ columns }) => columns),
-          ),
-        ]),
-    ...[...result.failures, ...result.problems, ...result.warnings, ...result.advice].map(
-      (line) => `- ${escaped(line)}`,
-    ),
-    '',
-  ].join('\n\n');
+  ];
+  return `${parts.filter((part) => part !== '').join('\n\n')}\n`;
 }
 
 function verdictOf({ failed, valid }: BenchResult): string {
-  if (failed) return 'varve bench: a promise was broken';
-  return valid ? 'varve bench: every promise was kept' : 'varve bench: not valid';
+  if (failed) return 'a guarantee was violated';
+  return valid ? 'all guarantees held' : 'invalid run';
 }
 
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (columns: readonly string[]) => `| ${columns.map(escaped).join(' | ')} |`;
-  return [line(head), line(head.map((_, i) => (i < 2 ? '---' : '---:'))), ...rows.map(line)].join('\n');
+function section({ title, head, rows, leftColumns, note }: TextTable): string[] {
+  const line = (columns: readonly string[]): string => `| ${columns.map(escaped).join(' | ')} |`;
+  const rule = head.map((_, i) => (i < leftColumns ? '---' : '---:'));
+  return [`### ${title}`, [head, rule, ...rows].map(line).join('\n'), escaped(note)];
 }
 
 function escaped(text: string): string {
-  return text.replace(/[\\|<>*_`]/g, (character) => `\\${character}`);
+  return printable(text.replaceAll('\n', ' ')).replace(/[\\|<>*_`[\]&~$]/g, '\\$&');
 }

@@ -1,114 +1,89 @@
-/** The result as tables for the terminal. */
+/** The result as text for a terminal of 100 columns. */
 import Table from 'cli-table3';
-import { batchText, cellName } from '../plan.js';
-import type { BenchResult, CellResult, FloorResult, SurvivalResult } from '../result.js';
-import { bytes, count, milliseconds, ratio, whole } from './format.js';
-import { survivalTable } from './survival.js';
+import { bytes, count, duration, milliseconds, ratio } from '../../harness/report/format.js';
+import { PLAIN } from '../../harness/report/table.js';
+import { printableLines } from '../../src/input/terminal-text.js';
+import { batchText } from '../plan/plan.js';
+import type { BenchResult, FloorResult } from '../result/result.js';
+import { lossTables, type TextTable } from './loss-tables.js';
 
-/** Columns two spaces apart and nothing else: what a terminal of 120 characters has room for. */
-export const PLAIN: Pick<Table.TableConstructorOptions, 'style' | 'chars'> = {
-  style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
-  chars: {
-    ...{ top: '', 'top-mid': '', 'top-left': '', 'top-right': '' },
-    ...{ bottom: '', 'bottom-mid': '', 'bottom-left': '', 'bottom-right': '' },
-    ...{ left: '', 'left-mid': '', mid: '', 'mid-mid': '', right: '', 'right-mid': '', middle: '  ' },
-  },
-};
+const COLUMNS = 100;
 
-export function resultTables(result: BenchResult): string {
-  const parts: string[] = [];
-  for (const recordBytes of result.plan.recordBytes) {
-    const cells = result.cells.filter((cell) => cell.settings.recordBytes === recordBytes);
-    const floors = result.floors.filter((floor) => floor.recordBytes === recordBytes);
-    parts.push(`\nRecords of ${bytes(recordBytes)}`, cellTable(cells, floors, result));
-  }
-  if (result.survival.length > 0)
-    parts.push('\nAcknowledged records lost, beside the speed', survivalRows(result), `power: ${result.powerCut}`);
-  return parts.join('\n');
-}
-
-function cellTable(
-  cells: readonly CellResult[],
-  floors: readonly FloorResult[],
-  { kills, survival }: Pick<BenchResult, 'kills' | 'survival'>,
-): string {
-  const table = new Table({
-    head: [
-      'acks',
-      'flush',
-      'batch',
-      'codec',
-      'rec/s',
-      'spread',
-      'MB/s',
-      'p50 ms',
-      'p99',
-      'p99.9',
-      'sync/s',
-      'rec/sync',
-      'packed',
-      'checked',
-      '÷floor',
-      'lost by kill',
-    ],
-    colAligns: ['left', 'left', ...Array.from({ length: 14 }, () => 'right' as const)],
-    ...PLAIN,
-  });
-  for (const { settings, summary } of cells) {
-    // Its own, where every cell was struck.
-    const own = survival.find((one) => one.fault === 'kill-leader' && cellName(one.settings) === cellName(settings));
-    const kill = own ?? kills.find((k) => k.acks === settings.acks && k.flush === settings.flush);
-    table.push([
-      `${settings.acks}`,
-      settings.flush,
-      batchText(settings),
-      settings.compression,
-      count(summary.recordsPerSecond.median),
-      `${count(summary.recordsPerSecond.min)}–${count(summary.recordsPerSecond.max)}`,
-      count(summary.mbPerSecond.median),
-      milliseconds(summary.p50Ms.median),
-      milliseconds(summary.p99Ms.median),
-      milliseconds(summary.p999Ms.median),
-      count(summary.syncsPerSecond.median),
-      summary.recordsPerSync === undefined ? '–' : count(summary.recordsPerSync.median),
-      ratio(summary.compressionRatio.median),
-      count(summary.verifiedRecords),
-      ratio(summary.ratioToFloor.median),
-      kill === undefined ? '–' : lossOf(kill),
-    ]);
-  }
-  for (const floor of floors) table.push(floorRow(floor));
-  return table.toString();
-}
-
-function lossOf({ verified, acknowledged }: Pick<SurvivalResult, 'verified' | 'acknowledged'>): string {
-  return verified === undefined ? 'unknown' : `${whole(verified.lost)} of ${count(acknowledged)}`;
-}
-
-function floorRow(floor: FloorResult): Table.HorizontalTableRow {
-  const { recordsPerSecond, p50Ms, p99Ms } = floor.summary;
-  return [
-    { colSpan: 4, content: floorName(floor) },
-    count(recordsPerSecond.median),
-    `${count(recordsPerSecond.min)}–${count(recordsPerSecond.max)}`,
-    count((recordsPerSecond.median * floor.recordBytes) / 1e6),
-    p50Ms === undefined ? '–' : milliseconds(p50Ms.median),
-    p99Ms === undefined ? '–' : milliseconds(p99Ms.median),
-    { colSpan: 7, content: '' },
+export function resultText(result: BenchResult): string {
+  const { recommendation, advice } = result;
+  const parts = [
+    list('FAILED: guarantees were violated', result.failures),
+    list('Invalid run: do not quote these figures', result.problems),
+    recommendation === undefined ? '' : `Recommendation\n${wrap(recommendation, '  ')}`,
+    list('Advice', advice),
+    ...[...lossTables(result), ...speedTables(result)].map(tableText),
+    list('Warnings', result.warnings),
+    `Took ${duration(result.seconds)}.`,
   ];
+  return printableLines(`\n${parts.filter((part) => part !== '').join('\n\n')}\n`);
 }
 
-export function floorName(floor: FloorResult): string {
-  if (floor.kind === 'server') return `floor: 3 bare servers, ${floor.storage}`;
-  return floor.recordsPerSync === 1
-    ? 'floor: sync each record'
-    : `floor: sync ${bytes((floor.recordsPerSync ?? 0) * floor.recordBytes)}`;
+/** One per record size, the largest first. */
+export function speedTables(result: BenchResult): TextTable[] {
+  return sizesOf(result).map((recordBytes) => {
+    const cells = result.cells
+      .filter(({ settings }) => settings.recordBytes === recordBytes)
+      .map(({ settings, summary }) => [
+        ...[`${settings.acks}`, settings.flush, batchText(settings), settings.compression],
+        count(summary.recordsPerSecond.median),
+        `${count(summary.recordsPerSecond.min)}–${count(summary.recordsPerSecond.max)}`,
+        count(summary.mbPerSecond.median),
+        milliseconds(summary.p50Ms.median),
+        milliseconds(summary.p99Ms.median),
+        count(summary.syncsPerSecond.median),
+        ratio(summary.compressionRatio.median),
+        ratio(summary.ratioToFloor.median),
+      ]);
+    const baselines = result.floors
+      .filter((floor) => floor.recordBytes === recordBytes)
+      .map((floor) => `${baselineName(floor)} ${count(floor.summary.recordsPerSecond.median)}`);
+    const payload = result.payload.find((one) => one.recordBytes === recordBytes);
+    const compression =
+      payload === undefined
+        ? ''
+        : ` zstd compresses these records ${ratio(payload.recordsRatio)}×, and their source ${ratio(payload.sourceRatio)}×.`;
+    return {
+      title: `Throughput with records of ${bytes(recordBytes)}${result.plan.wholeEvents ? ' on average' : ''}`,
+      head: [
+        ...['acks', 'flush', 'batch', 'codec', 'records/s', 'min–max', 'MB/s', 'p50\nms', 'p99\nms', 'fsyncs/s'],
+        ...['compression\nratio', 'vs\nbaseline'],
+      ],
+      rows: cells,
+      leftColumns: 4,
+      note: `Medians of the rounds. Baselines in records/s: ${baselines.join(', ')}.${compression}`,
+    };
+  });
 }
 
-function survivalRows(result: BenchResult): string {
-  const { head, rows } = survivalTable(result);
-  const colAligns = head.map((name) => (name === 'acks' || name === 'flush' ? ('left' as const) : ('right' as const)));
+export function sizesOf({ plan }: Pick<BenchResult, 'plan'>): number[] {
+  return plan.recordBytes.toSorted((a, b) => b - a);
+}
+
+function baselineName({ kind, storage, recordsPerSync = 1, recordBytes }: FloorResult): string {
+  if (kind === 'server') return `3 minimal servers ${storage === 'disk' ? 'on disk' : 'in memory'}`;
+  return `write + fsync per ${recordsPerSync === 1 ? 'record' : bytes(recordsPerSync * recordBytes)}`;
+}
+
+function tableText({ title, head, rows, leftColumns, note }: TextTable): string {
+  const colAligns = head.map((_, i) => (i < leftColumns ? ('left' as const) : ('right' as const)));
   const table = new Table({ head: [...head], colAligns, ...PLAIN });
-  for (const { columns } of rows) table.push([...columns]);
-  return table.toString();
+  table.push(...rows.map((row) => [...row]));
+  return `${title}\n${table.toString()}\n${wrap(note, '')}`;
+}
+
+function list(title: string, lines: readonly string[]): string {
+  return lines.length === 0
+    ? ''
+    : [title, ...lines.map((line) => wrap(line, '    ').replace('    ', '  - '))].join('\n');
+}
+
+/** Breaks at spaces; a word longer than a line stays whole. */
+function wrap(text: string, indent: string): string {
+  const line = new RegExp(`[^ \\n].{0,${COLUMNS - indent.length - 1}}(?= |$)|[^ \\n]+`, 'gm');
+  return (text.match(line) ?? []).map((part) => indent + part).join('\n');
 }

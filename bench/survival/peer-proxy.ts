@@ -9,7 +9,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { FrameDecoder } from '../../src/rpc/frame.js';
 import { unpackHandshake } from '../../src/rpc/handshake.js';
 import { MAX_HANDSHAKE_BYTES } from '../../src/rpc/protocol.js';
-import type { PeerNetwork } from '../cluster.js';
+import type { PeerNetwork } from '../cluster/cluster.js';
 
 /** One connection, in two halves. */
 interface Link {

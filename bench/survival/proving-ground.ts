@@ -1,46 +1,43 @@
 /** A cluster whose nodes can be killed, cut off from each other, and lose their power; and how it comes back. */
 import { mkdirSync } from 'node:fs';
 import { VarveError } from '../../src/errors.js';
-import type { Cleanup } from '../cleanup.js';
-import { BenchCluster } from '../cluster.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import { BenchCluster } from '../cluster/cluster.js';
 import { PeerProxy } from './peer-proxy.js';
-import type { PowerSupply } from './power-supply.js';
+import type { PoweredMachines, PowerSupply } from './power-supply.js';
 
 const NODES = 3;
 const MAJORITY = 2;
 /** Of replicas that may know what others forgot. */
 const AWAY: ReadonlySet<string> = new Set(['unreachable', 'unconfigured', 'stopped']);
 
-/** Every start makes journal files anew, which changes nothing that is tested here but how long that takes. */
-const FLAGS = ['--journal-file-bytes', '16MiB'];
-
 export interface ProvingGroundOptions {
   /** Made, and not removed. */
   readonly folder: string;
   /** Undefined: no power can be cut. */
   readonly power: PowerSupply | undefined;
-  /** The command line's program. Default: this package's. */
-  readonly program?: string;
+  /** Of every node. */
+  readonly flags: readonly string[];
 }
 
 export class ProvingGround {
   readonly cluster: BenchCluster;
   readonly network: PeerProxy;
-  readonly #power: PowerSupply | undefined;
+  readonly #power: PoweredMachines | undefined;
 
-  private constructor(cluster: BenchCluster, network: PeerProxy, power: PowerSupply | undefined) {
+  private constructor(cluster: BenchCluster, network: PeerProxy, power: PoweredMachines | undefined) {
     this.cluster = cluster;
     this.network = network;
     this.#power = power;
   }
 
   static async start(options: ProvingGroundOptions, cleanup: Cleanup): Promise<ProvingGround> {
-    const { folder, power, program } = options;
+    const { folder, flags } = options;
     mkdirSync(folder);
-    const machines = await power?.prepare(folder, NODES, cleanup);
+    const power = await options.power?.prepare(folder, NODES, cleanup);
     const network = new PeerProxy();
     const cluster = await BenchCluster.start(
-      { folder, network, flags: FLAGS, ...machines, ...(program !== undefined && { program }) },
+      { folder, network, flags, ...(power && { machines: power.machines }) },
       cleanup,
     );
     return new ProvingGround(cluster, network, power);
@@ -48,16 +45,20 @@ export class ProvingGround {
 
   /**
    * Ends the nodes, with their page cache or without.
-   * @param onStrike told right before
+   * @param onStrike awaited right before
    */
-  async strike(nodes: readonly number[], power: boolean, onStrike: () => void): Promise<void> {
+  async strike(nodes: readonly number[], power: boolean, onStrike: () => Promise<void>): Promise<void> {
     if (!power) {
-      onStrike();
+      await onStrike();
       await Promise.all(nodes.map((id) => this.cluster.node(id).kill()));
       return;
     }
-    if (this.#power === undefined) throw new VarveError('INVARIANT_BROKEN', 'no power can be cut here');
-    await this.#power.cut(this.cluster, nodes, onStrike);
+    if (this.#power === undefined)
+      throw new VarveError('INVARIANT_BROKEN', 'this cluster was started without power cuts');
+    await this.#power.cut(
+      nodes.map((id) => this.cluster.node(id)),
+      onStrike,
+    );
   }
 
   start(nodes: readonly number[]): void {
@@ -84,7 +85,7 @@ export class ProvingGround {
   /** Resolves once every replica has everything, and counts. */
   async healthy(topic: string): Promise<void> {
     await this.leads(topic);
-    await this.cluster.until(`all replicas of ${topic} to have everything`, async () => {
+    await this.cluster.until(`all replicas of ${topic} to catch up`, async () => {
       const { replicas } = await this.cluster.describe(topic);
       const isWhole = replicas.every(
         ({ state, behind }) => (state === 'leading' || state === 'following') && behind === 0,

@@ -1,5 +1,5 @@
 /** When each record of a load was sent, and when it was acknowledged: how long a time a loss covers. */
-import type { LoadObserver } from '../load.js';
+import type { LoadObserver } from '../load/load.js';
 import type { RecordIdentity } from '../payload/record-source.js';
 
 export interface LossWindow {

@@ -1,61 +1,56 @@
 /**
  * One fault in the middle of load, and what became of every record.
  *
- *   load ── ≥ n acknowledged ── fault ── somebody leads again ── ≥ m more acknowledged ── read back, compare
- *                                          └ where nobody can know what is lost, the longest log is allowed to lead
+ *   load for 500 ms ── fault ── a leader again ── more records acknowledged ── read back, compare
+ *                                  └ by unclean recovery, if a majority may have lost unflushed data
  *
  * Several loads, one per acks, may share a fault: each has a run id of its own, so what became of its records is known.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { VarveError } from '../../src/errors.js';
-import { topicOf } from '../cluster.js';
-import { inTime, type KillLoad, RunningLoad, verifyLoads } from '../kill/running-load.js';
-import type { SurvivalResult } from '../result.js';
-import type { Verification, Verifier } from '../verify.js';
-import { type Fault, faultKind } from './fault.js';
-import { promiseOf, whyBroken } from './promise.js';
+import { topicOf } from '../cluster/cluster.js';
+import { inTime, RunningLoad, verifyLoads } from './running-load.js';
+import type { SurvivalResult } from '../result/result.js';
+import type { Verification, Verifier } from '../load/verify.js';
+import type { RecordSource } from '../payload/record-source.js';
+import { faultKind } from '../plan/fault.js';
+import { promiseOf } from '../plan/guarantee.js';
+import type { CellSettings } from '../plan/plan.js';
+import { offeredRate, type Strike } from '../plan/strikes.js';
+import { whyBroken } from './promise.js';
 import type { ProvingGround } from './proving-ground.js';
-import { SendTimes } from './send-times.js';
 
 /** Of load before the fault, at least: many times what async may lose. */
 const LOAD_MS = 500;
 /** What the timeline shows of the time before the fault. */
 const TIMELINE_BEFORE_MS = 1000;
 
-export interface StrikeOptions {
-  /** Records of each load to be acknowledged before the fault … */
-  readonly acknowledgedBefore: number;
-  /** … and again after it. */
-  readonly acknowledgedAfter: number;
-}
+/** Records of each load that must be acknowledged before the fault, and again after it. */
+const RECORDS_MIN = 5;
 
 /**
- * All loads have the same flush mode. A ground on which a promise was broken is not to be used again.
- * @returns in the order of the loads
+ * All cells have the same flush mode. A cluster on which a guarantee was violated must not be used again.
+ * @returns in the order of the cells, whose records come from `sources`
  */
 export async function strike(
   ground: ProvingGround,
-  fault: Fault,
-  loads: readonly KillLoad[],
-  options: StrikeOptions,
+  planned: Strike,
+  sources: readonly RecordSource[],
 ): Promise<SurvivalResult[]> {
-  const topic = topicOf((loads[0] as KillLoad).cell.flush);
+  const { flush, recordBytes } = planned.cells[0] as CellSettings;
+  const topic = topicOf(flush);
   await ground.healthy(topic);
-  const observed = loads.map((load): Observed => {
-    const times = new SendTimes(load.producers);
-    return { running: new RunningLoad(load, ground.cluster.brokers, times), times };
-  });
+  const start = await ground.cluster.endOffset(topic);
+  const rate = offeredRate(planned.rate, recordBytes);
+  const running = planned.cells.map(
+    (cell, i) => new RunningLoad(cell, sources[i] as RecordSource, rate, ground.cluster.brokers),
+  );
   try {
-    const outcome = await liveThrough(ground, fault, topic, observed, options);
-    return observed.map((one, i) => resultOf(ground, fault, one, outcome, i));
+    const outcome = await liveThrough(ground, planned, topic, start, running);
+    return running.map((one, i) => resultOf(ground, planned, one, outcome, i));
   } finally {
-    await Promise.all(observed.map(({ running }) => running.close()));
+    await Promise.all(running.map((one) => one.close()));
   }
-}
-
-interface Observed {
-  readonly running: RunningLoad;
-  readonly times: SendTimes;
 }
 
 /** What happened to the cluster, whatever became of the records of a load. */
@@ -76,33 +71,31 @@ interface Outcome {
 
 async function liveThrough(
   ground: ProvingGround,
-  fault: Fault,
+  { fault }: Strike,
   topic: string,
-  observed: readonly Observed[],
-  options: StrikeOptions,
+  start: number,
+  running: readonly RunningLoad[],
 ): Promise<Outcome> {
   const { cluster, network } = ground;
   const { nodes, power, cutOffMs } = faultKind(fault);
-  const running = observed.map((one) => one.running);
-  const start = await cluster.endOffset(topic);
-  const loaded = inTime(
-    running,
-    ({ load }) => load.acknowledged(options.acknowledgedBefore),
-    'records to be acknowledged',
-  );
-  await Promise.all([loaded, delay(LOAD_MS)]);
-  const leader = await cluster.leader(topic);
-  const struck = nodes === 'all' ? cluster.nodeIds : [leader];
+  await inTime(running, ({ load }) => load.acknowledged(RECORDS_MIN), 'records to be acknowledged');
+  // Preparing a real power cut takes a while. Where no leader has to be looked up first, it overlaps the load.
+  const loaded = delay(LOAD_MS);
+  const struck = nodes === 'all' ? cluster.nodeIds : [await loaded.then(() => cluster.leader(topic))];
   if (cutOffMs !== undefined) {
-    network.cutOff(leader);
+    for (const node of struck) network.cutOff(node);
     await delay(cutOffMs);
   }
   let struckAt = 0;
-  await ground.strike(struck, power, () => {
+  await ground.strike(struck, power, async () => {
+    await loaded;
     struckAt = performance.now();
     for (const one of running) one.before();
   });
   network.heal();
+  // The next strike then begins with an almost empty journal file. Filling one causes an fsync, which would hide its loss.
+  if (nodes === 'all')
+    for (const { load, cell } of running) load.changeRate(offeredRate('low', cell.recordBytes) as number);
   let outcome: Outcome = { struckAt, ledAgainAt: struckAt, stoppedAt: struckAt, offlineUntilOperator: false };
   try {
     if (nodes === 'all') {
@@ -111,16 +104,19 @@ async function liveThrough(
     }
     await cluster.leader(topic);
     outcome = { ...outcome, ledAgainAt: performance.now() };
-    await inTime(running, (one) => one.after(options.acknowledgedAfter), 'records to be acknowledged again');
+    await inTime(running, (one) => one.after(RECORDS_MIN), 'records to be acknowledged again');
     outcome = { ...outcome, stoppedAt: performance.now() };
     for (const one of running) await one.drain();
-    const found = await verifyLoads(cluster, topic, start, running);
-    outcome = { ...outcome, found, verified: found.finish() };
+    // The struck leader catches up while the log is read back.
     const restartedAt = performance.now();
     if (nodes === 'leader') ground.start(struck);
-    await ground.healthy(topic);
+    const caughtUp = ground.healthy(topic).then(() => performance.now() - restartedAt);
+    caughtUp.catch(() => {});
+    const found = await verifyLoads(cluster, topic, start, running);
+    outcome = { ...outcome, found, verified: found.finish() };
+    const catchUpMs = await caughtUp;
     await cluster.deleteRecords(topic, await cluster.endOffset(topic));
-    return nodes === 'leader' ? { ...outcome, catchUpMs: performance.now() - restartedAt } : outcome;
+    return nodes === 'leader' ? { ...outcome, catchUpMs } : outcome;
   } catch (failure) {
     if (failure instanceof VarveError) return { ...outcome, failure };
     throw failure;
@@ -129,15 +125,15 @@ async function liveThrough(
 
 function resultOf(
   ground: ProvingGround,
-  fault: Fault,
-  { running, times }: Observed,
+  { fault, rate }: Strike,
+  running: RunningLoad,
   outcome: Outcome,
   i: number,
 ): SurvivalResult {
   const { acks, flush } = running.cell;
   const { offlineUntilOperator, struckAt, ledAgainAt, stoppedAt, catchUpMs, found, failure } = outcome;
-  const { takenAgainAt, ...counts } = running.counts(ledAgainAt);
-  const window = found && times.windowOf(found.lostOf(i));
+  const { takenAgainAt, recordsPerSecond, ...counts } = running.counts(ledAgainAt);
+  const window = found && running.times.windowOf(found.lostOf(i));
   const verified = outcome.verified?.[i];
   const promise = promiseOf(fault, acks, flush);
   const didNotStart = ground.cluster.failed.map(({ id }) => id);
@@ -156,5 +152,6 @@ function resultOf(
     ...(catchUpMs !== undefined && { catchUpMs }),
     timeline: running.load.timeline.between(struckAt - TIMELINE_BEFORE_MS, stoppedAt, struckAt),
     ...(broken !== undefined && { broken }),
+    strikes: [{ rate, recordsPerSecond, lost: verified?.lost ?? null, windowMs: window?.ms ?? null }],
   };
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { ARRIVALS, gapsOf } from '../../bench/arrivals.js';
-import { randomFrom } from '../../bench/statistics.js';
+import { ARRIVALS, gapsOf } from '../../bench/load/arrivals.js';
+import { randomFrom } from '../../harness/statistics.js';
 
 const RECORDS = 20_000;
 const MEAN_MS = 2;

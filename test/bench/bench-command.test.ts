@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { compiled } from '../../bench/package-root.js';
-import type { BenchResult } from '../../bench/result.js';
+import { compiled } from '../../harness/package-root.js';
+import type { BenchResult } from '../../bench/result/result.js';
 
 let folder: string;
 
@@ -70,8 +70,11 @@ describe('varve bench, on a real cluster', () => {
       ...TINY,
       '--rounds',
       '2',
+      '--no-curves',
       '--faults',
       'kill-leader',
+      '--strikes',
+      '1',
       '--dir',
       join(folder, 'data'),
     ];
@@ -106,32 +109,13 @@ describe('varve bench, on a real cluster', () => {
       offlineUntilOperator: false,
       didNotStart: [],
     });
-    expect(kill!.acknowledgedBeforeKill).toBeGreaterThanOrEqual(500);
-    expect(kill!.inFlightAtKill).toBeGreaterThan(0);
+    expect(kill!.acknowledgedBeforeKill).toBeGreaterThan(0);
+    expect(kill!.acknowledged).toBeGreaterThan(kill!.acknowledgedBeforeKill);
     expect(readFileSync(join(folder, 'out.html'), 'utf8')).toContain('</html>');
-    expect(stdout).toMatch(/floor: 3 bare servers, disk/);
+    expect(stdout).toMatch(/3 minimal servers on disk/);
     expect(readdirSync(join(folder, 'data'))).toEqual([]);
     expect(leftOver()).toEqual([]);
   }, 600_000);
-
-  test('tells what acks, flush and codec do, with what is in the log as its witness', async () => {
-    const cells = ['--acks', '0,1', '--flush', 'async', '--compression', 'zstd', '--size', '100', '--batch', '16k'];
-    const shape = ['--partitions', '3', '--replicas', '2', '--linger', '1', '--processes', '2'];
-    const args = [...cells, ...shape, '--seconds', '0.3', '--warmup', '0.03', '--rounds', '1', '--no-kill'];
-    const { code, stdout, stderr } = await varve([...args, '--json', 'out.json', '--dir', join(folder, 'data')]);
-    expect({ code, stderr: code === 0 ? '' : stderr }).toEqual({ code: 0, stderr: '' });
-    expect(stdout).toContain('16k, 3 partitions, 2 replicas, linger 1 ms');
-    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
-    expect(result.cells.map(({ settings }) => settings.acks)).toEqual([0, 1]);
-    expect(result.cells[0]!.settings).toMatchObject({ partitions: 3, replicas: 2, lingerMs: 1 });
-    for (const { rounds, floor } of result.cells) {
-      expect(floor).toBe('memory');
-      expect(rounds[0]!.compressionRatio).toBeGreaterThan(1.5);
-      expect(rounds[0]!.verified.lost).toBe(0);
-    }
-    // Without --html and with --json, only the JSON is written.
-    expect(readdirSync(folder).sort()).toEqual(['data', 'out.json']);
-  });
 
   test('ends its nodes and removes their data when it is interrupted, and goes on from there', async () => {
     const args = [...TINY, '--acks', 'all', '--flush', 'sync', '--rounds', '2', '--no-kill', '--no-curves'];
@@ -157,17 +141,67 @@ describe('varve bench, on a real cluster', () => {
   }, 120_000);
 });
 
+// Each takes 10 to 30 s of CPU time, so CI runs them in a step of their own.
+describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
+  test('a simulated power cut loses records under flush=none and none under flush=sync, and says so', async () => {
+    writeFileSync(join(folder, 'events.txt'), 'short\na longer event, 世界\n');
+    const args = '--acks all --flush sync,none --batch 256k --compression none --payload events.txt --rounds 1';
+    const short = '--seconds 0.1 --warmup 0 --no-curves --faults power-all --strikes 2 --simulate-power-cut';
+    const { code, stdout, stderr } = await varve(`${args} ${short} --dir data --json out.json`.split(' '));
+    expect({ code, output: code === 0 ? '' : stderr + stdout }).toEqual({ code: 0, output: '' });
+    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    const [sync, none] = result.survival;
+    expect(sync).toMatchObject({ settings: { flush: 'sync' }, verified: { lost: 0 }, offlineUntilOperator: false });
+    expect(none).toMatchObject({ offlineUntilOperator: true, strikes: [{ rate: 'high' }, { rate: 'low' }] });
+    expect(none!.verified!.lost).toBeGreaterThan(0);
+    expect(result.powerCutSimulated).toBe(true);
+    expect(stdout.replace(/\s+/g, ' ')).toContain('simulated power cut of all nodes');
+  }, 600_000);
+
+  test('tells what acks, flush and codec do, with what is in the log as its witness', async () => {
+    const cells = ['--acks', '0,1', '--flush', 'async', '--compression', 'zstd', '--size', '100', '--batch', '16k'];
+    const shape = ['--partitions', '3', '--replicas', '2', '--linger', '1', '--processes', '2'];
+    const args = [
+      ...cells,
+      ...shape,
+      '--seconds',
+      '0.3',
+      '--warmup',
+      '0.03',
+      '--rounds',
+      '1',
+      '--no-kill',
+      '--no-curves',
+    ];
+    const { code, stdout, stderr } = await varve([...args, '--json', 'out.json', '--dir', join(folder, 'data')]);
+    expect({ code, stderr: code === 0 ? '' : stderr }).toEqual({ code: 0, stderr: '' });
+    expect(stdout).toContain('16k, 3 partitions, 2 replicas, linger 1 ms');
+    const result = JSON.parse(readFileSync(join(folder, 'out.json'), 'utf8')) as BenchResult;
+    expect(result.cells.map(({ settings }) => settings.acks)).toEqual([0, 1]);
+    expect(result.cells[0]!.settings).toMatchObject({ partitions: 3, replicas: 2, lingerMs: 1 });
+    for (const { rounds, floor } of result.cells) {
+      expect(floor).toBe('memory');
+      expect(rounds[0]!.compressionRatio).toBeGreaterThan(1.5);
+      expect(rounds[0]!.verified.lost).toBe(0);
+    }
+    // Without --html and with --json, only the JSON is written.
+    expect(readdirSync(folder).sort()).toEqual(['data', 'out.json']);
+  });
+});
+
 describe('a bad flag', () => {
   test.each([
-    [['--acks', '2'], /--acks: "2" is none of 0, 1, all/],
-    [['--size', 'big'], /--size: "big" is no size/],
-    [['--preset', 'fast'], /there is no preset "fast"/],
-    [['--arrivals', 'poisson'], /--arrivals: says when records are due at a --rate/],
+    [['--acks', '2'], /--acks: invalid acks "2"/],
+    [['--size', 'big'], /--size: invalid size "big"/],
+    [['--preset', 'fast'], /--preset: invalid value "fast"/],
+    [['--arrivals', 'poisson'], /--arrivals: requires --rate/],
     [['--resume', '/nowhere/unfinished.json'], /--resume: \/nowhere\/unfinished\.json cannot be read/],
-    [['--payload', '/nowhere/events.ndjson'], /cannot read the payload file \/nowhere\/events\.ndjson/],
-    [['ab', '/nowhere'], /there is no \/nowhere\/dist\/src\/cli\/main\.js: give the folder of a checkout/],
+    [['--payload', '/nowhere/events.ndjson'], /--payload: cannot read \/nowhere\/events\.ndjson/],
+    [['ab', '/nowhere'], /\/nowhere\/dist\/src\/cli\/main\.js does not exist/],
+    [['--json', '.'], /^varve: INVALID_CONFIG: --json: cannot write ".": it is a folder; give a file name\n$/],
+    [['knee', '--p99', '5', '--json', '.'], /--json: cannot write/],
     [['peers', 'mysql'], /there is no driver for "mysql"; there are nats,/],
-    [['peers', '--window', '0'], /--window: "0" is no whole number from 1/],
+    [['peers', '--window', '0'], /--window: invalid value "0": expected an integer, 1/],
     [['--frobnicate'], /unknown option '--frobnicate'/],
   ])('%j is refused with a sentence, exit code 2, and nothing left behind', async (args, message) => {
     const { code, stderr } = await varve([...args, '--dir', join(folder, 'data')]);

@@ -3,26 +3,25 @@ import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, test } from 'vitest';
-import { plantMutant } from '../../bench/kill/mutant.js';
-import type { BenchResult } from '../../bench/result.js';
-import { whyNoPowerCut } from '../../torture/power/powered-disk.js';
+import { describe, expect, test } from 'vitest';
+import { plantMutant } from '../../harness/mutant.js';
+import type { BenchResult } from '../../bench/result/result.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 
 const SMALL = ['--size', '1k', '--batch', '256k', '--compression', 'none', '--rounds', '1', '--seconds', '0.2'];
 /** Of a machine that is very busy with other tests. */
 const DEADLINE_MS = 600_000;
 
-const noPowerCut = process.env['PROCESSES'] === '1' ? await whyNoPowerCut() : 'only with PROCESSES=1';
-
 async function benchOf(
   mutant: string,
   fault: string,
+  strikes = 1,
 ): Promise<{ readonly code: number; readonly result: BenchResult }> {
   const folder = temporaryDirectory();
   const program = plantMutant(mutant, join(folder, 'mutant'));
   const json = join(folder, 'result.json');
   const args = ['bench', '--acks', 'all', '--flush', 'sync', ...SMALL, '--warmup', '0', '--no-curves'];
+  args.push('--strikes', `${strikes}`, '--simulate-power-cut');
   const code = await promisify(execFile)(process.execPath, [
     ...[program, ...args, '--faults', fault, '--dir', join(folder, 'data'), '--json', json],
   ]).then(
@@ -32,25 +31,29 @@ async function benchOf(
   return { code, result: JSON.parse(readFileSync(json, 'utf8')) as BenchResult };
 }
 
-test(
-  'a leader that acknowledges on its own word loses what it promised to keep, and the run fails',
-  async () => {
-    const { code, result } = await benchOf('leader-alone', 'cut-off');
-    expect(result.failures.join()).toMatch(/then killed with -9, flush=sync, acks=all: \d+ lost/);
-    expect(result.survival[0]!.verified!.lost).toBeGreaterThan(0);
-    expect(code).toBe(1);
-  },
-  DEADLINE_MS,
-);
+// Each takes 10 to 30 s of CPU time, so CI runs them in a step of their own.
+describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
+  test(
+    'a leader that acknowledges on its own word loses what it promised to keep, and the run fails',
+    async () => {
+      const { code, result } = await benchOf('leader-alone', 'cut-off');
+      expect(result.failures.join()).toMatch(/then killed, flush=sync, acks=all: \d+ lost/);
+      expect(result.survival[0]!.verified!.lost).toBeGreaterThan(0);
+      expect(code).toBe(1);
+    },
+    DEADLINE_MS,
+  );
 
-test.skipIf(noPowerCut)(
-  'an engine that acknowledges before the sync has forgotten when the power of all is back, and the run fails',
-  async () => {
-    const { code, result } = await benchOf('before-sync', 'power-all');
-    expect(result.failures.join()).toMatch(
-      /power cut of all, flush=sync, acks=all: nobody could lead until the longest log/,
-    );
-    expect(code).toBe(1);
-  },
-  DEADLINE_MS,
-);
+  test(
+    'an engine that acknowledges before the sync has forgotten when the power of all is back, and the run fails',
+    async () => {
+      // One strike can miss. The second is at the low rate, where no full journal file causes an fsync.
+      const { code, result } = await benchOf('before-sync', 'power-all', 2);
+      expect(result.failures.join()).toMatch(
+        /power cut of all nodes, flush=sync, acks=all: the partition was offline until an unclean recovery/,
+      );
+      expect(code).toBe(1);
+    },
+    DEADLINE_MS,
+  );
+});

@@ -1,23 +1,23 @@
 /** A whole result, made up but consistent: what the report tests render. */
 import { CURVE_LOADS, curveCells } from '../../bench/knee/curve.js';
-import { type CellSettings, cellName, cellsOf, floorOf, PRESETS } from '../../bench/plan.js';
-import { adviceFor } from '../../bench/report/advice.js';
+import { type CellSettings, cellName, cellsOf, floorOf, PRESETS } from '../../bench/plan/plan.js';
+import { type AdviceInput, adviceFor } from '../../bench/report/advice.js';
 import {
   type BenchResult,
   type CellResult,
   type CellRound,
   type CurveResult,
   type FloorResult,
-  type KillResult,
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
   type SurvivalResult,
-} from '../../bench/result.js';
-import type { Fault } from '../../bench/survival/fault.js';
-import { promiseOf } from '../../bench/survival/promise.js';
-import { randomFrom } from '../../bench/statistics.js';
-import { summarizeCell, summarizeFloor } from '../../bench/summary.js';
-import type { Verification } from '../../bench/verify.js';
+} from '../../bench/result/result.js';
+import { promiseOf } from '../../bench/plan/guarantee.js';
+import { type Strike, strikesOf } from '../../bench/plan/strikes.js';
+import { summarizeStrikes } from '../../bench/result/losses.js';
+import { randomFrom } from '../../harness/statistics.js';
+import { summarizeCell, summarizeFloor } from '../../bench/result/summary.js';
+import type { Verification } from '../../bench/load/verify.js';
 
 export const CLEAN: Verification = {
   verified: 100_000,
@@ -35,7 +35,7 @@ export const CLEAN: Verification = {
 const FLOOR_RATE = { disk: { 100: 450_000, 1024: 220_000 }, memory: { 100: 800_000, 1024: 350_000 } } as const;
 
 export function cannedResult(): BenchResult {
-  const plan = { ...PRESETS.start, preset: 'start' as const };
+  const plan = { ...PRESETS.default, strikes: 2, preset: 'default' as const };
   const random = randomFrom(7);
   const noise = () => 0.92 + random() * 0.16;
   const floors = (['disk', 'memory'] as const).flatMap((storage) =>
@@ -104,29 +104,8 @@ export function cannedResult(): BenchResult {
     });
     return { settings, points };
   });
-  const kills = plan.flush.flatMap((flush) =>
-    plan.acks.map((acks): KillResult => {
-      const mustLoseNothing = acks === 'all';
-      return {
-        acks,
-        flush,
-        recordBytes: 1024,
-        acknowledgedBeforeKill: 6000,
-        acknowledged: 9000,
-        inFlightAtKill: 1024,
-        verified: { ...CLEAN, verified: 9000, lost: mustLoseNothing ? 0 : 37, unacknowledged: 4 },
-        unavailableMs: 1530,
-        catchUpMs: 820,
-        mustLoseNothing,
-        timeline: {
-          startMs: -1000,
-          stepMs: 50,
-          records: Array.from({ length: 60 }, (_, i) => (i < 20 || i > 51 ? Math.round(900 * noise()) : 0)),
-        },
-      };
-    }),
-  );
-  return {
+  const strikes = strikesOf(plan).flatMap((strike) => strike.cells.map((cell) => strikeResult(strike, cell)));
+  const result: AdviceInput = {
     schema: RESULT_SCHEMA,
     schemaVersion: RESULT_SCHEMA_VERSION,
     command: 'varve bench --preset start --payload "<my> & your\'s.ndjson"',
@@ -152,34 +131,51 @@ export function cannedResult(): BenchResult {
     problems: [],
     failed: false,
     failures: [],
-    warnings: ['acks=0 none 256k none 100, round 2: the leader changed while it was measured'],
+    warnings: ['acks=0 none 256k none 100, round 2: the leader changed during the measurement'],
     floors: [...floors, loop],
     cells,
     curves,
-    kills,
-    survival: plan.flush.flatMap((flush) =>
-      plan.faults.flatMap((fault) => plan.acks.map((acks) => survivalOf(fault, acks, flush))),
-    ),
-    powerCut: 'made up',
-    advice: adviceFor({ plan, cells, floors, curves, kills }),
+    ...summarizeStrikes(strikes),
+    powerCut: "simulated from the store's recorded writes (only root on Linux can mount a file system)",
+    powerCutSimulated: true,
+    payload: plan.recordBytes.map((recordBytes) => ({
+      recordBytes,
+      sourceRatio: 7.6,
+      recordsRatio: 7.4,
+      isExtended: false,
+    })),
   };
+  return { ...result, ...adviceFor(result) };
 }
 
-function survivalOf(fault: Fault, acks: CellSettings['acks'], flush: CellSettings['flush']): SurvivalResult {
-  const promise = promiseOf(fault, acks, flush);
+/** Loses as much as the guarantee allows, and more at a higher rate. */
+export function strikeResult({ fault, rate }: Pick<Strike, 'fault' | 'rate'>, settings: CellSettings): SurvivalResult {
+  const promise = promiseOf(fault, settings.acks, settings.flush);
+  const recordsPerSecond = { low: 300, high: 10_000, max: 60_000 * ratioOf(settings) }[rate];
+  const unsynced = settings.flush === 'async' ? 20 : 500;
+  const windowMs = { nothing: 0, unsynced, unreplicated: fault === 'cut-off' ? 480 : 0, anything: 510 }[
+    promise.mayLose
+  ];
+  const lost = Math.round((recordsPerSecond * windowMs) / 1000);
   return {
     fault,
-    settings: { acks, flush, batch: 256 * 1024, compression: 'none', recordBytes: 1024 },
+    settings,
     acknowledgedBeforeKill: 6000,
     acknowledged: 9000,
     inFlightAtKill: 64,
-    verified: { ...CLEAN, verified: 9000, lost: promise.mayLose === 'nothing' ? 0 : 37, unacknowledged: 4 },
+    verified: { ...CLEAN, verified: 9000, lost, unacknowledged: 4 },
     promise,
-    windowMs: { nothing: 0, unsynced: 41, unreplicated: 9, anything: 21 }[promise.mayLose],
+    windowMs,
     offlineUntilOperator: promise.mayNeedOperator,
     didNotStart: [],
     unavailableMs: 1530,
-    timeline: { startMs: 0, stepMs: 50, records: [] },
+    catchUpMs: 820,
+    timeline: {
+      startMs: -500,
+      stepMs: 50,
+      records: Array.from({ length: 50 }, (_, i) => (i < 10 || i > 41 ? 500 : 0)),
+    },
+    strikes: [{ rate, recordsPerSecond, lost, windowMs }],
   };
 }
 

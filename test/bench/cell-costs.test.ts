@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { type Moment, costsBetween, syncQuantile } from '../../bench/cell-costs.js';
+import { type Moment, costsBetween, syncQuantile } from '../../bench/round/cell-costs.js';
 import type { NodeStatus } from '../../src/cluster/status.js';
 
 describe('quantiles of the journal’s syncs', () => {

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { Cleanup } from '../../bench/cleanup.js';
+import { Cleanup } from '../../harness/cleanup.js';
 
 const PATIENT = { timeout: 20_000 };
 

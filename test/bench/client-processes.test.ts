@@ -81,7 +81,7 @@ test('a process that ends by itself fails the measurement, and the others are cl
   const [first] = clientPids();
   const measuring = clients.measure(10);
   process.kill(first!, 'SIGKILL');
-  await expect(measuring).rejects.toThrow('a client process ended by itself (SIGKILL)');
+  await expect(measuring).rejects.toThrow('a client process exited unexpectedly (SIGKILL)');
   await clients.close();
   expect(clientPids()).toEqual([]);
 });

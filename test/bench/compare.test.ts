@@ -1,16 +1,17 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { compiled } from '../../bench/package-root.js';
+import { compiled } from '../../harness/package-root.js';
 import { comparisonText } from '../../bench/compare/command.js';
 import { type Comparison, compareResults } from '../../bench/compare/compare-results.js';
 import { readResult } from '../../bench/compare/read-result.js';
 import { checkSameWork, otherDifferences } from '../../bench/compare/same-work.js';
-import { type CellSettings, cellName } from '../../bench/plan.js';
-import type { BenchResult } from '../../bench/result.js';
-import { randomFrom } from '../../bench/statistics.js';
+import { type CellSettings, cellName } from '../../bench/plan/plan.js';
+import type { BenchResult } from '../../bench/result/result.js';
+import { randomFrom } from '../../harness/statistics.js';
 import { cannedResult } from './canned-result.js';
 
 const TOLERANCE = 0.1;
@@ -112,7 +113,7 @@ test('the text names each cell, what only one run has, and the regressions', () 
   for (const { settings } of others) expect(text).toContain(cellName(settings));
   expect(text).toContain(`Only one of the runs has: ${cellName(missing!.settings)}.`);
   expect(text).toContain('kernel: 6.1, then 6.12');
-  expect(text).toMatch(/REGRESSION: all cells together, .+\.$/);
+  expect(text).toMatch(/REGRESSION: all settings together, .+\.$/);
 });
 
 function slowed<T extends BenchResult['cells'][number]>(cell: T): T {
@@ -128,14 +129,14 @@ describe('runs that do not belong beside each other', () => {
     expect(() => checkSameWork(run, run)).not.toThrow();
   });
 
-  test('are refused when one of them is not valid', () => {
+  test('are refused when one of them is invalid', () => {
     const invalid = { ...run, valid: false, problems: ['the floor reached nothing'] };
-    expect(() => checkSameWork(run, invalid)).toThrow('the second run is not valid');
+    expect(() => checkSameWork(run, invalid)).toThrow('the second run is invalid');
   });
 
   test('are refused when no cell is in both, instead of finding no regression', () => {
     const [first, ...others] = run.cells;
-    expect(() => checkSameWork({ ...run, cells: [first!] }, { ...run, cells: others })).toThrow(/no cell in common/);
+    expect(() => checkSameWork({ ...run, cells: [first!] }, { ...run, cells: others })).toThrow(/no setting in common/);
   });
 
   test('are compared when only the machine differs, which is said', () => {
@@ -166,17 +167,26 @@ describe('a file', () => {
     expect(readResult(written(JSON.stringify(result)))).toEqual(result);
   });
 
+  test('written by the first release is compared with one of today', () => {
+    const text = gunzipSync(readFileSync(new URL('result-606fd5a.json.gz', import.meta.url))).toString();
+    const released = readResult(written(text));
+    checkSameWork(released, CANNED);
+    const { cells } = compareResults(released, CANNED, TOLERANCE);
+    expect(cells.map(({ settings }) => cellName(settings))).toEqual(['acks=all sync 256k none 1k']);
+    expect(cells[0]!.ratio).toBeGreaterThan(0);
+  });
+
   test.each([
-    ['{', 'is no JSON'],
-    ['[]', 'is no result of "varve bench"'],
-    ['null', 'is no result of "varve bench"'],
+    ['{', 'is not valid JSON'],
+    ['[]', 'is not a result of "varve bench"'],
+    ['null', 'is not a result of "varve bench"'],
     ['{"schema":"varve-bench","schemaVersion":0}', 'has version 0 of the result format'],
   ])('that says %s is refused', (text, why) => {
     expect(() => readResult(written(text))).toThrow(why);
   });
 
   test('that is not there is refused by name', () => {
-    expect(() => readResult(join(folder, 'none.json'))).toThrow(/none\.json cannot be read/);
+    expect(() => readResult(join(folder, 'none.json'))).toThrow(/cannot read .*none\.json/);
   });
 });
 

@@ -2,13 +2,13 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
-import { LatencyLogs } from '../../bench/latency-logs.js';
-import { latencyHistogram } from '../../bench/load.js';
-import { cellName } from '../../bench/plan.js';
+import { LatencyLogs } from '../../bench/report/latency-logs.js';
+import { latencyHistogram } from '../../bench/load/load.js';
+import { cellName } from '../../bench/plan/plan.js';
 import { resultCsv } from '../../bench/report/csv.js';
 import { resultJunit } from '../../bench/report/junit.js';
 import { resultMarkdown } from '../../bench/report/markdown.js';
-import type { BenchResult } from '../../bench/result.js';
+import type { BenchResult } from '../../bench/result/result.js';
 import { cannedResult } from './canned-result.js';
 
 const result = cannedResult();
@@ -55,9 +55,9 @@ describe('latency logs', () => {
 
 describe('Markdown', () => {
   test('begins with the verdict', () => {
-    expect(resultMarkdown(result)).toMatch(/^## varve bench: every promise was kept\n/);
-    expect(resultMarkdown(broken)).toMatch(/^## varve bench: a promise was broken\n/);
-    expect(resultMarkdown({ ...result, valid: false })).toMatch(/^## varve bench: not valid\n/);
+    expect(resultMarkdown(result)).toMatch(/^## varve bench: all guarantees held\n/);
+    expect(resultMarkdown(broken)).toMatch(/^## varve bench: a guarantee was violated\n/);
+    expect(resultMarkdown({ ...result, valid: false })).toMatch(/^## varve bench: invalid run\n/);
   });
 
   test('has tables with as many columns in each row as in their heads, and nothing that is taken for markup', () => {
@@ -80,9 +80,9 @@ describe('JUnit', () => {
   test('fails the one that a broken promise belongs to, and the run for what belongs to none', () => {
     const xml = resultJunit(broken);
     expect(xml).toContain('failures="3"');
-    const failed = xml.split('\n').filter((line) => line.includes('<failure'));
+    const failed = xml.split('<testcase').filter((test) => test.includes('<failure'));
     expect(failed[0]).toContain(`name="${cellName(cell.settings)}"`);
     expect(failed[1]).toContain('name="kill -9 of the leader, flush=sync, acks=all"');
-    expect(failed[2]).toMatch(/name="the run".*something &#60;else&#62;/);
+    expect(failed[2]).toMatch(/name="the run".*something &lt;else/s);
   });
 });

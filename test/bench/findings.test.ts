@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { changesSince, Findings, unfinishedRun } from '../../bench/findings.js';
-import { compiled } from '../../bench/package-root.js';
+import { changesSince, Findings, unfinishedRun } from '../../bench/result/findings.js';
+import { compiled } from '../../harness/package-root.js';
 import { cannedResult } from './canned-result.js';
 
 const { environment: BEGUN, ...RESULT } = cannedResult();
@@ -15,7 +15,7 @@ test('a run that goes on in the same place has not changed', () => {
 
 test('a run that goes on on another disk with the same file system says so', () => {
   expect(changesSince(BEGUN, { ...BEGUN, disk: 'sda, 4000 GiB' })).toEqual([
-    'disk was vda, 252 GiB when the run began, and sda, 4000 GiB when it went on',
+    'disk was vda, 252 GiB when the run began, and sda, 4000 GiB when it resumed',
   ]);
 });
 
@@ -31,7 +31,7 @@ test('a run goes on where its data was, also if nobody says so again', () => {
     writeFileSync(file, JSON.stringify(unfinishedRun(run)));
     const args = [compiled('src/cli/main.js'), 'bench', '--resume', file];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', cwd: folder });
-    expect(stderr).toContain(`${dir} cannot be used`);
+    expect(stderr).toContain(`--dir: cannot write "${dir}"`);
     expect(status).toBe(2);
   } finally {
     rmSync(folder, { recursive: true });

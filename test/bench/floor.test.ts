@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { Cleanup } from '../../bench/cleanup.js';
+import { Cleanup } from '../../harness/cleanup.js';
 import { FloorCluster, type FloorStorage } from '../../bench/floor/floor-cluster.js';
 import { FloorProducer } from '../../bench/floor/floor-producer.js';
-import { RingFile } from '../../bench/ring-file.js';
+import { RingFile } from '../../bench/floor/ring-file.js';
 import { runSyncLoop } from '../../bench/floor/sync-loop.js';
-import { Load } from '../../bench/load.js';
+import { Load } from '../../bench/load/load.js';
 import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
-import { Yardstick } from '../../bench/yardstick.js';
+import { Yardstick } from '../../bench/machine/yardstick.js';
 
 const SOURCE = new RecordSource(makeTemplates(loadEvents(), 100), '0badcafe');
 const DEADLINE_MS = 60_000;

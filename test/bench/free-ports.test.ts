@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { freePorts } from '../../bench/free-ports.js';
+import { freePorts } from '../../harness/free-ports.js';
 
 test.skipIf(process.platform !== 'linux')(
   'the port of a node that is down is not free: its proxy still listens',

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { findKnee } from '../../bench/knee/search.js';
-import { randomFrom } from '../../bench/statistics.js';
+import { randomFrom } from '../../harness/statistics.js';
 
 /** A service whose latency grows without end as it nears its capacity. */
 function latencyOf(capacity: number) {

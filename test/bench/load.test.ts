@@ -1,7 +1,7 @@
-import { describe, expect, test } from 'vitest';
-import { Load } from '../../bench/load.js';
+import { describe, expect, test, vi } from 'vitest';
+import { Load } from '../../bench/load/load.js';
 import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
-import type { TargetProducer } from '../../bench/target.js';
+import type { TargetProducer } from '../../bench/load/target.js';
 import type { SendCallback } from '../../src/client/options.js';
 
 const SOURCE = new RecordSource(makeTemplates(loadEvents(), 100), '0badcafe');
@@ -23,6 +23,23 @@ class HeldTarget implements TargetProducer {
 
   async close(): Promise<void> {}
 }
+
+test('an open loop skips what is overdue beyond its backlog limit, and a closed loop can be slowed down', async () => {
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
+  try {
+    const [limited, slowed] = [new HeldTarget(), new HeldTarget()];
+    const open = new Load([limited], SOURCE, 100, { perSecond: 1000, backlogMsMax: 10 });
+    const closed = new Load([slowed], SOURCE, 100);
+    vi.advanceTimersByTime(5000);
+    closed.changeRate(1);
+    limited.answer();
+    slowed.answer();
+    expect([limited.held.length, slowed.held.length]).toEqual([11, 1]);
+    await Promise.all([open.drain(0), closed.drain(0)]);
+  } finally {
+    vi.useRealTimers();
+  }
+});
 
 describe('the closed loop', () => {
   test('keeps exactly the window in flight, each record different from the others', () => {

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { MUTANTS, plantMutant } from '../../bench/kill/mutant.js';
+import { MUTANTS, plantMutant } from '../../harness/mutant.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 
 test.each(Object.keys(MUTANTS))('%s can be planted', (name) => {

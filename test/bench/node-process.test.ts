@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { Cleanup } from '../../bench/cleanup.js';
-import { NodeProcess } from '../../bench/node-process.js';
+import { Cleanup } from '../../harness/cleanup.js';
+import { NodeProcess } from '../../harness/node-process.js';
 import { temporaryDirectory } from '../temporary-directory.js';
 
 /** Runs once it has said that it does. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { parseSize, planFrom } from '../../bench/options.js';
-import { cellName, cellsOf, floorOf, PRESETS, roundSteps } from '../../bench/plan.js';
+import { planFrom } from '../../bench/plan/options.js';
+import { cellName, cellsOf, floorOf, PRESETS, roundSteps } from '../../bench/plan/plan.js';
 
 describe('flags become a plan', () => {
   test('without any, it is the whole matrix: 34 cells', () => {
@@ -10,9 +10,9 @@ describe('flags become a plan', () => {
     expect(new Set(cellsOf(plan).map(cellName)).size).toBe(34);
   });
 
-  test('the start preset measures all of it, at least three times for half a second', () => {
+  test('the start preset measures all of it at one size, at least three times for half a second', () => {
     const plan = planFrom({ preset: 'start' });
-    expect(cellsOf(plan)).toHaveLength(34);
+    expect(cellsOf(plan)).toHaveLength(17);
     expect(plan.rounds).toBeGreaterThanOrEqual(3);
     expect(plan.seconds).toBeGreaterThanOrEqual(0.5);
     expect(plan.survival).toBe('cells');
@@ -51,33 +51,35 @@ describe('flags become a plan', () => {
     expect(cellsOf(planFrom({ ...one, producers: '3' }))).toMatchObject([{ acks: 'all' }]);
   });
 
-  test('sizes are written as people write them', () => {
-    expect(['100', '1k', '256K', '1m', '16kb'].map((text) => parseSize('--size', text))).toEqual([
-      100, 1024, 262144, 1048576, 16384,
-    ]);
+  test('sizes, durations and acks are read as everywhere else', () => {
+    const flags = { size: '100, 1KiB', batch: '16kb, 256K, 0.5m', acks: '1, -1', flush: 'SYNC', seconds: '1.5m' };
+    expect(planFrom({ ...flags, warmup: '500ms', linger: '0.1s' })).toMatchObject({
+      ...{ recordBytes: [100, 1024], batch: [16_384, 262_144, 524_288], acks: [1, 'all'], flush: ['sync'] },
+      ...{ seconds: 90, warmUpSeconds: 0.5, variants: [{ lingerMs: 100 }] },
+    });
   });
 });
 
 describe('a bad flag is refused, by name', () => {
   test.each([
-    [{ acks: '2' }, /--acks: "2" is none of 0, 1, all/],
-    [{ acks: 'all,all' }, /--acks.*twice/],
-    [{ flush: 'sometimes' }, /--flush: "sometimes"/],
-    [{ compression: 'lz77' }, /--compression: "lz77"/],
-    [{ batch: '7' }, /--batch: 7/],
+    [{ acks: '2' }, /--acks: invalid acks "2": expected 0, 1 or all/],
+    [{ acks: 'all,-1' }, /--acks.*twice/],
+    [{ flush: 'sometimes' }, /--flush: invalid value "sometimes"/],
+    [{ compression: 'lz77' }, /--compression: invalid value "lz77"/],
+    [{ batch: '7' }, /--batch: invalid size "7"/],
     [{ compressible: '2', payload: 'a.ndjson' }, /--compressible and --payload/],
-    [{ replicas: '4' }, /--replicas: "4" is no whole number from 1 to 3/],
-    [{ batch: '16q' }, /--batch: "16q" is no size/],
+    [{ replicas: '4' }, /--replicas: invalid value "4": expected an integer, 1 to 3/],
+    [{ batch: '16q' }, /--batch: invalid size "16q"/],
     [{ size: '10' }, /--size/],
-    [{ size: '' }, /--size.*empty item/],
-    [{ rounds: '0' }, /--rounds: "0"/],
+    [{ size: '' }, /--size: invalid list/],
+    [{ rounds: '0' }, /--rounds: invalid value "0"/],
     [{ rounds: '3', repeats: '3' }, /--rounds and --repeats/],
-    [{ seconds: 'soon' }, /--seconds: "soon"/],
+    [{ seconds: 'soon' }, /--seconds: invalid duration "soon"/],
     [{ producers: '1000' }, /--producers/],
     [{ window: '1e9' }, /--window/],
-    [{ rate: '-5' }, /--rate: "-5"/],
+    [{ rate: '-5' }, /--rate: invalid value "-5"/],
     [{ seed: '-1' }, /--seed/],
-    [{ preset: 'fast' }, /--preset: there is no preset "fast"; there are default, start/],
+    [{ preset: 'fast' }, /--preset: invalid value "fast": expected one of default, start/],
     [{ window: '100000', size: '512k' }, /MiB in flight/],
   ])('%j', (flags, message) => {
     expect(() => planFrom(flags)).toThrowError(

@@ -1,7 +1,7 @@
-// What `npm run test:processes` and the benchmark plant into compiled code must still be there: nobody plants it on most days.
+// What `npm run test:long -- processes` and the benchmark plant into compiled code must still be there: nobody plants it on most days.
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { MUTANTS } from '../../bench/kill/mutant.js';
+import { MUTANTS } from '../../harness/mutant.js';
 
 test.each(Object.entries(MUTANTS))('%s fits into the source', (_, { file, right }) => {
   const source = readFileSync(new URL(`../../${file.replace(/\.js$/, '.ts')}`, import.meta.url), 'utf8');

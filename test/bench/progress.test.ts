@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { Progress } from '../../bench/progress.js';
+import { Progress } from '../../harness/report/progress.js';
 
 function written(isTTY: boolean): { readonly text: () => string; readonly progress: Progress } {
   let text = '';

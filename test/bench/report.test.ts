@@ -1,12 +1,18 @@
 import { describe, expect, test } from 'vitest';
-import { adviceFor } from '../../bench/report/advice.js';
-import { escapeHtml } from '../../bench/report/elements.js';
-import { count, duration, milliseconds, ratio, whole } from '../../bench/report/format.js';
+import { type AdviceInput, adviceFor } from '../../bench/report/advice.js';
+import { escapeHtml } from '../../harness/report/elements.js';
+import { count, duration, milliseconds, ratio, whole } from '../../harness/report/format.js';
 import { resultPage } from '../../bench/report/html.js';
-import { resultTables } from '../../bench/report/table.js';
-import type { BenchResult } from '../../bench/result.js';
-import { floorProblem } from '../../bench/summary.js';
+import { resultText } from '../../bench/report/table.js';
+import { resultJunit } from '../../bench/report/junit.js';
+import { resultMarkdown } from '../../bench/report/markdown.js';
+import type { BenchResult } from '../../bench/result/result.js';
+import { floorProblem } from '../../bench/result/summary.js';
 import { CLEAN, cannedResult } from './canned-result.js';
+
+function leadChart(result: BenchResult): string {
+  return resultPage(result).split('<figure>')[1]!.split('</figure>')[0]!;
+}
 
 const VOID_ELEMENTS = new Set(['meta', 'br', 'hr', 'img', 'link', 'input']);
 
@@ -15,7 +21,7 @@ function unbalanced(html: string): string[] {
   const open: string[] = [];
   const wrong: string[] = [];
   const body = html.replace(/<script[\s\S]*?<\/script>|<style[\s\S]*?<\/style>|<!doctype[^>]*>/gi, '');
-  for (const [, slash, name] of body.matchAll(/<(\/?)([a-z0-9]+)(?:\s[^>]*)?>/gi)) {
+  for (const [, slash, name] of body.replace(/<[^<>]*\/>/g, '').matchAll(/<(\/?)([a-z0-9]+)(?:\s[^>]*)?>/gi)) {
     if (VOID_ELEMENTS.has(name!)) continue;
     if (slash === '') open.push(name!);
     else if (open.pop() !== name) wrong.push(name!);
@@ -29,7 +35,7 @@ describe('the page', () => {
 
   test('loads nothing from anywhere', () => {
     expect(page).not.toMatch(/https?:\/\//);
-    expect(page).not.toMatch(/\s(src=|href=(?!"#))|@import|url\(/);
+    expect(page).not.toMatch(/\s(src=|href=(?!"#))|@import|url\((?!#)/);
     expect(page).not.toMatch(/<script(?! type="application\/json")/);
   });
 
@@ -51,49 +57,33 @@ describe('the page', () => {
     expect(JSON.parse(json!)).toEqual(JSON.parse(JSON.stringify(result)));
   });
 
-  test('has a bar for every cell of acks × flush and for every floor, a row for every cell and every kill', () => {
-    for (const flush of ['sync', 'async', 'none']) {
-      for (const acks of ['0', '1', 'all']) expect(page).toContain(`<b>${acks} · ${flush}</b>`);
-    }
-    expect(page.match(/<b>floor · (disk|memory)<\/b>/g)).toHaveLength(4);
-    const rowsOf = (name: string) =>
-      page.split(`aria-label="${name}"><table>`)[1]!.split('</table>')[0]!.match(/<tr>/g)!.length - 1;
-    expect(rowsOf('every cell')).toBe(result.cells.length + result.floors.length);
-    expect(rowsOf('kills')).toBe(result.kills.length);
-    expect(rowsOf('survival')).toBe(9);
-    expect(rowsOf('processes')).toBe(9 * 4);
-  });
-
-  test('draws speed against loss: a mark for each setting, where what it lost says', () => {
-    const drawn = page.split('aria-label="throughput against loss"')[1]!.split('</figure>')[0]!;
-    expect(drawn.match(/class="point /g)).toHaveLength(9);
-    expect(drawn).toContain('acks=all flush=sync: 138k records/s, nothing lost');
-    expect(drawn).toContain(
-      'acks=all flush=async: 206k records/s, 37 lost, acknowledged over 41 ms (power cut of all)',
+  test('leads with the recommendation and one chart of speed against loss', () => {
+    const order = ['>Recommendation<', 'aria-label="speed against loss"', '>Advice<', '<nav'].map((text) =>
+      page.indexOf(text),
     );
+    expect(order.toSorted((a, b) => a - b)).toEqual(order);
+    expect(order[0]).toBeGreaterThan(0);
+    const chart = leadChart(result);
+    expect(chart.match(/>acks=\w+, flush=\w+</g)).toHaveLength(9);
+    expect(chart).toContain(`>${whole(4800)}<`);
+    expect(chart).toContain('Worst of 10 strikes');
   });
 
-  test('never draws a setting as safe of which nothing could be read any more', () => {
+  test('draws only acks=all, flush=sync as safe, even if no setting happened to lose anything', () => {
+    const chart = leadChart({ ...result, survival: result.survival.map((one) => ({ ...one, verified: CLEAN })) });
+    expect(chart.match(/fill="var\(--good\)"/g)).toHaveLength(1);
+    expect(chart.match(/>none</g)).toHaveLength(1);
+    expect(chart.match(/>0 seen, but may lose</g)).toHaveLength(8);
+  });
+
+  test('does not draw a setting as safe that violated its guarantee', () => {
     const survival = result.survival.map((one) => {
-      const { verified: _, windowMs: __, ...gone } = one;
-      return one.settings.acks === 'all' && one.fault === 'power-all' ? gone : one;
+      const { verified: _, ...unreadable } = one;
+      return one.settings.acks === 'all' && one.fault === 'kill-all' ? { ...unreadable, broken: 'timed out' } : one;
     });
-    const [, after] = resultPage({ ...result, survival }).split('<section id="speed-against-loss">');
-    const drawn = after!.split('</section>')[0]!;
-    expect(drawn.match(/class="point /g)).toHaveLength(6);
-    expect(drawn).toContain('nothing could be read');
-  });
-
-  test('never draws a setting as safe that lost a batch, whose records were acknowledged at one moment', () => {
-    const survival = result.survival.map((one) => ({ ...one, windowMs: one.verified!.lost === 0 ? 0 : 0.03 }));
-    const drawn = resultPage({ ...result, survival })
-      .split('aria-label="throughput against loss"')[1]!
-      .split('</figure>')[0]!;
-    const atNothing = [...drawn.matchAll(/bottom:0\.00%">(\w+)<span class="tip ?\w*">([^<]*)</g)].map(
-      ([, , text]) => text,
-    );
-    expect(atNothing).toHaveLength(1);
-    expect(atNothing[0]).toContain('acks=all flush=sync');
+    const chart = leadChart({ ...result, survival });
+    expect(chart).not.toContain('fill="var(--good)"');
+    expect(chart).toContain('acks=all, flush=sync: VIOLATED');
   });
 
   test('names every section at the top, and each by an address of its own', () => {
@@ -103,7 +93,7 @@ describe('the page', () => {
     expect(new Set(links).size).toBeGreaterThan(8);
   });
 
-  test('says at the top that promises were broken, or that the figures are not valid', () => {
+  test('says at the top that guarantees were violated, or that the figures are not valid', () => {
     const broken = resultPage({
       ...result,
       failed: true,
@@ -111,45 +101,83 @@ describe('the page', () => {
       valid: false,
       problems: ['too slow'],
     });
-    expect(broken).toContain('Promises were broken');
+    expect(broken).toContain('Guarantees were violated');
     expect(broken).toContain('7 lost &#60;b&#62;');
-    expect(broken).toContain('Do not quote these figures');
-    expect(page).not.toContain('Promises were broken');
-    expect(page).not.toContain('Do not quote');
+    expect(broken).toContain('do not quote these figures');
+    expect(page).not.toContain('Guarantees were violated');
+    expect(page).not.toContain('do not quote');
   });
 
   test('is made of any part of a matrix', () => {
-    const some = { ...result, cells: result.cells.slice(0, 1), kills: [], advice: [] };
+    const some = { ...result, cells: result.cells.slice(0, 1), kills: [], survival: [], advice: [] };
     expect(unbalanced(resultPage(some))).toEqual([]);
-    expect(resultPage(some)).not.toContain('kill -9 of the leader under load');
+    expect(resultPage(some)).not.toContain('<h2>Failover');
   });
 });
 
-test('the tables name every cell, every floor and every kill, and stay narrow enough for a terminal', () => {
+describe('the terminal', () => {
   const result = cannedResult();
-  const text = resultTables(result);
-  expect(text.match(/floor: 3 bare servers/g)).toHaveLength(4);
-  expect(text.match(/zstd/g)).toHaveLength(6);
-  expect(text).toMatch(/37 of 9\.00k/);
-  for (const line of text.split('\n')) expect(line.length).toBeLessThanOrEqual(150);
+  const text = resultText(result);
+  const lossRows = (some: BenchResult) =>
+    resultText(some)
+      .split('Acknowledged records lost')[1]!
+      .split('A strike is')[0]!
+      .split('\n')
+      .filter((line) => /^(0|1|all) /.test(line));
+
+  test('fits 100 columns, and has a row for every setting', () => {
+    for (const line of text.split('\n')) expect(line.length, line).toBeLessThanOrEqual(100);
+    expect(text.match(/^(0|1|all) +(sync|async|none) +(1|16k|256k) /gm)).toHaveLength(34);
+    expect(text).toMatch(/^\nRecommendation\n/);
+  });
+
+  test('shows the worst loss of each fault and the number of strikes', () => {
+    const rows = lossRows(result).map((line) => line.split(/ {2,}/));
+    expect(rows).toHaveLength(9);
+    expect(rows).toContainEqual([
+      'all',
+      'none',
+      'unflushed',
+      expect.any(String),
+      '0',
+      '0',
+      '0',
+      whole(5000),
+      '0',
+      '10',
+    ]);
+  });
+
+  test('says what a setting may lose even if no fault of the run could show it', () => {
+    const rows = lossRows({ ...result, survival: result.survival.filter(({ fault }) => fault === 'kill-leader') });
+    expect(rows.filter((row) => row.includes('nothing'))).toEqual([expect.stringMatching(/^all +sync/)]);
+  });
+
+  test('does not put the throughput of one setting beside the loss of another', () => {
+    const cells = result.cells.map((cell) => ({ ...cell, settings: { ...cell.settings, replicas: 1 } }));
+    for (const row of lossRows({ ...result, cells })) expect(row.split(/ {2,}/)[3]).toBe('–');
+  });
+
+  test('escapes control characters', () => {
+    expect(resultText({ ...result, warnings: ['a\u001b[2Jb'] })).toContain('a\\u001b[2Jb');
+  });
 });
 
-test('a cell of which nothing could be read after the kill is not given the loss of another one', () => {
-  const result = cannedResult();
-  const { settings } = result.cells.find(({ settings }) => settings.acks === 'all' && settings.flush === 'sync')!;
-  const [kill] = result.survival.filter(({ fault }) => fault === 'kill-leader');
-  const { verified: _, ...gone } = kill!;
-  const text = resultTables({ ...result, survival: [{ ...gone, settings }] });
-  const [first] = text.split('\n').filter((line) => /^all +sync/.test(line));
-  expect(first).toMatch(/unknown$/);
-});
+test.each([resultText, resultPage, resultMarkdown, resultJunit])(
+  '%o says that power cuts were simulated, in standard terms',
+  (render) => {
+    const text = render(cannedResult()).replace(/<(script|style)[\s\S]*?<\/\1>|var\(--\w+\)|classname="[^"]*"/g, '');
+    expect(text.replace(/\s+/g, ' ')).toContain('simulated from the store');
+    expect(text).not.toMatch(/\b(floors?|yardstick|packed|cells?|promises?|by chance)\b/i);
+  },
+);
 
-test('latencies at a given rate are not called those of full windows', () => {
+test('latencies at a fixed rate are not called those of the maximum rate', () => {
   const result = cannedResult();
-  expect(resultPage(result)).toContain('latency at saturation');
+  expect(resultPage(result)).toContain('p99.9 at the maximum rate');
   const paced = resultPage({ ...result, curves: [], plan: { ...result.plan, ratePerSecond: 20_000 } });
-  expect(paced).toContain('with 20.0k records due per second');
-  expect(paced).not.toContain('latency at saturation');
+  expect(paced).toContain('p99.9 at 20.0k records/s');
+  expect(paced).not.toContain('p99.9 at the maximum rate');
 });
 
 describe('the JSON', () => {
@@ -181,32 +209,44 @@ describe('the JSON', () => {
 });
 
 describe('advice', () => {
-  const { plan, cells, floors, kills } = cannedResult();
+  const result = cannedResult();
+  const textOf = (changes: Partial<AdviceInput> = {}) => adviceFor({ ...result, ...changes }).advice.join('\n');
 
-  test('names the price of a majority, of the disk, of small batches and of each codec', () => {
-    const text = adviceFor({ plan, cells, floors, kills }).join('\n');
-    expect(text).toMatch(/flush=async takes \d\.\d+ × the records of flush=sync/);
-    expect(text).toMatch(/acks=1 takes \d\.\d+ × the records of acks=all/);
-    expect(text).toMatch(/Batches of up to 256k take \d+\.?\d* × the records of one-record batches/);
-    expect(text).toMatch(/zstd stores 1\/4\.20 of the bytes/);
-    expect(text).toMatch(/acks=1 lost acknowledged records .*It may/);
+  test('covers acks, flush, batching and compression, with the worst loss of any fault', () => {
+    const text = textOf();
+    expect(text).toMatch(
+      /acks=1 waits only for the leader.* 1\.\d+× the throughput of acks=all and lost up to 4.800 records \(leader isolated/,
+    );
+    expect(text).toMatch(/acks=0 waits for no acknowledgement/);
+    expect(text).toMatch(
+      /flush=async .* lost up to 200 records \(simulated power cut of all nodes; worst of 10 strikes\)/,
+    );
+    expect(text).toMatch(/flush=none .* lost up to 5.000 records/);
+    expect(text).toMatch(/Batching: .* one-record batches gave 0\.\d+×/);
+    expect(text).toMatch(/Compression: .* zstd gave 0\.\d+× at a compression ratio of 4\.20/);
+    expect(text).toMatch(/with one-record batches, .* with a linger of 20 ms, .* with zstd/);
   });
 
-  test('compares nothing on a single round', () => {
-    const once = cells.map((cell) => ({ ...cell, rounds: cell.rounds.slice(0, 1) }));
-    const text = adviceFor({ plan, cells: once, floors, kills: [] }).join('\n');
-    expect(text).not.toMatch(/ × |distinguishabl/);
+  test('still covers every topic after a single round, and calls no difference significant', () => {
+    const text = textOf({ cells: result.cells.map((cell) => ({ ...cell, rounds: cell.rounds.slice(0, 1) })) });
+    expect(text.match(/gave [\d.]+×/g)).toHaveLength(8);
+    expect(text.match(/not statistically significant/g)).toHaveLength(8);
   });
 
-  test('calls nothing safe in a run that broke a promise', () => {
-    const text = adviceFor({ plan, cells, floors, kills, isBroken: true }).join('\n');
-    expect(text).toContain('the default, this machine takes');
-    expect(text).not.toContain('nothing acknowledged is lost');
+  test('says that a setting may lose records even if it lost none', () => {
+    const text = textOf({ survival: result.survival.map((one) => ({ ...one, verified: CLEAN })) });
+    expect(text).toMatch(/flush=none .* can lose .* happened to lose nothing in 10 strikes/);
   });
 
-  test('calls a broken promise one', () => {
-    const broken = kills.map((kill) => ({ ...kill, verified: { ...CLEAN, lost: 3 } }));
-    expect(adviceFor({ plan, cells, floors, kills: broken }).join('\n')).toMatch(/acks=all lost .*breaks its promise/);
+  test('recommends the safe setting with the fastest batching, and nothing after a violation', () => {
+    const cells = result.cells.map((cell) => {
+      const gain = cell.settings.compression === 'zstd' && cell.settings.batch === 16_384 ? 5 : 1;
+      return { ...cell, rounds: cell.rounds.map((one) => ({ ...one, recordsPerSecond: gain * one.recordsPerSecond })) };
+    });
+    expect(adviceFor({ ...result, cells }).recommendation).toMatch(
+      /^Use acks=all with flush=sync.* lost 0 records in 10 strikes \(injected faults\)\. With 16 KiB batches and zstd/,
+    );
+    expect(adviceFor({ ...result, failed: true }).recommendation).toBeUndefined();
   });
 });
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { marksOf, notesOnMarks, quotable } from '../../bench/round-marks.js';
-import type { CellRound } from '../../bench/result.js';
+import { marksOf, notesOnMarks, quotable } from '../../bench/result/round-marks.js';
+import type { CellRound } from '../../bench/result/result.js';
 
 describe('a round', () => {
   test('is marked when the disk was slow, and the disk matters', () => {
@@ -29,15 +29,13 @@ describe('what was marked is told', () => {
     expect(notesOnMarks([{ rounds: [calm, calm] }])).toEqual({ problems: [], warnings: [] });
     expect(notesOnMarks([{ rounds: [calm, busy] }, { rounds: [calm] }])).toEqual({
       problems: [],
-      warnings: [
-        expect.stringMatching(/^other programs took 40 % of the processors \(median\) in 1 of 3 measurements/),
-      ],
+      warnings: [expect.stringMatching(/^other programs used 40 % of the CPU \(median\) in 1 of 3 measurements/)],
     });
   });
 
   test('as a reason not to quote the run, when it was most of it', () => {
     const { problems, warnings } = notesOnMarks([{ rounds: [calm, busy, busy] }]);
-    expect(problems).toEqual([expect.stringMatching(/2 of 3 measurements: measure again/)]);
+    expect(problems).toEqual([expect.stringMatching(/2 of 3 measurements: repeat the run/)]);
     expect(warnings).toEqual([]);
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { planFrom } from '../../bench/options.js';
-import { parseScenario } from '../../bench/scenario-file.js';
+import { planFrom } from '../../bench/plan/options.js';
+import { parseScenario } from '../../bench/plan/scenario-file.js';
 
 test('a scenario is the flags by their names', () => {
   const text = 'acks: [1, all]\nflush: sync\nbatch: [1, 16k]\nsize: 1k\nrounds: 9\nseconds: 0.5\nkill: false\n';
@@ -9,13 +9,19 @@ test('a scenario is the flags by their names', () => {
   );
 });
 
+test('yes and no are booleans, and a file name stays as typed', () => {
+  expect(parseScenario('kill: no\ncurves: off\npayload: 2024.10\nrate: 1e4\nsize: 1k', 'a.yaml')).toEqual(
+    planFrom({ kill: false, curves: false, payload: '2024.10', rate: '10000', size: '1k' }),
+  );
+});
+
 describe('a mistake is refused with its line', () => {
   test.each([
-    ['acks: [1, 2]', 'a.yaml:1: acks: "2" is none of 0, 1, all'],
-    ['acks: all\nsize: huge', 'a.yaml:2: size: "huge" is no size'],
-    ['acks: all\n\nwindows: 3', 'a.yaml:3: there is no setting "windows"; did you mean "window"?'],
+    ['acks: [1, 2]', 'a.yaml:1: acks: invalid acks "2"'],
+    ['acks: all\nsize: huge', 'a.yaml:2: size: invalid size "huge"'],
+    ['acks: all\n\nwindows: 3', 'a.yaml:3: unknown setting "windows"; did you mean "window"?'],
     ['acks: all\nacks: 1', 'a.yaml:2: '],
-    ['kill: sometimes', 'a.yaml:1: kill has no value'],
+    ['kill: sometimes', 'a.yaml:1: kill: invalid value "sometimes": expected true or false'],
     ['acks:', 'a.yaml:1: acks has no value'],
     ['acks: { all: true }', 'a.yaml:1: acks has no value'],
     ['- acks', 'a.yaml:1: a scenario is a mapping'],

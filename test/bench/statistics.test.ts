@@ -10,7 +10,7 @@ import {
   SIGNIFICANT,
   spread,
   studentTail,
-} from '../../bench/statistics.js';
+} from '../../harness/statistics.js';
 
 describe('the median', () => {
   test('is the middle value, or halfway between the middle two', () => {
@@ -20,7 +20,7 @@ describe('the median', () => {
   });
 
   test('of nothing is an error, not a number', () => {
-    expect(() => median([])).toThrow(RangeError);
+    expect(() => median([])).toThrow(/at least one/);
   });
 
   test('lies between the least and the greatest, and half of the values are on either side', () => {

@@ -1,7 +1,8 @@
 // What is promised of each setting in each fault, and when a measured loss breaks that.
 import { expect, test } from 'vitest';
-import { FAULT_NAMES } from '../../bench/survival/fault.js';
-import { promiseOf, type Survival, whyBroken } from '../../bench/survival/promise.js';
+import { FAULT_NAMES } from '../../bench/plan/fault.js';
+import { promiseOf } from '../../bench/plan/guarantee.js';
+import { type Survival, whyBroken } from '../../bench/survival/promise.js';
 import { SendTimes } from '../../bench/survival/send-times.js';
 import { CLEAN } from './canned-result.js';
 
@@ -52,8 +53,8 @@ test('what is there twice, or nobody sent, is wrong under every setting', () => 
 test('an operator may be needed after a power cut of all without flush=sync, and never else', () => {
   const offline = { ...KEPT, offlineUntilOperator: true };
   expect(whyBroken(promiseOf('power-all', 'all', 'none'), offline)).toBeUndefined();
-  expect(whyBroken(promiseOf('power-all', 'all', 'sync'), offline)).toMatch(/nobody could lead/);
-  expect(whyBroken(promiseOf('kill-all', 1, 'async'), offline)).toMatch(/nobody could lead/);
+  expect(whyBroken(promiseOf('power-all', 'all', 'sync'), offline)).toMatch(/offline until an unclean recovery/);
+  expect(whyBroken(promiseOf('kill-all', 1, 'async'), offline)).toMatch(/offline until an unclean recovery/);
 });
 
 test('a loss covers the time from the first to the last lost record', () => {

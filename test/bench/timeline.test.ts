@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { Timeline, TIMELINE_STEP_MS } from '../../bench/timeline.js';
+import { Timeline, TIMELINE_STEP_MS } from '../../bench/load/timeline.js';
 
 describe('the timeline of a load', () => {
   test('counts each acknowledgement in its step, and the steps from the event they are about', () => {

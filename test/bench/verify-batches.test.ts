@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { Ledger } from '../../bench/ledger.js';
+import { Ledger } from '../../bench/load/ledger.js';
 import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
-import { Verifier } from '../../bench/verify.js';
+import { Verifier } from '../../bench/load/verify.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { encodeControlBatch } from '../../src/record/control-batch.js';
 import { stampBatch } from '../../src/record/record-batch.js';

@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { Ledger } from '../../bench/ledger.js';
+import { Ledger } from '../../bench/load/ledger.js';
 import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
-import { findFault, Verifier } from '../../bench/verify.js';
+import { findFault, Verifier } from '../../bench/load/verify.js';
 import { CLEAN } from './canned-result.js';
 
 const TEMPLATES = makeTemplates(loadEvents(), 100);

@@ -4,7 +4,7 @@
  */
 const simulation = { seeds: [1, 60] };
 
-const numbered = { files: ['test/client/idempotence.test.ts'], env: { IDEMPOTENCE_RUNS: '5000' } };
+const numbered = { files: ['test/client/producer/idempotence.test.ts'], env: { IDEMPOTENCE_RUNS: '5000' } };
 const machines = { files: ['test/machine/replicas.test.ts'] };
 
 export const clusterMutants = [
@@ -18,7 +18,7 @@ export const clusterMutants = [
   {
     name: 'two-votes-in-one-term',
     says: 'a voter that hears no leader votes again in a term in which it has voted',
-    file: 'src/raft/voter.ts',
+    file: 'src/raft/roles.ts',
     changes: [['if (this.#outbox.vote === 0) return !hasLeader;', 'if (!hasLeader) return true;']],
     killer: simulation,
   },
@@ -44,14 +44,14 @@ export const clusterMutants = [
   {
     name: 'written-counts',
     says: 'under flush sync a replica counts by what is in its page cache',
-    file: 'src/cluster/raft-ground.ts',
+    file: 'src/cluster/replica/raft-ground.ts',
     changes: [["countBy: log.options.flush === 'sync' ? 'durable' : 'written',", "countBy: 'written',"]],
     killer: simulation,
   },
   {
     name: 'unverified-acknowledged',
     says: 'a follower acknowledges what may be another history',
-    file: 'src/raft/following.ts',
+    file: 'src/raft/follower.ts',
     changes: [
       ['return Math.min(this.#cursors.counted, this.verified);', 'return this.#cursors.counted;'],
       ['durable: Math.min(durable, this.verified),', 'durable,'],
@@ -61,25 +61,25 @@ export const clusterMutants = [
   {
     name: 'acks-all-by-the-leader',
     says: 'acks all is answered when the leader has it on disk',
-    file: 'src/cluster/waiting-produces.ts',
+    file: 'src/cluster/replica/produce-request.ts',
     changes: [['(acks === 1 ? this.#forLeader : this.#forAll).push', 'this.#forLeader.push']],
     killer: simulation,
   },
   {
     name: 'duplicate-answered-at-once',
     says: 'a batch that was sent again is answered before its original is committed',
-    file: 'src/cluster/waiting-produces.ts',
+    file: 'src/cluster/replica/produce-request.ts',
     changes: [['(duplicate && end <= (acks === 1 ? this.#storedEnd : highWatermark))', 'duplicate']],
     killer: simulation,
   },
   {
     name: 'dedupe-lost-on-failover',
     says: 'followers do not keep the state of producers in even epochs, so the next leader lacks it',
-    file: 'src/log/log-appender.ts',
+    file: 'src/log/partition/log-appender.ts',
     changes: [
       [
-        'if (hasProducerAt(bytes, pos)) this.#producers.apply(bytes, pos);',
-        'if (hasProducerAt(bytes, pos) && epochAt(bytes, pos) % 2 === 1) this.#producers.apply(bytes, pos);',
+        'if (hasProducerAt(bytes, pos)) this.#producers.apply(',
+        'if (hasProducerAt(bytes, pos) && epochAt(bytes, pos) % 2 === 1) this.#producers.apply(',
       ],
     ],
     killer: simulation,
@@ -87,29 +87,161 @@ export const clusterMutants = [
   {
     name: 'uncommitted-read',
     says: 'consumers are given what lies above the high watermark',
-    file: 'src/cluster/client-session.ts',
-    changes: [['log.viewsFrom(offset, maxBytes);', "log.viewsFrom(offset, maxBytes, 'end');"]],
+    file: 'src/cluster/partition/replica-reads.ts',
+    changes: [["? 'stable' : 'committed');", "? 'stable' : 'end');"]],
     killer: simulation,
+  },
+  // Dense offsets, transaction markers and read-committed.
+  {
+    name: 'hidden-kept-at-truncation',
+    says: 'a truncation leaves its hidden batches in the offset map',
+    file: 'src/log/partition/log-cursors.ts',
+    changes: [['    this.hidden.truncateTo(cut);\n', '']],
+    killer: { files: ['test/log/partition/hidden-batches.test.ts'] },
+  },
+  {
+    name: 'hidden-forgotten-at-deletion',
+    says: 'hidden batches no longer count once their segment is deleted',
+    file: 'src/journal/hidden-batches.ts',
+    changes: [['this.#deleted += this.#offsets.splice(', 'this.#offsets.splice(']],
+    killer: simulation,
+  },
+  {
+    name: 'hidden-not-replayed',
+    says: 'journal replay keeps hidden batches that were truncated',
+    file: 'src/journal/replay.ts',
+    changes: [['    this.hidden.truncateTo(to);\n', '']],
+    killer: { files: ['test/log/partition/hidden-batches.test.ts'] },
+  },
+  {
+    name: 'hidden-not-checkpointed',
+    says: 'a checkpoint lacks the offset map',
+    file: 'src/log/partition/partition-log.ts',
+    changes: [['      ...cursors.hidden.row(),\n      producersEmptyBelow', '      producersEmptyBelow']],
+    killer: simulation,
+  },
+  {
+    name: 'reset-without-count',
+    says: 'a follower that is reset is not told how many batches were hidden',
+    file: 'src/raft/replication.ts',
+    changes: [['      ...(hiddenBelow > 0 && { hiddenBelow }),\n', '']],
+    killer: simulation,
+  },
+  {
+    name: 'duplicate-at-todays-offset',
+    says: 'the offset of a duplicate is translated with the batches hidden after it, too',
+    file: 'src/cluster/replica/produce-request.ts',
+    changes: [['(duplicate ? hiddenBelow : this.#log.hidden.count)', 'this.#log.hidden.count']],
+    killer: simulation,
+  },
+  {
+    name: 'hidden-batch-not-counted',
+    says: 'a read that passes a hidden batch keeps lowering offsets by the old count',
+    file: 'src/cluster/partition/dense-views.ts',
+    changes: [['        hidden++;\n', '']],
+    killer: simulation,
+  },
+  {
+    name: 'deletion-in-raw-offsets',
+    says: "DeleteRecords takes a client's offset for a raw one",
+    file: 'src/cluster/partition/local-partition.ts',
+    changes: [['Math.min(log.hidden.toRaw(offset), log.highWatermark)', 'offset']],
+    killer: { files: ['test/cluster/partition/dense-offsets.test.ts'] },
+  },
+  {
+    name: 'marker-acknowledged-by-the-leader',
+    says: 'a transaction marker is acknowledged before it is committed',
+    file: 'src/cluster/partition/local-partition.ts',
+    changes: [['this.#request(-1, checkMarker(marker)', 'this.#request(1, checkMarker(marker)']],
+    killer: simulation,
+  },
+  {
+    name: 'truncated-marker-still-ends',
+    says: 'a transaction stays ended when its marker is truncated',
+    file: 'src/log/producers/producer-state.ts',
+    changes: [
+      [
+        '    if (this.#ended === 0) return;\n    for (const transaction of transactions) {',
+        '    for (const transaction of transactions.slice(0, 0)) {',
+      ],
+    ],
+    killer: { files: ['test/log/producers/producer-state.test.ts'] },
+  },
+  {
+    name: 'read-committed-to-the-high-watermark',
+    says: 'read-committed does not stop at an open transaction',
+    file: 'src/cluster/partition/replica-reads.ts',
+    changes: [["isolation === 'read_committed' ? 'stable'", "isolation === undefined ? 'stable'"]],
+    killer: simulation,
+  },
+  {
+    name: 'aborted-in-raw-offsets',
+    says: 'aborted transactions are listed with raw offsets',
+    file: 'src/cluster/partition/replica-reads.ts',
+    changes: [['hidden.toDense(Math.max(firstOffset, lowest))', 'Math.max(firstOffset, lowest)']],
+    killer: simulation,
+  },
+  {
+    name: 'aborted-from-the-read-on',
+    says: 'a read lists only the aborted transactions that begin inside it',
+    file: 'src/log/producers/aborted-transactions.ts',
+    changes: [['if (entry.firstOffset < to) found', 'if (entry.firstOffset >= from && entry.firstOffset < to) found']],
+    killer: simulation,
+  },
+  {
+    name: 'end-offset-unconfirmed',
+    says: 'a leader tells the end offset without asking a majority whether it still leads',
+    file: 'src/cluster/partition/local-partition.ts',
+    changes: [["    if (at === 'end') {\n      await replica.readIndex();\n", "    if (at === 'end') {\n"]],
+    killer: { files: ['test/cluster/partition/partition.test.ts'] },
   },
   // What only whole nodes can show: their disks, restarts and operators.
   {
     name: 'forgetful-flag-ignored',
     says: 'a replica that forgot what it acknowledged goes on as if nothing had happened',
-    file: 'src/cluster/raft-ground.ts',
+    file: 'src/cluster/replica/raft-ground.ts',
     changes: [['hardState: log.hardState,', 'hardState: { term: log.hardState.term, vote: log.hardState.vote },']],
     killer: simulation,
   },
   {
     name: 'power-cut-not-noticed',
     says: 'after a power cut under a relaxed flush mode recovery takes the log for whole',
-    file: 'src/log/log-recovery.ts',
-    changes: [['const lost = lostMemory || ', 'const lost = ']],
+    file: 'src/store/recovery/log-recovery.ts',
+    changes: [["if (witnessed === 'missing') return false;", "if (witnessed === 'missing') return true;"]],
+    killer: simulation,
+  },
+  {
+    name: 'lost-tail-not-noticed',
+    says: 'without a reboot, a relaxed log is taken to be complete wherever it ends',
+    file: 'src/store/recovery/log-recovery.ts',
+    changes: [['return this.#at.offset >= end && this.#epochs', 'return this.#at.offset < end || this.#epochs']],
+    killer: simulation,
+  },
+  {
+    name: 'idle-replica-abstains',
+    says: 'an idle, synced replica never records that it is, and abstains after a power cut',
+    file: 'src/log/partition/unsynced-tail.ts',
+    changes: [
+      [
+        'if (this.#hasAppended || cursors.durable < cursors.end) {',
+        'if (this.#hasAppended || cursors.durable <= cursors.end) {',
+      ],
+    ],
+    killer: simulation,
+  },
+  {
+    name: 'corruption-served',
+    says: 'reads trust every batch, as if it had just been appended',
+    file: 'src/log/partition/read-check.ts',
+    changes: [
+      ['if (from === to || this.#isFresh(offset)) return;', 'if (from <= to || this.#isFresh(offset)) return;'],
+    ],
     killer: simulation,
   },
   {
     name: 'memberships-lost-at-restart',
     says: 'a node that was started anew takes the founders for the voters, whatever its log says',
-    file: 'src/cluster/raft-ground.ts',
+    file: 'src/cluster/replica/raft-ground.ts',
     changes: [
       [
         'return [{ offset: -1, configuration: founding }, ...logged];',
@@ -121,7 +253,7 @@ export const clusterMutants = [
   {
     name: 'deleted-because-unknown',
     says: 'a node deletes what it holds of a topic that its state does not name, instead of one that was deleted',
-    file: 'src/cluster/node-topics.ts',
+    file: 'src/cluster/control/node-topics.ts',
     changes: [
       [
         'if (state.isDeleted(log.topicId)) deleted.push(log);',
@@ -133,16 +265,16 @@ export const clusterMutants = [
   {
     name: 'founders-of-ones-own',
     says: 'a node that opens a partition takes itself for its only founder',
-    file: 'src/cluster/node-topics.ts',
+    file: 'src/cluster/control/node-topics.ts',
     changes: [['founders: this.#foundersOf(topic, partition),', 'founders: [this.#parts.self],']],
     killer: simulation,
   },
   {
     name: 'emptied-while-it-leads',
     says: 'a replica gives up its log though it has heard of a later term than the controller, or leads',
-    file: 'src/cluster/left-replica.ts',
+    file: 'src/cluster/control/left-replica.ts',
     changes: [[' || replica.isLeader || replica.term > term) return false;', ') return false;']],
-    killer: { files: ['test/cluster/left-replica.test.ts'] },
+    killer: { files: ['test/cluster/control/left-replica.test.ts'] },
   },
   {
     name: 'topics-known-by-name',
@@ -150,8 +282,8 @@ export const clusterMutants = [
     file: 'src/controller/controller-state.ts',
     changes: [
       [
-        'const { name, topicId, partitions, settings, nodes } = command;',
-        'const { name, partitions, settings, nodes } = command;\n    const topicId = [...this.#deleted].find(([, old]) => old === name)?.[0] ?? command.topicId;\n    this.#deleted.delete(topicId);',
+        'const { name, topicId, partitions, settings, properties, assignments, nodes } = command;',
+        'const { name, partitions, settings, properties, assignments, nodes } = command;\n    const topicId = [...this.#deleted].find(([, old]) => old === name)?.[0] ?? command.topicId;\n    this.#deleted.delete(topicId);',
       ],
     ],
     killer: simulation,
@@ -166,7 +298,7 @@ export const clusterMutants = [
   {
     name: 'retention-by-every-replica',
     says: 'followers delete old segments by themselves, not where the leader says',
-    file: 'src/cluster/replica.ts',
+    file: 'src/cluster/replica/replica.ts',
     changes: [
       [
         'this.#deletion.apply(to);',
@@ -192,117 +324,136 @@ export const clusterMutants = [
   {
     name: 'refusal-kept-to-itself',
     says: "a follower that left does not tell its leader, whose heartbeat goes on speaking for the group's old term",
-    file: 'src/cluster/heartbeat-roll.ts',
+    file: 'src/cluster/clock/heartbeat-roll.ts',
     changes: [['    this.#refused.push([replica.log.topicId, replica.log.partition, term]);\n', '']],
-    killer: { files: ['test/cluster/heartbeat-roll.test.ts'], test: 'says so once' },
+    killer: { files: ['test/cluster/clock/heartbeat-roll.test.ts'], test: 'says so once' },
   },
   {
     name: 'refused-and-spoken-for-again',
     says: 'a leader whose heartbeat was refused for a group does not look for the reason',
-    file: 'src/cluster/group-clock.ts',
+    file: 'src/cluster/clock/group-clock.ts',
     changes: [
       [
         'for (const replica of refused) replica.peerUnreachable(id);',
         'for (const replica of refused) this.wake(replica);',
       ],
     ],
-    killer: { files: ['test/cluster/group-clock.test.ts'], test: 'heartbeat is refused' },
+    killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'heartbeat is refused' },
   },
   {
     name: 'left-groups-sleep-on',
     says: 'followers whose leader gave the group up wait for ever to hear from it',
-    file: 'src/cluster/group-clock.ts',
+    file: 'src/cluster/clock/group-clock.ts',
     changes: [['      this.wake(replica);\n      replica.leaderHeard(0);', '      replica.leaderHeard(0);']],
-    killer: { files: ['test/cluster/group-clock.test.ts'], test: 'gave the group up' },
+    killer: { files: ['test/cluster/clock/group-clock.test.ts'], test: 'gave the group up' },
   },
   {
     name: 'conflict-search-ends-at-the-log-start',
     says: 'a leader does not look for common ground below what readers see',
-    file: 'src/cluster/raft-ground.ts',
+    file: 'src/cluster/replica/raft-ground.ts',
     changes: [['found.epoch < 0', 'found.epoch < -1']],
-    killer: { files: ['test/issues/follower-of-an-epoch-that-is-deleted.test.ts'] },
+    killer: { files: ['test/cluster/replica/followers.test.ts'] },
   },
   {
     name: 'other-history-kept',
     says: 'after an unclean recovery a replica that knew more keeps its log, although an operator has allowed it to give that up',
-    file: 'src/cluster/replica.ts',
-    changes: [["if (isLeaderAlone || this.host.uncleanRecovery === 'longest-log') {", 'if (isLeaderAlone) {']],
-    killer: { files: ['test/issues/unclean-recovery-below-a-high-watermark.test.ts'] },
+    file: 'src/cluster/replica/replica.ts',
+    changes: [
+      [
+        "if (isLeaderAlone || this.host.uncleanRecovery === 'longest-log' || this.policy.allowsUncleanRecovery()) {",
+        'if (isLeaderAlone) {',
+      ],
+    ],
+    killer: { files: ['test/cluster/replica/unclean-recovery.test.ts'] },
   },
   {
     name: 'other-history-stops-the-node',
     says: 'a replica that an unclean recovery left out takes all others of its node with it',
-    file: 'src/cluster/replica.ts',
+    file: 'src/cluster/replica/replica.ts',
     changes: [
       [
         'if (error instanceof OtherHistoryError) this.#onOtherHistory(error);',
         'if (error === undefined) this.#onOtherHistory(error);',
       ],
     ],
-    killer: { files: ['test/issues/unclean-recovery-below-a-high-watermark.test.ts'], test: 'left out of it' },
+    killer: { files: ['test/cluster/replica/unclean-recovery.test.ts'], test: 'left out of it' },
   },
   {
     name: 'producer-known-too-soon',
     says: 'a producer has five batches on their way to a log that may not know it yet',
-    file: 'src/client/batch-numbers.ts',
+    file: 'src/client/producer/batch-numbers.ts',
     changes: [['? REMEMBERED_BATCHES : 1', '? REMEMBERED_BATCHES : REMEMBERED_BATCHES']],
     killer: numbered,
   },
   {
     name: 'window-of-unanswered',
     says: 'five unanswered batches may be further apart than the log remembers',
-    file: 'src/client/partition-queue.ts',
+    file: 'src/client/producer/partition-queue.ts',
     changes: [['next - oldest.ordinal >= this.#numbers.window', 'this.#sent.length >= this.#numbers.window']],
     killer: numbered,
   },
   {
     name: 'renumbered-on-its-way',
     says: 'a batch whose first request may still arrive gets a new number',
-    file: 'src/client/partition-queue.ts',
+    file: 'src/client/producer/partition-queue.ts',
     changes: [['this.#failLanded(refusal);', 'void refusal;']],
     killer: numbered,
   },
   {
     name: 'refused-part-overtaken',
     says: 'while a refused part waits for a new leader, later records of its partition pass it',
-    file: 'src/client/accumulator.ts',
+    file: 'src/client/producer/accumulator.ts',
     changes: [['if (queue.paused || queue.isFull) continue;', 'if (queue.isFull) continue;']],
-    killer: { files: ['test/client/accumulator.test.ts'] },
+    killer: { files: ['test/client/producer/accumulator.test.ts'] },
   },
   {
     name: 'in-flight-without-a-limit',
     says: 'a producer sends on and on to a node that does not answer',
-    file: 'src/client/accumulator.ts',
+    file: 'src/client/producer/accumulator.ts',
     changes: [['candidates.length > 0 && lane.inFlight < this.#options.maxInFlight', 'candidates.length > 0']],
-    killer: { files: ['test/client/accumulator.test.ts'], test: 'maxInFlight' },
+    killer: { files: ['test/client/producer/accumulator.test.ts'], test: 'maxInFlight' },
   },
   {
     name: 'truncation-passed-over',
     says: 'a consumer goes on where records that it was given have been replaced by others',
-    file: 'src/client/partition-reader.ts',
+    file: 'src/client/consumer/partition-reader.ts',
     changes: [['if (epoch === UNKNOWN || next === undefined', 'if (epoch !== undefined || next === undefined']],
-    killer: { files: ['test/client/consumer.test.ts'], test: 'LOG_TRUNCATED' },
+    killer: { files: ['test/client/consumer/consumer.test.ts'], test: 'LOG_TRUNCATED' },
   },
   {
     name: 'keys-placed-by-their-sign',
     says: 'the hash of a key is negated where Kafka clears its sign, and half of the keys go elsewhere',
-    file: 'src/client/partitioner.ts',
+    file: 'src/client/producer/partitioner.ts',
     changes: [['(hash & 0x7fffffff) % partitions', 'Math.abs(hash) % partitions']],
-    killer: { files: ['test/client/partitioner.test.ts'] },
+    killer: { files: ['test/client/producer/partitioner.test.ts'] },
   },
   {
     name: 'snapshot-without-time',
     says: 'a state machine that begins with a snapshot does not know what time it was',
     file: 'src/machine/machine-state.ts',
-    changes: [['      this.#time = time;\n', '']],
+    changes: [['    this.#time = time;\n', '']],
     killer: machines,
   },
   {
     name: 'trimmed-too-far',
     says: 'the log start moves one offset beyond what the snapshot holds',
-    file: 'src/machine/running-machine.ts',
-    changes: [['const logStart = this.#state.releaseTo();', 'const logStart = this.#state.releaseTo() + 1;']],
+    file: 'src/machine/snapshotter.ts',
+    changes: [['const logStart = state.releaseTo();', 'const logStart = state.releaseTo() + 1;']],
     killer: machines,
+  },
+  {
+    name: 'moved-machine-not-restarted',
+    says: 'a replica that was moved away and comes back has no state machine',
+    file: 'src/cluster/machine/hosted-machines.ts',
+    changes: [["      if (code === 'LOG_TRUNCATED') this.#run(replica, name);\n", '      void code;\n']],
+    killer: simulation,
+  },
+  {
+    name: 'session-skips-ahead',
+    says: 'a session applies a request although an earlier one is missing, or applies one again',
+    file: 'src/machine/session-table.ts',
+    changes: [['if (sequence === row.next) return', 'if (sequence >= answered) return']],
+    killer: simulation,
   },
   {
     name: 'seal-not-checked',
@@ -328,7 +479,7 @@ export const clusterMutants = [
   {
     name: 'old-answers-stand',
     says: 'what a client was allowed once it may do for ever',
-    file: 'src/cluster/session-access.ts',
+    file: 'src/cluster/session/session-access.ts',
     changes: [['if (authorizer !== this.#asked || this.#answers.size', 'if (this.#answers.size']],
     killer: { files: ['test/security/access.test.ts'] },
   },
@@ -337,6 +488,6 @@ export const clusterMutants = [
     says: 'a state machine does not look whether the batches that it applies read back right',
     file: 'src/machine/committed-records.ts',
     changes: [['  checkBatches(log, offset, views);\n', '']],
-    killer: { files: ['test/cluster/machine.test.ts'] },
+    killer: { files: ['test/machine/embedded-machine.test.ts'] },
   },
 ];

@@ -16,7 +16,7 @@ export const raftMutants = [
   {
     name: 'written-acknowledged-as-durable',
     says: 'a follower says durable of what is only written',
-    file: 'src/raft/following.ts',
+    file: 'src/raft/follower.ts',
     changes: [['durable: Math.min(durable, this.verified),', 'durable: Math.min(written, this.verified),']],
     killer: simulation(),
   },
@@ -184,8 +184,8 @@ export const raftMutants = [
   {
     name: 'compacted-run-is-another-history',
     says: 'a follower that holds the first of the batches which its leader has compacted into one takes that for a contradiction',
-    file: 'src/raft/following.ts',
+    file: 'src/raft/follower.ts',
     changes: [['if (!isEmpty || start >= log.end || end <= log.end) return false;', 'if (end > 0) return false;']],
-    killer: { files: ['test/issues/follower-behind-a-compacted-leader.test.ts'] },
+    killer: { files: ['test/cluster/replica/followers.test.ts'] },
   },
 ];

@@ -5,7 +5,7 @@
 
 /** A test by its files, its name (a pattern) and its environment. */
 const images = (operation, count = 60) => ({
-  files: ['test/images/images.test.ts'],
+  files: ['test/torture/images/images.test.ts'],
   env: { IMAGES: String(count), IMAGES_OPERATION: operation },
 });
 
@@ -19,7 +19,7 @@ export const storeMutants = [
   {
     name: 'acknowledged-before-sync',
     says: 'the journal reports its groups durable without syncing them',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [
       [
         `  const auto began = Clock::now();
@@ -33,7 +33,7 @@ export const storeMutants = [
   {
     name: 'file-end-overtakes',
     says: 'a journal file says that the next one is on disk before it is',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [
       ['  if (left_) {\n    if (auto failure = end_left_file()) return failure;\n  }\n', ''],
       [
@@ -46,14 +46,14 @@ export const storeMutants = [
   {
     name: 'file-end-missing',
     says: 'a journal file does not say at its end that the journal went on in the next one',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [['  if (left_) {\n    if (auto failure = end_left_file()) return failure;\n  }\n', '']],
-    killer: { files: ['test/issues/lost-journal-file.test.ts'] },
+    killer: { files: ['test/store/recovery/missing-journal.test.ts'] },
   },
   {
     name: 'vote-not-synced',
     says: 'term and vote are told to be saved before they are on disk',
-    file: 'src/log/partition-log.ts',
+    file: 'src/log/partition/partition-log.ts',
     changes: [
       [
         `    this.#journal.submit(RecordType.HardState, encodeHardState(state), (error) => {
@@ -63,19 +63,19 @@ export const storeMutants = [
     queueMicrotask(done);`,
       ],
     ],
-    killer: { files: ['test/sim/durable-answers.test.ts'] },
+    killer: { files: ['test/store/simulated/durable-answers.test.ts'] },
   },
   {
     name: 'segments-not-synced',
     says: 'a checkpoint calls bytes durable whose segment was not synced',
-    file: 'src/log/segment-writeback.ts',
-    changes: [['for (const segment of work.dirty) if (!segment.isClosed) await segment.file.sync();', '']],
+    file: 'src/log/segments/segment-writeback.ts',
+    changes: [['if (!segment.isClosed) await segment.file.sync();', '']],
     killer: images('checkpoint'),
   },
   {
     name: 'journal-recycled-early',
     says: 'journal files are given back before the checkpoint that covers them is on disk',
-    file: 'src/log/checkpointer.ts',
+    file: 'src/store/checkpointer.ts',
     changes: [
       [
         `      await journal.flush();
@@ -90,7 +90,7 @@ export const storeMutants = [
   {
     name: 'tail-not-rewritten',
     says: 'recovery keeps a tail on the word of the page cache, without writing and syncing it',
-    file: 'src/log/log-recovery.ts',
+    file: 'src/store/recovery/log-recovery.ts',
     changes: [
       [
         `      await this.#disk.writeFile(path, position, bytes, { syncLater: true, anew: this.#pageCacheSurvived });
@@ -99,35 +99,35 @@ export const storeMutants = [
       ],
     ],
     killer: {
-      files: ['test/images/calls.test.ts'],
+      files: ['test/torture/images/calls.test.ts'],
       env: { CALLS_WORKLOAD: 'direct-flush', CALLS_ERROR: 'EIO', CALLS_STRIDE: '3' },
     },
   },
   {
     name: 'torn-tail-left-in-the-file',
     says: 'what recovery cuts off stays in the file behind the log',
-    file: 'src/log/log-recovery.ts',
+    file: 'src/store/recovery/log-recovery.ts',
     changes: [['if (size > length) await this.#disk.truncateFile(path, length, { syncLater: true });', '']],
-    killer: { files: ['test/issues/torn-tail-is-cut-off-the-file.test.ts'] },
+    killer: { files: ['test/store/recovery/interrupted.test.ts'] },
   },
   {
     name: 'cut-not-synced',
     says: 'recovery syncs only what it has cut itself, not what one before it cut that was killed',
-    file: 'src/log/log-recovery.ts',
+    file: 'src/store/recovery/log-recovery.ts',
     changes: [['    if (size === undefined) return;\n', '    if (size === undefined || size === length) return;\n']],
-    killer: { files: ['test/issues/cut-by-a-killed-recovery.test.ts'] },
+    killer: { files: ['test/store/recovery/interrupted.test.ts'] },
   },
   {
     name: 'completion-of-an-older-generation',
     says: 'a completion is matched by its offset alone: bytes that were cut off make their successors durable',
-    file: 'src/log/log-cursors.ts',
+    file: 'src/log/partition/log-cursors.ts',
     changes: [
       [
         'if (generation !== this.#generation || end <= this.#durable) return false;',
         'if (end > this.#end || end <= this.#durable) return false;',
       ],
     ],
-    killer: { files: ['test/sim/durable-answers.test.ts'] },
+    killer: { files: ['test/store/simulated/durable-answers.test.ts'] },
   },
   {
     name: 'stale-group-accepted',
@@ -142,21 +142,27 @@ export const storeMutants = [
   {
     name: 'corruption-truncated',
     says: 'a fault below the durable mark is taken for a torn write, and the log ends there',
-    file: 'src/log/log-recovery.ts',
+    file: 'src/store/recovery/log-recovery.ts',
     changes: [
       [
         '    const length = isLast ? (fold.durable?.position ?? 0) : segment.length;',
         '    const length = isLast ? 0 : segment.length;',
       ],
     ],
-    killer: { files: ['test/log/recovery.test.ts'] },
+    killer: { files: ['test/store/recovery/recovery.test.ts'] },
   },
   {
     name: 'epochs-kept-at-truncation',
     says: 'the leader-epoch index keeps the epochs of what was cut off',
-    file: 'src/log/log-cursors.ts',
+    file: 'src/log/partition/log-cursors.ts',
     changes: [['    this.epochs.truncateTo(cut);\n', '']],
-    killer: { files: ['test/log/log-model.test.ts', 'test/log/append.test.ts', 'test/log/recovery.test.ts'] },
+    killer: {
+      files: [
+        'test/log/log-model.test.ts',
+        'test/log/partition/append.test.ts',
+        'test/store/recovery/recovery.test.ts',
+      ],
+    },
   },
   {
     name: 'renamed-without-directory-sync',
@@ -173,52 +179,52 @@ export const storeMutants = [
   {
     name: 'failed-sync-tried-again',
     says: 'a sync that failed is tried once more, and its success believed',
-    file: 'native/src/posix_file.cc',
+    file: 'native/src/system/posix_file.cc',
     changes: [
       [
         'file.trace()->sync(file.number(), file.get(), true) : ::fdatasync(file.get());',
         '(file.trace()->sync(file.number(), file.get(), true) == 0 ? 0 : file.trace()->sync(file.number(), file.get(), true)) : ::fdatasync(file.get());',
       ],
     ],
-    killer: { files: ['test/log/latch.test.ts'] },
+    killer: { files: ['test/store/latch.test.ts'] },
   },
   {
     name: 'sync-after-failure',
     says: 'the journal does not ask before a sync whether the store has failed meanwhile',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [
       [
         'std::optional<Failure> Journal::sync() {\n  if (!health_->may_sync()) return health_->failure();',
         'std::optional<Failure> Journal::sync() {',
       ],
     ],
-    killer: { files: ['test/log/latch.test.ts'] },
+    killer: { files: ['test/store/latch.test.ts'] },
   },
   {
     name: 'direct-flush-not-synced',
     says: 'a direct flush reports its batches durable without syncing their segments',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [['if ((failure = ranges[i].segment->sync_now())) return failure;', '']],
     killer: images('direct-flush', 100),
   },
   {
     name: 'direct-flush-overtakes',
     says: 'what precedes a direct flush in the stream is not made durable before it',
-    file: 'native/src/journal.cc',
+    file: 'native/src/journal/journal.cc',
     changes: [
       [
         '  if (durable_lsn_ < lsn_) {\n    if (auto failure = sync()) return failure;\n  }\n  const auto records',
         '  const auto records',
       ],
     ],
-    killer: { files: ['test/log/direct-flush.test.ts'] },
+    killer: { files: ['test/log/partition/direct-flush.test.ts'] },
   },
   {
     name: 'dedupe-remembers-what-was-cut-off',
     says: 'producer state keeps batches that a truncation cut off, and answers their retries as duplicates',
-    file: 'src/log/log-cut.ts',
+    file: 'src/log/partition/partition-log.ts',
     changes: [['    producers.truncate(cut);\n', '']],
-    killer: { files: ['test/log/producers.test.ts'] },
+    killer: { files: ['test/log/producers/producers.test.ts'] },
   },
   {
     name: 'swap-not-replayed',
@@ -230,47 +236,53 @@ export const storeMutants = [
         '    if (first >= 0) return;\n    const base = replaced[0]!.base;',
       ],
     ],
-    killer: { files: ['test/log/compaction-crash.test.ts'] },
+    killer: { files: ['test/log/compaction/compaction-crash.test.ts'] },
   },
   {
     name: 'seal-without-headers',
     says: 'the seal of a segment does not cover the headers of its batches',
     file: 'src/segment/seal.ts',
     changes: [['    this.#checksum = crc32c(bytes, headerAt, headerAt + BATCH_HEADER_BYTES, this.#checksum);', '']],
-    killer: { files: ['test/log/verify.test.ts', 'test/segment/seal.test.ts'] },
+    killer: { files: ['test/log/repair/verify.test.ts', 'test/segment/seal.test.ts'] },
   },
   {
     name: 'repair-forgets-tombstones',
     says: 'a repair takes compacted batches of any peer, whichever tombstones it has removed for good',
-    file: 'src/log/compacted-parts.ts',
+    file: 'src/log/repair/compacted-parts.ts',
     changes: [
       [
         'return refuseBatches(offered.bytes, lost) ?? this.#refuse(offset, end, offered);',
         'return refuseBatches(offered.bytes, lost);',
       ],
     ],
-    killer: { files: ['test/sim/compacted-repair.test.ts'], test: 'without a tombstone that is needed here' },
+    killer: {
+      files: ['test/store/simulated/compacted-repair.test.ts'],
+      test: 'without a tombstone that is needed here',
+    },
   },
   {
     name: 'repaired-counts-as-compacted',
     says: 'compaction does not judge records again that a repair has brought back',
-    file: 'src/log/log-compaction.ts',
+    file: 'src/log/partition/log-compaction.ts',
     changes: [['    this.#compactedTo = Math.min(this.#compactedTo, whole.compactedTo);\n', '']],
-    killer: { files: ['test/sim/compacted-repair.test.ts'], test: 'had not compacted yet is compacted here' },
+    killer: {
+      files: ['test/store/simulated/compacted-repair.test.ts'],
+      test: 'had not compacted yet is compacted here',
+    },
   },
   {
     name: 'clean-mark-left',
     says: 'the mark of a clean stop is not removed when the journal begins again',
-    file: 'src/log/store-opening.ts',
+    file: 'src/store/store-opening.ts',
     changes: [['      if (cleanMark !== undefined) await disk.removeFiles([CLEAN_FILE]);\n', '']],
-    killer: { files: ['test/issues/opening-that-is-broken-off-after-a-clean-stop.test.ts'] },
+    killer: { files: ['test/store/recovery/interrupted.test.ts'] },
   },
   {
     name: 'lone-batch-believed',
     says: 'a batch between two that cannot be read is believed to lie where it says, though nothing confirms it',
-    file: 'src/log/segment-verification.ts',
+    file: 'src/log/segments/segment-verification.ts',
     changes: [['    if (before?.to === start.position) return this.#widen(await this.#nextBoundary(from));\n', '']],
-    killer: { files: ['test/log/repair.test.ts'], test: 'a batch whose offset rotted' },
+    killer: { files: ['test/log/repair/repair.test.ts'], test: 'a batch whose offset rotted' },
   },
   {
     name: 'mount-not-noticed',
@@ -282,8 +294,8 @@ export const storeMutants = [
   {
     name: 'write-back-knows-one-error',
     says: 'a checkpoint takes no notice when a write-back fails with another error than EIO',
-    file: 'native/src/mapped_segment.cc',
+    file: 'native/src/segment/mapped_segment.cc',
     changes: [['if (is_no_write_back(error)) return', 'if (error != EIO) return']],
-    killer: { files: ['test/issues/write-back-that-failed-oddly.test.ts'] },
+    killer: { files: ['test/store/io-errors.test.ts'] },
   },
 ];

@@ -8,6 +8,8 @@
 import { createHash } from 'node:crypto';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
 import type { VarveError } from '../../src/errors.js';
+import { failureOf } from '../outcome/blame.js';
+import { RunError } from '../outcome/outcome.js';
 import { DiskModel } from './disk-model.js';
 import { History, type Note } from './history.js';
 import { IMAGE_KINDS, type Image, type ImageKind, makeImage } from './image-kinds.js';
@@ -103,7 +105,10 @@ export async function record(workload: Workload, scratch: Scratch, seed: number)
   const bench = new Workbench(directory, FIRST_BOOT);
   await workload.run(bench, seeded(seed, workload.name));
   const error = bench.errors.find((each) => !workload.fills || (each as VarveError).code !== 'DISK_FULL');
-  if (error !== undefined) throw new Error(`workload ${workload.name} fails without any fault`, { cause: error });
+  if (error !== undefined) {
+    const message = `workload ${workload.name} failed without an injected fault: ${failureOf(error).message}`;
+    throw new RunError('crash', message, { cause: error });
+  }
   const events = bench.trace.take();
   await bench.close();
   scratch.remove(directory);

@@ -1,4 +1,5 @@
 /** Takes crash images of one operation after the other, seed by seed, until there are none, the time is up, or one was refuted. */
+import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
 import { Tally } from './campaign.js';
 import type { ImageKind } from './image-kinds.js';
 import { cutOperation, type Operation } from './operations.js';
@@ -25,6 +26,8 @@ export interface ImagesPlayed {
   /** Those of which all operations were played. */
   readonly seeds: number;
   readonly tookMs: number;
+  /** What ended the run, if it was neither its limits nor an image that the engine recovered wrongly. */
+  readonly aborted?: Failure & { readonly operation: string; readonly seed: number };
 }
 
 export async function playImages(plan: ImagesPlan): Promise<ImagesPlayed> {
@@ -36,7 +39,16 @@ export async function playImages(plan: ImagesPlan): Promise<ImagesPlayed> {
   for (let seed = first; seed <= last; seed++) {
     for (const operation of operations) {
       if (performance.now() - beganMs >= budgetMs || tally.failures.length > 0) return played(seed - first);
-      await cutOperation(operation, { scratch, images, seedOf: () => seed, kinds }, tally);
+      const thrown = await cutOperation(operation, { scratch, images, seedOf: () => seed, kinds }, tally).catch(
+        failureOf,
+      );
+      const [refuted] = tally.failures;
+      const failure = thrown ?? (refuted && { kind: 'correctness' as const, message: refuted.problems.join('; ') });
+      const noSpace = failure && /DISK_FULL|ENOSPC/.test(failure.message) ? whyOutOfSpace(folder) : undefined;
+      if (failure && (thrown || noSpace)) {
+        if (noSpace !== undefined) tally.failures.length = 0;
+        return { ...played(seed - first), aborted: { ...causedBy(noSpace, failure), operation: operation.name, seed } };
+      }
       onProgress(tally, seed);
     }
   }

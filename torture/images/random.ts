@@ -1,5 +1,5 @@
 /** Numbers from a seed that has several parts: the same ones every time. */
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 
 export type Random = Pick<Prng, 'below'>;
 

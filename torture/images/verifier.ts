@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import type { Trace } from '../../src/disk/trace.js';
 import type { Log } from '../../src/log/log.js';
 import type { StoreOptions } from '../../src/log/options.js';
-import type { Store } from '../../src/log/partition-store.js';
+import type { Store } from '../../src/store/partition-store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { type BatchMark, firstDifference, type History, judge, type Shown } from './history.js';
 import { readBatches, readClosedStore } from './stored-batches.js';

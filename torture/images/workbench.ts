@@ -7,7 +7,7 @@ import { Trace } from '../../src/disk/trace.js';
 import { VarveError } from '../../src/errors.js';
 import { ControlKind, type Log } from '../../src/log/log.js';
 import type { StoreOptions } from '../../src/log/options.js';
-import { type OpenLogOptions, Store } from '../../src/log/partition-store.js';
+import { type OpenLogOptions, Store } from '../../src/store/partition-store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
 import { decodeControlBatch, encodeControlBatch } from '../../src/record/control-batch.js';
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';

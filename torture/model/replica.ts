@@ -61,8 +61,6 @@ export interface Found {
   readonly lastEpoch: number;
   readonly highWatermark: number;
   readonly forgetful?: boolean;
-  /** Some of its files are not as they were written. */
-  readonly damaged?: boolean;
   /** An operator's word: if it forgot, it goes by logs like all others. */
   readonly byLogs?: boolean;
 }
@@ -82,6 +80,8 @@ export class Replica {
   #disk = this.#image;
   /** So many images have gone by for sure, as long as there is power. */
   #kept = 0;
+  /** A fault has destroyed the log's bytes from this offset on since it last ran. */
+  #destroyedFrom = Number.POSITIVE_INFINITY;
   /** The first record that is not deleted; it may lie inside a batch. */
   start = 0;
   term = 0;
@@ -107,8 +107,10 @@ export class Replica {
   byLogs = false;
   /** It forgot, and leads with what it has: nobody else was asked, or an operator said so. */
   goesOn = false;
-  /** The power failed while relaxed acknowledgements were out: it can't know what it lost. */
+  /** The power failed while it had acknowledged what was not durable: it can't know what it lost. */
   mustForget = false;
+  /** What it may have acknowledged from memory when it last ran. It must come back with all of that, or abstain. */
+  acknowledged = 0;
   /** Forgetful: the log end that the leader of `term` reported to this incarnation. */
   told: { readonly term: number; readonly end: number } | undefined;
 
@@ -248,6 +250,12 @@ export class Replica {
     this.#kept = this.#issued.findLastIndex((image) => this.#isReached(image, kept)) + 1;
   }
 
+  /** The page cache is gone. @param destroyedFrom durable bytes from this offset on are gone too */
+  loseTail(destroyedFrom = Number.POSITIVE_INFINITY): void {
+    this.#kept = 0;
+    this.#destroyedFrom = Math.min(this.#destroyedFrom, destroyedFrom);
+  }
+
   #imageUpTo(end: number, lastEpoch: number): Image | undefined {
     const last = this.slice(end - 1, end)[0];
     return last?.end === end && last.epoch === lastEpoch ? { ...this.#image, last, isCut: false } : undefined;
@@ -266,8 +274,7 @@ export class Replica {
     if (start === end && start <= this.start && images.some((each) => endOf(each) <= start)) {
       image ??= { last: before, reset: { to: start, lastEpoch }, isCut: false };
     }
-    // The end went with its file, and it knows that it may have.
-    if (found.damaged && found.forgetful) image ??= this.#imageUpTo(end, lastEpoch);
+    if (end >= this.#destroyedFrom) image ??= this.#imageUpTo(end, lastEpoch);
     const state = [this.diskState, ...this.#states].find((each) => each.term === term && each.vote === vote);
     if (image === undefined || state === undefined) return false;
     this.up = true;
@@ -286,6 +293,8 @@ export class Replica {
     this.met.clear();
     this.metEnd.clear();
     this.mustForget = false;
+    this.acknowledged = 0;
+    this.#destroyedFrom = Number.POSITIVE_INFINITY;
     this.byLogs = found.byLogs ?? false;
     this.goesOn = false;
     this.told = undefined;

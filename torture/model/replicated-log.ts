@@ -19,8 +19,13 @@ import {
 
 export type Step = { readonly node: NodeId } & (
   | ({ readonly did: 'start' } & Found)
-  /** `written`: how far the page cache has the log, if that is less than all of it; kill -9 leaves that much. */
-  | { readonly did: 'crash'; readonly power: boolean; readonly written?: number }
+  /**
+   * `written`: how far the page cache has the log, if that is less than all of it; kill -9 leaves that much. `acknowledged`: how far
+   * it may have acknowledged the log, if that is not the same.
+   */
+  | { readonly did: 'crash'; readonly power: boolean; readonly written?: number; readonly acknowledged?: number }
+  /** While it is down, a fault takes what was not synced, and with `from` everything that its last file held from that offset on. */
+  | { readonly did: 'lose-tail'; readonly from?: number }
   /** A hard state is issued; it is on disk, with everything issued before it. */
   | { readonly did: 'decide' | 'decided'; readonly term: number; readonly vote: number }
   | { readonly did: 'append'; readonly batch: Batch }
@@ -137,15 +142,23 @@ export class ReplicatedLogModel {
       if (!permitted)
         throw new ModelError(`the model's step ${this.#steps}, ${JSON.stringify(step)}, is not permitted: ${why}`);
     };
-    const isDown = ['start', 'lose'].includes(step.did) || (step.did === 'crash' && step.power && !replica.up);
+    const isDown =
+      ['start', 'lose', 'lose-tail'].includes(step.did) || (step.did === 'crash' && step.power && !replica.up);
     permit(replica.up !== isDown, replica.up ? 'it runs already' : 'it is down');
     switch (step.did) {
       case 'start':
         this.#start(replica, step, permit);
         break;
       case 'crash':
-        replica.mustForget = step.power && this.#countBy === 'written';
+        if (replica.up && this.#countBy === 'written') {
+          replica.acknowledged = step.acknowledged ?? step.written ?? replica.end;
+          replica.mustForget = step.power && replica.acknowledged > replica.durable;
+        }
         replica.crash(step.power ? 0 : (step.written ?? replica.end));
+        break;
+      case 'lose-tail':
+        // Under flush=sync the log must still end where it did; destroyed batches are corruption, to be repaired.
+        replica.loseTail(this.#countBy === 'written' ? step.from : undefined);
         break;
       case 'decide':
         this.#decide(node, replica, step.term, step.vote, permit);
@@ -243,10 +256,12 @@ export class ReplicatedLogModel {
     const hasItsLog = replica.givenUpEnd !== undefined && found.end >= replica.givenUpEnd;
     if (hasItsLog && !forgetful) replica.forgot = undefined;
     replica.givenUpEnd = undefined;
-    permit(forgetful || replica.forgot === undefined, 'it was forgetful, and that is durable');
+    permit(forgetful || replica.forgot === undefined, 'it had durably noted that it may have lost unflushed data');
     // Whoever was in no term has acknowledged nothing.
     const hasForgotten = replica.mustForget && found.term > 0;
-    permit(forgetful || !hasForgotten, 'the power failed: it may have forgotten what it acknowledged');
+    permit(forgetful || !hasForgotten, 'the power failed: it may have lost acknowledged data');
+    const hasAll = found.end >= replica.acknowledged || found.term === 0;
+    permit(forgetful || hasAll, `it acknowledged up to ${replica.acknowledged}, has less, and does not abstain`);
     permit(replica.restart(found, this.#committedBy(found.start)), 'no crash of what this node had can have left that');
     // It may have been away when an operator let a log lead that lacks some of it, and state that until it gives its log up.
     const known = Math.max(this.committedEnd, this.#lostEnd);
@@ -272,7 +287,7 @@ export class ReplicatedLogModel {
         sameBatch(stored, isDeleted ? { ...batch, value: stored.value } : batch),
         `log matching: it was ${describe(stored)}`,
       );
-      permit(stored.previous === last, `log matching: it was stored behind ${describe(stored.previous)}`);
+      permit(stored.previous === last, `log matching: it was stored after ${describe(stored.previous)}`);
       replica.append(stored);
       return;
     }
@@ -288,7 +303,7 @@ export class ReplicatedLogModel {
   }
 
   #truncate(replica: Replica, to: number, permit: Permit): void {
-    permit(!replica.leads, 'a leader never cuts its log');
+    permit(!replica.leads, 'a leader never truncates its log');
     permit(to >= replica.highWatermark, `its high watermark is ${replica.highWatermark}`);
     const cut = replica.slice(to, replica.end);
     permit(cut[0] === undefined || cut[0].start === to, 'that is inside a batch');
@@ -304,7 +319,10 @@ export class ReplicatedLogModel {
     permit(voted === 0 || voted === vote, `it has voted for node ${voted} in this term`);
     if (vote === numberOf(node) && voted !== vote) {
       permit(term > replica.term, 'a campaign begins a term');
-      permit(replica.forgot === undefined || replica.byLogs, 'a forgetful replica does not campaign');
+      permit(
+        replica.forgot === undefined || replica.byLogs,
+        'a replica that may have lost unflushed data does not campaign',
+      );
       const { end, lastEpoch, led } = replica;
       this.#candidates.set(`${term}:${vote}`, { node, end, lastEpoch, led });
     } else if (vote !== 0 && voted !== vote) {
@@ -337,7 +355,10 @@ export class ReplicatedLogModel {
   }
 
   #lead(node: NodeId, replica: Replica, term: number, permit: Permit): void {
-    permit(replica.term === term && replica.forgot === undefined, `it is in term ${replica.term}, or forgetful`);
+    permit(
+      replica.term === term && replica.forgot === undefined,
+      `it is in term ${replica.term}, or may have lost unflushed data`,
+    );
     permit(!this.#leaders.has(term), `election safety: node ${this.#leaders.get(term)} led that term`);
     this.#vote(node, replica, term, node, permit);
     const voted = (voter: NodeId): boolean => this.#votes.get(`${term}:${voter}`) === node;
@@ -443,7 +464,7 @@ export class ReplicatedLogModel {
   /** It holds the log end that a leader of its term reported after having seen this incarnation. */
   #recover(replica: Replica, permit: Permit): void {
     const { told, forgot, term } = replica;
-    permit(forgot !== undefined, 'it is not forgetful');
+    permit(forgot !== undefined, 'it is not marked as having lost unflushed data');
     permit(told?.term === term, `no leader of term ${term} has reported its log end to it`);
     permit(replica.end >= told!.end, `its log ends at ${replica.end}, before the reported ${told!.end}`);
     permit(this.#agreesWithLeader(replica, told!.end), "its log does not equal the leader's");

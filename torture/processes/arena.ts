@@ -1,15 +1,16 @@
 /** What a nemesis is, and what it has to do with. */
-import type { FaultName } from '../../src/checker/operation.js';
+import type { FaultName } from '../checker/operation.js';
 import type { CrashPoint } from '../../src/crash-points.js';
-import type { Prng } from '../prng.js';
-import type { HistoryRecorder } from './history-recorder.js';
+import type { Prng } from '../../harness/prng.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
 import type { Strike } from './plan.js';
-import type { ProcessCluster } from './process-cluster.js';
-import { momentAt } from './trap.js';
-import type { Workload } from './workload.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
+import { momentAt } from './injection/trap.js';
+import type { Load } from './load/load.js';
 
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
-export type Level = (typeof LEVELS)[number];
+/** `kafka` has no faults of its own: it runs Kafka clients through some of the others'. */
+export type Level = (typeof LEVELS)[number] | 'kafka';
 
 /** For a node to come to a point: retention is looked after every 10 s. */
 const POINT_MS = 20_000;
@@ -17,9 +18,11 @@ const POINT_MS = 20_000;
 export interface Arena {
   readonly cluster: ProcessCluster;
   readonly history: HistoryRecorder;
-  readonly workload: Workload;
+  readonly workload: Load;
   /** Counts what happened, for the report: `kills`, say. */
   readonly count: (what: string, times?: number) => void;
+  /** Reports that the fault could not be applied as planned. The run goes on. */
+  readonly notApplied: (reason: string) => void;
 }
 
 export interface Nemesis {
@@ -106,7 +109,7 @@ export async function excused(
  * `crashed` then. @returns how many were caught
  */
 export async function caughtAt(
-  { cluster, count }: Arena,
+  { cluster, count, notApplied }: Arena,
   point: CrashPoint,
   nodes: readonly number[],
   random: Prng,
@@ -115,9 +118,10 @@ export async function caughtAt(
   for (const trap of traps) trap.set(momentAt(point, random));
   const endMs = performance.now() + Math.min(POINT_MS, cluster.patienceMs / 2);
   const free = (): number => traps.filter(({ isSprung }) => !isSprung).length;
-  await cluster.until(`the point "${point}"`, async () => free() === 0 || performance.now() >= endMs);
+  await cluster.until(`the crash point "${point}"`, async () => free() === 0 || performance.now() >= endMs);
   const missed = free();
   count('points not reached', missed);
+  if (missed > 0) notApplied(`the crash point "${point}" was not reached in time; the node crashed elsewhere`);
   return nodes.length - missed;
 }
 

@@ -6,26 +6,29 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Cleanup } from '../../bench/cleanup.js';
-import { checkHistoryFile } from '../../src/checker/history-file.js';
-import type { Permitted } from '../../src/checker/anomaly.js';
-import { VarveError } from '../../src/errors.js';
-import { Prng } from '../prng.js';
-import { versionLine } from '../exit.js';
-import { type FailureKind, RunError } from '../sim/outcome.js';
-import { writeTimeline } from '../timeline-page.js';
-import { Timeline } from '../timeline.js';
+import type { Cleanup } from '../../harness/cleanup.js';
+import { checkHistoryFile } from '../checker/history-file.js';
+import type { Permitted } from '../checker/anomaly.js';
+import { Prng } from '../../harness/prng.js';
+import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
+import { versionLine } from '../outcome/exit.js';
+import { PASSED, RunError } from '../outcome/outcome.js';
+import { writeTimeline } from '../outcome/timeline-page.js';
+import { Timeline } from '../outcome/timeline.js';
 import { type Arena, allOf, excused, recordOpenings } from './arena.js';
-import { HistoryRecorder } from './history-recorder.js';
-import { NEMESES } from './nemeses.js';
+import { HistoryRecorder } from './load/history-recorder.js';
+import { NEMESES, type NemesisName } from './nemeses.js';
 import { beginningOf, describeStrike, needsOf, type Plan, type Step, type Strike } from './plan.js';
-import { PATIENCE_MS, ProcessCluster } from './process-cluster.js';
+import { PATIENCE_MS, ProcessCluster } from './cluster/process-cluster.js';
 import { recordReplicas } from './replica-files.js';
 import { Observer } from './observer.js';
 import { attackFailureText, attackReplayLine } from './report.js';
-import { partitionOf } from './topics.js';
-import { type Tally, Workload } from './workload.js';
+import { partitionOf } from './cluster/topics.js';
+import { KafkaWorkload, loadKafkajs } from './kafka/kafka-workload.js';
+import type { Load, Tally } from './load/load.js';
+import { Workload } from './workload.js';
 
 /** Between two steps so much is acknowledged at least: a cluster that serves nobody is not tortured. */
 const RECORDS_BETWEEN = 50;
@@ -47,9 +50,9 @@ export interface AttackGround {
   readonly onProgress: (text: string) => void;
 }
 
-export interface AttackFailure {
-  readonly kind: FailureKind;
-  readonly message: string;
+export interface NotApplied {
+  readonly fault: NemesisName;
+  readonly reason: string;
 }
 
 export interface AttackReport {
@@ -58,14 +61,15 @@ export interface AttackReport {
   readonly tally: Tally;
   /** What was done, and how often. */
   readonly happened: Readonly<Record<string, number>>;
+  readonly notApplied: readonly NotApplied[];
   readonly permitted: readonly Permitted[];
   readonly tookMs: number;
   /** Where its history, logs and data are, if they were kept. */
   readonly folder?: string;
-  readonly failure?: AttackFailure;
+  readonly failure?: Failure;
 }
 
-export type FailedAttack = AttackReport & { readonly failure: AttackFailure };
+export type FailedAttack = AttackReport & { readonly failure: Failure };
 
 export function isFailed(report: AttackReport): report is FailedAttack {
   return report.failure !== undefined;
@@ -82,11 +86,14 @@ class Attack {
   readonly #timeline = new Timeline(() => performance.now());
   readonly #history: HistoryRecorder;
   readonly #happened: Record<string, number> = {};
+  readonly #notApplied: NotApplied[] = [];
   readonly #beganMs = performance.now();
   #tally: Tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
   #permitted: readonly Permitted[] = [];
   /** Those that were begun. */
   #steps = 0;
+  /** Set when the file system of the run's folder was full as the run failed. */
+  #outOfSpace: string | undefined;
 
   constructor(plan: Plan, ground: AttackGround) {
     this.#plan = plan;
@@ -99,24 +106,36 @@ class Attack {
   }
 
   async run(): Promise<AttackReport> {
-    let failure: AttackFailure | undefined;
-    try {
-      await this.#play();
-    } catch (error) {
-      failure = failureOf(error);
-    } finally {
-      this.#history.close();
-    }
+    const stalls = monitorEventLoopDelay({ resolution: 100 });
+    stalls.enable();
+    let failure = await this.#play().then(() => undefined, failureOf);
+    stalls.disable();
+    this.#history.close();
+    if (failure !== undefined) failure = causedBy(this.#whyMachineFailed(failure, stalls.max / 1e6), failure);
     const report = {
       plan: beginningOf(this.#plan, this.#steps),
       tally: this.#tally,
       happened: this.#happened,
+      notApplied: this.#notApplied,
       permitted: this.#permitted,
       tookMs: performance.now() - this.#beganMs,
       ...(failure !== undefined && { failure }),
     };
-    this.#draw(report);
+    try {
+      this.#draw(report);
+    } catch (error) {
+      return { ...report, failure: failure ?? failureOf(error) };
+    }
     return report;
+  }
+
+  /** Nothing excuses a correctness failure: a full disk or a stalled machine must not lose data. */
+  #whyMachineFailed({ kind }: Failure, longestStallMs: number): string | undefined {
+    if (kind === 'correctness') return undefined;
+    const { patienceMs = PATIENCE_MS } = this.#plan.options;
+    if (kind !== 'liveness' || longestStallMs < patienceMs / 2) return this.#outOfSpace;
+    const stall = `${(longestStallMs / 1000).toFixed(1)} s`;
+    return `this process did not run for ${stall}: the machine was suspended or overloaded. Raise --patience`;
   }
 
   #draw(report: AttackReport): void {
@@ -124,9 +143,7 @@ class Attack {
     const story = {
       title: `varve torture ${plan.options.level}, seed ${plan.seed}`,
       isFailed: isFailed(report),
-      text: isFailed(report)
-        ? attackFailureText(report, versionLine())
-        : `${attackReplayLine(plan)}\nevery promise was kept`,
+      text: isFailed(report) ? attackFailureText(report, versionLine()) : `${attackReplayLine(plan)}\n${PASSED}`,
     };
     writeTimeline(this.#ground.folder, story, report, this.#timeline.data);
   }
@@ -136,7 +153,7 @@ class Attack {
     const { folder, cleanup, program, keep = false, onProgress } = this.#ground;
     const { hasDisks, ...needs } = needsOf(steps);
     const cluster = await ProcessCluster.start(
-      { nodes, partitions },
+      { nodes, partitions, servesKafka: options.level === 'kafka' },
       {
         folder,
         cleanup,
@@ -155,20 +172,23 @@ class Attack {
     broken.catch(() => {});
     const observer = new Observer(cluster, this.#history, this.#timeline);
     const attacked = this.#attack(cluster, options.records, onProgress);
-    let keepsData = keep;
     try {
       await Promise.race([broken, attacked]);
       await this.#judge();
     } catch (error) {
-      keepsData = true;
+      // When a node exits, whatever was using it may fail first.
+      const cause = failureOf(error).kind === 'tool' ? (cluster.nodeFailure ?? error) : error;
+      this.#outOfSpace = whyOutOfSpace(folder);
       // A strike that is under way would start nodes and mount disks that nobody ends any more.
       cluster.isGivenUp = true;
       await attacked.catch(() => {});
-      throw error;
-    } finally {
       await observer.stop();
-      await cluster.close(keepsData);
+      // A failure to clean up must not replace the run's own.
+      await cluster.close(true).catch(() => {});
+      throw cause;
     }
+    await observer.stop();
+    await cluster.close(keep);
   }
 
   async #attack(cluster: ProcessCluster, records: number, onProgress: (text: string) => void): Promise<void> {
@@ -177,13 +197,16 @@ class Attack {
       history.write(partitionOf(topic, partition, cluster.nodeIds));
     }
     await cluster.serves();
-    const workload = new Workload(cluster, history, new Prng(this.#plan.seed), records);
-    workload.onBroken = cluster.onBroken;
-    this.#tally = workload.tally;
     const count = (what: string, times = 1): void => {
       if (times === 0) return;
       this.#happened[what] = (this.#happened[what] ?? 0) + times;
     };
+    const random = new Prng(this.#plan.seed);
+    const workload: Load = cluster.shape.servesKafka
+      ? new KafkaWorkload(await loadKafkajs(), cluster, history, random, records, count)
+      : new Workload(cluster, history, random, records);
+    workload.onBroken = cluster.onBroken;
+    this.#tally = workload.tally;
     try {
       const { steps } = this.#plan;
       const endMs = performance.now() + (this.#ground.strikesMs ?? Number.POSITIVE_INFINITY);
@@ -193,15 +216,20 @@ class Attack {
         await workload.more(RECORDS_BETWEEN);
         await delay(step.restMs);
         this.#steps++;
-        await allOf(step.strikes.map((strike) => carryOut({ cluster, history, workload, count }, strike)));
+        await allOf(
+          step.strikes.map((strike) => {
+            const notApplied = (reason: string): void => void this.#notApplied.push({ fault: strike.nemesis, reason });
+            return carryOut({ cluster, history, workload, count, notApplied }, strike);
+          }),
+        );
       }
-      onProgress('everything is mended: waiting until all is answered and all replicas are equal');
+      onProgress('all faults have ended: waiting for responses and for replicas to catch up');
       await Promise.all(cluster.nodeIds.map((id) => cluster.answers(id)));
       await cluster.serves();
       recordOpenings(cluster, history, cluster.nodeIds);
       history.add({ op: 'heal' });
       await workload.reachesAll();
-      await inTime(cluster, workload.stop(), 'the last answers');
+      await inTime(cluster, workload.stop(), 'the last responses');
       await cluster.settled();
       await workload.readAll();
     } finally {
@@ -213,7 +241,8 @@ class Attack {
 
   async #judge(): Promise<void> {
     this.#history.close();
-    this.#ground.onProgress('the history is judged');
+    if (this.#history.writeError !== undefined) throw this.#history.writeError;
+    this.#ground.onProgress('checking the history');
     const { anomalies, permitted } = await checkHistoryFile(this.#history.path, { keep: 10 });
     this.#permitted = permitted;
     if (anomalies.length === 0) return;
@@ -221,7 +250,8 @@ class Attack {
       ({ anomaly, partition, message, lines }) =>
         `${anomaly}: ${partition === undefined ? '' : `${partition}: `}${message} (lines ${lines.join(', ')})`,
     );
-    throw new RunError('correctness', lines.join('\n'));
+    const isStuck = anomalies.every(({ anomaly }) => anomaly === 'stuck');
+    throw new RunError(isStuck ? 'liveness' : 'correctness', lines.join('\n'));
   }
 }
 
@@ -237,7 +267,7 @@ function textOf({ strikes }: Step): string {
 async function inTime<T>({ patienceMs }: ProcessCluster, promise: Promise<T>, what: string): Promise<T> {
   const timer = new AbortController();
   const late = delay(patienceMs, undefined, { signal: timer.signal }).then(() => {
-    throw new RunError('liveness', `waited ${patienceMs / 1000} s in vain for ${what}`);
+    throw new RunError('liveness', `timed out after ${patienceMs / 1000} s waiting for ${what}`);
   });
   late.catch(() => {});
   try {
@@ -245,11 +275,4 @@ async function inTime<T>({ patienceMs }: ProcessCluster, promise: Promise<T>, wh
   } finally {
     timer.abort();
   }
-}
-
-function failureOf(error: unknown): AttackFailure {
-  if (error instanceof RunError) return { kind: error.kind, message: error.message };
-  // A node that ended by itself says so with an error of ours; anything else is a mistake of this program.
-  if (error instanceof VarveError) return { kind: 'crash', message: `${error.code}: ${error.message}` };
-  throw error;
 }

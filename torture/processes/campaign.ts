@@ -1,8 +1,8 @@
 /** Plays one seed after the other on real processes, until there are none, the time is up, or one has failed. */
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { Cleanup } from '../../bench/cleanup.js';
-import { type AttackReport, attack, type FailedAttack, isFailed } from './attack.js';
+import { Cleanup } from '../../harness/cleanup.js';
+import { type AttackReport, attack, type FailedAttack, isFailed, type NotApplied } from './attack.js';
 import { type PlanOptions, planOf } from './plan.js';
 
 export interface CampaignPlan {
@@ -32,6 +32,7 @@ export interface Campaign {
   readonly read: number;
   /** What was done, and how often. */
   readonly happened: Readonly<Record<string, number>>;
+  readonly notApplied: readonly NotApplied[];
   /** Folders of runs, the last one's last. */
   readonly kept: readonly string[];
   readonly failed?: FailedAttack;
@@ -41,6 +42,7 @@ export async function playCampaign(plan: CampaignPlan): Promise<Campaign> {
   const beganMs = performance.now();
   const sum = { runs: 0, acknowledged: 0, read: 0 };
   const happened: Record<string, number> = {};
+  const notApplied: NotApplied[] = [];
   const kept: string[] = [];
   let failed: FailedAttack | undefined;
   for (let seed = plan.first, round = 0; seed <= plan.last && failed === undefined; ) {
@@ -50,13 +52,14 @@ export async function playCampaign(plan: CampaignPlan): Promise<Campaign> {
     sum.acknowledged += report.tally.acknowledged;
     sum.read += report.tally.read;
     for (const [what, times] of Object.entries(report.happened)) happened[what] = (happened[what] ?? 0) + times;
+    notApplied.push(...report.notApplied);
     if (isFailed(report)) failed = report;
     if (++round < plan.repeat) continue;
     round = 0;
     seed++;
   }
   const tookMs = performance.now() - beganMs;
-  return { ...sum, tookMs, happened, kept, ...(failed !== undefined && { failed }) };
+  return { ...sum, tookMs, happened, notApplied, kept, ...(failed !== undefined && { failed }) };
 }
 
 async function playOne(
@@ -80,8 +83,15 @@ async function playOne(
     if (!isFailed(report) && !keep) return report;
     const name = `${options.level}-${seed}`;
     const left = join(out, round === 0 ? name : `${name}-${round + 1}`);
-    rmSync(left, { recursive: true, force: true });
-    cpSync(folder, left, { recursive: true });
+    try {
+      rmSync(left, { recursive: true, force: true });
+      cpSync(folder, left, { recursive: true });
+    } catch (error) {
+      // The verdict stands without its files.
+      const { kind, message } = report.failure ?? { kind: 'tool', message: '' };
+      const unsaved = `cannot save the run's files in ${left}: ${(error as Error).message}`;
+      return { ...report, failure: { kind, message: `${message}\n${unsaved}`.trim() } };
+    }
     onKept(left);
     return { ...report, folder: left };
   } finally {

@@ -1,8 +1,8 @@
 /** Wall clocks that are set while the node runs. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { faulted, type Nemesis } from './arena.js';
-import { CLOCK_NOTICED_MS } from './faked-clock.js';
+import { CLOCK_NOTICED_MS } from './injection/faked-clock.js';
 
 /** Less than a day, after which producers that wrote nothing are forgotten: a retry may be stored twice then, as documented. */
 const SHIFT_MAX_S = 12 * 3600;
@@ -10,7 +10,7 @@ const SHIFT_MAX_S = 12 * 3600;
 export const CLOCK_NEMESES = {
   clock: {
     level: 'kill',
-    about: 'the wall clocks of a minority jump by up to half a day, either way, and back',
+    about: 'the wall clocks of a minority jump forward or backward by up to 12 hours, and back',
     count: 'minority',
     forMs: [CLOCK_NOTICED_MS, 4 * CLOCK_NOTICED_MS],
     pairs: true,

@@ -2,23 +2,21 @@
  * What compaction has to keep: of each key the last record. Each replica compacts at its own moments, so that much is the same on all of
  * them, and no more.
  */
-import { decodeBatch, decodeBatchAsync, isSyncDecodable } from '../../src/record/decode.js';
+import { decodeBatch } from '../../src/record/decode.js';
 import { batchSizeAt, isControlAt } from '../../src/record/record-batch.js';
-import { identityOf } from './identified-value.js';
+import { identityOf } from './load/identified-value.js';
 
 export class LastRecords {
   /** Offset and value of each key's. */
   readonly #places = new Map<string, string>();
 
   /** @param view whole batches, behind those before */
-  async add(view: Buffer): Promise<void> {
+  add(view: Buffer): void {
     for (let at = 0, end = 0; at < view.length; at = end) {
       end = at + batchSizeAt(view, at);
       if (isControlAt(view, at)) continue;
       const batch = view.subarray(at, end);
-      for (const { offset, key, value } of isSyncDecodable(batch, 0)
-        ? decodeBatch(batch)
-        : await decodeBatchAsync(batch))
+      for (const { offset, key, value } of decodeBatch(batch))
         this.#places.set(String(key), `${identityOf(value)} at offset ${offset}`);
     }
   }

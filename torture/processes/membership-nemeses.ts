@@ -1,13 +1,15 @@
 /** What operators do in the middle of everything else: replicas are taken from nodes, and given back. */
+import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CONTROLLER_TOPIC } from '../../src/controller/controller-state.js';
+import { POSITIONS_TOPIC } from '../../src/controller/position-state.js';
 import { type Arena, faulted, type Nemesis } from './arena.js';
 import { tried } from './operator.js';
 
 export const MEMBERSHIP_NEMESES = {
   membership: {
     level: 'kill',
-    about: 'a minority is taken out of all partitions and the controller, empties its logs, and is put back',
+    about: 'a minority is removed from all partitions and the controller, then added back',
     count: 'minority',
     forMs: [0, 1000],
     pairs: true,
@@ -20,6 +22,43 @@ export const MEMBERSHIP_NEMESES = {
       await faulted(history, 'membership', nodes, () => giveReplicasTo(arena, others));
       await delay(forMs);
       await giveReplicasTo(arena, cluster.nodeIds);
+    },
+  },
+  decommission: {
+    level: 'kill',
+    about: 'a node is drained and removed from the cluster, then joins again with an empty disk',
+    count: 'one',
+    forMs: [0, 500],
+    pairs: false,
+    needsDisks: false,
+    needsOthers: true,
+    takesRecords: true,
+    strike: async (arena, { nodes, forMs }) => {
+      const { cluster, history, count } = arena;
+      const [id] = nodes as [number];
+      const internal = [CONTROLLER_TOPIC, POSITIONS_TOPIC].map((topic) => ({ topic, partition: 0 }));
+      const places = [...cluster.partitions, ...internal];
+      const [host, port] = cluster.brokers[id - 1]!.split(':') as [string, string];
+      await cluster.answers(id);
+      await faulted(history, 'membership', nodes, async () => {
+        await giveReplicasTo(
+          arena,
+          cluster.nodeIds.filter((other) => other !== id),
+          places,
+        );
+        await cluster.until(`node ${id} to be removed`, async () => {
+          const moved = await tried(() => cluster.admin.removeNode(id));
+          return moved?.every(({ error }) => error === undefined) ?? false;
+        });
+        await cluster.stop(id);
+      });
+      await faulted(history, 'disk-lost', nodes, async () => rmSync(cluster.dataFolder(id), { recursive: true }));
+      await delay(forMs);
+      await cluster.retried(`node ${id} to be added`, () => cluster.admin.addNode(id, { host, port: Number(port) }));
+      cluster.node(id).start();
+      await cluster.answers(id);
+      await giveReplicasTo(arena, cluster.nodeIds, places);
+      count('decommissioned nodes');
     },
   },
 } satisfies Record<string, Nemesis>;

@@ -4,6 +4,7 @@ import { CLOCK_NEMESES } from './clock-nemeses.js';
 import { MEMBERSHIP_NEMESES } from './membership-nemeses.js';
 import { NETWORK_NEMESES } from './network-nemeses.js';
 import { DISK_NEMESES } from './disk-nemeses.js';
+import { OVERLOAD_NEMESES } from './overload-nemeses.js';
 import { POINT_NEMESES } from './point-nemeses.js';
 import { POWER_NEMESES } from './power-nemeses.js';
 import { PROCESS_NEMESES } from './process-nemeses.js';
@@ -15,6 +16,7 @@ const ALL = {
   ...MEMBERSHIP_NEMESES,
   ...CLOCK_NEMESES,
   ...NETWORK_NEMESES,
+  ...OVERLOAD_NEMESES,
   ...POWER_NEMESES,
   ...ROT_NEMESES,
   ...DISK_NEMESES,
@@ -22,6 +24,13 @@ const ALL = {
 export type NemesisName = keyof typeof ALL;
 export const NEMESES: Readonly<Record<NemesisName, Nemesis>> = ALL;
 
+const KAFKA: readonly NemesisName[] = [
+  ...(['kill', 'kill-all', 'kill-leader', 'pause', 'rolling-restart'] as const),
+  ...(Object.keys(NETWORK_NEMESES) as NemesisName[]),
+  ...(['power', 'power-all', 'power-after-kill'] as const),
+];
+
 export function nemesesOf(level: Level): NemesisName[] {
+  if (level === 'kafka') return [...KAFKA];
   return (Object.keys(NEMESES) as NemesisName[]).filter((name) => NEMESES[name].level === level);
 }

@@ -1,25 +1,21 @@
 /** What befalls the network. All of it heals, and nothing acknowledged may be lost. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { type Arena, faulted, type Nemesis } from './arena.js';
-import { CLIENTS, type Conditions, type Direction } from './cluster-network.js';
+import { CLIENTS, type Conditions, type Direction } from './network/cluster-network.js';
 import type { Strike } from './plan.js';
 
 const CUT: Conditions = { isCut: true };
 const LONG = [1000, 4000] as const;
 
 export const NETWORK_NEMESES = {
-  split: partition('a minority is cut off from the others', 'minority', ({ nodes }, all) =>
+  split: partition('a minority is partitioned from the other nodes', 'minority', ({ nodes }, all) =>
     bothWays(nodes, others(all, nodes)),
   ),
-  'one-way': partition(
-    'a node is heard by nobody, and hears all; or the other way round',
-    'one',
-    ({ nodes, seed }, all) => {
-      const away = cross(nodes, others(all, nodes));
-      return seed % 2 === 0 ? away : away.map(([from, to]) => [to, from]);
-    },
-  ),
+  'one-way': partition('a node can only send, or only receive', 'one', ({ nodes, seed }, all) => {
+    const away = cross(nodes, others(all, nodes));
+    return seed % 2 === 0 ? away : away.map(([from, to]) => [to, from]);
+  }),
   ring: partition('each node reaches its two neighbours only (of three: one link is cut)', 'all', ({ nodes }) =>
     nodes.length === 3
       ? bothWays([nodes[0]!], [nodes[1]!])
@@ -29,24 +25,24 @@ export const NETWORK_NEMESES = {
             .map((to): Direction => [from, to]),
         ),
   ),
-  bridge: partition('two halves that only one node connects', 'all', ({ nodes }) => {
+  bridge: partition('two halves are connected only through one node', 'all', ({ nodes }) => {
     const [, ...rest] = nodes;
     const half = rest.length / 2;
     return bothWays(rest.slice(0, half), rest.slice(half));
   }),
   'clients-cut': {
-    ...partition('clients do not reach a minority, which the other nodes do', 'minority', ({ nodes }) =>
+    ...partition('clients cannot reach a minority, but the other nodes can', 'minority', ({ nodes }) =>
       bothWays([CLIENTS], nodes),
     ),
     cutsLinks: false,
   },
-  delay: conditions('delays', 'everything takes up to 200 ms more', (random) => ({
+  delay: conditions('delays', 'up to 200 ms of extra latency for a minority', (random) => ({
     delayMs: random.below(100),
     jitterMs: random.below(100),
   })),
   reorder: conditions(
     'reorderings',
-    'each connection of a minority lags by up to 500 ms of its own: they overtake each other',
+    'each connection of a minority gets its own delay of up to 500 ms, which reorders messages',
     (random) => ({
       lagMs: 100 + random.below(401),
     }),
@@ -56,7 +52,7 @@ export const NETWORK_NEMESES = {
   })),
   reset: {
     level: 'net',
-    about: 'all connections are reset, some times',
+    about: 'all connections are reset, up to four times',
     count: 'all',
     forMs: [100, 500],
     pairs: true,

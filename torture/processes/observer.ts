@@ -1,8 +1,8 @@
 /** Asks each node about itself, a few times a second, for the timeline; and tells the history who led in which epoch. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Timeline } from '../timeline.js';
-import type { HistoryRecorder } from './history-recorder.js';
-import type { ProcessCluster } from './process-cluster.js';
+import type { Timeline } from '../outcome/timeline.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
 
 const EVERY_MS = 300;
 

@@ -1,8 +1,8 @@
 /** What a person would do after the worst: the commands of an operator, until they have helped. */
 import { VarveError } from '../../src/errors.js';
 import type { Arena } from './arena.js';
-import type { ProcessCluster } from './process-cluster.js';
-import { TOPICS } from './topics.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
+import { TOPICS } from './cluster/topics.js';
 
 /**
  * After a power cut of most nodes: partitions under a relaxed flush mode of which a majority forgot records stay offline until somebody
@@ -12,7 +12,7 @@ import { TOPICS } from './topics.js';
  * @throws RunError liveness
  */
 export async function letLongestLogsLead({ cluster, history, count }: Arena, begin: number): Promise<void> {
-  await cluster.until('every partition to have a leader, by the longest log if need be', async () => {
+  await cluster.until('every partition to have a leader, by unclean recovery if necessary', async () => {
     const offline = await cluster.leaderless();
     await Promise.all(
       offline
@@ -45,7 +45,7 @@ async function recoveriesOf(cluster: ProcessCluster): Promise<{ name: string; pa
 export async function replaceDisk({ cluster }: Arena, node: number): Promise<void> {
   let problem = '';
   await cluster.until(
-    () => `the new disk of node ${node} to be taken in: ${problem}`,
+    () => `the new disk of node ${node} to be accepted: ${problem}`,
     async () => {
       const partitions = await tried(() => cluster.admin.replaceNode(node));
       problem = partitions?.find(({ error }) => error !== undefined)?.error?.message ?? '';

@@ -3,8 +3,8 @@
  * process takes are not: a seed brings the same faults on the same nodes in the same order, not the same run.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { FileSystem } from '../power/powered-disk.js';
-import { Prng } from '../prng.js';
+import type { FileSystem } from '../../harness/power/powered-disk.js';
+import { Prng } from '../../harness/prng.js';
 import type { Level } from './arena.js';
 import { NEMESES, type NemesisName, nemesesOf } from './nemeses.js';
 

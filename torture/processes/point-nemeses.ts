@@ -3,13 +3,13 @@
  * does not come to its point is killed all the same, and the report counts that apart.
  */
 import type { CrashPoint } from '../../src/crash-points.js';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { type Arena, allOf, caughtAt, excused, faulted, type Nemesis } from './arena.js';
 import { giveReplicasTo } from './membership-nemeses.js';
 import { bothWays, others } from './network-nemeses.js';
 import { tried } from './operator.js';
 import { kill, start } from './process-nemeses.js';
-import type { TopicName } from './topics.js';
+import type { TopicName } from './cluster/topics.js';
 
 /** Makes a node take a step. It goes on while that node is killed and started again, and leaves the cluster as it was. */
 type Cause = (arena: Arena, node: number) => Promise<void>;
@@ -24,16 +24,16 @@ interface Occasion {
 const [TOPIC, PARTITION] = ['sync', 0] as const;
 
 export const POINT_NEMESES = {
-  'kill-at-roll': killAt('roll', 'a segment is full, and the next one is begun', { fills: TOPIC }),
-  'kill-at-checkpoint': killAt('checkpoint', 'a checkpoint takes the place of the last one'),
-  'kill-at-snapshot': killAt('snapshot', 'a snapshot of the producers of a log is written', { fills: TOPIC }),
-  'kill-at-compaction': killAt('compaction', 'a compacted segment takes the place of its originals', {
+  'kill-at-roll': killAt('roll', 'a segment rolls', { fills: TOPIC }),
+  'kill-at-checkpoint': killAt('checkpoint', 'the checkpoint is replaced'),
+  'kill-at-snapshot': killAt('snapshot', 'a producer snapshot is written', { fills: TOPIC }),
+  'kill-at-compaction': killAt('compaction', 'a compacted segment replaces its originals', {
     fills: 'compacted',
   }),
-  'kill-at-retention': killAt('retention', 'old segments are deleted', { fills: 'shortened' }),
-  'kill-at-truncate': killAt('truncate', 'a former leader cuts off what nobody else has', { cause: leadAlone }),
-  'kill-at-vote': killAt('vote', 'a vote is on its way to the disk', { cause: handOver }),
-  'kill-at-membership': killAt('membership', 'a leader appends a change of replicas', { cause: dropFollower }),
+  'kill-at-retention': killAt('retention', 'retention deletes segments', { fills: 'shortened' }),
+  'kill-at-truncate': killAt('truncate', 'a former leader truncates unreplicated records', { cause: leadAlone }),
+  'kill-at-vote': killAt('vote', 'a vote is written', { cause: handOver }),
+  'kill-at-membership': killAt('membership', 'a leader appends a membership change', { cause: dropFollower }),
 } satisfies Record<string, Nemesis>;
 
 function killAt(point: CrashPoint, when: string, { fills, cause }: Occasion = {}): Nemesis {
@@ -78,7 +78,7 @@ async function leadAlone({ cluster, history }: Arena, node: number): Promise<voi
     const rest = others(cluster.nodeIds, [node]);
     const heal = cluster.network.impose(bothWays([node], rest), { isCut: true });
     const isReplaced = async (): Promise<boolean> => ((await cluster.leaderOf(TOPIC, PARTITION)) ?? node) !== node;
-    await cluster.until(`another leader of ${TOPIC}-${PARTITION} than node ${node}`, isReplaced).finally(heal);
+    await cluster.until(`a new leader of ${TOPIC}-${PARTITION} to replace node ${node}`, isReplaced).finally(heal);
   });
 }
 

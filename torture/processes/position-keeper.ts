@@ -3,10 +3,10 @@
  * replicated log (`__positions`): a position that was acknowledged may never be forgotten.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Admin } from '../../src/client/admin.js';
-import type { Consumer } from '../../src/client/consumer.js';
+import type { Consumer } from '../../src/client/consumer/consumer.js';
 import { VarveError } from '../../src/errors.js';
-import type { HistoryRecorder } from './history-recorder.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
 
 const EVERY_MS = 200;
 const PASSING: ReadonlySet<string> = new Set([
@@ -44,10 +44,12 @@ export class PositionKeeper {
   }
 
   /** Nobody commits any more: what does the cluster know? */
-  async recordKept(admin: Admin): Promise<void> {
+  async recordKept(cluster: ProcessCluster): Promise<void> {
     const kept = new Map<string, number>();
-    for (const { topic, partition, offset } of await admin.committedPositions(this.#name))
-      kept.set(`${topic}-${partition}`, offset);
+    const committed = await cluster.retried(`the committed offsets of ${this.#name}`, () =>
+      cluster.admin.committedPositions(this.#name),
+    );
+    for (const { topic, partition, offset } of committed) kept.set(`${topic}-${partition}`, offset);
     for (const partition of this.#committed)
       this.#history.add({ op: 'fetch-offset', group: this.#name, partition, offset: kept.get(partition) ?? null });
   }

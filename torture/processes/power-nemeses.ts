@@ -1,9 +1,9 @@
 /**
- * Power cuts: each node has an ext4 of its own, which loses what was not synced (torture/power/powered-disk.ts). Under flush=sync nothing
+ * Power cuts: each node has an ext4 of its own, which loses what was not synced (harness/power/powered-disk.ts). Under flush=sync nothing
  * acknowledged may be lost, whoever is struck; the relaxed modes may lose what docs/DURABILITY.md says when it strikes a majority.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { type Arena, caughtAt, crashed, type Nemesis } from './arena.js';
 import { letLongestLogsLead } from './operator.js';
 import { kill, start } from './process-nemeses.js';
@@ -13,7 +13,7 @@ const RECORDS_BETWEEN = 100;
 export const POWER_NEMESES = {
   power: {
     level: 'power',
-    about: 'the power of a minority is cut',
+    about: 'power cut of a minority',
     count: 'minority',
     forMs: [0, 1000],
     pairs: false,
@@ -26,7 +26,7 @@ export const POWER_NEMESES = {
   },
   'power-all': {
     level: 'power',
-    about: 'the power of all nodes is cut at one moment',
+    about: 'power cut of all nodes at once',
     count: 'all',
     forMs: [0, 100],
     pairs: false,
@@ -38,7 +38,7 @@ export const POWER_NEMESES = {
   },
   'power-after-kill': {
     level: 'power',
-    about: 'kill -9 of all nodes, a new start, some records acknowledged; then the power of all is cut',
+    about: 'kill -9 of all nodes, a restart and some writes, then a power cut of all',
     count: 'all',
     forMs: [0, 100],
     pairs: false,
@@ -53,7 +53,7 @@ export const POWER_NEMESES = {
   },
   'power-opening': {
     level: 'power',
-    about: 'the power of all nodes is cut, and again while they recover from it',
+    about: 'power cut of all nodes, and again during recovery',
     count: 'all',
     forMs: [0, 0],
     pairs: false,

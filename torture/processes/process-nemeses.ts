@@ -1,8 +1,8 @@
 /** What befalls processes: kill -9, SIGSTOP, restarts. The page cache survives all of it, so nothing acknowledged may be lost. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { type Arena, caughtAt, crashed, faulted, type Nemesis } from './arena.js';
-import { killAtCall, MOMENTS } from './kill-at-call.js';
+import { killAtCall, MOMENTS } from './injection/kill-at-call.js';
 
 /** Shorter than an election timeout: those who are paused notice nothing of what happens meanwhile. */
 const BLINK_MS = 150;
@@ -23,7 +23,7 @@ export const PROCESS_NEMESES = {
   },
   'kill-all': {
     level: 'kill',
-    about: 'kill -9 of all nodes, one right after the other',
+    about: 'kill -9 of all nodes at once',
     count: 'all',
     forMs: [0, 300],
     pairs: false,
@@ -36,8 +36,7 @@ export const PROCESS_NEMESES = {
   },
   'kill-leader': {
     level: 'kill',
-    about:
-      'the followers of a leader are paused for a moment, then it is killed: it dies with records that nobody else has',
+    about: 'kill -9 of a leader while its followers are paused, so that it has unreplicated records',
     count: 'all',
     forMs: [0, 1000],
     pairs: false,
@@ -58,7 +57,7 @@ export const PROCESS_NEMESES = {
   },
   'kill-opening': {
     level: 'kill',
-    about: 'kill -9, and again while the node recovers from it',
+    about: 'kill -9, and again during recovery',
     count: 'minority',
     forMs: [0, 0],
     pairs: false,
@@ -74,14 +73,14 @@ export const PROCESS_NEMESES = {
   },
   'kill-at-call': {
     level: 'kill',
-    about: 'kill -9 as a node enters a sync, a write, a rename, a deletion: the nth of one of its threads',
+    about: 'kill -9 as a node enters its nth fsync, write, rename or unlink',
     count: 'one',
     forMs: [4000, 8000],
     pairs: false,
     needsDisks: false,
     needsTracer: true,
     strike: async (arena, { nodes, forMs, seed }) => {
-      const { cluster, count } = arena;
+      const { cluster, count, notApplied } = arena;
       const [id] = nodes as [number];
       const random = new Prng(seed);
       const { what, calls, most } = random.pick(MOMENTS);
@@ -90,6 +89,7 @@ export const PROCESS_NEMESES = {
       await crashed(arena, 'kill', [id], async () => {
         const isMet = await killAtCall(cluster.node(id), calls, nth, forMs);
         count(isMet ? `kills at ${what}` : 'points not reached');
+        if (!isMet) notApplied('the system call was not made in time; the node was killed elsewhere');
       });
       count('kills');
       start(arena, [id]);
@@ -97,15 +97,17 @@ export const PROCESS_NEMESES = {
   },
   pause: {
     level: 'kill',
-    about: 'SIGSTOP of a minority, past its election timeout, and SIGCONT',
+    about: 'SIGSTOP of a minority for up to 3 s, then SIGCONT',
     count: 'minority',
     forMs: [300, 3000],
     pairs: true,
     needsDisks: false,
-    strike: async ({ cluster, history, count }, { nodes, forMs }) => {
+    strike: async ({ cluster, history, count, notApplied }, { nodes, forMs }) => {
       // To its end: a leader that goes on may still answer for what others have decided meanwhile.
       await faulted(history, 'pause', nodes, async () => {
-        count('pauses', nodes.filter((id) => cluster.node(id).pause()).length);
+        const paused = nodes.filter((id) => cluster.node(id).pause());
+        count('pauses', paused.length);
+        if (paused.length < nodes.length) notApplied('the node was down');
         await delay(forMs);
         for (const id of nodes) cluster.node(id).resume();
       });
@@ -113,7 +115,7 @@ export const PROCESS_NEMESES = {
   },
   'rolling-restart': {
     level: 'kill',
-    about: 'SIGTERM and a new start, one node after the other',
+    about: 'SIGTERM and restart, one node at a time',
     count: 'all',
     forMs: [0, 100],
     pairs: false,

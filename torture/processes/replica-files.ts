@@ -1,14 +1,14 @@
 /** At the end the files of every node are read as they lie on disk: all replicas must hold the same, and all of it. */
 import { crc32c } from '../../src/disk/addon.js';
 import type { Log } from '../../src/log/log.js';
-import { openStore } from '../../src/log/store.js';
+import { openStore } from '../../src/store/store.js';
 import { baseOffsetAt, batchSizeAt, CRC_START, epochAt, lastOffsetAt } from '../../src/record/record-batch.js';
-import type { ReplicaBatch } from '../../src/checker/operation.js';
-import { RunError } from '../sim/outcome.js';
-import type { HistoryRecorder } from './history-recorder.js';
+import type { ReplicaBatch } from '../checker/operation.js';
+import { RunError } from '../outcome/outcome.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
 import { LastRecords } from './last-records.js';
-import { JOURNAL_FILE_BYTES, type ProcessCluster } from './process-cluster.js';
-import { TOPICS } from './topics.js';
+import { JOURNAL_FILE_BYTES, type ProcessCluster } from './cluster/process-cluster.js';
+import { TOPICS } from './cluster/topics.js';
 
 const READ_BYTES = 1024 * 1024;
 
@@ -37,14 +37,17 @@ export async function recordReplicas(cluster: ProcessCluster, history: HistoryRe
         let bytes = 0;
         const next = await readTo(log, end, async (view) => {
           bytes += view.length;
-          if (compacted) await last.add(view);
+          if (compacted) last.add(view);
           else batches.push(...batchesOf(view));
         });
         const where = `${name} on the disk of node ${node}`;
         if (next < end)
           throw new RunError('correctness', `${where} ends at offset ${next}, and was committed up to ${end}`);
         if (log.start > 0 && bytes < retentionBytes)
-          throw new RunError('correctness', `${where} was cut to ${bytes} bytes, and ${retentionBytes} are to be kept`);
+          throw new RunError(
+            'correctness',
+            `${where} has ${bytes} bytes left, but retention must keep ${retentionBytes}`,
+          );
         if (compacted) {
           const difference = (kept.get(name) ?? last).differenceTo(last);
           if (difference !== undefined)

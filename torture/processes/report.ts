@@ -1,5 +1,6 @@
 /** What `varve torture` says of runs on real processes, and of the one that failed. */
-import { duration, whole } from '../../bench/report/format.js';
+import { duration, whole } from '../../harness/report/format.js';
+import { headline } from '../outcome/outcome.js';
 import type { FailedAttack } from './attack.js';
 import type { Campaign } from './campaign.js';
 import type { Plan } from './plan.js';
@@ -14,25 +15,31 @@ export function campaignLine({ runs, tookMs, acknowledged, happened }: Campaign)
 /** `3 kills, 1 pause` would need a plural for each; so: `kills 3, pauses 1`. */
 export function happeningsOf(happened: Campaign['happened']): string {
   const parts = Object.entries(happened).map(([what, times]) => `${what} ${whole(times)}`);
-  return parts.length === 0 ? 'nothing was done to it' : parts.join(', ');
+  return parts.length === 0 ? 'no faults injected' : parts.join(', ');
+}
+
+/** One line for each fault and reason. */
+export function notAppliedLines({ notApplied }: Campaign): string[] {
+  const lines = notApplied.map(({ fault, reason }) => `${fault}: ${reason}`);
+  return [...new Set(lines)].map((line) => `not applied (${lines.filter((other) => other === line).length}×) ${line}`);
 }
 
 /** What somebody needs who wants to see it again comes first. */
 export function attackFailureText({ plan, failure, folder, tally }: FailedAttack, version: string): string {
   const { seed, nodes, partitions, options } = plan;
   return [
-    `FAILED (${failure.kind}): ${options.level}, seed ${seed}`,
+    `${headline(failure.kind)}: ${options.level}, seed ${seed}`,
     `replay   ${attackReplayLine(plan)}`,
-    `         the same faults; when records are sent no seed decides: --repeat 20 plays it until it fails`,
+    `         the seed fixes the faults but not the timing: add --repeat 20 to run it until it fails`,
     '',
     failure.message,
     '',
-    `cluster  ${nodes} nodes, ${partitions} partitions of each topic; ${whole(tally.acknowledged)} records acknowledged`,
+    `cluster  ${nodes} nodes, ${partitions} partitions per topic; ${whole(tally.acknowledged)} records acknowledged`,
     `version  ${version}`,
     ...(folder === undefined
       ? []
       : [
-          `left in  ${folder}`,
+          `saved in ${folder}`,
           '         timeline.html, history.jsonl (varve check), the log and the data directory of each node',
         ]),
   ].join('\n');

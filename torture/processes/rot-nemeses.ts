@@ -1,10 +1,12 @@
 /** Files of one node that are not what they were. The others have everything, so it must be found, and all of it must come back. */
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { type Arena, faulted, type Nemesis } from './arena.js';
-import { type Damage, damageFile, damageSealedFile, keepOldFile } from './file-damage.js';
+import { type Damage, damageFile, damageSealedFile, keepOldFile } from './injection/file-damage.js';
 import { restart } from './power-nemeses.js';
 
 const DAMAGE_MAX = 4;
+/** A file that is picked may be empty. */
+const PICKS_MAX = 10;
 const RECORDS_BETWEEN = 100;
 
 const OF_ONE_NODE = {
@@ -20,7 +22,7 @@ const OF_ONE_NODE = {
 export const ROT_NEMESES = {
   rot: {
     ...OF_ONE_NODE,
-    about: 'bits, pages and ends of logs and indexes of a node rot while it is down',
+    about: 'segments and indexes of a stopped node are corrupted: flipped bits, misplaced pages, truncation',
     strike: async (arena, { nodes, seed }) => {
       const [id] = nodes as [number];
       const folder = arena.cluster.dataFolder(id);
@@ -33,7 +35,7 @@ export const ROT_NEMESES = {
   },
   'rot-running': {
     ...OF_ONE_NODE,
-    about: 'bits turn over in sealed segments of a node that runs; its scrubber finds them',
+    about: 'bits flip in sealed segments of a running node; its scrubber must find them',
     strike: async (arena, { nodes, seed }) => {
       const { cluster } = arena;
       const [id] = nodes as [number];
@@ -49,7 +51,7 @@ export const ROT_NEMESES = {
   },
   'old-file': {
     ...OF_ONE_NODE,
-    about: 'a file of a node is an older version of itself after a restart',
+    about: 'one file of a stopped node is replaced by an older version',
     strike: async (arena, { nodes, seed }) => {
       const [id] = nodes as [number];
       const putBack = ofRunning(() => keepOldFile(arena.cluster.dataFolder(id), new Prng(seed)));
@@ -63,7 +65,8 @@ type Damaging = () => (Damage | undefined)[];
 
 function times(random: Prng, act: (random: Prng) => Damage | undefined): Damaging {
   const count = 1 + random.below(DAMAGE_MAX);
-  return () => Array.from({ length: count }, () => act(random));
+  const attempt = (left: number): Damage | undefined => act(random) ?? (left > 1 ? attempt(left - 1) : undefined);
+  return () => Array.from({ length: count }, () => attempt(PICKS_MAX));
 }
 
 /** Retention or compaction may remove a file between its being chosen and opened: then another one is. */
@@ -85,8 +88,10 @@ async function whileDown(arena: Arena, id: number, act: Damaging): Promise<void>
   await cluster.scrubbed(id, 1);
 }
 
-async function damaged({ history, count }: Arena, node: number, act: Damaging): Promise<void> {
+async function damaged({ history, count, notApplied }: Arena, node: number, act: Damaging): Promise<void> {
   await faulted(history, 'other', [node], async () => {
-    for (const damage of act()) if (damage !== undefined) count(damage);
+    const done = act().filter((damage) => damage !== undefined);
+    for (const damage of done) count(damage);
+    if (done.length === 0) notApplied('no suitable file was found');
   });
 }

@@ -4,16 +4,17 @@
  * are under way. What they are told goes into the history.
  */
 import type { ConsumerRecord, ProducerOptions } from '../../src/client/options.js';
-import { Consumer } from '../../src/client/consumer.js';
-import { Producer } from '../../src/client/producer.js';
+import { Consumer } from '../../src/client/consumer/consumer.js';
+import { Producer } from '../../src/client/producer/producer.js';
 import { VarveError } from '../../src/errors.js';
-import type { Prng } from '../prng.js';
-import { RunError } from '../sim/outcome.js';
-import type { HistoryRecorder } from './history-recorder.js';
-import { identityOf, identifiedValue } from './identified-value.js';
+import type { Prng } from '../../harness/prng.js';
+import { RunError } from '../outcome/outcome.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
+import { identityOf, identifiedValue } from './load/identified-value.js';
+import { acknowledged, type Load, type Tally } from './load/load.js';
 import { PositionKeeper } from './position-keeper.js';
-import type { ProcessCluster } from './process-cluster.js';
-import { TOPIC_NAMES, type TopicName, TOPICS } from './topics.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
+import { TOPIC_NAMES, type TopicName, TOPICS } from './cluster/topics.js';
 
 /** Who sends, and which share of the records. */
 const PRODUCERS: readonly {
@@ -33,15 +34,7 @@ const TURN_MS = 25;
 const KEYS = 40;
 const WINDOW = 500;
 
-export interface Tally {
-  /** By acks all and 1, with an answer. */
-  readonly acknowledged: number;
-  readonly unknown: number;
-  readonly failed: number;
-  readonly read: number;
-}
-
-export class Workload {
+export class Workload implements Load {
   readonly #cluster: ProcessCluster;
   readonly #history: HistoryRecorder;
   readonly #random: Prng;
@@ -51,6 +44,8 @@ export class Workload {
   readonly #tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
   /** While it is set, all records go there: its segments are soon full, however many partitions there are. */
   focus: Place | undefined;
+  /** While it is set, producers are limited only by their windows. */
+  isFlooding = false;
   /** Told when a client meets an error that no fault explains. */
   onBroken: (error: Error) => void = () => {};
 
@@ -74,12 +69,8 @@ export class Workload {
   }
 
   /** So many more records have been acknowledged. @throws RunError liveness when there are no more for a long time */
-  async more(records: number): Promise<void> {
-    const enough = this.#tally.acknowledged + records;
-    while (this.#tally.acknowledged < enough) {
-      const before = this.#tally.acknowledged;
-      await this.#cluster.until('clients to get answers', async () => this.#tally.acknowledged > before);
-    }
+  more(records: number): Promise<void> {
+    return acknowledged(this.#cluster, this.#tally, records);
   }
 
   /** No fault has left anybody behind: each producer gets a record into each partition. @throws RunError liveness */
@@ -91,7 +82,7 @@ export class Workload {
     const names = (): string =>
       Array.from(left, ({ producer: { name }, place }) => `${name} in ${place.topic}-${place.partition}`).join(', ');
     await this.#cluster.until(
-      () => `an answer to ${names()}`,
+      () => `an acknowledgement to ${names()}`,
       async () => {
         await Promise.all(
           Array.from(left, async (one) => {
@@ -129,7 +120,7 @@ export class Workload {
       reader.start((error) => this.onBroken(error));
       await reader.arrives(this.#cluster).finally(() => reader.stop());
     }
-    for (const { positions } of this.#readers) await positions?.recordKept(this.#cluster.admin);
+    for (const { positions } of this.#readers) await positions?.recordKept(this.#cluster);
   }
 
   /** @internal */
@@ -185,7 +176,7 @@ function outcomeOf(error: Error): 'unknown' | 'failed' {
 
 function unexplained(client: string, error: Error): RunError {
   const code = error instanceof VarveError ? `${error.code}: ` : '';
-  return new RunError('correctness', `${client} was told what no fault explains: ${code}${error.message}`, {
+  return new RunError('correctness', `${client} got an error that no fault explains: ${code}${error.message}`, {
     cause: error,
   });
 }
@@ -214,7 +205,7 @@ class LoadProducer {
   }
 
   turn(random: Prng, places: readonly Place[]): void {
-    this.#due = Math.min(this.#due + this.#perTurn, WINDOW);
+    this.#due = this.#workload.isFlooding ? WINDOW : Math.min(this.#due + this.#perTurn, WINDOW);
     while (this.#due >= 1 && this.#unanswered < WINDOW) {
       if (!this.#send(random, random.pick(places))) return;
       this.#due--;
@@ -292,12 +283,16 @@ class Reader {
   /** It has read everything that there is. @throws RunError liveness when it stands still before that */
   async arrives(cluster: ProcessCluster): Promise<void> {
     const ends: number[] = [];
-    for (let partition = 0; partition < cluster.shape.partitions; partition++)
-      ends.push((await cluster.admin.listOffsets(this.#topic, partition, 'latest')).offset);
+    for (let partition = 0; partition < cluster.shape.partitions; partition++) {
+      const end = await cluster.retried(`the end offset of ${this.#topic}-${partition}`, () =>
+        cluster.admin.listOffsets(this.#topic, partition, 'latest'),
+      );
+      ends.push(end.offset);
+    }
     const left = (): number =>
       ends.reduce((sum, end, partition) => sum + Math.max(0, end - (this.#positions.get(partition) ?? 0)), 0);
     for (let before = left(); before > 0; before = left())
-      await cluster.until(`${this.#name} to read on, ${before} offsets before the end`, async () => left() !== before);
+      await cluster.until(`${this.#name} to advance, ${before} offsets before the end`, async () => left() !== before);
   }
 
   async #run(): Promise<void> {

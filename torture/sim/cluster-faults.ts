@@ -3,14 +3,14 @@
  * while. What is taken away for good (disks, files, bits) is taken only while others have everything that counts, so that a
  * healed cluster must come back whole.
  */
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import type { DiskRot } from './disk-rot.js';
 import { EventKind, type EventLoop } from './event-loop.js';
 import type { SimHistory } from './sim-history.js';
 import { FAST_DISK, type SimMachine, SLOW_DISK } from './sim-machine.js';
 import { type SimNetwork, SLOW_LINK } from './sim-network.js';
 import type { SimNode } from './sim-node.js';
-import type { Choose } from './twin-file.js';
+import type { Choose } from '../twin/twin-file.js';
 
 /**
  * The kinds of faults that the simulator makes (docs/TESTING.md says what each does); the option `faults` takes some of them:
@@ -36,6 +36,10 @@ export const FAULTS = Object.freeze([
   'bit-rot',
   'file-lost',
   'left-behind',
+  'remount',
+  'tail-lost',
+  'idle-power-cut',
+  'rot-under-reader',
 ] as const);
 /** A kind of fault of the simulator. */
 export type Fault = (typeof FAULTS)[number];
@@ -51,6 +55,8 @@ const UNDER_WAY_MS = 4;
 /** So many clusters that may lose records leave a node behind: for longer than an operator waits for it. */
 const LEFT_BEHIND = 0.25;
 const LEFT_BEHIND_MS = 35_000;
+/** About as long as a node takes to open its store. */
+const OPENING_MS = 40;
 
 /** What the history calls them. */
 const NAMES = {
@@ -73,6 +79,10 @@ const NAMES = {
   'bit-rot': 'other',
   'file-lost': 'other',
   'left-behind': 'power-cut',
+  remount: 'power-cut',
+  'tail-lost': 'power-cut',
+  'idle-power-cut': 'power-cut',
+  'rot-under-reader': 'other',
 } as const satisfies Record<Fault, string>;
 
 export interface ClusterFaultsParts {
@@ -84,6 +94,11 @@ export interface ClusterFaultsParts {
   readonly clients: readonly SimMachine[];
   readonly electionMs: number;
   readonly rot: DiskRot;
+  /** Of the topic that is watched. */
+  readonly partitions: number;
+  readonly leaderOf: (partition: number) => SimNode | undefined;
+  /** Makes the partition's consumer read again from this offset. */
+  readonly rewind: (partition: number, offset: number) => void;
   /** Besides the partitions that are watched, every group can bear the loss of a disk. */
   readonly mayLoseDisk: () => boolean;
   /** Their disks are lost. */
@@ -112,6 +127,8 @@ export class ClusterFaults {
   /** Faults that wait for clients to send something. */
   #aimed: (() => void)[] = [];
   #isOver = false;
+  /** Nodes whose next opening is killed. */
+  readonly #interrupted = new Set<SimNode>();
   /** When which fault strikes whom: by dice of its own, so that it stays the same when one of them is left out. */
   readonly #schedule: Prng;
   #number = 0;
@@ -128,7 +145,7 @@ export class ClusterFaults {
     const { kinds } = this.#parts;
     // It takes most of a run, and has dice of its own.
     if (kinds.includes('left-behind')) this.#leaveBehind();
-    const drawn = kinds.filter((fault) => fault !== 'left-behind');
+    const drawn = kinds.filter((fault) => fault !== 'left-behind' && fault !== 'idle-power-cut');
     if (drawn.length > 0) this.#next(drawn);
   }
 
@@ -197,6 +214,17 @@ export class ClusterFaults {
     }
   }
 
+  /** Whether `cutIdlePower` is among the faults of this run. */
+  get cutsIdlePower(): boolean {
+    const { everyMs, kinds, only } = this.#parts;
+    return everyMs > 0 && kinds.includes('idle-power-cut') && only?.includes(this.#number + 1) !== false;
+  }
+
+  /** The last fault of a run: all nodes lose power after the cluster has been healed and idle. */
+  cutIdlePower(): void {
+    this.#strike(++this.#number, 'idle-power-cut', this.#parts.nodes[0]!);
+  }
+
   /** Its disk has failed: somebody must restart it. */
   onDiskFailed(node: SimNode): void {
     this.#parts.history.add({ op: 'fault', fault: 'sync-error', nodes: [node.id] });
@@ -218,14 +246,16 @@ export class ClusterFaults {
     this.#startSoon(node);
   }
 
-  #strike(number: number, fault: Fault, node: SimNode): void {
+  #strike(number: number, fault: Fault, drawn: SimNode): void {
     const { random, network, nodes, note, history } = this.#parts;
+    const node = fault === 'rot-under-reader' ? this.#rotUnderReader() : drawn;
+    if (node === undefined || !this.#isPossible(fault, node)) return;
     const { machine } = node;
-    if (!this.#isPossible(fault, node)) return;
     this.counts[fault]++;
     this.struck.push([number, fault]);
     const others = nodes.filter((each) => each !== node);
-    const struck = fault === 'power-cut-of-all' ? nodes : fault === 'left-behind' ? others : [node];
+    const struck =
+      fault === 'power-cut-of-all' || fault === 'idle-power-cut' ? nodes : fault === 'left-behind' ? others : [node];
     history.add({
       op: 'fault',
       fault: NAMES[fault],
@@ -242,6 +272,7 @@ export class ClusterFaults {
         this.#cutPower(node);
         break;
       case 'power-cut-of-all':
+      case 'idle-power-cut':
         for (const each of nodes) this.#cutPower(each);
         break;
       case 'stop':
@@ -311,8 +342,15 @@ export class ClusterFaults {
         this.#pause(node, LEFT_BEHIND_MS);
         for (const each of others) this.#cutPower(each, () => 0);
         break;
+      case 'remount':
+        this.#goesOn(node);
+        node.remount(chooser(random), random.chance(0.3), random.chance(0.7));
+        this.#crashed(node);
+        break;
       case 'bit-rot':
       case 'file-lost':
+      case 'tail-lost':
+      case 'rot-under-reader':
         break;
       case 'disk-lost':
         node.loseDisk();
@@ -334,7 +372,30 @@ export class ClusterFaults {
       this.#startSoon(node);
       return rot.loseFile(node, random);
     }
+    if (fault === 'tail-lost') {
+      if (node.node === undefined) return false;
+      node.kill();
+      this.#crashed(node);
+      return rot.loseTail(node, random.below(this.#parts.partitions), random);
+    }
     return true;
+  }
+
+  /** Restarts a node that may have lost data. Sometimes the opening that finds the loss is killed too. */
+  #crashed(node: SimNode): void {
+    if (this.#parts.random.chance(0.3)) this.#interrupted.add(node);
+    this.#startSoon(node);
+  }
+
+  /** @returns the leader whose log was damaged */
+  #rotUnderReader(): SimNode | undefined {
+    const { random, rot, partitions, leaderOf, rewind } = this.#parts;
+    const partition = random.below(partitions);
+    const leader = leaderOf(partition);
+    const offset = leader && rot.damageForReader(leader, partition, random);
+    if (offset === undefined) return undefined;
+    rewind(partition, offset);
+    return leader;
   }
 
   #pause(node: SimNode, ms: number): void {
@@ -401,6 +462,12 @@ export class ClusterFaults {
       this.#latched.delete(node);
       this.#parts.note(`start node ${node.id}`);
       node.start();
+      if (!this.#interrupted.delete(node)) return;
+      this.#after(random.next() * OPENING_MS, () => {
+        this.#parts.note(`kill node ${node.id} while it opens`);
+        node.kill();
+        this.#startSoon(node);
+      });
     });
   }
 

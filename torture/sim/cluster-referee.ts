@@ -4,11 +4,13 @@
  * that a restart takes nothing back that was durable.
  *
  * Each batch gets an identity from its own content (CRC) and the identity of the batch before: "the logs are equal up to
- * here" is one comparison.
+ * here" is one comparison. The referee and the history use raw offsets; what clients are told is translated back.
  */
-import type { Replica } from '../../src/cluster/replica.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
 import { VarveError } from '../../src/errors.js';
 import type { Log } from '../../src/log/log.js';
+import { FRESH_MS } from '../../src/log/partition/read-check.js';
+import { stampAt } from '../../src/record/control-batch.js';
 import {
   baseOffsetAt,
   baseSequenceAt,
@@ -16,26 +18,17 @@ import {
   crcAt,
   epochAt,
   isControlAt,
+  isTransactionalAt,
   lastOffsetAt,
+  maxTimestampAt,
   producerEpochAt,
   producerIdAt,
   recordCountAt,
+  writeInt64,
 } from '../../src/record/record-batch.js';
+import { decodeMarker, type TransactionResult } from '../../src/record/transaction-marker.js';
+import { hiddenThrough, indexOf, indexOfDense, type SeenBatch, toDense } from './seen-batches.js';
 import { readRecords, type SimHistory } from './sim-history.js';
-
-export interface SeenBatch {
-  readonly start: number;
-  readonly end: number;
-  readonly epoch: number;
-  readonly crc: number;
-  readonly isControl: boolean;
-  /** −1: no idempotent producer. */
-  readonly producerId: number;
-  readonly producerEpoch: number;
-  readonly sequence: number;
-  /** Of this batch and all before it. */
-  readonly identity: number;
-}
 
 /** What was seen of one replica last. */
 interface SeenReplica {
@@ -44,6 +37,8 @@ interface SeenReplica {
   /** Another process has the log open, and damage hides what it holds. */
   isHidden: boolean;
   batches: SeenBatch[];
+  /** When the log grew, and from which offset. */
+  appends: { readonly time: number; readonly from: number }[];
   end: number;
   durable: number;
   written: number;
@@ -67,6 +62,7 @@ function unseen(who: string): SeenReplica {
     log: undefined,
     isHidden: false,
     batches: [],
+    appends: [],
     end: 0,
     durable: 0,
     written: 0,
@@ -93,6 +89,8 @@ export class PartitionReferee {
   readonly #history: SimHistory;
   /** Somebody has asked for the deletion of what lies below. */
   #deletableTo = 0;
+  /** The same as a dense offset, which is what was asked for. */
+  #deletableToDense = 0;
   /** What producers wrote below is no longer known to every replica. */
   #forgottenBelow = 0;
   /** The log's settings delete, too. */
@@ -102,6 +100,8 @@ export class PartitionReferee {
   readonly #identities = new Map<string, number>();
   readonly #leaders = new Map<number, string>();
   readonly #sequences = new Map<string, number>();
+  /** The raw offset of every batch that was seen on any replica, by its dense offset and CRC. */
+  readonly #rawOffsets = new Map<string, number>();
   /** Committed once, and lost since; by identity. */
   readonly #lost = new Map<number, SeenBatch>();
   losses = 0;
@@ -110,7 +110,15 @@ export class PartitionReferee {
   #lastTerm = 0;
   /** Every batch that was ever committed, in order. */
   readonly committed: SeenBatch[] = [];
-  readonly happened = { elections: 0, commits: 0, recoveries: 0, retentions: 0, departures: 0 };
+  readonly happened = {
+    elections: 0,
+    commits: 0,
+    recoveries: 0,
+    retentions: 0,
+    departures: 0,
+    'hidden batches': 0,
+    'transaction markers': 0,
+  };
 
   constructor(name: string, nodes: number, history: SimHistory, hasRetention: boolean) {
     this.#hasRetention = hasRetention;
@@ -123,6 +131,28 @@ export class PartitionReferee {
     return this.committed.at(-1)?.end ?? 0;
   }
 
+  get denseEnd(): number {
+    return toDense(this.committed, this.committedEnd);
+  }
+
+  /** The raw offset of a batch that was stored at a dense one, committed or not; undefined: nobody was seen to have it there. */
+  rawOffsetOf(dense: number, crc: number): number | undefined {
+    const batch = this.committed[indexOfDense(this.committed, dense)];
+    return batch?.crc === crc && batch.start - batch.hiddenBelow === dense
+      ? batch.start
+      : this.#rawOffsets.get(`${dense}:${crc}`);
+  }
+
+  /** Corruption keeps the referee from reading this replica. */
+  isHiddenOn(node: number): boolean {
+    return this.#replicas[node - 1]!.isHidden;
+  }
+
+  hasOpenTransaction(producerId: number): boolean {
+    const last = this.committed.findLast((batch) => batch.producerId === producerId);
+    return last?.isTransactional === true && !last.isControl;
+  }
+
   startOn(node: number): number {
     return this.#replicas[node - 1]!.start;
   }
@@ -131,6 +161,26 @@ export class PartitionReferee {
   hasDurably(node: number, from: number, to: number): boolean {
     const { log, start, durable } = this.#replicas[node - 1]!;
     return log !== undefined && start <= from && to <= durable;
+  }
+
+  /** The node's cursors, as it said last. */
+  cursorsOn(node: number): { readonly end: number; readonly durable: number; readonly highWatermark: number } {
+    return this.#replicas[node - 1]!;
+  }
+
+  /** Batches from this offset on were appended on the node so recently that reads do not verify them. */
+  freshFrom(node: number): number {
+    const seen = this.#replicas[node - 1]!;
+    // The node's clock may run slow.
+    seen.appends = seen.appends.filter(({ time }) => time > this.#history.now - 1.1 * FRESH_MS);
+    return Math.min(...seen.appends.map(({ from }) => from));
+  }
+
+  /** While the node is down, a fault destroys its last file from this offset on. */
+  lostTail(node: number, from: number): void {
+    const seen = this.#replicas[node - 1]!;
+    if (seen.log?.options.flush !== 'sync') seen.durable = Math.min(seen.durable, from);
+    seen.written = Math.max(seen.durable, Math.min(seen.written, from));
   }
 
   /** It knows something to be committed that is on no other disk yet. */
@@ -168,7 +218,7 @@ export class PartitionReferee {
 
   /** By an operator's word what was committed from `end` on is lost. */
   lost(end: number): void {
-    const lost = this.committed.splice(this.#indexOf(this.committed, end));
+    const lost = this.committed.splice(indexOf(this.committed, end));
     for (const batch of lost) {
       this.#sequences.delete(sequenceOf(batch));
       this.#lost.set(batch.identity, batch);
@@ -179,6 +229,7 @@ export class PartitionReferee {
 
   mayDelete(offset: number): void {
     this.#deletableTo = Math.max(this.#deletableTo, offset);
+    this.#deletableToDense = Math.max(this.#deletableToDense, toDense(this.committed, offset));
   }
 
   /** A replica lacked what is deleted, and begins behind it: it may store a batch from there once more (docs/DURABILITY.md). */
@@ -223,8 +274,11 @@ export class PartitionReferee {
       () => `${who}: durable ${durable} ≤ ${log.written} ≤ end ${end}`,
     );
     if (start > this.#deletableTo) {
-      must(this.#hasRetention, () => `${who}: starts at ${start}; nobody asked to delete what lies below`);
-      this.happened.retentions++;
+      // A deletion takes along the hidden batches that follow it.
+      const isAsked = toDense(this.losses > 0 ? seen.batches : this.committed, start) <= this.#deletableToDense;
+      must(isAsked || this.#hasRetention, () => `${who}: starts at ${start}; nobody asked to delete what lies below`);
+      if (isAsked) this.#history.add({ op: 'delete-records', partition: this.name, offset: start, outcome: 'unknown' });
+      else this.happened.retentions++;
       this.#deletableTo = start;
     }
     // Damage that nobody has mended yet may hide what it held last: it is looked at again later.
@@ -232,9 +286,7 @@ export class PartitionReferee {
     const wasHidden = seen.isHidden;
     seen.isHidden = isNew && !this.#canRead(who, seen, log, isRotten);
     if (seen.isHidden) return;
-    // Who has lost its last file, and abstains for that, may have less.
-    const hasLostTail = isRotten && replica.isForgetful && log.recovery.damaged.length > 0;
-    const survived = Math.min(wasKilled ? seen.written : seen.durable, hasLostTail ? end : Number.POSITIVE_INFINITY);
+    const survived = wasKilled ? seen.written : seen.durable;
     // Meanwhile another leader may have replaced whatever was not committed.
     const kept = wasHidden ? Math.min(survived, seen.highWatermark) : survived;
     if (isNew) this.#recovered(node, seen, replica, kept);
@@ -255,6 +307,12 @@ export class PartitionReferee {
     seen.term = term;
     if (highWatermark > seen.highWatermark) this.#committedTo(who, seen, highWatermark, isNew);
     seen.highWatermark = highWatermark;
+    // After a loss, the referee no longer has the past of a replica that holds the lost history.
+    if (this.losses > 0 && !this.leads(node)) return;
+    for (const raw of [start, highWatermark, end]) {
+      const [found, expected] = [log.hidden.toDense(raw), toDense(seen.batches, raw)];
+      must(found === expected, () => `${who}: offset ${raw} has the dense offset ${found}, not ${expected}`);
+    }
   }
 
   /** Election safety. */
@@ -277,31 +335,49 @@ export class PartitionReferee {
   /** In which epoch a node holds the batch; undefined: it does not. */
   epochOf(node: number, offset: number, crc: number): number | undefined {
     const { batches } = this.#replicas[node - 1]!;
-    const batch = batches[this.#indexOf(batches, offset)];
+    const batch = batches[indexOf(batches, offset)];
     return batch?.start === offset && batch.crc === crc ? batch.epoch : undefined;
   }
 
-  /** A batch was acknowledged with `acks: all`. */
+  /** A batch was acknowledged with `acks: all`, at a dense offset. */
   acknowledged(baseOffset: number, crc: number): void {
-    const isIt = (batch: SeenBatch | undefined): boolean => batch?.start === baseOffset && batch.crc === crc;
+    this.#mustBeCommitted(baseOffset, (batch) => batch.crc === crc);
+  }
+
+  /** A transaction marker was acknowledged, at a dense offset. */
+  ended(offset: number, producerId: number, result: TransactionResult): void {
+    this.#mustBeCommitted(offset, (batch) => batch.producerId === producerId && batch.result === result);
+  }
+
+  #mustBeCommitted(offset: number, matches: (batch: SeenBatch) => boolean): void {
+    const isIt = (batch: SeenBatch | undefined): boolean =>
+      batch !== undefined && batch.start - batch.hiddenBelow === offset && matches(batch);
     must(
-      isIt(this.committed[this.#indexOf(this.committed, baseOffset)]) || [...this.#lost.values()].some(isIt),
-      () => `${this.name}: what was acknowledged at offset ${baseOffset} was not committed there`,
+      isIt(this.committed[indexOfDense(this.committed, offset)]) || [...this.#lost.values()].some(isIt),
+      () => `${this.name}: what was acknowledged at offset ${offset} was not committed there`,
     );
   }
 
-  /** A consumer was given these bytes. @returns where the last batch ends */
+  /**
+   * A consumer was given these bytes from a dense offset on. Their base offsets are overwritten with raw ones.
+   * @returns the dense offset at which the last batch ends
+   */
   read(views: readonly Buffer[], offset: number): number {
     let expected = offset;
     for (const view of views) {
       for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
         const start = baseOffsetAt(view, at);
-        const batch = this.committed[this.#indexOf(this.committed, start)];
-        const isRight = batch?.start === start && batch.crc === crcAt(view, at) && batch.epoch === epochAt(view, at);
+        const batch = this.committed[indexOfDense(this.committed, start)];
+        const isRight =
+          batch?.crc === crcAt(view, at) &&
+          batch.start - batch.hiddenBelow === start &&
+          batch.epoch === epochAt(view, at);
         must(isRight, () => `${this.name}: a consumer read at ${start} what was never committed there`);
-        const isNext = start === expected || (expected === offset && start <= expected && expected < batch.end);
+        const end = batch.end - batch.hiddenBelow;
+        const isNext = start === expected || (expected === offset && start <= expected && expected < end);
         must(isNext, () => `${this.name}: a consumer was given ${start} where ${expected} comes next`);
-        expected = batch.end;
+        writeInt64(view, at, batch.start);
+        expected = end;
       }
     }
     return expected;
@@ -362,7 +438,10 @@ export class PartitionReferee {
         () => `${who}: was cut to ${end}, below its high watermark ${seen.highWatermark}`,
       );
     }
-    if (log.end > (seen.batches.at(-1)?.end ?? 0)) this.#extend(who, seen, log);
+    const from = seen.batches.at(-1)?.end ?? 0;
+    if (log.end <= from) return;
+    seen.appends.push({ time: this.#history.now, from });
+    this.#extend(who, seen, log);
   }
 
   /**
@@ -423,7 +502,7 @@ export class PartitionReferee {
 
   /** Below a log's start nothing can be read any more; it was committed. */
   #committedBefore(start: number): SeenBatch[] {
-    return this.committed.slice(0, this.#indexOf(this.committed, start));
+    return this.committed.slice(0, indexOf(this.committed, start));
   }
 
   /** Forgets what the log no longer holds. */
@@ -463,7 +542,11 @@ export class PartitionReferee {
     const chain = `${previous?.identity ?? 0}|${start}|${crc}|${epoch}`;
     const end = lastOffsetAt(view, at) + 1;
     // What is deleted may have rotted, and be mended by a batch that holds nothing.
-    const isEmptied = recordCountAt(view, at) === 0 && !isControlAt(view, at) && end <= this.#deletableTo;
+    const stamp = stampAt(view, at);
+    const isFiller = isControlAt(view, at)
+      ? stamp !== undefined && maxTimestampAt(view, at) < 0
+      : recordCountAt(view, at) === 0;
+    const isEmptied = isFiller && end <= this.#deletableTo;
     let identity = isEmptied && known !== undefined ? known : this.#chains.get(chain);
     if (identity === undefined) {
       identity = this.#chains.size + 1;
@@ -471,15 +554,21 @@ export class PartitionReferee {
     }
     must(known === undefined || known === identity, () => `log matching: ${who} has another batch or past at ${key}`);
     this.#identities.set(key, identity);
+    const hiddenBelow = hiddenThrough(previous);
+    this.#rawOffsets.set(`${start - hiddenBelow}:${crc}`, start);
     return {
       start,
       end,
       epoch,
       crc,
       isControl: isControlAt(view, at),
+      isHidden: stamp !== undefined,
+      hiddenBelow,
       producerId: producerIdAt(view, at),
       producerEpoch: producerEpochAt(view, at),
       sequence: baseSequenceAt(view, at),
+      isTransactional: isTransactionalAt(view, at),
+      result: isControlAt(view, at) ? decodeMarker(view, at)?.result : undefined,
       identity,
     };
   }
@@ -491,10 +580,10 @@ export class PartitionReferee {
    * @param isNew it states what it found: it may have been away when some of that was lost by an operator's word
    */
   #committedTo(who: string, seen: SeenReplica, to: number, isNew: boolean): void {
-    let at = this.#indexOf(seen.batches, seen.highWatermark);
+    let at = indexOf(seen.batches, seen.highWatermark);
     for (let batch = seen.batches[at]; batch !== undefined && batch.start < to; batch = seen.batches[++at]) {
       must(batch.end <= to, () => `${who}: the high watermark ${to} is inside a batch`);
-      const known = this.committed[this.#indexOf(this.committed, batch.start)];
+      const known = this.committed[indexOf(this.committed, batch.start)];
       if (batch.identity === known?.identity || (isNew && this.#lost.has(batch.identity))) continue;
       must(known === undefined, () => `${who}: committed another batch at ${batch.start}`);
       must(batch.start === this.committedEnd, () => `${who}: committed with a gap`);
@@ -505,23 +594,15 @@ export class PartitionReferee {
   #commit(batch: SeenBatch): void {
     this.committed.push(batch);
     this.happened.commits++;
+    if (batch.isHidden) this.happened['hidden batches']++;
+    if (batch.result !== undefined) this.happened['transaction markers']++;
+    const isGap = batch.isControl && batch.result === undefined && !batch.isHidden && batch.hiddenBelow > 0;
+    must(!isGap, () => `${this.name}: the control batch at ${batch.start} is visible, though offsets are dense`);
     if (batch.producerId < 0 || batch.isControl) return;
     const key = sequenceOf(batch);
     const other = this.#sequences.get(key);
     const mayRepeat = other === undefined || other < this.#forgottenBelow;
     must(mayRepeat, () => `${this.name}: sequence ${key} was committed at ${other} and at ${batch.start}`);
     this.#sequences.set(key, batch.start);
-  }
-
-  /** Of the batch that holds the offset, or the first one behind it. */
-  #indexOf(batches: readonly SeenBatch[], offset: number): number {
-    let low = 0;
-    let high = batches.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (batches[middle]!.end <= offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
   }
 }

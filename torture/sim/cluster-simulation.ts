@@ -4,22 +4,28 @@
  *
  *   safety      faults come and go; nothing that the referee asserts may ever break
  *   liveness    everything is healed; every batch must be acknowledged, every replica become equal, every consumer arrive
+ *   idle        under a relaxed flush mode: nothing is produced for a while, and then all nodes lose power
+ *   restart     no replica may abstain, and the cluster must become quiet again without an operator
  *
  * Equal seeds give equal runs, event by event: `trace` is the hash of all of them.
  */
 import type { NodeEvent, NodeOptions } from '../../src/cluster/node-options.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { VarveError } from '../../src/errors.js';
+import { IDLE_CHECK_MS } from '../../src/log/partition/unsynced-tail.js';
 import type { StateMachine } from '../../src/machine/state-machine.js';
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import { ClusterFaults, FAULTS, type Fault, type FaultCounts } from './cluster-faults.js';
 import { PartitionReferee } from './cluster-referee.js';
+import { CommittedReader } from './committed-reader.js';
 import { DiskRot } from './disk-rot.js';
 import { EventLoop } from './event-loop.js';
 import { KEYED_TOPIC, KeyedTopic } from './keyed-topic.js';
 import { type MachineTrial, MachineUnderTrial, TRIAL_TOPIC } from './machine-trial.js';
 import { runToEnd } from './microtasks.js';
-import { RunError } from './outcome.js';
+import { MOVED_TOPIC, MovedMachine } from './moved-machine.js';
+import { isSimulatorBug } from '../outcome/blame.js';
+import { RunError } from '../outcome/outcome.js';
 import {
   type ClientGround,
   MEAN_IN_FLIGHT,
@@ -49,7 +55,10 @@ const SCRUB_MS = 5000;
 const KEYED_DICE = 0x6b_65_79_73;
 const LEFT_BEHIND_DICE = 0x6c_65_66_74;
 const TRIAL_DICE = 0x74_72_69_61;
+const OFFSETS_DICE = 0x64_65_6e_73;
+const MOVED_DICE = 0x6d_6f_76_65;
 const TRIAL_NUMBER = 10_000;
+const MOVER_NUMBER = 9_999;
 const KEYED = {
   name: KEYED_TOPIC,
   segmentBytes: 1024 * KIB,
@@ -58,7 +67,7 @@ const KEYED = {
 } as const;
 const LOG_LINES = 80;
 const CLIENTS = 2;
-/** Every partition has an idempotent producer; these are the others. */
+/** Every partition has an idempotent producer, and in some clusters a transactional one; these are the others. */
 const KINDS: readonly ProducerKind[] = ['idempotent', 'plain-all', 'plain-1', 'plain-0'];
 const FLUSH_MODES: readonly FlushMode[] = ['sync', 'sync', 'sync', 'async', 'none'];
 /** Seldom: heartbeats would take half of a run, and find little. */
@@ -123,16 +132,23 @@ export class ClusterSimulation {
   readonly #history: SimHistory;
   readonly #flush: FlushMode;
   #operator!: SimOperator;
+  /** In clusters with transactions. */
+  #reader: CommittedReader | undefined;
   #topics!: SimTopics;
   readonly #faults: ClusterFaults;
   readonly #rot: DiskRot;
   /** Some clusters whose disks rot have a compacted topic, too. */
   readonly #keyed: KeyedTopic | undefined;
   readonly #trial: MachineUnderTrial | undefined;
+  /** Some clusters have a state machine whose replicas are moved. */
+  readonly #moved: MovedMachine | undefined;
   readonly #options: SimulationOptions;
   readonly #witness: Witness | undefined;
   #failure: { readonly error: unknown } | undefined;
-  #phase: 'safety' | 'liveness' | 'over' = 'safety';
+  #phase: 'safety' | 'liveness' | 'idle' | 'restart' = 'safety';
+  #phaseBeganMs = 0;
+  /** After so long without records, every replica can prove that it is fully synced. */
+  readonly #idleMs: number;
 
   constructor(seed: number, options: SimulationOptions, trial?: MachineTrial<StateMachine>, witness?: Witness) {
     this.seed = seed;
@@ -150,6 +166,9 @@ export class ClusterSimulation {
     const rots = random.chance(0.3);
     // By dice of its own: all other clusters stay as they are.
     const hasKeyed = rots && new Prng(seed ^ KEYED_DICE).chance(0.5);
+    const dice = new Prng(seed ^ OFFSETS_DICE);
+    const offsets = dice.pick(['sparse', 'dense', 'dense', 'converted']);
+    const settings = offsets === 'dense' ? ({ offsets } as const) : {};
     const retentionBytes = random.pick([-1, 1024 * KIB]);
     const hasRetention = retentionBytes > 0;
     const topic = { flush: this.#flush, replicas: ids, ...(hasRetention && { retentionBytes }) };
@@ -171,6 +190,8 @@ export class ClusterSimulation {
         { directFlushBytes: 8 * KIB, relaxedDirectFlushBytes: 8 * KIB },
       ]),
     };
+    this.#idleMs = store.checkpointIntervalMs + 2 * IDLE_CHECK_MS + 1000;
+    if (trial === undefined && count >= 3) this.#moved = this.#moveMachine(new Prng(seed ^ MOVED_DICE));
     this.#nodes = peers.map(({ id, host, port }): SimNode => {
       const machine = new SimMachine(this.#loop, host, id, this.#fork());
       machine.clockRate = 1 + (random.next() - 0.5) * 0.02;
@@ -183,10 +204,11 @@ export class ClusterSimulation {
         listen: { host, port },
         peers,
         topics: [
-          { name: TOPIC, partitions, flush: this.#flush, segmentBytes: 1024 * KIB, retentionBytes },
-          ...(hasKeyed ? [KEYED] : []),
+          { name: TOPIC, partitions, flush: this.#flush, segmentBytes: 1024 * KIB, retentionBytes, ...settings },
+          ...(hasKeyed ? [{ ...KEYED, ...settings }] : []),
           ...(trial === undefined ? [] : [{ name: TRIAL_TOPIC, segmentBytes: 1024 * KIB }]),
         ],
+        machines: this.#moved === undefined ? {} : { sequence: this.#moved.kind },
         heartbeatMs,
         electionMs,
         scrubIntervalMs: rots ? SCRUB_MS : 0,
@@ -199,7 +221,7 @@ export class ClusterSimulation {
       const watches = this.#modelled.map((partition) => new ReplicaWatch(partition));
       return new SimNode(machine, this.#network, nodeOptions, {
         watchesOf: () => watches,
-        onStart: (node, running) => this.#trial?.started(node, running),
+        onStart: (node, running) => (this.#trial ?? this.#moved)?.started(node, running),
         onEvent: (node, event) => this.#onNodeEvent(node, event),
         onEnd: (node, error) => this.#onNodeEnd(node, error),
       });
@@ -216,8 +238,15 @@ export class ClusterSimulation {
       clients: this.#clients,
       electionMs,
       rot: this.#rot,
+      partitions,
+      leaderOf: (partition) => this.#nodes.find(({ node }) => node?.replica(TOPIC, partition).mayRead),
+      rewind: (partition, offset) => this.#consumers[partition]!.rewind(offset),
       // Nobody replaces the replicas of the compacted topic, and of the machine's.
-      mayLoseDisk: () => this.#keyed === undefined && this.#trial === undefined && this.#topics.mayLoseDisk,
+      mayLoseDisk: () =>
+        this.#keyed === undefined &&
+        this.#trial === undefined &&
+        this.#topics.mayLoseDisk &&
+        (this.#moved?.mayLoseDisk ?? true),
       onDiskLost: (node) => {
         for (const referee of this.#referees) referee.lostDisk(node.id);
         this.#rot.replaced(node);
@@ -231,7 +260,8 @@ export class ClusterSimulation {
       note: (line) => this.#note(line),
       history: this.#history,
     });
-    this.#addClients(peers, partitions);
+    const convertsAtMs = offsets === 'converted' ? (dice.next() * options.simulatedMs) / 2 : Number.POSITIVE_INFINITY;
+    this.#addClients(peers, partitions, dice.chance(0.6), convertsAtMs);
   }
 
   /** @throws what the referee found, or what went wrong in a node */
@@ -240,7 +270,8 @@ export class ClusterSimulation {
     for (const client of [...this.#producers, ...this.#consumers, this.#operator, this.#topics]) {
       client.run().catch((error: unknown) => this.#fail(error));
     }
-    for (const more of [this.#keyed, this.#trial]) more?.run().catch((error: unknown) => this.#fail(error));
+    for (const more of [this.#keyed, this.#trial, this.#moved, this.#reader])
+      more?.run().catch((error: unknown) => this.#fail(error));
     this.#faults.begin();
     await runToEnd(() => this.#step());
     for (const [partition, referee] of this.#referees.entries()) {
@@ -252,6 +283,7 @@ export class ClusterSimulation {
     }
     this.#keyed?.check(this.#nodes.map(({ node }) => node!));
     this.#trial?.checkEnd();
+    this.#moved?.checkEnd();
     for (const referee of this.#referees) referee.record();
     this.#history.judge();
     return this.#report();
@@ -263,19 +295,27 @@ export class ClusterSimulation {
     if (current !== undefined && current.number <= this.#nodes.length) this.#observe(this.#nodes[current.number - 1]!);
     if (this.#phase === 'safety') {
       if (this.#loop.now >= this.#options.simulatedMs) this.#heal();
+    } else if (this.#phase === 'idle') {
+      if (this.#loop.now >= this.#phaseBeganMs + this.#idleMs) {
+        this.#enter('restart');
+        this.#faults.cutIdlePower();
+      }
     } else if (this.#loop.count % 64 === 0 && this.#isQuiet()) {
-      return false;
+      if (this.#phase === 'restart' || this.#flush === 'sync' || !this.#faults.cutsIdlePower) return false;
+      this.#enter('idle');
     } else {
-      const spentMs = this.#loop.now - this.#options.simulatedMs;
+      const spentMs = this.#loop.now - this.#phaseBeganMs;
       if (spentMs > LIVENESS_MS) {
-        const message = `stuck: ${spentMs.toFixed()} ms after everything was healed\n${this.#describe()}`;
+        const message = `stuck: ${spentMs.toFixed()} ms after all faults had ended\n${this.#describe()}`;
         throw new RunError('liveness', message);
       }
     }
     try {
       return this.#loop.step();
     } catch (cause) {
-      throw new RunError('crash', `an event threw: ${(cause as Error).stack}`, { cause });
+      throw new RunError(isSimulatorBug(cause) ? 'tool' : 'crash', `an event threw: ${(cause as Error).stack}`, {
+        cause,
+      });
     }
   }
 
@@ -289,18 +329,28 @@ export class ClusterSimulation {
     );
     for (const [partition, referee] of this.#referees.entries()) {
       const isRotten = this.#rot.isExpected(node, partition);
-      referee.observe(node.id, running.replica(TOPIC, partition), node.wasKilled, isRotten);
+      const replica = running.replica(TOPIC, partition);
+      referee.observe(node.id, replica, node.wasKilled, isRotten);
+      if (replica.log.health === 'sound') this.#rot.sound(node, partition);
+      if (this.#phase === 'restart' && replica.isForgetful) {
+        throw new RunError('liveness', `${referee.name} on node ${node.id} abstains, though it was idle and synced`);
+      }
     }
     this.#keyed?.observe(node.id, running);
     this.#trial?.observe(node.id);
   }
 
+  #enter(phase: 'liveness' | 'idle' | 'restart'): void {
+    this.#phase = phase;
+    this.#phaseBeganMs = this.#loop.now;
+  }
+
   #heal(): void {
-    this.#phase = 'liveness';
+    this.#enter('liveness');
     this.#note('everything is healed');
     this.#faults.heal();
     for (const client of [...this.#producers, this.#operator, this.#topics]) client.stop();
-    for (const more of [this.#keyed, this.#trial]) more?.stop();
+    for (const more of [this.#keyed, this.#trial, this.#moved]) more?.stop();
   }
 
   #isQuiet(): boolean {
@@ -311,9 +361,12 @@ export class ClusterSimulation {
       this.#nodes.every((node) => node.node !== undefined) &&
       (this.#keyed?.isQuiet(this.#nodes.map(({ node }) => node!)) ?? true) &&
       (this.#trial?.isQuiet ?? true) &&
+      !this.#moved?.waitsFor &&
       this.#referees.every((referee) => referee.areEqual) &&
       this.#areResting &&
+      this.#areInSync &&
       this.#rot.isMended &&
+      (this.#reader?.hasAll ?? true) &&
       this.#consumers.every((consumer) => consumer.hasAll)
     );
   }
@@ -324,7 +377,17 @@ export class ClusterSimulation {
     return this.#nodes.every(({ node }) => partitions.every((each) => !node!.replica(TOPIC, each).isAwake));
   }
 
-  #addClients(nodes: readonly { id: number; host: string; port: number }[], partitions: number): void {
+  /** Every node names the true leader and epoch, and all replicas as in sync. */
+  get #areInSync(): boolean {
+    return this.#nodes.every(({ node }) =>
+      node!.cluster.view.topic(TOPIC)!.partitions.every(({ leader, epoch, inSyncReplicas }, partition) => {
+        const replica = this.#nodes[leader - 1]?.node?.replica(TOPIC, partition);
+        return replica?.isLeader && replica.term === epoch && inSyncReplicas.length === this.#nodes.length;
+      }),
+    );
+  }
+
+  #addClients(nodes: ClientGround['nodes'], partitions: number, hasTransactions: boolean, convertsAtMs: number): void {
     const random = this.#random;
     const { clients = CLIENTS } = this.#options;
     const producers = clients * partitions;
@@ -336,10 +399,19 @@ export class ClusterSimulation {
         const id = number * partitions + partition;
         const kind = number === 0 ? 'idempotent' : random.pick(KINDS);
         this.#producers.push(new SimProducer(client, place, { id, kind, pauseMs }));
-        if (number === 0) this.#consumers.push(new SimConsumer(client, place, `c${id}`));
+        if (number > 0) continue;
+        this.#consumers.push(new SimConsumer(client, place, `c${id}`));
+        if (!hasTransactions) continue;
+        // Two, so that transactions overlap; together they write as much as one other producer.
+        for (const each of [1, 2]) {
+          const options = { id: each * producers + partition, kind: 'transactional', pauseMs: 2 * pauseMs } as const;
+          this.#producers.push(new SimProducer(client, place, options));
+        }
       }
+      if (number === 0 && hasTransactions) this.#reader = new CommittedReader(client, places);
       this.#operator = new SimOperator(client, places, this.#nodes, {
         everyMs: 3000,
+        convertsAtMs,
         note: (line) => this.#note(line),
         isForgotten: (partition) => this.#modelled[partition]!.model.isForgotten,
       });
@@ -347,7 +419,7 @@ export class ClusterSimulation {
         client,
         nodes: this.#nodes,
         random: this.#fork(),
-        others: [TOPIC, KEYED_TOPIC, TRIAL_TOPIC],
+        others: [TOPIC, KEYED_TOPIC, TRIAL_TOPIC, MOVED_TOPIC],
         note: (line) => this.#note(line),
       });
     }
@@ -367,18 +439,34 @@ export class ClusterSimulation {
     });
   }
 
+  #moveMachine(random: Prng): MovedMachine | undefined {
+    if (!random.chance(0.3)) return undefined;
+    return new MovedMachine({
+      nodes: () => this.#nodes,
+      environment: new SimMachine(this.#loop, 'mover', MOVER_NUMBER, random).startProcess().environment,
+      random,
+      fail: (error) => this.#fail(error),
+      note: (line) => this.#note(line),
+    });
+  }
+
   #addClient(name: string, number: number, nodes: ClientGround['nodes']): SimClient {
     const machine = new SimMachine(this.#loop, name, number, this.#fork());
     this.#network.add(machine);
     this.#clients.push(machine);
     const process = machine.startProcess();
     return new SimClient({
-      isRotten: (id, partition) => this.#nodes.some((node) => node.id === id && this.#rot.isExpected(node, partition)),
+      leadsDamaged: (id, partition) => {
+        const node = this.#nodes[id - 1]!;
+        const isAlone = node.node?.replica(TOPIC, partition).membership.configuration.voters.length === 1;
+        return this.#rot.isExpected(node, partition) && (isAlone || this.#referees[partition]!.isLedByWord);
+      },
       environment: process.environment,
       transport: this.#network.transportOf(process),
       random: this.#fork(),
       clusterId: CLUSTER_ID,
       nodes,
+      simNodes: this.#nodes,
       history: this.#history,
       onSending: () => this.#faults.sending(),
     });
@@ -431,15 +519,24 @@ export class ClusterSimulation {
     this.#note(`node ${node.id} ended: ${error.message}`);
     const code = error instanceof VarveError ? error.code : '';
     if (code !== 'DISK_FULL' && code !== 'DISK_FAILED') {
-      const message = `node ${node.id} could not go on: ${error.message}`;
+      const message = `node ${node.id} exited: ${error.message}`;
       this.#fail(this.#contradiction ?? new RunError('crash', message, { cause: error }));
     }
     this.#faults.onEnded(node);
   }
 
   /** Where the run is: events that happened, simulated milliseconds, the faults that struck so far. */
-  get position(): { readonly step: number; readonly simulatedMs: number; readonly struck: SimulationReport['struck'] } {
-    return { step: this.#loop.count, simulatedMs: this.#loop.now, struck: this.#faults.struck };
+  get position(): Pick<SimulationReport, 'simulatedMs' | 'struck' | 'acknowledged'> & { readonly step: number } {
+    return {
+      step: this.#loop.count,
+      simulatedMs: this.#loop.now,
+      struck: this.#faults.struck,
+      acknowledged: this.#acknowledged,
+    };
+  }
+
+  get #acknowledged(): number {
+    return this.#producers.reduce((sum, producer) => sum + producer.acknowledged, 0);
   }
 
   #fail(error: unknown): void {
@@ -471,16 +568,27 @@ export class ClusterSimulation {
     const busy = this.#producers.filter((producer) => !producer.isIdle).length;
     const offsets = this.#consumers.map((consumer) => consumer.offset).join(' ');
     const ends = this.#referees.map((referee) => referee.committedEnd).join(' ');
-    const clients = `${busy} producers busy, consumers at ${offsets}, committed ${ends}`;
+    const clients = `${busy} producers busy, consumers at ${offsets}, committed ${ends}, read-committed ${this.#reader?.hasAll === false ? 'behind' : 'done'}, ${this.#nodes.every(({ node }) => node) && this.#areInSync ? '' : 'not '}in sync`;
     const trial = this.#trial === undefined ? [] : [this.#trial.waitsFor];
-    return [...trial, ...lines, clients, `topics: ${this.#topics.waitsFor}`].join('\n');
+    const moved = this.#moved?.waitsFor ? [`the moved machine waits for ${this.#moved.waitsFor}`] : [];
+    return [...trial, ...moved, ...lines, clients, `topics: ${this.#topics.waitsFor}`].join('\n');
   }
 
   #report(): SimulationReport {
     const happened: Record<string, number> = {};
     const keyed = this.#keyed ?? { happened: { 'compacted logs': 0 } };
     const trial = this.#trial ?? { happened: {} };
-    const all = [this, ...this.#referees, ...this.#modelled, this.#operator, this.#topics, keyed, trial];
+    const all = [
+      this,
+      ...this.#referees,
+      ...this.#modelled,
+      this.#operator,
+      this.#topics,
+      keyed,
+      trial,
+      this.#moved ?? { happened: {} },
+      this.#reader ?? { happened: {} },
+    ];
     for (const { happened: counts } of all) {
       for (const [what, count] of Object.entries(counts)) happened[what] = (happened[what] ?? 0) + count;
     }
@@ -491,7 +599,7 @@ export class ClusterSimulation {
       events: this.#loop.count,
       nodes: this.#nodes.length,
       partitions: this.#referees.length,
-      acknowledged: this.#producers.reduce((sum, producer) => sum + producer.acknowledged, 0),
+      acknowledged: this.#acknowledged,
       fetches: this.#consumers.reduce((sum, consumer) => sum + consumer.fetches, 0),
       flush: this.#flush,
       operations: this.#history.length,

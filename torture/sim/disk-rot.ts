@@ -1,12 +1,13 @@
 /**
- * Rot on the disks of a cluster, and its atlas: bits of a durable batch turn over, or a whole segment file is gone, but every
- * committed batch stays whole on at least one replica. So all of it must be found and mended in the end.
+ * Rot on the disks of a cluster, and its atlas: bits of a durable batch turn over, or a segment file is cut short or gone, but every
+ * durable committed batch stays whole on at least one replica. So all of it must be found and mended in the end.
  */
 import { baseOffsetAt, batchSizeAt, lastOffsetAt } from '../../src/record/record-batch.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
+import { PartitionReferee } from './cluster-referee.js';
 import type { SimHistory } from './sim-history.js';
 import type { SimNode } from './sim-node.js';
-import { TwinFile } from './twin-file.js';
+import { TwinFile } from '../twin/twin-file.js';
 
 /** A partition whose files may rot. */
 export interface RottenPlace {
@@ -27,6 +28,8 @@ interface Range {
   readonly file: string;
   readonly from: number;
   readonly to: number;
+  /** The end of the last file was destroyed while the node was down: recovery finds all that there is to find. */
+  readonly isTail?: boolean;
   /** The byte that changed, as it was. */
   readonly was?: { readonly position: number; readonly byte: number };
 }
@@ -42,6 +45,8 @@ interface StoredBatch {
 /** The end of a log may still look like a torn write. */
 const YOUNG_OFFSETS = 60;
 const HEADER_BYTES = 61;
+/** Base offset, length, leader epoch and magic. */
+const BYTES_BEFORE_CRC = 17;
 /** Directory and base offset: what a repaired or compacted file has in common with the one that it replaces. */
 const segmentOf = (path: string): string => /^(.*\/\d{20})[^/]*\.log$/.exec(path)?.[1] ?? '';
 
@@ -97,13 +102,90 @@ export class DiskRot {
     const partition = random.below(this.#places.length);
     const batches = this.#batchesOf(node, partition).filter((batch) => this.#mayRot(node, partition, batch));
     if (batches.length === 0) return false;
-    const { path, position, size, from, to } = random.pick(batches);
+    const batch = random.pick(batches);
+    this.#flip(node, partition, batch, random.below(batch.size), random);
+    return true;
+  }
+
+  /**
+   * Damages what the node is about to serve: a batch's records, its header outside the CRC, or the length of a closed segment's file.
+   * @returns the offset at which a reader meets the damage; undefined when nothing may be damaged now
+   */
+  damageForReader(node: SimNode, partition: number, random: Prng): number | undefined {
+    const all = this.#batchesOf(node, partition);
+    const batches = all.filter((batch) => this.#mayRot(node, partition, batch));
+    if (batches.length === 0) return undefined;
+    const batch = random.pick(batches);
+    const { path, position, from } = batch;
+    const rest = all.filter((each) => each.path === path && each.position >= position);
+    const mayShorten =
+      path !== all.at(-1)!.path && this.#isIntact(node, path) && rest.every((each) => batches.includes(each));
+    if (mayShorten && random.chance(0.5)) {
+      node.machine.fileSystem.shorten(path, position + random.below(HEADER_BYTES));
+      this.#note({ node, partition, path, file: path, from, to: rest.at(-1)!.to });
+    } else {
+      this.#flip(node, partition, batch, random.below(random.pick([BYTES_BEFORE_CRC, batch.size])), random);
+    }
+    return from;
+  }
+
+  /**
+   * The node is down. Cuts the last file of a partition short, or removes it. Batches that were not synced may be the only copy.
+   * @returns false when nothing may be destroyed now
+   */
+  loseTail(node: SimNode, partition: number, random: Prng): boolean {
+    const place = this.#places[partition] as PartitionReferee;
+    const { end, durable } = place.cursorsOn(node.id);
+    const batches = this.#batchesOf(node, partition);
+    const last = batches.at(-1);
+    if (last?.to !== end || this.isExpected(node, partition)) return false;
+    const isRepairable = (batch: StoredBatch): boolean =>
+      this.#intactCopies(node, partition, batch).some(({ id }) => place.cursorsOn(id).highWatermark >= batch.to);
+    const mustStay = (batch: StoredBatch): boolean =>
+      batch.path !== last.path || (batch.from < durable && !isRepairable(batch));
+    const tail = batches.slice(batches.findLastIndex(mustStay) + 1);
+    if (tail.length === 0) return false;
+    // Mostly near the end, where the unsynced batches are.
+    const { path, position, from } = random.pick(tail.slice(-random.pick([1, 5, tail.length])));
+    if (position === 0) removeDurably(node, path);
+    else node.machine.fileSystem.shorten(path, position + random.below(HEADER_BYTES));
+    // Not in the history as corruption, which a log must report: an unsynced tail may just be missing.
+    this.#ranges.push({ node, partition, path: undefined, file: path, from, to: end, isTail: true });
+    this.#noteLostTail(node, partition, from);
+    return true;
+  }
+
+  /** The node runs, and knows of no damage in the partition. */
+  sound(node: SimNode, partition: number): void {
+    const isOver = (range: Range): boolean =>
+      range.isTail === true && range.node === node && range.partition === partition;
+    if (this.#ranges.some(isOver)) this.#ranges = this.#ranges.filter((range) => !isOver(range));
+  }
+
+  #flip(
+    node: SimNode,
+    partition: number,
+    { path, position, from, to }: StoredBatch,
+    byteInBatch: number,
+    random: Prng,
+  ): void {
     const { fileSystem } = node.machine;
-    const at = position + random.below(size);
+    const at = position + byteInBatch;
     const byte = fileSystem.file(path, 'rot').bytes[at]!;
     fileSystem.flipBits(path, at, 1 << random.below(8));
     this.#note({ node, partition, path, file: path, from, to, was: { position: at, byte } });
-    return true;
+  }
+
+  /** Otherwise batches behind a corrupted header cannot be listed. */
+  #isIntact(node: SimNode, path: string): boolean {
+    return !this.#ranges.some((range) => range.node === node && range.file === path);
+  }
+
+  #noteLostTail(node: SimNode, partition: number, from: number): void {
+    const place = this.#places[partition];
+    if (!(place instanceof PartitionReferee)) return;
+    place.lostTail(node.id, from);
+    node.lostTail(partition, from);
   }
 
   /** The node is down. @returns false when no file may be lost now */
@@ -116,12 +198,10 @@ export class DiskRot {
     const lost = batches.filter(({ path }) => !kept.has(path));
     if (lost.length === 0) return false;
     const { path } = random.pick(lost);
-    const { fileSystem } = node.machine;
-    fileSystem.unlink(path);
-    const mark = fileSystem.beginDirectorySync();
-    fileSystem.finishDirectorySync(fileSystem.directory(path.slice(0, path.lastIndexOf('/')), 'rot'), mark);
+    removeDurably(node, path);
     const inside = lost.filter((batch) => batch.path === path);
     this.#note({ node, partition, path: undefined, file: path, from: inside[0]!.from, to: inside.at(-1)!.to });
+    if (path === batches.at(-1)!.path) this.#noteLostTail(node, partition, inside[0]!.from);
     return true;
   }
 
@@ -140,8 +220,15 @@ export class DiskRot {
   #mayRot(node: SimNode, partition: number, { from, to }: Pick<Range, 'from' | 'to'>): boolean {
     const place = this.#places[partition]!;
     if (to > place.committedEnd - YOUNG_OFFSETS || !place.hasDurably(node.id, from, to)) return false;
-    return this.#nodes.some((other) => {
-      if (other === node || !place.hasDurably(other.id, from, to)) return false;
+    if (place instanceof PartitionReferee && to > place.freshFrom(node.id)) return false;
+    return this.#intactCopies(node, partition, { from, to }).length > 0;
+  }
+
+  /** The other nodes that have these offsets on disk. None, where disks do not rot. */
+  #intactCopies(node: SimNode, partition: number, { from, to }: Pick<Range, 'from' | 'to'>): SimNode[] {
+    const place = this.#places[partition]!;
+    return this.#nodes.filter((other) => {
+      if (!this.#isEnabled || other === node || !place.hasDurably(other.id, from, to)) return false;
       const isRotten = (range: Range): boolean => range.node === other && range.partition === partition;
       return !this.#ranges.some((range) => isRotten(range) && range.from < to && from < range.to);
     });
@@ -149,7 +236,6 @@ export class DiskRot {
 
   #batchesOf(node: SimNode, partition: number): StoredBatch[] {
     const found: StoredBatch[] = [];
-    if (!this.#isEnabled) return found;
     const isLog = new RegExp(`/${this.#places[partition]!.name}\\.[0-9a-f]+/\\d{20}[^/]*\\.log$`);
     for (const [path, bytes] of node.machine.fileSystem.files()) {
       if (!isLog.test(`/${path}`)) continue;
@@ -168,4 +254,10 @@ export class DiskRot {
     const doubled = new Set(found.filter(overlaps).map(({ path }) => path));
     return found.filter(({ path }) => !doubled.has(path));
   }
+}
+
+function removeDurably({ machine: { fileSystem } }: SimNode, path: string): void {
+  fileSystem.unlink(path);
+  const mark = fileSystem.beginDirectorySync();
+  fileSystem.finishDirectorySync(fileSystem.directory(path.slice(0, path.lastIndexOf('/')), 'rot'), mark);
 }

@@ -1,5 +1,5 @@
 /** Which failpoints (src/buggify.ts) happen in a run: decided by its seed, and counted. */
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 
 const FAILPOINT_DICE = 0x66_61_69_6c;
 const ACTIVE = 0.5;

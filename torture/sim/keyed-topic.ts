@@ -6,7 +6,7 @@
  * The other topics' referee and model compare batches, which compaction changes: they have no part in this one.
  */
 import assert from 'node:assert/strict';
-import type { Node } from '../../src/cluster/node.js';
+import type { Node } from '../../src/cluster/node/node.js';
 import { sleep } from '../../src/environment.js';
 import type { Log } from '../../src/log/log.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';

@@ -4,13 +4,13 @@
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
-import type { Node } from '../../src/cluster/node.js';
+import type { Node } from '../../src/cluster/node/node.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import type { RunningMachine } from '../../src/machine/running-machine.js';
 import type { AnswerOf, CommandOf, StateMachine } from '../../src/machine/state-machine.js';
-import type { Prng } from '../prng.js';
-import { RunError } from './outcome.js';
+import type { Prng } from '../../harness/prng.js';
+import { RunError } from '../outcome/outcome.js';
 import { isPlain, throughLog } from './plain-data.js';
 import { ShadowedMachine } from './shadowed-machine.js';
 import type { SimNode } from './sim-node.js';

@@ -1,6 +1,6 @@
 /** Commands and snapshots of a state machine are plain data: they come out of the log as they went in. */
 import assert from 'node:assert/strict';
-import { pack, unpack } from '../../src/machine/machine-record.js';
+import { pack, unpack } from '../../src/machine/values.js';
 
 export function throughLog(data: unknown): unknown {
   return unpack(pack(data));

@@ -3,7 +3,8 @@
  * they are told goes to the referee, and into the history.
  */
 import assert from 'node:assert/strict';
-import { checkFetched } from '../../src/client/fetched-batches.js';
+import { checkFetched } from '../../src/client/consumer/fetched-batches.js';
+import type { Partition } from '../../src/cluster/partition/types.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
@@ -18,8 +19,10 @@ import {
 } from '../../src/rpc/protocol.js';
 import type { Transport } from '../../src/rpc/transport.js';
 import { inNextTurn, WriteScheduler } from '../../src/rpc/write-scheduler.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
 import type { PartitionReferee } from './cluster-referee.js';
+import { lowestRaw, toDense } from './seen-batches.js';
+import type { SimNode } from './sim-node.js';
 import { readRecords, type SimHistory } from './sim-history.js';
 
 export interface ClientGround {
@@ -28,11 +31,13 @@ export interface ClientGround {
   readonly random: Prng;
   readonly clusterId: string;
   readonly nodes: readonly { readonly id: number; readonly host: string; readonly port: number }[];
+  /** For calls in a node's process. */
+  readonly simNodes: readonly SimNode[];
   readonly history: SimHistory;
   /** Its producers send now. */
   readonly onSending: () => void;
-  /** Its copy of that partition has rotted, and is not mended yet. */
-  readonly isRotten: (node: number, partition: number) => boolean;
+  /** Its log is corrupted and no other replica can take over. Only then may a consumer notice corruption. */
+  readonly leadsDamaged: (node: number, partition: number) => boolean;
 }
 
 const REQUEST_TIMEOUT_MS = 3000;
@@ -47,8 +52,6 @@ const REFUSED: ReadonlySet<string> = new Set([
   'DISK_FAILED',
 ]);
 const PASSING: ReadonlySet<string> = new Set([...REFUSED, 'OUTCOME_UNKNOWN', 'TIMEOUT']);
-/** How rot comes to a consumer: a node sends batches as they lie, and it or the client notices. */
-const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT_LOG', 'CORRUPT_BATCH', 'PROTOCOL_ERROR']);
 
 /** The connections of one client process. */
 export class SimClient {
@@ -81,6 +84,31 @@ export class SimClient {
   async send(node: number, type: number, header: readonly unknown[], bodies: readonly Buffer[]): Promise<boolean> {
     const connection = await this.#connection(node);
     return connection.send(type, header, bodies);
+  }
+
+  /**
+   * As a broker would: a call in the process of a node, which forwards it to the leader. A process that dies or is paused gives no
+   * answer.
+   */
+  call<T>(id: number, { topic, partition }: Place, call: (partition: Partition) => Promise<T>): Promise<T> {
+    const { environment, simNodes } = this.ground;
+    const { node, machine } = simNodes[id - 1]!;
+    return new Promise((resolve, reject) => {
+      if (node === undefined) throw new VarveError('CONNECTION_LOST', `node ${id} is down`);
+      const timer = environment.after(REQUEST_TIMEOUT_MS, () =>
+        reject(new VarveError('OUTCOME_UNKNOWN', `node ${id} did not answer`)),
+      );
+      const answer = (settle: () => void): void => {
+        environment.cancel(timer);
+        environment.nextTurn(settle);
+      };
+      machine.process!.environment.nextTurn(() => {
+        call(node.partition(topic, partition, { forward: true })).then(
+          (result) => answer(() => resolve(result)),
+          (error: unknown) => answer(() => reject(error)),
+        );
+      });
+    });
   }
 
   /** As any node says; 0: unknown. */
@@ -141,8 +169,11 @@ export interface Place {
   readonly referee: PartitionReferee;
 }
 
-/** Idempotent ones have acks 'all' and send a batch until it is acknowledged; the others take an unknown outcome for an answer. */
-export type ProducerKind = 'idempotent' | 'plain-all' | 'plain-1' | 'plain-0';
+/**
+ * Idempotent ones have acks 'all' and send a batch until it is acknowledged; plain ones take an unknown outcome for an answer.
+ * Transactional ones are idempotent, write through any node's `Partition`, and commit or abort what they have written.
+ */
+export type ProducerKind = 'idempotent' | 'transactional' | 'plain-all' | 'plain-1' | 'plain-0';
 
 export interface ProducerOptions {
   readonly id: number;
@@ -183,12 +214,21 @@ export class SimProducer {
   #leader = 0;
   #isStopped = false;
   acknowledged = 0;
-  isIdle = false;
+  #hasEnded = false;
 
   constructor(client: SimClient, place: Place, options: ProducerOptions) {
     this.#client = client;
     this.#place = place;
     this.#options = options;
+  }
+
+  /** A transaction is open again if its marker was lost by an operator's word. */
+  get isIdle(): boolean {
+    return this.#hasEnded && !this.#place.referee.hasOpenTransaction(this.#options.id);
+  }
+
+  get #isNumbered(): boolean {
+    return this.#options.kind === 'idempotent' || this.#options.kind === 'transactional';
   }
 
   /** What is on its way is still acknowledged. */
@@ -197,9 +237,11 @@ export class SimProducer {
   }
 
   async run(): Promise<void> {
-    const { random } = this.#client.ground;
+    const { random, environment } = this.#client.ground;
+    const isTransactional = this.#options.kind === 'transactional';
     while (!this.#isStopped) {
-      await this.#client.pause(this.#options.pauseMs);
+      const { pauseMs } = this.#options;
+      await (isTransactional ? sleep(environment, random.next() * 2 * pauseMs) : this.#client.pause(pauseMs));
       // A producer that nobody knows may begin with any sequence number: its first batch goes alone.
       const count = this.#sequence === this.#epochStart ? 1 : random.pick(IN_FLIGHT);
       const epoch = this.#epoch;
@@ -208,8 +250,33 @@ export class SimProducer {
       for (const sending of together) sending.outcome = this.#send(sending);
       await Promise.all(together.map(({ outcome }) => outcome));
       if (epoch !== this.#epoch) this.#epochStart = this.#sequence;
+      if (isTransactional && random.chance(0.4)) await this.#endTransaction();
     }
-    this.isIdle = true;
+    this.#hasEnded = true;
+    while (isTransactional) {
+      if (!this.isIdle) await this.#endTransaction();
+      await sleep(environment, REQUEST_TIMEOUT_MS);
+    }
+  }
+
+  /** The marker begins a new epoch (KIP-890), and is sent until it is acknowledged. */
+  async #endTransaction(): Promise<void> {
+    const { random, nodes, environment } = this.#client.ground;
+    const producerId = this.#options.id;
+    const result = random.pick(['commit', 'abort'] as const);
+    const marker = { producerId, producerEpoch: ++this.#epoch, coordinatorEpoch: 0, result };
+    this.#epochStart = this.#sequence;
+    for (;;) {
+      try {
+        const { baseOffset } = await this.#client.call(random.pick(nodes).id, this.#place, (partition) =>
+          partition.endTransaction(marker),
+        );
+        return this.#place.referee.ended(baseOffset, producerId, result);
+      } catch (error) {
+        checkPassing(error);
+      }
+      await sleep(environment, 500 * random.next());
+    }
   }
 
   async #send(sending: Sending): Promise<void> {
@@ -227,7 +294,8 @@ export class SimProducer {
       this.#builder.append(environment.now(), null, `${value} `.padEnd(10 + random.below(bytes), '.'));
     }
     const number = { producerEpoch: this.#epoch, baseSequence: this.#sequence - this.#epochStart };
-    const batch = this.#builder.finish(kind === 'idempotent' ? { producerId: id, ...number } : undefined);
+    const producer = { producerId: id, ...number, transactional: kind === 'transactional' };
+    const batch = this.#builder.finish(this.#isNumbered ? producer : undefined);
     this.#sequence += values.length;
     return {
       batch,
@@ -246,8 +314,9 @@ export class SimProducer {
   async #sendUntilKnown(sending: Sending): Promise<number | undefined> {
     const { topic, partition, referee } = this.#place;
     const { kind, id } = this.#options;
-    const { environment, random } = this.#client.ground;
+    const { environment, random, nodes } = this.#client.ground;
     for (let tries = 1; ; tries++) {
+      if (this.#leader === 0 && kind === 'transactional') this.#leader = random.pick(nodes).id;
       if (this.#leader === 0) this.#leader = await this.#client.leaderOf(topic, partition);
       const leader = this.#leader;
       if (leader !== 0) {
@@ -262,10 +331,11 @@ export class SimProducer {
           return undefined;
         }
         // A leader that was replaced, and did not know it when it answered, has not seen the batch before.
-        const isBehind = code === 'OUT_OF_ORDER_SEQUENCE' && (isAhead || !referee.leads(leader));
+        const isBehind =
+          code === 'OUT_OF_ORDER_SEQUENCE' && (isAhead || (kind !== 'transactional' && !referee.leads(leader)));
         assert(isBehind || PASSING.has(code), `${topic}-${partition}: producer ${id}: ${code}: ${message}`);
         if (this.#leader === leader) this.#leader = 0;
-        if (kind !== 'idempotent' && !REFUSED.has(code)) return undefined;
+        if (!this.#isNumbered && !REFUSED.has(code)) return undefined;
       }
       // What is sent again keeps its order.
       await sending.previous?.outcome;
@@ -279,6 +349,10 @@ export class SimProducer {
     const acks = kind === 'plain-0' ? 0 : kind === 'plain-1' ? 1 : -1;
     const header = [acks, REQUEST_TIMEOUT_MS, [[topic, partition, batch.length]]];
     try {
+      if (kind === 'transactional') {
+        const { baseOffset } = await this.#client.call(leader, this.#place, (each) => each.append(Buffer.from(batch)));
+        return ['', '', baseOffset];
+      }
       if (acks === 0) {
         const isTaken = await this.#client.send(leader, FrameType.Produce, header, [batch]);
         return [isTaken ? '' : 'CONNECTION_LOST', '', -1];
@@ -287,21 +361,25 @@ export class SimProducer {
       const [code, message, offset] = (reply.header as ProduceReplyHeader)[0][0]!;
       return [code, message, offset];
     } catch (error) {
-      return [checkPassing(error), (error as Error).message, -1];
+      const { code, message } = error as VarveError;
+      return [code === 'OUT_OF_ORDER_SEQUENCE' ? code : checkPassing(error), message, -1];
     }
   }
 
-  #record(sending: Sending, history: SimHistory, offset: number | undefined): void {
+  #record(sending: Sending, history: SimHistory, dense: number | undefined): void {
     const { batch, values, begin, attempts, leader, producerEpoch, baseSequence: sequence } = sending;
     const { id, kind } = this.#options;
     const { referee } = this.#place;
+    if (dense !== undefined && (this.#isNumbered || kind === 'plain-all')) referee.acknowledged(dense, crcAt(batch, 0));
+    const offset = dense === undefined || dense < 0 ? dense : referee.rawOffsetOf(dense, crcAt(batch, 0));
+    assert(
+      offset !== undefined || dense === undefined || referee.isHiddenOn(leader),
+      `${referee.name}: acknowledged at offset ${dense}, and not stored there`,
+    );
     // A duplicate is answered in a later epoch than the one it was stored in.
     const isStoredNow = offset !== undefined && kind === 'plain-1';
     const epoch = isStoredNow ? referee.epochOf(leader, offset, crcAt(batch, 0)) : undefined;
     if (offset !== undefined) this.acknowledged++;
-    if (offset !== undefined && (kind === 'idempotent' || kind === 'plain-all')) {
-      referee.acknowledged(offset, crcAt(batch, 0));
-    }
     history.add({
       op: 'send',
       partition: referee.name,
@@ -312,7 +390,7 @@ export class SimProducer {
       outcome: offset === undefined || kind === 'plain-0' ? 'unknown' : 'ok',
       ...(offset !== undefined && offset >= 0 && { offset }),
       ...(epoch !== undefined && { epoch }),
-      ...(kind === 'idempotent' && {
+      ...(this.#isNumbered && {
         producerId: id,
         producerEpoch,
         sequence,
@@ -328,8 +406,10 @@ export class SimConsumer {
   readonly #client: SimClient;
   readonly #place: Place;
   readonly #name: string;
+  /** Raw. */
   offset = 0;
   fetches = 0;
+  #rewindTo = Number.POSITIVE_INFINITY;
 
   constructor(client: SimClient, place: Place, name: string) {
     this.#client = client;
@@ -338,11 +418,17 @@ export class SimConsumer {
   }
 
   get hasAll(): boolean {
-    return this.offset === this.#place.referee.committedEnd;
+    const { committed, denseEnd } = this.#place.referee;
+    return toDense(committed, this.offset) === denseEnd;
+  }
+
+  /** It reads again from this offset, after the fetch that is under way. */
+  rewind(offset: number): void {
+    this.#rewindTo = offset;
   }
 
   async run(): Promise<never> {
-    const { environment, random, isRotten } = this.#client.ground;
+    const { environment, random, leadsDamaged } = this.#client.ground;
     const { topic, partition, referee } = this.#place;
     let leader = 0;
     let losses = 0;
@@ -351,6 +437,8 @@ export class SimConsumer {
         losses = referee.losses;
         this.#goBackTo(referee.committedEnd);
       }
+      this.#goBackTo(this.#rewindTo);
+      this.#rewindTo = Number.POSITIVE_INFINITY;
       try {
         if (leader === 0) leader = await this.#client.leaderOf(topic, partition);
         if (leader !== 0) {
@@ -360,7 +448,7 @@ export class SimConsumer {
       } catch (error) {
         const { code } = error as VarveError;
         if (code === 'OFFSET_OUT_OF_RANGE') await this.#toStart(leader);
-        else if (!(DAMAGED.has(code) && isRotten(leader, partition))) checkPassing(error);
+        else if (!(code === 'CORRUPT_LOG' && leadsDamaged(leader, partition))) checkPassing(error);
         leader = 0;
       }
       await sleep(environment, 20 + random.next() * 200);
@@ -370,7 +458,8 @@ export class SimConsumer {
   async #fetch(leader: number): Promise<void> {
     const { topic, partition, referee } = this.#place;
     const { random, history } = this.#client.ground;
-    const { offset } = this;
+    const from = this.offset;
+    const offset = toDense(referee.committed, from);
     const begin = history.now;
     const maxBytes = random.pick([1, 1000, 100_000]);
     const { losses } = referee;
@@ -388,15 +477,15 @@ export class SimConsumer {
     const views = reply.body.length === 0 ? [] : [reply.body];
     const end = referee.read(views, offset);
     assert(nextOffset === end, `${referee.name}: next offset ${nextOffset} after batches to ${end}`);
-    const { committedEnd } = referee;
-    assert(highWatermark <= committedEnd, `${referee.name}: told ${highWatermark}; ${committedEnd} is committed`);
-    this.offset = nextOffset;
+    const { denseEnd } = referee;
+    assert(highWatermark <= denseEnd, `${referee.name}: told ${highWatermark}; ${denseEnd} is committed`);
+    const next = Math.max(from, lowestRaw(referee.committed, nextOffset));
+    this.offset = next;
     this.fetches++;
-    const records = readRecords(views, offset);
-    history.add({ op: 'poll', partition: referee.name, consumer: this.#name, from: offset, next: end, records, begin });
+    const records = readRecords(views, from);
+    history.add({ op: 'poll', partition: referee.name, consumer: this.#name, from, next, records, begin });
   }
 
-  /** What it has read from there on is lost. */
   #goBackTo(end: number): void {
     if (this.offset <= end) return;
     this.offset = end;
@@ -412,7 +501,7 @@ export class SimConsumer {
     const { topic, partition, referee } = this.#place;
     try {
       const { header } = await this.#client.request(leader, FrameType.ListOffsets, [topic, partition, -2]);
-      const [start] = header as ListOffsetsReplyHeader;
+      const start = lowestRaw(referee.committed, (header as ListOffsetsReplyHeader)[0]);
       // A leader that is behind does not know this offset yet; it is not an earlier one that is to be read again.
       if (start <= this.offset) return;
       this.offset = start;

@@ -5,8 +5,8 @@
  * What a single answer says of high watermark and log start is left out: a leader that was replaced and does not know it yet
  * may say less than was known before.
  */
-import { HistoryChecker } from '../../src/checker/history-checker.js';
-import type { Operation, PartitionSettings, TimedOperation } from '../../src/checker/operation.js';
+import { HistoryChecker } from '../checker/history-checker.js';
+import type { Operation, PartitionSettings, TimedOperation } from '../checker/operation.js';
 import { forEachRecord } from '../../src/record/decode.js';
 import { batchSizeAt, epochAt, isControlAt } from '../../src/record/record-batch.js';
 import type { Witness } from './witness.js';

@@ -2,10 +2,10 @@
  * One simulated machine: power, clocks, the speed of its disk, and the processes that run on it one after the other. Its
  * files outlive a process; a power cut leaves of them what the disk's twin says it may.
  */
-import { Prng } from '../prng.js';
+import { Prng } from '../../harness/prng.js';
 import type { EventLoop } from './event-loop.js';
 import { SimProcess } from './sim-process.js';
-import { TwinFileSystem } from './twin-file-system.js';
+import { TwinFileSystem } from '../twin/twin-file-system.js';
 
 /** Milliseconds since 1970 when every simulation begins. */
 const EPOCH_MS = 1_700_000_000_000;

@@ -11,7 +11,7 @@
  * Not simulated: the kernel's own timeouts, which are longer than those of the users.
  */
 import type { ListenOptions, StreamServer, Transport } from '../../src/rpc/transport.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
 import { EventKind, type EventLoop } from './event-loop.js';
 import type { SimMachine } from './sim-machine.js';
 import type { SimProcess } from './sim-process.js';

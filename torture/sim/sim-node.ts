@@ -2,18 +2,17 @@
  * One simulated node: the real `Node` of src/cluster on a machine's disk, network and clocks. It is started, stopped, killed,
  * paused, and cut off from power; what it reports goes to whoever watches.
  */
-import { Node } from '../../src/cluster/node.js';
-import { type NodeGround, systemGround } from '../../src/cluster/node-ground.js';
+import { Node } from '../../src/cluster/node/node.js';
+import { type NodeGround, systemGround } from '../../src/cluster/node/node-ground.js';
 import type { NodeEvent, NodeOptions } from '../../src/cluster/node-options.js';
-import { readMeta } from '../../src/log/data-directory.js';
-import { Store } from '../../src/log/partition-store.js';
-import { parsePartitionDirectory } from '../../src/segment/file-names.js';
+import { readMeta } from '../../src/store/recovery/data-directory.js';
+import { Store } from '../../src/store/partition-store.js';
 import type { SimMachine } from './sim-machine.js';
 import type { SimNetwork } from './sim-network.js';
-import { TwinDisk } from './twin-disk.js';
-import type { Choose } from './twin-file.js';
-import { TwinFileSystem } from './twin-file-system.js';
-import type { TwinFaults } from './twin-process.js';
+import { TwinDisk } from '../twin/twin-disk.js';
+import type { Choose } from '../twin/twin-file.js';
+import { TwinFileSystem } from '../twin/twin-file-system.js';
+import type { TwinFaults } from '../twin/twin-process.js';
 import type { ReplicaWatch } from './watched-core.js';
 
 export interface SimNodeWatcher {
@@ -93,10 +92,6 @@ export class SimNode {
       transport: this.#network.transportOf(process),
       storage: {
         readOwner: () => readMeta(disk, path),
-        listPartitions: async () => {
-          const entries = await disk.readDirectory('');
-          return entries.map(({ name }) => parsePartitionDirectory(name)).filter((parsed) => parsed !== undefined);
-        },
         openStore: (_, options) => Store.open({ disk, path, bootId, environment }, options),
       },
       createCore: (options, log) =>
@@ -169,6 +164,24 @@ export class SimNode {
     this.machine.killProcess();
     if (this.#disk === undefined) this.machine.fileSystem = this.machine.fileSystem.afterPowerCut(choose, { torn });
     this.#leave({ kind: 'power', choose, torn });
+  }
+
+  /**
+   * Its file system shuts down and is mounted again: the page cache is lost as in a power cut, but the machine does not reboot.
+   * @param keepsMemory false: shared memory is lost too, as when a container is recreated
+   */
+  remount(choose: Choose, torn: boolean, keepsMemory: boolean): void {
+    this.kill();
+    this.wasKilled = false;
+    const { volatileFile } = this.machine.fileSystem;
+    this.machine.fileSystem = this.machine.fileSystem.afterPowerCut(choose, { torn });
+    if (keepsMemory) this.machine.fileSystem.volatileFile = volatileFile;
+    for (const watch of this.#watches) watch.lostTail();
+  }
+
+  /** A fault has destroyed the last file of a partition from this offset on. */
+  lostTail(partition: number, from: number): void {
+    this.#watches[partition]!.lostTail(from);
   }
 
   /** The others have everything that counts. */

@@ -4,18 +4,21 @@
  */
 import { sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
-import type { Replica } from '../../src/cluster/replica.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
 import { includes, isJoint, isVoter } from '../../src/raft/membership.js';
 import type { ProposedMembership } from '../../src/raft/membership-change.js';
 import type { Member } from '../../src/raft/types.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { checkPassing, type Place, type SimClient } from './sim-clients.js';
+import { lowestRaw } from './seen-batches.js';
 import type { SimNode } from './sim-node.js';
 
 export interface OperatorOptions {
   /** Between two actions: up to twice that. */
   readonly everyMs: number;
   readonly note: (line: string) => void;
+  /** From this time on it tries to give the topic dense offsets. Infinity: never. */
+  readonly convertsAtMs: number;
   /** Too many replicas of a partition have forgotten what they acknowledged. */
   readonly isForgotten: (partition: number) => boolean;
 }
@@ -30,7 +33,7 @@ export class SimOperator {
   readonly #nodes: readonly SimNode[];
   readonly #options: OperatorOptions;
   #isSettling = false;
-  readonly happened = { deletions: 0, transfers: 0, 'membership changes': 0 };
+  readonly happened = { deletions: 0, transfers: 0, 'membership changes': 0, 'conversions to dense offsets': 0 };
   isIdle = false;
   /** Since when partitions are offline that nobody is sure to know whole. */
   readonly #offlineSince = new Map<Place, number>();
@@ -53,6 +56,7 @@ export class SimOperator {
       await sleep(environment, random.next() * 2 * this.#options.everyMs);
       this.#rescue();
       const place = random.pick(this.#places);
+      this.#convert(place);
       const task = random.below(4);
       if (task === 0) await this.#delete(place);
       else if (task === 1) this.#transfer(place);
@@ -65,17 +69,34 @@ export class SimOperator {
     this.isIdle = true;
   }
 
+  /** Nobody waits: the process may die without an answer. */
+  #convert({ topic }: Place): void {
+    const { random, history } = this.#client.ground;
+    if (history.now < this.#options.convertsAtMs || this.happened['conversions to dense offsets'] > 0) return;
+    const { node, machine } = random.pick(this.#nodes);
+    machine.process?.environment.nextTurn(() => {
+      node?.cluster.alterTopic(topic, { offsets: 'dense' }).then(
+        () => this.happened['conversions to dense offsets']++,
+        (error: unknown) => {
+          if (!(error instanceof VarveError)) throw error;
+          this.#options.note(`${topic}: dense offsets: ${error.message}`);
+        },
+      );
+    });
+  }
+
   async #delete({ topic, partition, referee }: Place): Promise<void> {
     const { random, history } = this.#client.ground;
     const leader = await this.#client.leaderOf(topic, partition);
     if (leader === 0) return;
     const begin = history.now;
-    const { committedEnd } = referee;
-    const offset = random.chance(0.4) ? committedEnd : random.below(committedEnd + 1);
+    const { denseEnd } = referee;
+    const dense = random.chance(0.4) ? denseEnd : random.below(denseEnd + 1);
+    const offset = lowestRaw(referee.committed, dense);
     referee.mayDelete(offset);
     let outcome: 'ok' | 'unknown' = 'ok';
     try {
-      await this.#client.request(leader, FrameType.DeleteRecords, [topic, partition, offset]);
+      await this.#client.request(leader, FrameType.DeleteRecords, [topic, partition, dense]);
       this.happened.deletions++;
     } catch (error) {
       // A leader that is behind knows less of what is committed.

@@ -4,10 +4,10 @@
  * meanwhile follows, as an event loop has it.
  */
 import type { Environment, Timer } from '../../src/environment.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
 import { EventKind, type EventLoop, type EventOwner, type SimEvent } from './event-loop.js';
 import type { SimMachine } from './sim-machine.js';
-import type { TwinCall, TwinScheduler } from './twin-process.js';
+import type { TwinCall, TwinScheduler } from '../twin/twin-process.js';
 
 /** How long what a process does in one turn takes. */
 const TURN_MS = 0.02;

@@ -4,7 +4,7 @@
  */
 import { crc32c } from '../../src/disk/addon.js';
 import type { ByteStream } from '../../src/rpc/transport.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
 import { EventKind, type EventLoop, type SimEvent } from './event-loop.js';
 import type { SimProcess } from './sim-process.js';
 

@@ -5,12 +5,14 @@
  * What must hold. A topic holds everything that was acknowledged in it and nothing that was written to another one, whoever was
  * away when it was made, deleted or made anew. In the end all nodes know the same topics and have replicas of no others.
  *
+ * Some begin with one replica and a target, and must gain their other voters by themselves, whatever fails meanwhile.
+ *
  * It also looks after the groups that nobody else does, those of these topics and of the controller: who came back with
  * another disk is taken in again, and no second disk is lost before.
  */
 import assert from 'node:assert/strict';
 import { INTERNAL_LOGS } from '../../src/cluster/node-options.js';
-import type { Replica } from '../../src/cluster/replica.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
 import { sleep } from '../../src/environment.js';
 import { VarveError } from '../../src/errors.js';
 import { includes, isJoint } from '../../src/raft/membership.js';
@@ -24,7 +26,7 @@ import {
   type MetadataReplyHeader,
   type ProduceReplyHeader,
 } from '../../src/rpc/protocol.js';
-import type { Prng } from '../prng.js';
+import type { Prng } from '../../harness/prng.js';
 import type { SimClient } from './sim-clients.js';
 import { readRecords } from './sim-history.js';
 import type { SimNode } from './sim-node.js';
@@ -77,12 +79,15 @@ export class SimTopics {
   #made = 0;
   #values = 0;
   #isSettling = false;
+  /** A topic with one replica is being made. */
+  #isMakingSingle = false;
   isIdle = false;
   /** Once everything is healed. */
   waitsFor = 'what is under way';
   readonly happened = {
     'topics made': 0,
     'topics made anew': 0,
+    'topics made to grow': 0,
     'topics deleted': 0,
     'topics changed': 0,
     'partitions added': 0,
@@ -109,7 +114,7 @@ export class SimTopics {
       else if (random.chance(0.6)) await this.#write(topic);
       else await this.#change(topic);
     }
-    this.waitsFor = 'voters with lost disks, or a leader';
+    this.waitsFor = 'voters that are missing or have lost their disks, or a leader';
     while (!this.mayLoseDisk) {
       await sleep(environment, SETTLING_MS);
       this.#mend();
@@ -125,10 +130,12 @@ export class SimTopics {
 
   /** Every group has all its voters, with the disks that they have now: it can bear the loss of one. */
   get mayLoseDisk(): boolean {
+    if (this.#isMakingSingle) return false;
     return this.#groups().every((replicas) => {
       const leader = replicas.find(({ isLeader }) => isLeader);
       if (leader === undefined) return false;
       const { configuration, committed } = leader.membership;
+      if (configuration.voters.length < Math.min(REPLICAS, this.#options.nodes.length)) return false;
       return committed && !isJoint(configuration) && configuration.voters.every((voter) => this.#isPresent(voter));
     });
   }
@@ -139,8 +146,13 @@ export class SimTopics {
     const { random } = this.#options;
     const topicId = (++this.#made).toString(16).padStart(32, '0');
     const partitions = 1 + random.below(2);
-    const command = { type: 'create-topic', name, topicId, partitions, replicas: REPLICAS, settings: {} };
-    if ((await this.#command(command)) !== '') return;
+    const grows = this.#made % 2 === 0 && this.#options.nodes.length >= REPLICAS && this.mayLoseDisk;
+    const size = grows ? { replicas: 1, settings: { targetReplicas: REPLICAS } } : { replicas: REPLICAS, settings: {} };
+    this.#isMakingSingle = grows;
+    const refusal = await this.#command({ type: 'create-topic', name, topicId, partitions, ...size });
+    this.#isMakingSingle = false;
+    if (refusal !== '') return;
+    if (grows) this.happened['topics made to grow']++;
     const sets = (): Set<string>[] => Array.from({ length: MAX_PARTITIONS }, () => new Set());
     this.#topics.set(name, { name, topicId, partitions, sent: sets(), acknowledged: sets() });
     this.#options.note(`topic ${name} is made, ${topicId.slice(-4)}`);
@@ -157,7 +169,10 @@ export class SimTopics {
       topic.partitions++;
       this.happened['partitions added']++;
     } else if (what === 1) {
-      await this.#command({ type: 'alter-topic', topicId, settings: { segmentMs: 1000 + random.below(100_000) } });
+      const value = 1000 + random.below(100_000);
+      // The first is applied in place, the second reopens the logs.
+      const settings = value % 2 === 0 ? { segmentMs: value } : { indexIntervalBytes: value };
+      await this.#command({ type: 'alter-topic', topicId, settings });
       this.happened['topics changed']++;
     } else {
       if (random.chance(0.5)) await this.#read(topic);

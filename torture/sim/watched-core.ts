@@ -2,7 +2,7 @@
  * A Raft core that is watched: the real one, and after each `ready` the reference model is told what the replica did, in the
  * order in which its driver does it. What the log holds is read from the log itself: a full disk may have refused a write.
  */
-import { decodeConfiguration } from '../../src/cluster/control-batches.js';
+import { decodeConfiguration } from '../../src/cluster/wire/control-batches.js';
 import type { Log } from '../../src/log/log.js';
 import { Raft } from '../../src/raft/raft.js';
 import type {
@@ -147,8 +147,7 @@ export class ReplicaWatch {
       this.#isForgetful = forgetful;
       if (forgetful) this.#partition.happened.abstentions++;
       const byLogs = options.uncleanRecovery === 'longest-log';
-      const damaged = log.recovery.damaged.length > 0;
-      this.#observe({ did: 'start', term, vote, start, end, lastEpoch, highWatermark, forgetful, damaged, byLogs });
+      this.#observe({ did: 'start', term, vote, start, end, lastEpoch, highWatermark, forgetful, byLogs });
       this.#isUp = true;
       this.#start = start;
       this.#end = end;
@@ -172,7 +171,14 @@ export class ReplicaWatch {
     this.#isClosed = how === 'closed';
     this.#leads = false;
     if (this.#isClosed) this.#observe({ did: 'durable', end: log.end });
-    this.#observe({ did: 'crash', power: how === 'power', written: how === 'disk-failed' ? 0 : log.written });
+    const written = how === 'disk-failed' ? 0 : log.written;
+    this.#observe({ did: 'crash', power: how === 'power', written, acknowledged: log.written });
+  }
+
+  /** While it is down, a fault takes what was not synced, and with `from` what its last file held from that offset on. */
+  lostTail(from?: number): void {
+    if (this.#log !== undefined && !this.#isClosed)
+      this.#observe({ did: 'lose-tail', ...(from !== undefined && { from }) });
   }
 
   /** What it had is gone, and whoever comes next is somebody else. */

@@ -1,7 +1,7 @@
 /** Somebody who watches a simulation, and changes nothing of it. */
-import type { Operation } from '../../src/checker/operation.js';
-import type { Replica } from '../../src/cluster/replica.js';
-import type { ReplicaSample } from '../timeline.js';
+import type { Operation } from '../checker/operation.js';
+import type { Replica } from '../../src/cluster/replica/replica.js';
+import type { ReplicaSample } from '../outcome/timeline.js';
 
 export interface Witness {
   /** Each line of the history. */

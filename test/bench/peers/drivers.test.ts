@@ -1,61 +1,40 @@
 /**
- * Each driver against real servers: `npm run test:peers`. What is not installed is skipped, with the command that installs it. Only
- * when asked for, since it installs the clients from npm.
+ * Each load driver against real servers: `npm run test:long -- peers`. It runs only on request, because it needs Java and Go.
+ * Systems that are not installed are skipped.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { Cleanup } from '../../../bench/cleanup.js';
-import { installClients } from '../../../bench/peers/client-packages.js';
-import { PEERS } from '../../../bench/peers/list.js';
-import type { Contender } from '../../../bench/peers/peer.js';
+import { Cleanup } from '../../../harness/cleanup.js';
+import { loadEvents, makeTemplates, RecordSource } from '../../../bench/payload/record-source.js';
+import { brokerPeer, startSessions } from '../../../bench/peers/broker.js';
+import { BROKERS, PEERS } from '../../../bench/peers/list.js';
+import type { EmptyLog, PeerContext } from '../../../bench/peers/peer.js';
 import { checkSyncs, nodesThatSync } from '../../../bench/peers/sync-check.js';
 import { varve } from '../../../bench/peers/varve.js';
 
 const IS_WANTED = process.env['PEERS'] === '1';
-const RECORDS = 500;
-const RECORD = Buffer.alloc(100, 'r');
+const TIMEOUT_MS = 600_000;
+const source = new RecordSource(makeTemplates(loadEvents(), 100), '00000000');
 
-let folder: string;
-let cleanup: Cleanup;
+let context: PeerContext;
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
-  cleanup = new Cleanup();
+  const cleanup = new Cleanup();
+  context = { folder: cleanup.folder(), cleanup, address: undefined, say: () => {} };
 });
 
-afterEach(async () => {
-  await cleanup.finish();
-  rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
-});
+afterEach(() => context.cleanup.finish());
 
-async function takesRecords(contender: Contender): Promise<void> {
-  const log = await contender.open();
-  const producer = await log.connect(RECORDS, RECORD.length);
-  const sent = Array.from(
-    { length: RECORDS },
-    () =>
-      new Promise<void>((resolve, reject) => {
-        producer.send(RECORD, (error) => (error === null ? resolve() : reject(error)));
-      }),
-  );
-  await Promise.all(sent);
-  await expect.poll(() => log.stored(), { message: contender.name, timeout: 60_000 }).toBe(RECORDS);
-  await producer.close();
-  await log.remove();
-}
-
-/** What it says of its acknowledgements is what its processes do. */
-async function syncsAsItSays(contender: Contender): Promise<void> {
-  const log = await contender.open();
-  const seen = await checkSyncs(contender, log, RECORD, folder, cleanup);
-  if (seen !== undefined) {
-    const expected = nodesThatSync(contender.ack);
-    if (expected === 0) expect(seen.nodes, contender.name).toBe(0);
-    else expect(seen.nodes, contender.name).toBeGreaterThanOrEqual(expected);
-  }
-  await log.remove();
+/** Runs a short load and returns the number of acknowledged records. */
+async function fill(log: EmptyLog): Promise<number> {
+  const load = await log.start({ producers: 2, window: 50 }, source);
+  const { records, seconds } = await load.measure(1000);
+  const { acknowledged, latency } = await load.stop();
+  expect(seconds).toBeGreaterThan(0.99);
+  expect(acknowledged).toBeGreaterThan(records);
+  expect(latency.p50Ms).toBeGreaterThan(0);
+  expect(latency.maxMs).toBeGreaterThanOrEqual(latency.p99Ms);
+  return acknowledged;
 }
 
 /** Ended ones may wait for somebody who takes note of it. */
@@ -67,28 +46,51 @@ function isRunning(pid: number): boolean {
   }
 }
 
-test.runIf(IS_WANTED).each([varve, ...PEERS])(
-  '$name keeps what it acknowledges, and ends with us',
-  async (peer) => {
-    const missing = peer.missing();
-    if (missing !== undefined) {
-      console.log(`skipped: ${missing.reason}; to have it: ${missing.install}`);
-      return;
-    }
-    installClients(() => {});
-    const place = join(folder, peer.name);
-    mkdirSync(place);
-    const started = await peer.start({ folder: place, cleanup, address: undefined, say: () => {} });
+test.runIf(IS_WANTED).for([varve, ...PEERS])(
+  '$name stores what it acknowledges, fsyncs as its rows say, and leaves no process behind',
+  { timeout: TIMEOUT_MS },
+  async (peer, { skip }) => {
+    const missing = peer.missing(false);
+    if (missing !== undefined) skip(`${missing.reason}: ${missing.install}`);
+    const started = await peer.start(context);
     const pids = started.contenders
-      .flatMap((contender) => contender.processes().flat())
+      .flatMap((contender) => [...contender.processes().flat(), contender.clientPid ?? process.pid])
       .filter((pid) => pid !== process.pid);
     for (const contender of started.contenders) {
-      await takesRecords(contender);
-      await syncsAsItSays(contender);
+      const log = await contender.open();
+      const acknowledged = await fill(log);
+      await expect.poll(() => log.stored(), { message: contender.name, timeout: 60_000 }).toBe(acknowledged);
+      const seen = await checkSyncs(contender, log, source, context.folder, context.cleanup);
+      if (seen !== undefined) {
+        const expected = nodesThatSync(contender.ack);
+        if (expected === 0) expect(seen.nodes, contender.name).toBe(0);
+        else expect(seen.nodes, contender.name).toBeGreaterThanOrEqual(expected);
+      }
+      await log.remove();
     }
     await started.close();
-    await cleanup.finish();
+    await context.cleanup.finish();
     await expect.poll(() => pids.filter(isRunning)).toEqual([]);
   },
-  600_000,
+);
+
+test.runIf(IS_WANTED).for(BROKERS)(
+  '$name restarts on its folders with the records that it fsynced',
+  { timeout: TIMEOUT_MS },
+  async (broker, { skip }) => {
+    const missing = brokerPeer(broker).missing(false);
+    if (missing !== undefined) skip(`${missing.reason}: ${missing.install}`);
+    expect.hasAssertions();
+    for (const session of await startSessions(broker, context)) {
+      const { rows, servers } = session.deployment;
+      const row = rows(await session.connect()).find(({ ack }) => nodesThatSync(ack) > 0);
+      if (row === undefined) continue;
+      const log = await session.open(row);
+      const acknowledged = await fill(log);
+      await Promise.all(servers.map((server) => server.kill()));
+      for (const server of servers) server.start();
+      await session.connect();
+      await expect.poll(() => log.stored(), { message: row.name, timeout: 60_000 }).toBe(acknowledged);
+    }
+  },
 );

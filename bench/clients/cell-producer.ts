@@ -1,0 +1,49 @@
+/** A Producer of the package as the load generator wants it. */
+import type { ProducerOptions, SendCallback } from '../../src/client/options.js';
+import { Producer } from '../../src/client/producer/producer.js';
+import { VarveError } from '../../src/errors.js';
+import type { CellSettings } from '../plan/plan.js';
+import type { TargetProducer } from '../load/target.js';
+
+export class CellProducer implements TargetProducer {
+  readonly #producer: Producer;
+  readonly #topic: string;
+  readonly #partitions: number;
+  #sent = 0;
+
+  /** @param partitions records go to them in turn */
+  constructor(options: ProducerOptions, topic: string, partitions = 1) {
+    this.#producer = new Producer(options);
+    this.#topic = topic;
+    this.#partitions = partitions;
+  }
+
+  send(value: Buffer, done: SendCallback): void {
+    const partition = this.#sent++ % this.#partitions;
+    if (!this.#producer.enqueue({ topic: this.#topic, partition, value }, done)) {
+      throw new VarveError('OVERLOADED', 'more records are in flight than the producer can buffer');
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#producer.close();
+  }
+}
+
+/** The producer's options for a cell; `bufferBytes` must hold all that the load has in flight. */
+export function producerOptions(cell: CellSettings, brokers: readonly string[], bufferBytes: number): ProducerOptions {
+  return {
+    brokers,
+    acks: cell.acks,
+    compression: cell.compression,
+    // Of numbered batches five are in flight: with one record in each that would be measured, and not the cluster.
+    ...(cell.batch === 'record' ? { batchRecords: 1, idempotence: false } : { batchBytes: cell.batch }),
+    ...(cell.lingerMs !== undefined && { lingerMs: cell.lingerMs }),
+    bufferBytes,
+  };
+}
+
+/** Room for everything in flight, with what the format adds, and never less than the default. */
+export function bufferBytesFor(window: number, recordBytes: number): number {
+  return Math.max(32 * 1024 * 1024, 2 * window * (recordBytes + 128));
+}

@@ -1,0 +1,196 @@
+/** A peer that consists of servers and a load driver, such as kafka.ts or nats.ts. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { RecordSource } from '../payload/record-source.js';
+import type { DriverPackage } from './driver-build.js';
+import { DriverProcess, type Fields, type Reply } from './driver-process.js';
+import { install, installedFolder, missingProgram, type Package } from './install.js';
+import type { Contender, EmptyLog, MissingPeer, Peer, PeerContext, RunningLoad } from './peer.js';
+import { type ServerProcess, untilReady } from './server-process.js';
+
+/** Drivers cycle through this many bytes of records. */
+const RECORDS_FILE_BYTES = 4 * 1024 * 1024;
+/** Servers that the user runs are expected to be up already. */
+const EXTERNAL_READY_MS = 10_000;
+
+export interface Row extends Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault'> {
+  /** Passed to the driver's `create`. */
+  readonly options?: Fields;
+}
+
+/** Servers that share one configuration. */
+export interface Deployment {
+  /** Passed to the driver's `connect`. */
+  readonly address: string;
+  /** One per node. Empty if the user runs them. */
+  readonly servers: readonly ServerProcess[];
+  /** For systems whose protocol does not report it. */
+  readonly version?: string | undefined;
+  /** @param info the driver's reply to `connect` */
+  rows(info: Reply): readonly Row[];
+}
+
+export interface Broker {
+  readonly name: string;
+  /** Default 'peer'. */
+  readonly role?: Contender['role'];
+  readonly addressHelp?: string;
+  /** What `--install` installs. Varve's own listeners have none. */
+  readonly server?: Package;
+  /** How to use a server that was installed in another way. */
+  readonly alternative?: string;
+  readonly driver: () => DriverPackage;
+  /** @see Contender.warmUpFactor */
+  readonly warmUpFactor: number;
+  /** The path that `start` needs, or undefined if the server is not installed. */
+  find(): string | undefined;
+  /** Starts the servers. They need not be ready when it resolves. */
+  start(path: string, context: PeerContext): Promise<readonly Deployment[]>;
+  /** Servers that the user runs. */
+  external(address: string): Deployment;
+}
+
+/** A deployment and the driver that is connected to it. */
+export class BrokerSession {
+  readonly deployment: Deployment;
+  readonly #driver: DriverProcess;
+  readonly #folder: string;
+  readonly #recordFiles = new Map<number, string>();
+  #topics = 0;
+
+  constructor(deployment: Deployment, driver: DriverProcess, folder: string) {
+    this.deployment = deployment;
+    this.#driver = driver;
+    this.#folder = folder;
+  }
+
+  get clientPid(): number {
+    return this.#driver.pid;
+  }
+
+  /** Waits until all nodes have joined and a topic can be created. Call it again after a restart. */
+  connect(): Promise<Reply> {
+    const { address, servers, rows } = this.deployment;
+    const attempt = async () => {
+      const info = await this.#driver.request('connect', { address });
+      if (Number(info['nodes']) < servers.length) throw new Error(`only ${info['nodes']} nodes have joined`);
+      await (await this.open(rows(info)[0] as Row)).remove();
+      return info;
+    };
+    return untilReady('the servers', servers, attempt, servers.length === 0 ? EXTERNAL_READY_MS : undefined);
+  }
+
+  async open({ options }: Row): Promise<EmptyLog> {
+    this.#topics += 1;
+    const topic = `varve-bench-${process.pid}-${this.#topics}`;
+    const request = (name: string, fields?: Fields) => this.#driver.request(name, { topic, ...fields });
+    await request('create', options);
+    return {
+      start: async ({ producers, window }, source) => {
+        await request('start', { producers, window, ...this.#records(source) });
+        return runningLoad(this.#driver);
+      },
+      probe: async (count, source) => {
+        const { spans = '' } = await request('probe', { count, ...this.#records(source) });
+        return spans.split(',').map((span) => {
+          const [start, end] = span.split('-');
+          return { start: Number(start) / 1000, end: Number(end) / 1000 };
+        });
+      },
+      stored: async () => Number((await request('count'))['records']),
+      remove: async () => void (await request('delete')),
+    };
+  }
+
+  close(): void {
+    this.#driver.close();
+  }
+
+  #records(source: RecordSource): Fields {
+    const { recordBytes } = source;
+    let records = this.#recordFiles.get(recordBytes);
+    if (records === undefined) {
+      const count = Math.ceil(RECORDS_FILE_BYTES / recordBytes);
+      const bytes = Buffer.alloc(count * recordBytes);
+      for (let i = 0; i < count; i += 1) source.fill(bytes.subarray(i * recordBytes, (i + 1) * recordBytes), 0, i);
+      records = join(this.#folder, `records-${recordBytes}`);
+      writeFileSync(records, bytes);
+      this.#recordFiles.set(recordBytes, records);
+    }
+    return { records, recordBytes };
+  }
+}
+
+function runningLoad(driver: DriverProcess): RunningLoad {
+  return {
+    async measure(ms) {
+      const reply = await driver.request('measure', { ms: Math.round(ms) });
+      return { records: Number(reply['records']), seconds: Number(reply['seconds']) };
+    },
+    async stop() {
+      const reply = await driver.request('stop');
+      const field = (name: string) => Number(reply[name]);
+      const latency = { p50Ms: field('p50Ms'), p99Ms: field('p99Ms'), p999Ms: field('p999Ms'), maxMs: field('maxMs') };
+      return { acknowledged: field('acknowledged'), latency };
+    },
+  };
+}
+
+/** Compiles the driver if necessary, starts the servers, and starts a driver for each deployment. */
+export async function startSessions(broker: Broker, context: PeerContext): Promise<BrokerSession[]> {
+  const driver = broker.driver();
+  const command = driver.command(install(driver, context.say));
+  const deployments =
+    context.address === undefined
+      ? await broker.start(broker.find() as string, context)
+      : [broker.external(context.address)];
+  return deployments.map((deployment, i) => {
+    const folder = join(context.folder, `driver-${i + 1}`);
+    mkdirSync(folder);
+    return new BrokerSession(deployment, new DriverProcess(command, join(folder, 'log'), context.cleanup), folder);
+  });
+}
+
+function missingPart(broker: Broker, isExternal: boolean): MissingPeer | undefined {
+  if (!isExternal && broker.server !== undefined && broker.find() === undefined) {
+    const { toolchain } = broker.server;
+    const first = missingProgram(toolchain) === undefined ? '' : `${toolchain.install}, then `;
+    const command = `varve bench peers ${broker.name} --install`;
+    return { reason: 'its server is not installed', install: `${first}run "${command}"; or ${broker.alternative}` };
+  }
+  const driver = broker.driver();
+  const program = installedFolder(driver) === undefined ? missingProgram(driver.toolchain) : undefined;
+  return program === undefined
+    ? undefined
+    : { reason: `its client needs ${program}`, install: driver.toolchain.install };
+}
+
+export function brokerPeer(broker: Broker): Peer {
+  const { name, role = 'peer', addressHelp, warmUpFactor } = broker;
+  return {
+    name,
+    ...(addressHelp !== undefined && { addressHelp }),
+    missing: (isExternal) => missingPart(broker, isExternal),
+    install(say) {
+      for (const item of [broker.server, broker.driver()]) if (item !== undefined) install(item, say);
+    },
+    async start(context) {
+      const sessions = await startSessions(broker, context);
+      const contenders: Contender[] = [];
+      let version = 'unknown';
+      for (const session of sessions) {
+        const { deployment, clientPid } = session;
+        const info = await session.connect();
+        version = deployment.version ?? info['version'] ?? version;
+        const processes = () => deployment.servers.map((server) => server.pids);
+        for (const row of deployment.rows(info)) {
+          contenders.push({ ...row, role, warmUpFactor, clientPid, processes, open: () => session.open(row) });
+        }
+      }
+      const close = async () => {
+        for (const session of sessions) session.close();
+      };
+      return { version, client: broker.driver().client, contenders, close };
+    },
+  };
+}

@@ -1,0 +1,74 @@
+/** Runs a load in the benchmark's own process, for Varve's client and the embedded stores. */
+import { VarveError } from '../../src/errors.js';
+import { Load, type Measured } from '../load/load.js';
+import type { TargetProducer } from '../load/target.js';
+import { latencyMs } from '../result/summary.js';
+import type { EmptyLog, Span } from './peer.js';
+
+const DRAIN_MS = 120_000;
+const CLOCK_TICKS = 10;
+
+/** Opens a producer that will have at most `window` records of `recordBytes` in flight. */
+export type Connect = (window: number, recordBytes: number) => Promise<TargetProducer>;
+
+export function localLoad(connect: Connect): Pick<EmptyLog, 'start' | 'probe'> {
+  return {
+    async start({ producers: count, window }, source) {
+      const producers = await Promise.all(Array.from({ length: count }, () => connect(window, source.recordBytes)));
+      const load = new Load(producers, source, window);
+      let measured: Measured;
+      return {
+        async measure(ms) {
+          measured = await load.measure(ms);
+          return measured;
+        },
+        async stop() {
+          try {
+            if (!(await load.drain(DRAIN_MS))) {
+              throw new VarveError('TIMEOUT', `${load.inFlight} records had no answer after ${DRAIN_MS / 1000} s`);
+            }
+            if (load.firstError !== undefined) throw load.firstError;
+            return { acknowledged: load.ledger.acknowledged, latency: latencyMs(measured.latency) };
+          } finally {
+            await Promise.all(producers.map((producer) => producer.close()));
+          }
+        },
+      };
+    },
+
+    async probe(count, source) {
+      const record = Buffer.alloc(source.recordBytes);
+      source.fill(record, 0, 0);
+      const producer = await connect(1, record.length);
+      try {
+        const clock = wallClock();
+        const spans: Span[] = [];
+        for (let i = 0; i <= count; i += 1) {
+          const start = clock();
+          await new Promise<void>((resolve, reject) => {
+            producer.send(record, (error) => (error === null ? resolve() : reject(error)));
+          });
+          spans.push({ start, end: clock() });
+        }
+        return spans.slice(1);
+      } finally {
+        await producer.close();
+      }
+    },
+  };
+}
+
+/**
+ * The time of day as strace reads it, but finer than Date.now(), whose ticks say where milliseconds begin. A tick is noticed late where
+ * the processor is busy with others: the earliest notice counts.
+ */
+function wallClock(): () => number {
+  const offsets = Array.from({ length: CLOCK_TICKS }, () => {
+    const tick = Date.now();
+    let now = tick;
+    while (now === tick) now = Date.now();
+    return now - performance.now();
+  });
+  const offset = Math.max(...offsets);
+  return () => offset + performance.now();
+}

@@ -1,0 +1,214 @@
+/**
+ * Flags into a plan. Every flag is checked here, once, with a message that names the flag, the value and what would be
+ * right; the command prints it and exits with 2.
+ */
+import type { FlushMode } from '../../src/disk/disk.js';
+import { VarveError } from '../../src/errors.js';
+import { quoted } from '../../src/input/terminal-text.js';
+import {
+  named,
+  parseAcks,
+  parseChoice,
+  parseDuration,
+  parseInteger,
+  parseList,
+  parseNumber,
+  parsePath,
+  parseSize,
+} from '../../src/input/values.js';
+import { COMPRESSIONS, type Compression } from '../../src/record/types.js';
+import { ARRIVALS } from '../load/arrivals.js';
+import { NODES } from '../cluster/cluster.js';
+import {
+  loadEvents,
+  MAX_PRODUCERS,
+  MAX_RECORD_BYTES,
+  MIN_RECORD_BYTES,
+  type RecordTemplates,
+  wholeEventTemplates,
+} from '../payload/record-source.js';
+import { type BatchSetting, type BenchPlan, PRESETS, type PresetName, type SurvivalScope } from './plan.js';
+import { FAULT_NAMES } from './fault.js';
+import { variantsOf } from './variants.js';
+
+/** As the command line gives them: everything is text. */
+export interface BenchFlags {
+  readonly preset?: string;
+  readonly acks?: string;
+  readonly flush?: string;
+  readonly batch?: string;
+  readonly compression?: string;
+  readonly size?: string;
+  readonly rounds?: string;
+  readonly repeats?: string;
+  readonly seconds?: string;
+  readonly warmup?: string;
+  readonly producers?: string;
+  readonly processes?: string;
+  readonly partitions?: string;
+  readonly replicas?: string;
+  readonly linger?: string;
+  readonly window?: string;
+  readonly rate?: string;
+  readonly arrivals?: string;
+  readonly payload?: string;
+  readonly compressible?: string;
+  readonly seed?: string;
+  readonly survival?: string;
+  readonly faults?: string;
+  readonly strikes?: string;
+  readonly simulatePowerCut?: boolean;
+  /** Commander sets it to true when --no-kill is not there. */
+  readonly kill?: boolean;
+  readonly curves?: boolean;
+}
+
+const SURVIVAL_SCOPES: readonly SurvivalScope[] = ['every', 'cells', 'none'];
+const FLUSH_MODES: readonly FlushMode[] = ['sync', 'async', 'none'];
+const MAX_WINDOW = 100_000;
+const MAX_PARTITIONS = 1000;
+const MAX_PROCESSES = 64;
+const MAX_STRIKES = 100;
+const MAX_LINGER_MS = 1000;
+const MAX_BATCH_BYTES = 1024 * 1024;
+/** Records in flight are held in memory twice. */
+const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
+
+/** @throws VarveError INVALID_CONFIG */
+export function planFrom(flags: BenchFlags): BenchPlan {
+  const preset = presetOf(flags.preset ?? 'default');
+  const { about: _, ...base } = PRESETS[preset];
+  if (flags.rounds !== undefined && flags.repeats !== undefined) {
+    throw invalid('--rounds and --repeats are synonyms: give only one');
+  }
+  const rounds = flags.rounds ?? flags.repeats;
+  const producers = numbersOf('--producers', flags.producers, 1, MAX_PRODUCERS);
+  const variants = variantsOf({
+    partitions: numbersOf('--partitions', flags.partitions, 1, MAX_PARTITIONS),
+    replicas: numbersOf('--replicas', flags.replicas, 1, NODES),
+    producers: producers === undefined || producers.length === 1 ? undefined : producers,
+    lingerMs: listOf('--linger', flags.linger, (text) =>
+      named('--linger', () => parseDuration(text, 'ms', [0, MAX_LINGER_MS])),
+    ),
+  });
+  const events = flags.size === undefined && flags.compressible === undefined ? eventSizesOf(flags.payload) : undefined;
+  const plan: BenchPlan = {
+    ...base,
+    ...(variants !== undefined && { variants }),
+    preset,
+    acks: listOf('--acks', flags.acks, (text) => named('--acks', () => parseAcks(text))) ?? base.acks,
+    flush: choicesOf('--flush', flags.flush, FLUSH_MODES) ?? base.flush,
+    compression: choicesOf<Compression>('--compression', flags.compression, COMPRESSIONS) ?? base.compression,
+    batch: listOf('--batch', flags.batch, batchOf) ?? base.batch,
+    recordBytes: listOf('--size', flags.size, recordBytesOf) ?? (events ? [events.recordBytes] : base.recordBytes),
+    ...(events !== undefined && { wholeEvents: true }),
+    rounds: rounds === undefined ? base.rounds : wholeNumber('--rounds', rounds, 1, 1000),
+    seconds: flags.seconds === undefined ? base.seconds : seconds('--seconds', flags.seconds, 0.05, 3600),
+    warmUpSeconds: flags.warmup === undefined ? base.warmUpSeconds : seconds('--warmup', flags.warmup, 0, 600),
+    producers: producers === undefined ? base.producers : Math.max(...producers),
+    window: flags.window === undefined ? base.window : wholeNumber('--window', flags.window, 1, MAX_WINDOW),
+    seed: flags.seed === undefined ? base.seed : wholeNumber('--seed', flags.seed, 0, 2 ** 32 - 1),
+    survival: survivalOf(flags) ?? base.survival,
+    faults: choicesOf('--faults', flags.faults, FAULT_NAMES) ?? base.faults,
+    ...(flags.strikes !== undefined && { strikes: wholeNumber('--strikes', flags.strikes, 1, MAX_STRIKES) }),
+    ...(flags.simulatePowerCut === true && { simulatePowerCut: true }),
+    // Commander sets it to true when --no-curves is not there.
+    curves: flags.curves !== false && flags.rate === undefined && base.curves === true,
+    ...(flags.rate !== undefined && { ratePerSecond: decimal('--rate', flags.rate, 1, 1e9) }),
+    ...arrivalsOf(flags),
+    ...(flags.processes !== undefined && { processes: wholeNumber('--processes', flags.processes, 1, MAX_PROCESSES) }),
+    ...(flags.compressible !== undefined && { compressible: compressibleOf(flags) }),
+    ...(flags.payload !== undefined && { payloadFile: parsePath(flags.payload) }),
+  };
+  const inFlightBytes = plan.producers * plan.window * Math.max(...plan.recordBytes, events?.maxRecordBytes ?? 0);
+  if (inFlightBytes > MAX_IN_FLIGHT_BYTES) {
+    throw invalid(
+      `--producers × --window × the largest record is ${Math.round(inFlightBytes / 2 ** 20)} MiB in flight; at most ${MAX_IN_FLIGHT_BYTES / 2 ** 20} MiB are allowed`,
+    );
+  }
+  return plan;
+}
+
+/** The sizes of a payload file's events as records. */
+function eventSizesOf(payload: string | undefined): RecordTemplates | undefined {
+  if (payload === undefined) return undefined;
+  const templates = named('--payload', () => wholeEventTemplates(loadEvents(parsePath(payload)), 0));
+  if (templates.maxRecordBytes <= MAX_RECORD_BYTES / 2) return templates;
+  throw invalid(
+    `--payload: ${quoted(payload)} has a line longer than ${MAX_RECORD_BYTES / 2048} KiB; give --size to cut the file into records`,
+  );
+}
+
+function presetOf(name: string): PresetName {
+  return named('--preset', () => parseChoice(name, Object.keys(PRESETS) as PresetName[]));
+}
+
+export function items(flag: string, text: string): string[] {
+  return listOf(flag, text, (item) => item)!;
+}
+
+function listOf<T>(flag: string, text: string | undefined, parse: (item: string) => T): T[] | undefined {
+  if (text === undefined) return undefined;
+  const list = named(flag, () => parseList(text)).map((item) => parse(item));
+  if (new Set(list).size !== list.length) throw invalid(`${flag}: ${quoted(text)} names a value twice`);
+  return list;
+}
+
+function choicesOf<T extends string>(flag: string, text: string | undefined, allowed: readonly T[]): T[] | undefined {
+  return listOf(flag, text, (item) => named(flag, () => parseChoice(item, allowed)));
+}
+
+function numbersOf(flag: string, text: string | undefined, min: number, max: number): number[] | undefined {
+  return listOf(flag, text, (item) => wholeNumber(flag, item, min, max));
+}
+
+function survivalOf({ survival, kill }: BenchFlags): SurvivalScope | undefined {
+  if (kill === false) return 'none';
+  const [scope, more] = choicesOf('--survival', survival, SURVIVAL_SCOPES) ?? [];
+  if (more !== undefined) throw invalid(`--survival: give one of ${SURVIVAL_SCOPES.join(', ')}`);
+  return scope;
+}
+
+function compressibleOf({ compressible, payload }: BenchFlags): number {
+  if (payload !== undefined) throw invalid('--compressible and --payload exclude each other: give only one');
+  return decimal('--compressible', compressible as string, 1, 100);
+}
+
+function arrivalsOf({ rate, arrivals }: BenchFlags): Pick<BenchPlan, 'arrivals'> {
+  const [kind, more] = choicesOf('--arrivals', arrivals, ARRIVALS) ?? [];
+  if (more !== undefined) throw invalid(`--arrivals: give one of ${ARRIVALS.join(', ')}`);
+  if (kind === undefined) return {};
+  if (rate === undefined) throw invalid('--arrivals: requires --rate');
+  return { arrivals: kind };
+}
+
+/** A batch of 1 is one record; any other number is bytes. */
+function batchOf(text: string): BatchSetting {
+  const bytes = named('--batch', () => parseSize(text));
+  if (bytes === 1) return 'record';
+  if (bytes >= 1024 && bytes <= MAX_BATCH_BYTES) return bytes;
+  throw invalid(
+    `--batch: invalid size ${quoted(text)}: expected 1 (one record per batch), or 1KiB to ${MAX_BATCH_BYTES / 2 ** 20}MiB`,
+  );
+}
+
+export function recordBytesOf(text: string): number {
+  return named('--size', () => parseSize(text, [MIN_RECORD_BYTES, MAX_RECORD_BYTES / 2]));
+}
+
+export function wholeNumber(flag: string, text: string, min: number, max: number): number {
+  return named(flag, () => parseInteger(text, [min, max]));
+}
+
+export function decimal(flag: string, text: string, min: number, max: number): number {
+  return named(flag, () => parseNumber(text, [min, max]));
+}
+
+/** A duration; a number without a unit is seconds. */
+export function seconds(flag: string, text: string, min: number, max: number): number {
+  return named(flag, () => parseDuration(text, 's', [min, max]));
+}
+
+function invalid(message: string): VarveError {
+  return new VarveError('INVALID_CONFIG', message);
+}

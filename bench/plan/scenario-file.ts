@@ -1,0 +1,87 @@
+/**
+ * A run as a YAML file: the flags by their names, lists as lists. Every mistake is refused with its line.
+ *
+ *   acks: [1, all]
+ *   flush: [sync, async]
+ *   size: 1k
+ *   rounds: 9
+ *   kill: false
+ */
+import { isMap, isScalar, isSeq } from 'yaml';
+import { didYouMean } from '../../src/suggestion.js';
+import { quoted } from '../../src/input/terminal-text.js';
+import { named, parseBoolean } from '../../src/input/values.js';
+import { isEmpty, nameOf, parseYaml, readYamlText, valueText } from '../../src/input/yaml-file.js';
+import { type BenchFlags, planFrom } from './options.js';
+import type { BenchPlan } from './plan.js';
+
+const KEYS = [
+  'preset',
+  'acks',
+  'flush',
+  'batch',
+  'compression',
+  'size',
+  'rounds',
+  'seconds',
+  'warmup',
+  'producers',
+  'processes',
+  'partitions',
+  'replicas',
+  'linger',
+  'window',
+  'rate',
+  'arrivals',
+  'payload',
+  'compressible',
+  'seed',
+  'survival',
+  'faults',
+  'strikes',
+  'simulatePowerCut',
+  'kill',
+  'curves',
+] as const satisfies readonly (keyof BenchFlags)[];
+
+const SWITCHES = ['kill', 'curves', 'simulatePowerCut'];
+
+/** @throws VarveError INVALID_CONFIG with file and line */
+export function readScenario(path: string): BenchPlan {
+  return parseScenario(readYamlText(path), path);
+}
+
+export function parseScenario(text: string, path: string): BenchPlan {
+  const { contents, wrong } = parseYaml(text, path);
+  if (!isMap(contents)) throw wrong(0, 'a scenario is a mapping, such as "acks: [1, all]"');
+  const positions = new Map<string, number | undefined>();
+  const flags: Record<string, string> = {};
+  for (const { key, value } of contents.items) {
+    const name = isScalar(key) ? String(key.value) : '';
+    const at = isScalar(key) ? key.range?.[0] : undefined;
+    if (!KEYS.some((known) => known === name))
+      throw wrong(at, `unknown setting ${quoted(name)}${didYouMean(name, KEYS)}`);
+    const given = flagOf(name, value);
+    if (given === undefined) throw wrong(at, `${name} has no value: expected a value or a list of values`);
+    flags[name] = given;
+    positions.set(name, at);
+  }
+  try {
+    const switches = SWITCHES.filter((name) => name in flags).map((name) => [
+      name,
+      named(`--${name}`, () => parseBoolean(flags[name]!)),
+    ]);
+    return planFrom({ ...flags, ...Object.fromEntries(switches) } as BenchFlags);
+  } catch (cause) {
+    // Messages begin with the flag that they are about.
+    const { message } = cause as Error;
+    throw wrong(positions.get(/^--([a-zA-Z]+)/.exec(message)?.[1] ?? ''), message.replace(/(?<=^| )--(?=[a-z])/g, ''));
+  }
+}
+
+/** The text that the flag would have. */
+function flagOf(name: string, value: unknown): string | undefined {
+  const items = isSeq(value) ? value.items : [value];
+  if (!items.every(isScalar) || items.some(isEmpty)) return undefined;
+  return items.map(name === 'payload' ? nameOf : valueText).join(',');
+}

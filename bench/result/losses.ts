@@ -1,0 +1,45 @@
+/** Reduces single strikes to the worst of each fault and setting. */
+import { cellName } from '../plan/plan.js';
+import type { BenchResult, KillResult, SurvivalResult } from './result.js';
+
+export function summarizeStrikes(
+  strikes: readonly SurvivalResult[],
+): Pick<BenchResult, 'survival' | 'lossByBatching' | 'kills'> {
+  const isAtMax = (one: SurvivalResult): boolean => one.strikes[0]?.rate === 'max';
+  const merged = (some: readonly SurvivalResult[]): SurvivalResult[] =>
+    groupBy(some, ({ fault, settings }) => `${fault} ${cellName(settings)}`).map(worstOf);
+  const survival = merged(strikes.filter((one) => !isAtMax(one)));
+  return { survival, lossByBatching: merged(strikes.filter(isAtMax)), kills: survival.flatMap(killOf) };
+}
+
+/** The worst of some results, with the strikes of all. A violated guarantee is worst; of equals the first is taken. */
+export function worstOf(results: readonly SurvivalResult[]): SurvivalResult {
+  const lost = ({ verified }: SurvivalResult): number => verified?.lost ?? Number.MAX_SAFE_INTEGER;
+  const isBroken = ({ broken }: SurvivalResult): number => Number(broken !== undefined);
+  const [worst] = results.toSorted((a, b) => isBroken(b) - isBroken(a) || lost(b) - lost(a));
+  return {
+    ...(worst as SurvivalResult),
+    offlineUntilOperator: results.some((one) => one.offlineUntilOperator),
+    strikes: results.flatMap((one) => one.strikes),
+  };
+}
+
+export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): T[][] {
+  const groups = new Map<string, T[]>();
+  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item]);
+  return [...groups.values()];
+}
+
+function killOf({ fault, settings, verified, unavailableMs, promise, ...rest }: SurvivalResult): KillResult[] {
+  if (fault !== 'kill-leader' || verified === undefined || unavailableMs === undefined) return [];
+  const { acks, flush, recordBytes } = settings;
+  const { acknowledgedBeforeKill, acknowledged, inFlightAtKill, catchUpMs, timeline } = rest;
+  const counts = {
+    acknowledgedBeforeKill,
+    acknowledged,
+    inFlightAtKill,
+    ...(catchUpMs !== undefined && { catchUpMs }),
+  };
+  const mustLoseNothing = promise.mayLose === 'nothing';
+  return [{ acks, flush, recordBytes, ...counts, verified, unavailableMs, timeline, mustLoseNothing }];
+}

@@ -1,0 +1,239 @@
+/**
+ * The result of a run, as `--json` writes it and as table, HTML page and advice are made of it. `schemaVersion` grows
+ * when a field goes, or means something else; new fields may come with any release.
+ */
+import type { FloorStorage } from '../floor/floor-cluster.js';
+import type { BenchPlan, CellSettings } from '../plan/plan.js';
+import type { RoundMark } from './round-marks.js';
+import type { Interval, Spread } from '../../harness/statistics.js';
+import type { Fault } from '../plan/fault.js';
+import type { LossPromise } from '../plan/guarantee.js';
+import type { StrikeRate } from '../plan/strikes.js';
+import type { Environment } from '../machine/environment.js';
+import type { PayloadFigures } from '../payload/templates.js';
+import type { TimelineFigures } from '../load/timeline.js';
+import type { Verification } from '../load/verify.js';
+import type { YardstickReading } from '../machine/yardstick.js';
+
+export type { Environment };
+
+export const RESULT_SCHEMA = 'varve-bench';
+export const RESULT_SCHEMA_VERSION = 2;
+
+export interface LatencyMs {
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  readonly p999Ms: number;
+  readonly maxMs: number;
+}
+
+/** One measurement of anything that takes records. */
+export interface RoundFigures extends LatencyMs {
+  readonly round: number;
+  readonly recordsPerSecond: number;
+  /** 10⁶ bytes of record values per second. */
+  readonly mbPerSecond: number;
+  readonly yardstickMs: number;
+}
+
+/** What one process did and needed while a cell was measured. */
+export interface ProcessFigures {
+  /** 'client': the one that makes the load. */
+  readonly role: 'client' | 'leader' | 'follower';
+  /** Of a node: its id. */
+  readonly node?: number;
+  /** Of one core; more than 100 when several threads were busy. */
+  readonly cpuPercent: number;
+  /** CPU time ÷ records taken by the leader, in microseconds. */
+  readonly cpuUsPerRecord: number;
+  readonly residentBytes: number;
+  /** How late timers fired: what a callback may have waited for the event loop. */
+  readonly loopDelayP99Ms: number;
+  readonly loopDelayMaxMs: number;
+  /** Part of the time that went to garbage collections. */
+  readonly gcPercent: number;
+}
+
+/** Syncs of the leader's journal while a cell was measured. */
+export interface SyncFigures {
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** counts[i]: syncs that took less than 2^i × 16 µs and not less than half of that; the last one has no upper bound. */
+  readonly counts: readonly number[];
+  /** Bytes written to the journal ÷ syncs. */
+  readonly bytesPerSync: number;
+}
+
+/** Bytes written by the leader ÷ bytes of record values that it took. */
+export interface WriteFigures {
+  /** The log: batches as they are stored. */
+  readonly log: number;
+  /** The journal, headers and padding included. */
+  readonly journal: number;
+  /** What the kernel counts as sent to the device for this process, log and journal included. Linux only. */
+  readonly device?: number;
+}
+
+export interface CellRound extends RoundFigures {
+  readonly errors: number;
+  readonly firstError?: string;
+  /** Of the partition's leader. */
+  readonly syncsPerSecond: number;
+  /** Records accepted by the leader ÷ its syncs; absent when it made none. */
+  readonly recordsPerSync?: number;
+  /** Bytes of the batches as they would be without a codec ÷ as they are stored. */
+  readonly compressionRatio: number;
+  readonly verified: Verification;
+  /** records/s ÷ those of the floor in the same round. */
+  readonly ratioToFloor: number;
+  /** Open loop: the generator fell behind its schedule. */
+  readonly behindRecords?: number;
+  /** Why the round is left out of the summary, as long as there are others. */
+  readonly marks?: readonly RoundMark[];
+  /** What programs other than the nodes and the client took of all processors together. */
+  readonly othersCpuPercent?: number;
+  /** These four are absent when the leader changed meanwhile, and where the target is no cluster of varve nodes. */
+  readonly syncs?: SyncFigures;
+  readonly writtenPerByte?: WriteFigures;
+  readonly processes?: readonly ProcessFigures[];
+  readonly timeline?: TimelineFigures;
+}
+
+export interface CellSummary {
+  readonly recordsPerSecond: Spread;
+  readonly mbPerSecond: Spread;
+  readonly p50Ms: Spread;
+  readonly p99Ms: Spread;
+  readonly p999Ms: Spread;
+  readonly syncsPerSecond: Spread;
+  readonly recordsPerSync?: Spread;
+  readonly compressionRatio: Spread;
+  readonly verifiedRecords: number;
+  readonly ratioToFloor: Spread & { readonly interval: Interval };
+}
+
+export interface CellResult {
+  readonly settings: CellSettings;
+  readonly floor: FloorStorage;
+  readonly rounds: readonly CellRound[];
+  readonly summary: CellSummary;
+}
+
+export interface FloorResult {
+  /** 'sync-loop': floor (a). 'server': floor (b). */
+  readonly kind: 'sync-loop' | 'server';
+  readonly storage: FloorStorage;
+  readonly recordBytes: number;
+  /** Floor (a): records written at a time. */
+  readonly recordsPerSync?: number;
+  readonly rounds: readonly (RoundFigures | Omit<RoundFigures, keyof LatencyMs>)[];
+  readonly summary: { readonly recordsPerSecond: Spread; readonly p50Ms?: Spread; readonly p99Ms?: Spread };
+}
+
+/** A cell at one rate, open loop. */
+export interface RatePoint extends LatencyMs {
+  /** Due by the clock. */
+  readonly ratePerSecond: number;
+  /** Acknowledged. */
+  readonly recordsPerSecond: number;
+  /** How long ago the oldest record that had not been sent at the end was due: what has piled up. */
+  readonly behindMs: number;
+}
+
+/** Latency over throughput, each point measured once, by rising rate. */
+export interface CurveResult {
+  readonly settings: CellSettings;
+  readonly points: readonly RatePoint[];
+}
+
+/** What one kill -9 of the leader under load did to one cell of acks × flush. */
+export interface KillResult {
+  readonly acks: CellSettings['acks'];
+  readonly flush: CellSettings['flush'];
+  readonly recordBytes: number;
+  /** Acknowledged before the leader was killed, and in all. */
+  readonly acknowledgedBeforeKill: number;
+  readonly acknowledged: number;
+  readonly inFlightAtKill: number;
+  readonly verified: Verification;
+  /** From the kill to the first acknowledgement by another leader. */
+  readonly unavailableMs: number;
+  /** From the restart until the killed node had everything. Absent when a promise was broken: then it stays down. */
+  readonly catchUpMs?: number;
+  /** Acknowledgements from a second before the kill on. */
+  readonly timeline?: TimelineFigures;
+  /** True when the setting promises to lose nothing here. */
+  readonly mustLoseNothing: boolean;
+}
+
+/** One injection of a fault. */
+export interface StrikeFigures {
+  readonly rate: StrikeRate;
+  /** Acknowledged until the fault. */
+  readonly recordsPerSecond: number;
+  /** Both null when the log could not be read back. */
+  readonly lost: number | null;
+  readonly windowMs: number | null;
+}
+
+/** What one kind of fault did to one setting. All fields but `strikes` and `offlineUntilOperator` describe the worst strike. */
+export interface SurvivalResult {
+  readonly fault: Fault;
+  readonly settings: CellSettings;
+  /** Acknowledged before the fault, and in all. */
+  readonly acknowledgedBeforeKill: number;
+  readonly acknowledged: number;
+  readonly inFlightAtKill: number;
+  /** Absent when nothing could be read any more. */
+  readonly verified?: Verification;
+  readonly promise: LossPromise;
+  /** Between the acknowledgements of the first and the last record that are lost; 0 when none is. */
+  readonly windowMs?: number;
+  /** Nobody could lead until an operator allowed the longest log to. */
+  readonly offlineUntilOperator: boolean;
+  /** Nodes that ended when they were started again. */
+  readonly didNotStart: readonly number[];
+  /** From the fault to the first acknowledgement after it. */
+  readonly unavailableMs?: number;
+  /** From the restart of the leader until it had everything. */
+  readonly catchUpMs?: number;
+  /** Acknowledgements from a second before the fault on. */
+  readonly timeline: TimelineFigures;
+  /** Why this is worse than promised; absent when it isn't. */
+  readonly broken?: string;
+  /** Every strike, the worst included. */
+  readonly strikes: readonly StrikeFigures[];
+}
+
+export interface BenchResult {
+  readonly schema: typeof RESULT_SCHEMA;
+  readonly schemaVersion: typeof RESULT_SCHEMA_VERSION;
+  readonly command: string;
+  readonly startedAt: string;
+  readonly seconds: number;
+  readonly plan: BenchPlan;
+  readonly environment: Environment;
+  readonly yardstick: readonly (YardstickReading & { readonly round: number })[];
+  /** False: the figures must not be quoted; `problems` says why. */
+  readonly valid: boolean;
+  readonly problems: readonly string[];
+  /** True when a promise was broken: the process exits with 1. */
+  readonly failed: boolean;
+  readonly failures: readonly string[];
+  readonly warnings: readonly string[];
+  readonly floors: readonly FloorResult[];
+  readonly cells: readonly CellResult[];
+  readonly curves?: readonly CurveResult[];
+  readonly kills: readonly KillResult[];
+  readonly survival: readonly SurvivalResult[];
+  /** One setting at its maximum rate, then the same with another batch size, linger time and codec. */
+  readonly lossByBatching: readonly SurvivalResult[];
+  /** How power was cut; both absent when no power cut was requested. */
+  readonly powerCut?: string;
+  readonly powerCutSimulated?: boolean;
+  /** By record size. */
+  readonly payload: readonly PayloadFigures[];
+  /** Absent when a guarantee was violated. */
+  readonly recommendation?: string;
+  readonly advice: readonly string[];
+}

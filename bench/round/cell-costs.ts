@@ -1,0 +1,165 @@
+/**
+ * What a cell cost while it was measured, from what its processes said of themselves before and after: CPU, memory, event
+ * loop and garbage collection of each, syncs and written bytes of the leader.
+ */
+import { readFileSync } from 'node:fs';
+import { cpus } from 'node:os';
+import { type LoadFigures, ProcessLoad } from '../../src/cluster/node/process-load.js';
+import type { NodeStatus } from '../../src/cluster/status.js';
+import type { BenchCluster, LeaderCounters } from '../cluster/cluster.js';
+import type { CellRound, ProcessFigures, SyncFigures, WriteFigures } from '../result/result.js';
+
+/** The journal counts syncs below 2^i × this in bucket i. */
+const SYNC_BUCKET_MS = 0.016;
+
+/** The state of all processes at one moment. */
+export interface Moment {
+  readonly atMs: number;
+  readonly leader: LeaderCounters;
+  /** This process first. */
+  readonly clients: readonly LoadFigures[];
+  /** Of all processors, since the machine started. */
+  readonly busyMs: number;
+  /** What the leader has sent to the device since it started. */
+  readonly deviceBytes: number | undefined;
+}
+
+export class CostMeter {
+  readonly #client = new ProcessLoad();
+
+  constructor() {
+    this.#client.start();
+  }
+
+  /**
+   * Event loops are measured from one moment to the next.
+   * @param others processes that make the load besides this one
+   */
+  async moment(cluster: BenchCluster, topic: string, others: readonly LoadFigures[]): Promise<Moment> {
+    const leader = await cluster.counters(topic);
+    const deviceBytes = deviceBytesOf((leader.nodes.find(({ nodeId }) => nodeId === leader.node) as NodeStatus).pid);
+    return {
+      atMs: performance.now(),
+      leader,
+      clients: [this.#client.take(), ...others],
+      busyMs: busyMs(),
+      deviceBytes,
+    };
+  }
+
+  close(): void {
+    this.#client.stop();
+  }
+}
+
+export function costsBetween(
+  before: Moment,
+  after: Moment,
+  recordBytes: number,
+): Pick<CellRound, 'syncs' | 'writtenPerByte' | 'processes' | 'othersCpuPercent'> {
+  const records = after.leader.logEnd - before.leader.logEnd;
+  if (before.leader.node !== after.leader.node || records <= 0) return {};
+  const [was, is] = [before, after].map(({ leader }) => statusOf(leader, leader.node)) as [NodeStatus, NodeStatus];
+  const syncs = syncFigures(was, is);
+  const nodes = after.leader.nodes.map(({ nodeId }): ProcessFigures => {
+    const [earlier, later] = [before, after].map(({ leader }) => statusOf(leader, nodeId)) as [NodeStatus, NodeStatus];
+    const role = nodeId === after.leader.node ? 'leader' : 'follower';
+    return { role, node: nodeId, ...processFigures(earlier, later, later.uptimeMs - earlier.uptimeMs, records) };
+  });
+  const clients = after.clients.map((client, i): ProcessFigures => {
+    const earlier = before.clients[i] as LoadFigures;
+    return { role: 'client', ...processFigures(earlier, client, after.atMs - before.atMs, records) };
+  });
+  return {
+    ...(syncs !== undefined && { syncs }),
+    writtenPerByte: writeFigures(was, is, before, after, records * recordBytes),
+    processes: [...clients, ...nodes],
+    othersCpuPercent: othersPercent(before, after, [...clients, ...nodes]),
+  };
+}
+
+function busyMs(): number {
+  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0);
+}
+
+function othersPercent(before: Moment, after: Moment, own: readonly Pick<ProcessFigures, 'cpuPercent'>[]): number {
+  const all = (100 * (after.busyMs - before.busyMs)) / (after.atMs - before.atMs);
+  const others = all - own.reduce((sum, { cpuPercent }) => sum + cpuPercent, 0);
+  return Math.max(0, others / cpus().length);
+}
+
+function statusOf({ nodes }: LeaderCounters, id: number): NodeStatus {
+  return nodes.find(({ nodeId }) => nodeId === id) as NodeStatus;
+}
+
+function processFigures(
+  was: LoadFigures,
+  is: LoadFigures,
+  elapsedMs: number,
+  records: number,
+): Omit<ProcessFigures, 'role' | 'node'> {
+  const cpuMs = is.cpu.userMs + is.cpu.systemMs - was.cpu.userMs - was.cpu.systemMs;
+  return {
+    cpuPercent: (100 * cpuMs) / elapsedMs,
+    cpuUsPerRecord: (1000 * cpuMs) / records,
+    residentBytes: is.memory.rss,
+    loopDelayP99Ms: is.eventLoopDelay.p99Ms,
+    loopDelayMaxMs: is.eventLoopDelay.maxMs,
+    gcPercent: (100 * (is.garbageCollection.totalMs - was.garbageCollection.totalMs)) / elapsedMs,
+  };
+}
+
+function syncFigures({ journal: was }: NodeStatus, { journal: is }: NodeStatus): SyncFigures | undefined {
+  const counts = is.syncLatencyBuckets.map((count, i) => count - (was.syncLatencyBuckets[i] ?? 0));
+  const syncs = counts.reduce((sum, count) => sum + count, 0);
+  if (syncs === 0) return undefined;
+  return {
+    p50Ms: syncQuantile(counts, 0.5),
+    p99Ms: syncQuantile(counts, 0.99),
+    counts,
+    bytesPerSync: (is.writtenBytes - was.writtenBytes) / syncs,
+  };
+}
+
+/**
+ * In milliseconds, from a histogram whose buckets double. Within a bucket the syncs are taken to lie evenly on the
+ * logarithmic scale, so the value is off by a factor of 2 at the very most. Of the last bucket only its lower end is known.
+ */
+export function syncQuantile(counts: readonly number[], q: number): number {
+  const wanted = q * counts.reduce((sum, count) => sum + count, 0);
+  let below = 0;
+  for (const [i, count] of counts.entries()) {
+    if (count > 0 && below + count >= wanted) {
+      const part = i === counts.length - 1 ? 0 : (wanted - below) / count;
+      return SYNC_BUCKET_MS * 2 ** (i - 1 + part);
+    }
+    below += count;
+  }
+  throw new RangeError('a quantile of no syncs');
+}
+
+function writeFigures(
+  { journal: was }: NodeStatus,
+  { journal: is }: NodeStatus,
+  before: Moment,
+  after: Moment,
+  acceptedBytes: number,
+): WriteFigures {
+  const [deviceBefore, deviceAfter] = [before.deviceBytes, after.deviceBytes];
+  return {
+    log: (is.payloadBytes - was.payloadBytes) / acceptedBytes,
+    journal: (is.writtenBytes - was.writtenBytes) / acceptedBytes,
+    ...(deviceBefore !== undefined &&
+      deviceAfter !== undefined && { device: (deviceAfter - deviceBefore) / acceptedBytes }),
+  };
+}
+
+/** Counted by Linux when a page becomes dirty or is written past the page cache. Undefined where that can't be read. */
+function deviceBytesOf(pid: number): number | undefined {
+  try {
+    const [, bytes] = /^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8')) ?? [];
+    return bytes === undefined ? undefined : Number(bytes);
+  } catch {
+    return undefined;
+  }
+}

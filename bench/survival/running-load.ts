@@ -1,0 +1,117 @@
+/** One load of a cell, and what it lives through while something happens to the cluster. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { VarveError } from '../../src/errors.js';
+import { bufferBytesFor, CellProducer, producerOptions } from '../clients/cell-producer.js';
+import { type BenchCluster, topicOf } from '../cluster/cluster.js';
+import { Load } from '../load/load.js';
+import type { RecordSource } from '../payload/record-source.js';
+import type { CellSettings } from '../plan/plan.js';
+import { settledEnd } from '../cluster/settle.js';
+import { type SentRun, Verifier } from '../load/verify.js';
+import { SendTimes } from './send-times.js';
+
+const WAIT_MS = 60_000;
+const PRODUCERS = 2;
+const BACKLOG_MS = 100;
+/** In flight per producer: enough to fill a batch, and little enough that an overloaded cluster still answers in time. */
+const WINDOW_RECORDS = 512;
+const WINDOW_BYTES = 4 * 2 ** 20;
+
+export class RunningLoad {
+  readonly cell: CellSettings;
+  readonly load: Load;
+  readonly run: SentRun;
+  readonly times = new SendTimes(PRODUCERS);
+  readonly #beganAt = performance.now();
+  #recordsPerSecond = 0;
+  readonly #producers: readonly CellProducer[];
+  #acknowledgedBefore = 0;
+  #inFlightThen = 0;
+  #takenAgain: Promise<number> = Promise.resolve(0);
+  #takenAgainAt = 0;
+
+  /** @param perSecond records due per second; undefined for a closed loop */
+  constructor(cell: CellSettings, source: RecordSource, perSecond: number | undefined, brokers: readonly string[]) {
+    const window = Math.min(WINDOW_RECORDS, Math.ceil(WINDOW_BYTES / source.maxRecordBytes));
+    const settings = producerOptions(cell, brokers, bufferBytesFor(window, source.maxRecordBytes));
+    this.cell = cell;
+    this.#producers = Array.from({ length: PRODUCERS }, () => new CellProducer(settings, topicOf(cell.flush)));
+    const rate = perSecond === undefined ? undefined : { perSecond, backlogMsMax: BACKLOG_MS };
+    this.load = new Load(this.#producers, source, window, rate, this.times);
+    this.run = { ledger: this.load.ledger, source };
+  }
+
+  /** Notes how things stand right before it happens. */
+  before(): void {
+    this.#acknowledgedBefore = this.load.ledger.acknowledged;
+    this.#recordsPerSecond = (1000 * this.#acknowledgedBefore) / (performance.now() - this.#beganAt);
+    this.#inFlightThen = this.load.inFlight;
+    this.#takenAgain = this.load.nextAcknowledgement();
+  }
+
+  /** Resolves when so many records were acknowledged again. */
+  async after(records: number): Promise<void> {
+    // Under acks: 0 an acknowledgement says only that the record was handed over.
+    if (this.cell.acks !== 0) this.#takenAgainAt = await this.#takenAgain;
+    await this.load.acknowledged(this.load.ledger.acknowledged + records);
+  }
+
+  async drain(): Promise<void> {
+    if (await this.load.drain(WAIT_MS)) return;
+    throw new VarveError(
+      'TIMEOUT',
+      `${this.load.inFlight} records were not answered ${WAIT_MS / 1000} s after the load stopped`,
+    );
+  }
+
+  /** @param leaderAt when there was a leader again: all that acks: 0 can know */
+  counts(leaderAt: number) {
+    return {
+      acknowledgedBeforeKill: this.#acknowledgedBefore,
+      acknowledged: this.load.ledger.acknowledged,
+      inFlightAtKill: this.#inFlightThen,
+      recordsPerSecond: this.#recordsPerSecond,
+      takenAgainAt: this.cell.acks === 0 ? leaderAt : this.#takenAgainAt,
+    };
+  }
+
+  async close(): Promise<void> {
+    // Whatever became of it, nothing is sent any more.
+    await this.load.drain(0);
+    await Promise.all(this.#producers.map((producer) => producer.close()));
+  }
+}
+
+/** Reads the log from `start` on from the present leader: what is in it of each load. */
+export async function verifyLoads(
+  cluster: BenchCluster,
+  topic: string,
+  start: number,
+  running: readonly RunningLoad[],
+): Promise<Verifier> {
+  const runs = running.map((one) => one.run);
+  const hasUnacknowledged = running.some((one) => one.load.ledger.highestOffset < 0);
+  const highestOffset = Math.max(...runs.map(({ ledger }) => ledger.highestOffset));
+  const end = await settledEnd(cluster, topic, { least: highestOffset + 1, isExact: false, hasUnacknowledged });
+  const verifier = new Verifier(runs, start);
+  await cluster.readBatches(topic, start, end, (batches) => verifier.addBatches(batches));
+  return verifier;
+}
+
+/** Waits for all of them, and says for what when that takes too long. */
+export async function inTime(
+  running: readonly RunningLoad[],
+  wait: (one: RunningLoad) => Promise<void>,
+  what: string,
+): Promise<void> {
+  const timer = new AbortController();
+  const late = delay(WAIT_MS, undefined, { signal: timer.signal }).then(() => {
+    throw new VarveError('TIMEOUT', `timed out after ${WAIT_MS / 1000} s waiting for ${what}`);
+  });
+  late.catch(() => {});
+  try {
+    await Promise.race([Promise.all(running.map(wait)), late]);
+  } finally {
+    timer.abort();
+  }
+}

@@ -1,0 +1,48 @@
+/** Bugs planted in the queue engine. The table has the form of store-mutants.mjs. */
+const model = { files: ['test/queue/shard.test.ts'], test: 'random commands' };
+const simulation = { files: ['test/torture/queue/simulation.test.ts'], env: { QUEUE_SEEDS: '8', QUEUE_MS: '25000' } };
+
+export const queueMutants = [
+  {
+    name: 'queue-move-repeated',
+    says: 'a dead letter that is sent again is stored again',
+    file: 'src/queue/shard/outbox.ts',
+    changes: [['if (number < known.floor || known.numbers.has(number)) return false;', '']],
+    killer: model,
+  },
+  {
+    name: 'queue-pin-ignored',
+    says: 'the end of a session releases what a prepared transaction acknowledges',
+    file: 'src/queue/shard/shard-state.ts',
+    changes: [['if (hold.session !== id || hold.isPinned) continue;', 'if (hold.session !== id) continue;']],
+    killer: model,
+  },
+  {
+    name: 'queue-snapshot-without-ids',
+    says: 'a snapshot omits the ids for deduplication',
+    file: 'src/queue/shard/shard-snapshot.ts',
+    changes: [["yield* parts('id', ids);", '']],
+    killer: model,
+  },
+  {
+    name: 'queue-held-body-trimmed',
+    says: 'the log is trimmed beyond an unacknowledged message',
+    file: 'src/queue/shard/log-space.ts',
+    changes: [['for (const { message } of state.holds.values()) first = Math.min(first, lowestOffset(message));', '']],
+    killer: simulation,
+  },
+  {
+    name: 'queue-lease-not-awaited',
+    says: 'a change of the topology resolves before the other nodes have it',
+    file: 'src/queue/topology/topology-leases.ts',
+    changes: [['version !== undefined && behind.length === 0', 'version !== undefined']],
+    killer: simulation,
+  },
+  {
+    name: 'queue-participant-aborts',
+    says: 'a transaction is committed in the shard that decides, and aborted in the others',
+    file: 'src/queue/transactions.ts',
+    changes: [["['finish', id, isCommitted]", "['finish', id, false]"]],
+    killer: simulation,
+  },
+];

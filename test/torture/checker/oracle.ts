@@ -1,0 +1,30 @@
+/**
+ * The rules of docs/HISTORY.md once more, as loops over everything, for small histories: no tables, no order of claims, no
+ * binary search. Returns how often each anomaly is there, by `anomaly partition`. Times are compared as the page says: one
+ * operation came before another if its time is below the other's begin.
+ */
+import type { Operation } from '../../../torture/checker/operation.js';
+import { NodeVerdicts } from './oracle-nodes.js';
+
+export function judgeNaively(operations: readonly Operation[]): Record<string, number> {
+  return new Oracle(operations).judge();
+}
+
+class Oracle extends NodeVerdicts {
+  judge(): Record<string, number> {
+    for (const p of this.partitions) {
+      this.judgeAnswers(p);
+      for (const value of this.valuesIn(p)) this.judgeValue(p, value);
+      this.judgeConflicts(p);
+      this.judgePolls(p);
+      this.judgeOrder(p);
+      this.judgeEnds(p);
+      this.judgeRetention(p);
+      this.judgeLookups(p);
+      this.judgeNodes(p);
+      this.judgeConfigs(p);
+      this.judgeGroups(p);
+    }
+    return this.found;
+  }
+}

@@ -1,0 +1,32 @@
+// Histories of another broker: nats-server 2.9.10 with two producers, once killed and once with its power cut.
+// Each producer sent numbered records to one JetStream stream with default settings. The server was struck during the
+// load and restarted on its directory, the producers went on, and the whole stream was read back.
+import { readFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { checkHistoryFile } from '../../../torture/checker/history-file.js';
+import { HistoryChecker } from '../../../torture/checker/history-checker.js';
+import type { Operation } from '../../../torture/checker/operation.js';
+
+const file = (name: string): string => fileURLToPath(new URL(`recorded/nats-2.9.10-${name}.jsonl`, import.meta.url));
+
+test('kill -9 takes nothing: the page cache survives it', async () => {
+  const verdict = await checkHistoryFile(file('kill'));
+  expect(verdict.clean).toBe(true);
+  expect(verdict.permitted).toEqual([]);
+});
+
+test('a power cut takes what was acknowledged and not synced, and the server had promised no more', async () => {
+  const verdict = await checkHistoryFile(file('power-cut'));
+  expect(verdict.clean).toBe(true);
+  expect(verdict.permitted.map(({ reason }) => reason)).toContain('power-cut');
+});
+
+test('held to a sync before each acknowledgement, it has lost records', () => {
+  const checker = new HistoryChecker();
+  for (const line of readFileSync(file('power-cut'), 'utf8').trimEnd().split('\n')) {
+    const operation = JSON.parse(line) as Operation;
+    checker.add(operation.op === 'partition' ? { ...operation, flush: 'sync' } : operation);
+  }
+  expect(Object.keys(checker.finish().counts)).toContain('lost-write');
+});

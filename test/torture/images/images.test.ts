@@ -1,0 +1,53 @@
+// Crash images: states that a power cut could leave of a store, taken from the trace of its writes and syncs, opened and
+// checked. `npm run test:long -- images` takes at least 20,000; a run of all tests a bounded number.
+import { afterAll, expect, test } from 'vitest';
+import { Tally } from '../../../torture/images/campaign.js';
+import { cutOperation, OPERATIONS, type Operation } from '../../../torture/images/operations.js';
+import { imageFailureText, tallyTable } from '../../../torture/images-report.js';
+import { cutCompaction } from './compaction-images.js';
+import type { ImageKind } from '../../../torture/images/image-kinds.js';
+import { Scratch } from '../../../torture/images/scratch.js';
+import { cutTransactions } from './transaction-images.js';
+import { WORKLOADS } from '../../../torture/images/workloads.js';
+import { fastDirectory } from '../../temporary-directory.js';
+
+/** Images of each operation. */
+const images = Number(process.env['IMAGES'] ?? 6);
+const seed = Number(process.env['IMAGES_SEED'] ?? 1);
+const only = process.env['IMAGES_OPERATION'];
+const kinds = process.env['IMAGES_KIND'] ? ([process.env['IMAGES_KIND']] as ImageKind[]) : undefined;
+const MINUTES = 60;
+
+const scratch = new Scratch(fastDirectory());
+const tally = new Tally();
+const began = performance.now();
+
+afterAll(() => {
+  scratch.close();
+  const seconds = ((performance.now() - began) / 1000).toFixed(0);
+  console.log(`${tallyTable(tally)}\n${seconds} s`);
+});
+
+/** With workloads and judges of their own; compaction.test.ts and producers.test.ts take a few. */
+const special: readonly Operation[] = [
+  { name: 'compaction', workloads: WORKLOADS.slice(0, 1), cut: (_, options, into) => cutCompaction(options, into) },
+  { name: 'transactions', workloads: WORKLOADS.slice(0, 1), cut: (_, options, into) => cutTransactions(options, into) },
+];
+
+const [operation, workload] = only?.split(':') ?? [];
+const operations = [...OPERATIONS, ...(process.env['IMAGES'] === undefined && only === undefined ? [] : special)]
+  .filter(({ name }) => operation === undefined || operation === name)
+  .map((one) => ({ ...one, workloads: one.workloads.filter(({ name }) => (workload ?? name) === name) }));
+
+test.each(operations)(
+  'nothing acknowledged is lost and nothing invented: a power cut during $name',
+  async (one) => {
+    const seedOf = (recording: number): number => (only === undefined ? seed + recording : seed);
+    await cutOperation(one, { scratch, images, seedOf, kinds }, tally);
+    const failures = tally.failures.filter((failure) => failure.operation.split(':')[0] === one.name);
+    for (const failure of failures.slice(0, 5)) console.error(imageFailureText(failure));
+    expect(failures.length).toBe(0);
+    expect(tally.of(one.name)).toBeGreaterThan(0);
+  },
+  MINUTES * 60_000,
+);

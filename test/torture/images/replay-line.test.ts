@@ -1,0 +1,17 @@
+/** The line that takes the images of a failure again: of the command where it has that operation, else of the tests. */
+import { expect, test } from 'vitest';
+import { imageFailureText } from '../../../torture/images-report.js';
+
+const replay = (operation: string): string => {
+  const failure = { operation, seed: 7, event: 1, kind: 'pages', problems: [], context: [] } as const;
+  return /^replay +(.*)$/m.exec(imageFailureText(failure))![1]!;
+};
+
+test('operations that only tests have are replayed by these', () => {
+  expect(replay('restart:vote')).toBe(
+    'npx varve torture images --seed 7 --only restart:vote --kind pages --images 2000',
+  );
+  expect(replay('compaction')).toBe(
+    'IMAGES=2000 IMAGES_OPERATION=compaction IMAGES_SEED=7 IMAGES_KIND=pages npx vitest run test/torture/images/images.test.ts',
+  );
+});

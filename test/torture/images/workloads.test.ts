@@ -1,0 +1,40 @@
+// Workloads do what their names say.
+import { afterAll, expect, test } from 'vitest';
+import { record } from '../../../torture/images/campaign.js';
+import { Scratch } from '../../../torture/images/scratch.js';
+import { WORKLOADS, type Workload } from '../../../torture/images/workloads.js';
+import { fastDirectory } from '../../temporary-directory.js';
+
+const scratch = new Scratch(fastDirectory());
+afterAll(() => scratch.close());
+
+function named(workload: string): Workload {
+  return WORKLOADS.find(({ name }) => name === workload)!;
+}
+
+test('checkpoints, truncations and journal files that find no space are made with the reserve', async () => {
+  const workload = named('reserve');
+  const made: string[] = [];
+  for (let seed = 1; seed <= 4; seed++) {
+    const events = await record(workload, scratch, seed);
+    for (const [index, { kind, path }] of events.entries()) {
+      if (kind !== 'fault') continue;
+      const again = events.slice(index).find((event) => event.path === path && event.kind === 'create');
+      if (again !== undefined) made.push(path);
+    }
+  }
+  for (const what of ['.log', 'checkpoint.tmp', 'journal/']) {
+    expect(made.filter((path) => path.includes(what)).length, what).toBeGreaterThan(0);
+  }
+});
+
+test('relaxed batches are synced in their segment, which before the first checkpoint only a direct flush does', async () => {
+  let syncs = 0;
+  for (let seed = 1; seed <= 4; seed++) {
+    const events = await record(named('relaxed-flush'), scratch, seed);
+    const checkpoint = events.findIndex((event) => event.kind === 'note' && event.text.includes('"floor"'));
+    const before = events.slice(0, checkpoint === -1 ? events.length : checkpoint);
+    syncs += before.filter(({ kind, path }) => kind === 'sync-end' && path.endsWith('.log')).length;
+  }
+  expect(syncs).toBeGreaterThan(4);
+});

@@ -1,0 +1,49 @@
+// The reference model refused steps that the protocol permits. The soak found them, with seeds that play other runs today.
+import { describe, test } from 'vitest';
+import { EMPTY, History } from './history.js';
+
+describe('a batch that was mended by one that holds nothing (sim 6188, 8396)', () => {
+  const other = { start: 0, end: 1, epoch: 1, value: 'another checksum' };
+  const emptied = { node: 3, did: 'append', batch: { ...other, isEmptied: true } } as const;
+  const deleted = (): History => new History().committed().did({ node: 1, did: 'delete', to: 1 });
+
+  test('may be sent on like that once its records are deleted', () => {
+    deleted().did(emptied);
+  });
+
+  test('may not stand for records that nobody deleted', () => {
+    new History().committed().refuses(emptied, /log matching/);
+  });
+
+  test('is no excuse for other records in its place', () => {
+    deleted().refuses({ node: 3, did: 'append', batch: other }, /log matching/);
+  });
+});
+
+describe('a log that was given up just before a power cut (sim 7617)', () => {
+  const powerCut = { node: 3, did: 'crash', power: true } as const;
+  const backAsBefore = { node: 3, did: 'start', ...EMPTY, term: 1, end: 1, lastEpoch: 1 } as const;
+
+  /** Node 3 has a record on its disk when the others leave it out. */
+  function givenUp(): History {
+    const batch = { start: 1, end: 2, epoch: 1, value: 0, configuration: { voters: [1, 2], outgoing: [] } };
+    const history = new History().committed().state(3, 1, 0).append(3, 0, 1).ack(3, 1, 1, 1);
+    history.did({ node: 1, did: 'append', batch }, { node: 2, did: 'append', batch }).ack(2, 1, 1, 2);
+    history.did({ node: 1, did: 'durable', end: 2 }, { node: 1, did: 'commit', end: 2 });
+    return history.did({ node: 3, did: 'give-up' });
+  }
+
+  test('may come back, on a node that has forgotten nothing', () => {
+    givenUp().did(powerCut, backAsBefore);
+  });
+
+  test('may not be gone, on a node that says it has forgotten nothing', () => {
+    const history = givenUp().did(powerCut);
+    history.refuses({ node: 3, did: 'start', ...EMPTY, term: 1 }, /it had durably noted/);
+  });
+
+  test('leaves its node forgetful once the disk has that', () => {
+    const history = givenUp().did({ node: 3, did: 'decided', term: 1, vote: 0 }, powerCut);
+    history.refuses(backAsBefore, /it had durably noted/);
+  });
+});

@@ -1,0 +1,48 @@
+/** How a run on real processes ends that has failed. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Cleanup } from '../../../harness/cleanup.js';
+import { whyNoPowerCut } from '../../../harness/power/powered-disk.js';
+import { type AttackReport, attack } from '../../../torture/processes/attack.js';
+import type { NemesisName } from '../../../torture/processes/nemeses.js';
+import { planOf } from '../../../torture/processes/plan.js';
+import { ProcessCluster } from '../../../torture/processes/cluster/process-cluster.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+
+const noDisks = await whyNoPowerCut();
+if (noDisks !== undefined) console.warn(`disks of their own skipped: ${noDisks}`);
+
+/** @param script what each node does in place of its work */
+async function attackNodes(folder: string, script: string, nemesis: NemesisName): Promise<AttackReport> {
+  const cleanup = new Cleanup();
+  onTestFinished(() => cleanup.finish());
+  const program = join(folder, 'program.mjs');
+  writeFileSync(program, script);
+  const plan = planOf(1, { level: 'power', strikes: 1, records: 1, nodes: 3, nemeses: [nemesis] });
+  return attack(plan, { folder, cleanup, program, onProgress: () => {} });
+}
+
+test.skipIf(noDisks)('the data of a failed run is left, also when each node had a disk of its own', async () => {
+  const folder = temporaryDirectory();
+  const script = `
+import { mkdirSync, writeFileSync } from 'node:fs';
+const data = process.argv[process.argv.indexOf('--data') + 1];
+mkdirSync(data);
+writeFileSync(data + '/journal', 'records');
+process.exit(3);`;
+  const { failure } = await attackNodes(folder, script, 'power');
+  // The others may have been killed before they had written anything.
+  const [, crashed] = /node (\d) ended by itself/.exec(failure!.message)!;
+  expect(readFileSync(join(folder, `node-${crashed}`, 'journal'), 'utf8')).toBe('records');
+});
+
+test('when a node has crashed, nobody waits for the cluster any more', async () => {
+  const questions = vi.spyOn(ProcessCluster.prototype, 'replicas');
+  const { failure } = await attackNodes(temporaryDirectory(), 'process.exit(3);', 'kill');
+  expect(failure).toMatchObject({ kind: 'crash', message: expect.stringContaining('ended by itself (code 3)') });
+  const { length } = questions.mock.calls;
+  await delay(500);
+  expect(questions.mock.calls).toHaveLength(length);
+});

@@ -1,0 +1,118 @@
+/** The network between attacked processes: it carries everything, or lets it wait, as it is told for each direction. */
+import { expect, onTestFinished, test, vi } from 'vitest';
+import type { Connection } from '../../../src/rpc/connection.js';
+import { dial } from '../../../src/rpc/dial.js';
+import { Listener } from '../../../src/rpc/listener.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import { Prng } from '../../../harness/prng.js';
+import { FaultyNetwork, PROXY_HOST } from '../../../torture/processes/network/faulty-network.js';
+
+interface Ground {
+  readonly network: FaultyNetwork;
+  /** What node 1 was sent: number of the sender, and what it said. */
+  readonly heard: unknown[];
+  connect(nodeId: number): Promise<Connection>;
+}
+
+/** Node 1 behind the network; it answers everything with what it was sent. */
+async function start(): Promise<Ground> {
+  const identity = { clusterId: 'test', nodeId: 1, directoryId: '01', incarnation: '1' };
+  const heard: unknown[] = [];
+  const listener = await Listener.open({
+    host: '127.0.0.1',
+    port: 0,
+    identity,
+    onConnection: (connection, { nodeId }) => {
+      connection.onFrame = ({ correlationId, body }) => {
+        heard.push([nodeId, body.toString()]);
+        connection.reply(FrameType.MetadataReply, correlationId, [], [body]);
+      };
+    },
+  });
+  const network = await FaultyNetwork.open([listener.port], new Prng(1));
+  onTestFinished(async () => {
+    network.close();
+    await listener.close();
+  });
+  const connect = async (nodeId: number): Promise<Connection> => {
+    const handshake = { ...identity, nodeId, kind: 'node', channel: 'control' } as const;
+    const { connection } = await dial({ host: PROXY_HOST, port: listener.port, handshake, timeoutMs: 60_000 });
+    return connection;
+  };
+  return { network, heard, connect };
+}
+
+async function ask(connection: Connection, text: string): Promise<string> {
+  const { body } = await connection.request(FrameType.Metadata, [], [Buffer.from(text)], { timeoutMs: 60_000 });
+  return body.toString();
+}
+
+test('what is sent into a cut arrives when it is healed, in order, and others notice nothing', async () => {
+  const { network, heard, connect } = await start();
+  const [two, three] = [await connect(2), await connect(3)];
+  const heal = network.impose([[2, 1]], { isCut: true });
+  const answers = [ask(two, 'a'), ask(two, 'b')];
+  expect(await ask(three, 'c')).toBe('c');
+  expect(heard).toEqual([[3, 'c']]);
+  heal();
+  expect(await Promise.all(answers)).toEqual(['a', 'b']);
+  expect(heard).toEqual([
+    [3, 'c'],
+    [2, 'a'],
+    [2, 'b'],
+  ]);
+});
+
+test('a direction is cut by itself: the question arrives, the answer waits', async () => {
+  const { network, heard, connect } = await start();
+  const [two, three] = [await connect(2), await connect(3)];
+  const heal = network.impose([[1, 2]], { isCut: true });
+  let answer = '';
+  const answered = ask(two, 'a').then((text) => {
+    answer = text;
+  });
+  await expect.poll(() => heard, { timeout: 60_000 }).toEqual([[2, 'a']]);
+  await ask(three, 'b');
+  expect(answer).toBe('');
+  heal();
+  await answered;
+  expect(answer).toBe('a');
+});
+
+test('a reset ends the connections of the two, and nobody else’s', async () => {
+  const { network, connect } = await start();
+  const [two, three] = [await connect(2), await connect(3)];
+  const ended = new Promise<Error>((resolve) => {
+    two.onClose = resolve;
+  });
+  network.reset(1, 2);
+  expect((await ended).cause).toMatchObject({ code: 'ECONNRESET' });
+  expect(await ask(three, 'a')).toBe('a');
+});
+
+test('of two connections of one link the one that lags less overtakes the other', async () => {
+  const { network, heard, connect } = await start();
+  const share = vi.spyOn(network.random, 'next').mockReturnValue(0.5);
+  const late = await connect(2);
+  share.mockReturnValue(0);
+  const prompt = await connect(2);
+  network.impose([[2, 1]], { lagMs: 3_600_000 });
+  ask(late, 'a').catch(() => {});
+  await ask(prompt, 'b');
+  await ask(prompt, 'c');
+  expect(heard).toEqual([
+    [2, 'b'],
+    [2, 'c'],
+  ]);
+});
+
+test('what waits before a slow link is through when that is healed', async () => {
+  const { network, heard, connect } = await start();
+  const [two, three] = [await connect(2), await connect(3)];
+  const heal = network.impose([[2, 1]], { bytesPerSecond: 0.01 });
+  const answer = ask(two, 'a');
+  await ask(three, 'b');
+  expect(heard).toEqual([[3, 'b']]);
+  heal();
+  expect(await answer).toBe('a');
+});

@@ -1,0 +1,22 @@
+/** What a node logs of its recoveries is read once, whatever else stands in the file. */
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { Openings } from '../../../torture/processes/cluster/openings.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+
+const line = (logEnd: number, msg = 'recovered'): string =>
+  `${JSON.stringify({ level: 30, partition: 't-0', logEnd, msg })}\n`;
+
+test('a line counts when it is whole, and one that a kill cut short hides no other', () => {
+  const file = join(temporaryDirectory(), 'node-1.log');
+  const openings = new Openings(file);
+  const endsAfter = (text: string): number[] => {
+    appendFileSync(file, text);
+    return openings.take().map(({ logEnd }) => logEnd);
+  };
+  expect(endsAfter(`a warning …\n${line(1)}${line(2, 'leadership')}${line(3).slice(0, 20)}`)).toEqual([1]);
+  expect(endsAfter(line(3).slice(20))).toEqual([3]);
+  expect(endsAfter(line(4).slice(0, 20) + line(5))).toEqual([5]);
+  expect(endsAfter('')).toEqual([]);
+});

@@ -1,0 +1,44 @@
+/** Three `varve node` processes, ended with the test, and the command as an operator runs it against them. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { onTestFinished } from 'vitest';
+import { Cleanup } from '../../../harness/cleanup.js';
+import { BenchCluster, type ClusterOptions } from '../../../bench/cluster/cluster.js';
+import { compiled } from '../../../harness/package-root.js';
+
+/** These take some ten seconds of processor time each: not in every run. */
+export const notAsked = process.env['PROCESSES'] === '1' ? undefined : 'only with PROCESSES=1';
+
+export interface Ended {
+  readonly code: number;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+export interface RealCluster {
+  readonly cluster: BenchCluster;
+  /** Runs a command to its end. */
+  varve(...args: string[]): Promise<Ended>;
+}
+
+/** @param prepare makes what the nodes run on, in a folder that is removed at the end */
+export async function startRealCluster(
+  prepare: (folder: string) => Promise<Omit<ClusterOptions, 'folder'>>,
+): Promise<RealCluster> {
+  const cleanup = new Cleanup();
+  onTestFinished(() => cleanup.finish());
+  const folder = cleanup.folder();
+  const cluster = await BenchCluster.start({ folder, ...(await prepare(folder)) }, cleanup);
+  onTestFinished(async () => {
+    for (const id of cluster.nodeIds) await cluster.node(id).kill();
+    await cluster.stop();
+  });
+  return { cluster, varve: (...args) => varve(...args, '--broker', cluster.brokers.join(',')) };
+}
+
+function varve(...args: string[]): Promise<Ended> {
+  return promisify(execFile)(process.execPath, [compiled('src/cli/main.js'), ...args]).then(
+    ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
+    ({ code, stdout, stderr }: Ended) => ({ code, stdout, stderr }),
+  );
+}

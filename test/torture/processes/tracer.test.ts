@@ -1,0 +1,75 @@
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Cleanup } from '../../../harness/cleanup.js';
+import { NodeProcess } from '../../../harness/node-process.js';
+import { killAtCall } from '../../../torture/processes/injection/kill-at-call.js';
+import { slowSyncs, trace, whyNoTracer } from '../../../torture/processes/injection/tracer.js';
+
+const reason = await whyNoTracer();
+if (reason !== undefined) console.warn(`faults at system calls skipped: ${reason}`);
+
+/** Says what it does before and after each sync. */
+const PROGRAM = `
+import { fdatasyncSync, openSync, writeSync } from 'node:fs';
+const file = openSync(process.argv[2], 'w');
+setInterval(() => {
+  writeSync(1, 'sync\\n');
+  const began = performance.now();
+  fdatasyncSync(file);
+  writeSync(1, 'done ' + Math.floor(performance.now() - began) + '\\n');
+}, 5);
+`;
+
+function nodeProcess(): NodeProcess {
+  const folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
+  const cleanup = new Cleanup();
+  onTestFinished(async () => {
+    await cleanup.finish();
+    rmSync(folder, { recursive: true });
+  });
+  const program = join(folder, 'program.mjs');
+  writeFileSync(program, PROGRAM);
+  const node = new NodeProcess({ id: 1, program, args: [join(folder, 'file')], folder }, cleanup);
+  node.start();
+  return node;
+}
+
+test.skipIf(reason !== undefined)(
+  'a process dies as it enters the call, and that is no failure of its own',
+  async () => {
+    const node = nodeProcess();
+    expect(await killAtCall(node, ['fdatasync'], 3, 60_000)).toBe(true);
+    expect([node.isRunning, node.failure]).toEqual([false, undefined]);
+    expect(readFileSync(node.logFile, 'utf8')).toMatch(/done \d+\nsync\n$/);
+
+    node.start();
+    // Never: the time runs out, and it is killed all the same.
+    expect(await killAtCall(node, ['fallocate'], 1, 50)).toBe(false);
+    expect([node.isRunning, node.failure]).toEqual([false, undefined]);
+  },
+);
+
+test.skipIf(reason !== undefined)('a process that somebody else traces is not slowed, and that is said', async () => {
+  const node = nodeProcess();
+  const other = trace(node.pid as number, ['fsync'], 'delay_enter=0');
+  await once(other.stderr!, 'data');
+  expect(await slowSyncs(node, 1, 60_000)).toBe(false);
+  other.kill('SIGKILL');
+});
+
+test.skipIf(reason !== undefined)('syncs take longer for a while, and the process goes on', async () => {
+  const node = nodeProcess();
+  const longest = (): number => {
+    return Math.max(
+      0,
+      ...Array.from(readFileSync(node.logFile, 'utf8').matchAll(/done (\d+)/g), ([, ms]) => Number(ms)),
+    );
+  };
+  while (longest() < 300) await slowSyncs(node, 300, 1000);
+  expect(node.isRunning).toBe(true);
+  const { size } = statSync(node.logFile);
+  await vi.waitFor(() => expect(statSync(node.logFile).size).toBeGreaterThan(size), 60_000);
+});

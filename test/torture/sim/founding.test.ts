@@ -1,0 +1,64 @@
+/**
+ * Writing down the founders of a cluster on a disk that fails, or is full. The first is a failed disk: the node leaves Raft and
+ * goes on, it does not stop as if it had found a contradiction (found by the cluster simulation, seed 1046). After a failed
+ * write nobody was told, and the cluster was never founded (seed 4742). A full disk is full for some time; the node used to stop
+ * for good.
+ */
+import { expect, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
+import { EventLoop } from '../../../torture/sim/event-loop.js';
+import { runToEnd } from '../../../torture/sim/microtasks.js';
+import { SimMachine } from '../../../torture/sim/sim-machine.js';
+import { SimNetwork } from '../../../torture/sim/sim-network.js';
+import { SimNode } from '../../../torture/sim/sim-node.js';
+
+interface LoneNode {
+  readonly node: SimNode;
+  readonly events: readonly string[];
+  runTo(simulatedMs: number): Promise<void>;
+}
+
+function loneNode(): LoneNode {
+  const loop = new EventLoop();
+  const machine = new SimMachine(loop, 'n1', 1, new Prng(1));
+  const network = new SimNetwork(loop, new Prng(2));
+  network.add(machine);
+  const events: string[] = [];
+  const listen = { host: 'n1', port: 1 };
+  const topics = [{ name: 't' }];
+  const options = { nodeId: 1, clusterId: 'c', dataDirectory: '/n1', listen, topics, formatIfMissing: true };
+  const node = new SimNode(
+    machine,
+    network,
+    { ...options, allowPlaintext: true },
+    {
+      onEvent: (_, { event }) => void events.push(event),
+      onEnd: (_, error) => void events.push(error.message),
+    },
+  );
+  return { node, events, runTo: (simulatedMs) => runToEnd(() => loop.now < simulatedMs && loop.step()) };
+}
+
+test.each(['write', 'sync'])(
+  'a failed %s of the founding file is a failed disk, and no reason to stop',
+  async (failing) => {
+    const { node, events, runTo } = loneNode();
+    node.faults = ({ operation, path }) => (operation === failing && path.startsWith('founding') ? 'EIO' : undefined);
+    node.start();
+    await runTo(1000);
+    expect(events).toEqual(['disk-failed']);
+    expect(node.node?.status().diskFailure).toContain('EIO');
+  },
+);
+
+test('a cluster is founded when the disk has room for it', async () => {
+  const { node, events, runTo } = loneNode();
+  node.faults = ({ operation, path }) => (operation === 'create' && path.startsWith('founding') ? 'ENOSPC' : undefined);
+  node.start();
+  await runTo(2500);
+  expect(new Set(events)).toEqual(new Set(['founding-delayed']));
+  node.faults = undefined;
+  await runTo(5000);
+  expect(events).toContain('founded');
+  expect(node.node?.status().partitions[0]?.role).toBe('leader');
+});

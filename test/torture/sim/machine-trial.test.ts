@@ -1,0 +1,193 @@
+/** `simulateMachine` of varve/torture: an author's state machine under faults, and the mistakes that it finds in one. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { expect, test } from 'vitest';
+import { buggify } from '../../../src/buggify.js';
+import { type StateMachine, VarveError } from '../../../src/main.js';
+import { type MachineTrial, type SimulationError, simulateMachine } from '../../../torture/main.js';
+import { compileExample } from '../../example-project.js';
+
+const SHORT = { simulatedMs: 10_000, faultEveryMs: 2000, nodes: 3 };
+
+class Sum implements StateMachine<number, number, number> {
+  value = 0;
+
+  apply(add: number): number {
+    this.value += add;
+    return this.value;
+  }
+
+  snapshot(): number {
+    return this.value;
+  }
+
+  restore(value: number): void {
+    this.value = value;
+  }
+}
+
+function trialOf(create: () => Sum, more: Partial<MachineTrial<Sum>> = {}): MachineTrial<Sum> {
+  return {
+    create,
+    clients: 2,
+    async client({ isStopped, random, sleep, submit }) {
+      while (!isStopped()) {
+        const isLate = buggify('late');
+        await sleep(isLate ? 500 : random.below(100));
+        await submit(1 + random.below(9)).catch((error: unknown) => {
+          if (!(error instanceof VarveError)) throw error;
+        });
+      }
+    },
+    ...more,
+  };
+}
+
+async function failureOf(seeds: number, trial: MachineTrial<Sum>): Promise<SimulationError['run'] | undefined> {
+  for (let seed = 1; seed <= seeds; seed++) {
+    try {
+      await simulateMachine(seed, trial, SHORT);
+    } catch (error) {
+      return (error as SimulationError).run;
+    }
+  }
+  return undefined;
+}
+
+test('a machine that keeps the contract passes, its states are looked at, and equal seeds give equal runs', async () => {
+  let looks = 0;
+  const trial = trialOf(() => new Sum(), {
+    check: ({ value }) => {
+      looks++;
+      if (value < 0) throw new Error('below nothing');
+    },
+  });
+  const first = await simulateMachine(1, trial, SHORT);
+  expect(first.happened['commands answered']).toBeGreaterThan(50);
+  expect(first.struck.length).toBeGreaterThan(2);
+  expect(looks).toBeGreaterThan(100);
+  expect(await simulateMachine(1, trial, SHORT)).toEqual(first);
+  const reports = [first, await simulateMachine(2, trial, SHORT), await simulateMachine(3, trial, SHORT)];
+  expect(reports.some(({ failpoints }) => failpoints['late']! > 0)).toBe(true);
+  // Outside of a simulation nothing of the kind happens.
+  expect(Array.from({ length: 100 }, () => buggify('late'))).not.toContain(true);
+});
+
+test('a machine whose state depends on more than its log is found out', async () => {
+  let machines = 0;
+  const create = (): Sum => {
+    const machine = new Sum();
+    machine.value = machines++;
+    return machine;
+  };
+  expect(await failureOf(3, trialOf(create))).toMatchObject({
+    kind: 'correctness',
+    message: expect.stringContaining('have applied the same log, and differ'),
+  });
+});
+
+class RestoresNothing extends Sum {
+  override restore(): void {}
+}
+
+class SavesTooLittle extends Sum {
+  #last = 0;
+
+  override apply(add: number): number {
+    const before = this.#last;
+    this.#last = add;
+    return super.apply(before);
+  }
+}
+
+class ForgetsItsIds extends Sum {
+  #id = 0;
+
+  override apply(): number {
+    return ++this.#id;
+  }
+}
+
+class ForgetsItsTimer extends Sum {
+  #deadline: number | undefined;
+
+  override apply(add: number): number {
+    this.#deadline = Date.UTC(3000);
+    return super.apply(add);
+  }
+
+  wakeAt(): number | undefined {
+    return this.#deadline;
+  }
+}
+
+test.each([RestoresNothing, SavesTooLittle, ForgetsItsIds, ForgetsItsTimer])(
+  'so is %o, also where no node is ever restarted',
+  async (Machine) => {
+    const run = simulateMachine(
+      1,
+      trialOf(() => new Machine()),
+      { simulatedMs: 3000, faultEveryMs: 0, nodes: 3 },
+    );
+    await expect(run).rejects.toMatchObject({
+      message: expect.stringContaining('snapshot() or restore() leaves something out'),
+      run: { kind: 'correctness', failpoints: expect.any(Object) },
+    });
+  },
+);
+
+test('so is one that throws, and a check that fails says what it said', async () => {
+  class Fragile extends Sum {
+    override apply(add: number): number {
+      if (this.value > 100) throw new Error('too much');
+      return super.apply(add);
+    }
+  }
+  expect(
+    await failureOf(
+      1,
+      trialOf(() => new Fragile()),
+    ),
+  ).toMatchObject({
+    kind: 'crash',
+    message: expect.stringMatching(/the machine of node \d has ended: .*too much/),
+  });
+  const check = ({ value }: Sum): void => {
+    if (value > 50) throw new Error(`${value} is above 50`);
+  };
+  const found = await failureOf(
+    1,
+    trialOf(() => new Sum(), { check }),
+  );
+  expect(found).toMatchObject({ kind: 'correctness', message: expect.stringContaining('is above 50') });
+});
+
+test('bytes are plain data, and an answer may be anything', async () => {
+  class Bytes implements StateMachine<Uint8Array, () => void, Uint8Array> {
+    #last: Uint8Array = new Uint8Array();
+    apply(bytes: Uint8Array): () => void {
+      this.#last = Uint8Array.from(bytes);
+      return () => {};
+    }
+    snapshot(): Uint8Array {
+      return this.#last;
+    }
+    restore(bytes: Uint8Array): void {
+      this.#last = bytes;
+    }
+  }
+  const trial: MachineTrial<Bytes> = {
+    create: () => new Bytes(),
+    async client({ isStopped, random, sleep, submit }) {
+      while (!isStopped()) await Promise.allSettled([submit(Uint8Array.of(random.below(256))), sleep(100)]);
+    },
+  };
+  const { happened } = await simulateMachine(1, trial, { simulatedMs: 6000, faultEveryMs: 0, nodes: 3 });
+  expect(happened['commands answered']).toBeGreaterThan(10);
+});
+
+test('the example tries its machine, and says what came of it', async () => {
+  const project = await compileExample('torture');
+  const { stdout } = await promisify(execFile)(process.execPath, ['torture.js', '1', '1'], { cwd: project });
+  expect(stdout).toMatch(/^seed 1: \d+ seats given out, \d+ faults, \d+ answers lost: all is well\n$/);
+});

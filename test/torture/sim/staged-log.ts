@@ -1,0 +1,46 @@
+// What the judges of the simulator look at, without a simulation: a log that holds whatever a test puts there.
+import { HiddenBatches } from '../../../src/journal/hidden-batches.js';
+import type { Log } from '../../../src/log/log.js';
+import { BatchBuilder } from '../../../src/record/batch-builder.js';
+import { stampBatch } from '../../../src/record/record-batch.js';
+import { PartitionReferee } from '../../../torture/sim/cluster-referee.js';
+import { SimHistory } from '../../../torture/sim/sim-history.js';
+
+/** One record of epoch 1. */
+export function batchAt(offset: number): Buffer {
+  const builder = new BatchBuilder();
+  builder.append(1, null, `record ${offset}`);
+  const bytes = Buffer.from(builder.finish());
+  stampBatch(bytes, 0, offset, 1);
+  return bytes;
+}
+
+/** Of a node that voted for node 1 in term 1. @param batches one for each offset, all durable; the log follows the array */
+export function stagedLog(batches: readonly Buffer[]): Log {
+  return {
+    start: 0,
+    highWatermark: 0,
+    generation: 0,
+    health: 'sound',
+    hidden: new HiddenBatches(),
+    recovery: { damaged: [] },
+    hardState: { term: 1, vote: 1 },
+    get end() {
+      return batches.length;
+    },
+    get written() {
+      return batches.length;
+    },
+    get durable() {
+      return batches.length;
+    },
+    get lastEpoch() {
+      return batches.length === 0 ? -1 : 1;
+    },
+    viewsFrom: (offset: number) => ({ views: batches.slice(offset), nextOffset: batches.length }),
+  } as unknown as Log;
+}
+
+/** Of `t-0` on three nodes. */
+export const newReferee = (): PartitionReferee =>
+  new PartitionReferee('t-0', 3, new SimHistory(() => 0, ['t-0'], {}), false);

@@ -1,0 +1,48 @@
+// On a full disk a journal waits for the space that an append longer than its files needs, and asks the store for its reserve. The
+// simulator's took it for a failed write, which ended the store: no simulated node ever waited there.
+import { expect, test } from 'vitest';
+import { TwinDisk } from '../../../torture/twin/twin-disk.js';
+import { TwinFileSystem } from '../../../torture/twin/twin-file-system.js';
+import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
+
+/** Whatever happens at once in the simulated machine is done after it. */
+const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test('a simulated journal waits for the space that a long append needs, and says so', async () => {
+  const fileSystem = new TwinFileSystem();
+  const scheduler = new PromptScheduler();
+  const disk = new TwinDisk(fileSystem, { scheduler });
+  await disk.makeDirectory('journal');
+  const said: unknown[] = [];
+  const journal = disk.openJournal({
+    path: 'journal',
+    directoryId: Buffer.alloc(16, 7),
+    firstFileNumber: 1,
+    startLsn: 0,
+    previousChecksum: 0,
+    fileBytes: 65_536,
+    maxGroupBytes: 1024 * 1024,
+    asyncMaxMs: 600_000,
+    asyncMaxBytes: 1024 * 1024,
+    directFlushBytes: 0,
+    relaxedDirectFlushBytes: 0,
+    directMarkMaxMs: 600_000,
+    spareFiles: [],
+    onDurable: (ticket) => said.push(ticket),
+    onFailure: (error) => said.push(error),
+    onSpace: (space) => said.push(space),
+  });
+  await journal.started;
+  const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
+
+  fileSystem.foreignBytes = fileSystem.freeSpace().freeBytes;
+  journal.append(log, 2, 0, 0, Buffer.alloc(200_000, 'x'), 'sync');
+  await settled();
+  expect(said).toEqual(['waiting']);
+
+  fileSystem.foreignBytes = 0;
+  scheduler.advance(100);
+  await settled();
+  expect(said).toEqual(['waiting', 'enough', 1]);
+  await disk.close();
+});

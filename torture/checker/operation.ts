@@ -1,0 +1,264 @@
+/**
+ * One line of a history (docs/HISTORY.md). The types are for those who write histories; whatever is read is checked against
+ * the tables of operation-fields.ts before anybody looks at it.
+ */
+import type { FlushMode } from './settings.js';
+
+/** A text or a whole number; 1 and "1" are the same. */
+export type Name = string | number;
+
+/** Default `ok`. `failed`: certainly no effect. `unknown`: an effect, perhaps also later, or none. */
+export type Outcome = 'ok' | 'failed' | 'unknown';
+
+/** When it was over, and when it was called (default: the same), in milliseconds of one clock. */
+interface Timed {
+  readonly time: number;
+  readonly begin?: number;
+  /** For people; the checker does not look at it. */
+  readonly note?: unknown;
+}
+
+interface OfPartition extends Timed {
+  readonly partition: Name;
+}
+
+/** The first line of a history. docs/HISTORY.md has every field of every line, with its default. */
+export interface HistoryHeader {
+  readonly op: 'history';
+  readonly version: 1;
+  readonly attemptsMax?: number;
+  readonly stuckMs?: number;
+  readonly note?: unknown;
+}
+
+/** What a partition promises, and so what it may lose; before any other line of it. */
+export interface PartitionSettings {
+  readonly op: 'partition';
+  readonly partition: Name;
+  readonly flush?: FlushMode;
+  readonly flushMs?: number;
+  readonly replicas?: readonly Name[];
+  readonly compacted?: boolean;
+  readonly dense?: boolean;
+  readonly retentionMs?: number;
+  readonly retentionBytes?: number;
+  readonly logStart?: number;
+  readonly note?: unknown;
+}
+
+/** A producer sent one record (`value`) or one batch (`values`). A value is the identity of its record. */
+export interface Send extends OfPartition {
+  readonly op: 'send';
+  readonly producer: Name;
+  /** One of the two. */
+  readonly value?: Name;
+  readonly values?: readonly Name[];
+  readonly key?: Name;
+  readonly keys?: readonly Name[];
+  readonly timestamp?: number;
+  readonly timestamps?: readonly number[];
+  readonly tombstone?: boolean;
+  readonly acks?: 'all' | 1 | 0;
+  readonly outcome?: Outcome;
+  readonly offset?: number;
+  readonly attempts?: number;
+  readonly epoch?: number;
+  readonly node?: Name;
+  readonly producerId?: Name;
+  readonly producerEpoch?: number;
+  readonly sequence?: number;
+  readonly duplicate?: boolean;
+  readonly transaction?: Name;
+}
+
+/** A record as a consumer was given it; the timestamp in milliseconds. */
+export type ReadRecord = readonly [offset: number, value: Name, epoch?: number | null, timestamp?: number];
+
+/** A consumer read from `from` up to `next`: what lies between them and is not in `records`, it went past. */
+export interface Poll extends OfPartition {
+  readonly op: 'poll';
+  readonly consumer: Name;
+  readonly records?: readonly ReadRecord[];
+  readonly from?: number;
+  readonly next?: number;
+  readonly isolation?: 'read_uncommitted' | 'read_committed';
+  readonly highWatermark?: number;
+  readonly lastStableOffset?: number;
+  readonly logStart?: number;
+  readonly final?: boolean;
+  readonly outcome?: Outcome;
+}
+
+/** A consumer went to an offset on purpose: its next poll is neither a skip nor a step back. */
+export interface Seek extends OfPartition {
+  readonly op: 'seek';
+  readonly consumer: Name;
+  readonly offset: number;
+}
+
+/** A client asked for the high watermark; under `read_committed`, for the last stable offset. */
+export interface EndOffset extends OfPartition {
+  readonly op: 'end-offset';
+  readonly client: Name;
+  readonly offset?: number;
+  readonly isolation?: 'read_uncommitted' | 'read_committed';
+  readonly logStart?: number;
+  readonly outcome?: Outcome;
+}
+
+/** A lookup of the first offset whose record is not older than `timestamp`; null: there is none. */
+export interface OffsetForTime extends OfPartition {
+  readonly op: 'offset-for-time';
+  readonly timestamp: number;
+  readonly offset: number | null;
+}
+
+/** A lookup of where a leader epoch ends (KIP-320). */
+export interface EpochEnd extends OfPartition {
+  readonly op: 'epoch-end';
+  readonly epoch: number;
+  readonly offset: number;
+}
+
+/** Somebody allowed the records below `offset` to go. */
+export interface DeleteRecords extends OfPartition {
+  readonly op: 'delete-records';
+  readonly offset: number;
+  readonly outcome?: Outcome;
+}
+
+/** A transaction was committed or aborted, in all of its partitions. */
+export interface EndTransaction extends Timed {
+  readonly op: 'end-transaction';
+  readonly transaction: Name;
+  readonly decision: 'commit' | 'abort';
+  readonly outcome?: Outcome;
+}
+
+/** A producer id got a new epoch: older ones may not write from now on (KIP-98). */
+export interface Fence extends Timed {
+  readonly op: 'fence';
+  readonly producerId: Name;
+  readonly producerEpoch: number;
+}
+
+/** A consumer group stored its position. */
+export interface CommitOffset extends OfPartition {
+  readonly op: 'commit-offset';
+  readonly group: Name;
+  readonly offset: number;
+  readonly outcome?: Outcome;
+}
+
+/** A consumer group asked for its stored position; null: there is none. */
+export interface FetchOffset extends OfPartition {
+  readonly op: 'fetch-offset';
+  readonly group: Name;
+  readonly offset: number | null;
+}
+
+/** A node took the lead of a partition in a leader epoch. */
+export interface Leader extends OfPartition {
+  readonly op: 'leader';
+  readonly node: Name;
+  readonly epoch: number;
+}
+
+/** What a node found of a log after its start, before any peer gave it more. `epoch` is the term on its disk. */
+export interface Open extends OfPartition {
+  readonly op: 'open';
+  readonly node: Name;
+  readonly logEnd: number;
+  readonly logStart?: number;
+  readonly highWatermark?: number;
+  readonly epoch?: number;
+  /** [from, to) each. */
+  readonly damaged?: readonly (readonly [number, number])[];
+}
+
+/** A node cut its log at `offset`. */
+export interface Truncate extends OfPartition {
+  readonly op: 'truncate';
+  readonly node: Name;
+  readonly offset: number;
+  readonly highWatermark?: number;
+}
+
+/** A batch in a replica: its first and its last offset, its leader epoch, and any hash of its bytes. */
+export type ReplicaBatch = readonly [base: number, last: number, epoch: number, hash?: Name];
+
+/** All that one node holds of a partition, control batches included. */
+export interface Replica extends OfPartition {
+  readonly op: 'replica';
+  readonly node: Name;
+  readonly highWatermark: number;
+  readonly batches: readonly ReplicaBatch[];
+  readonly logStart?: number;
+  readonly epochs?: readonly (readonly [epoch: number, start: number])[];
+}
+
+/** A membership that was committed at `offset`; `outgoing` are the old voters while it is joint (Raft dissertation §4.3). */
+export interface Config extends OfPartition {
+  readonly op: 'config';
+  readonly offset: number;
+  readonly voters: readonly Name[];
+  readonly outgoing?: readonly Name[];
+  readonly node?: Name;
+}
+
+/** The list behind `FaultName`. */
+export const FAULTS = [
+  'kill',
+  'power-cut',
+  'disk-lost',
+  'sync-error',
+  'bit-rot',
+  'unclean-recovery',
+  'pause',
+  'network',
+  'disk-full',
+  'clock',
+  'membership',
+  'other',
+] as const;
+
+/** What the checker is told of a fault: some of these permit a loss, others only excuse a standstill. */
+export type FaultName = (typeof FAULTS)[number];
+
+/** Something was done to `nodes`, at some moment between `begin` and `time`. */
+export interface Fault extends Timed {
+  readonly op: 'fault';
+  readonly fault: FaultName;
+  readonly nodes?: readonly Name[];
+  readonly partition?: Name;
+  readonly offset?: number;
+}
+
+/** No fault is at work from here on: whatever keeps failing is `stuck`. */
+export interface Heal extends Timed {
+  readonly op: 'heal';
+}
+
+/** Something that happened between `begin` and `time`, in milliseconds of a clock that all recorders share. */
+export type TimedOperation =
+  | Send
+  | Poll
+  | Seek
+  | EndOffset
+  | OffsetForTime
+  | EpochEnd
+  | DeleteRecords
+  | EndTransaction
+  | Fence
+  | CommitOffset
+  | FetchOffset
+  | Leader
+  | Open
+  | Truncate
+  | Replica
+  | Config
+  | Fault
+  | Heal;
+
+/** One line of a history. */
+export type Operation = HistoryHeader | PartitionSettings | TimedOperation;

@@ -1,0 +1,36 @@
+/** How every level of `varve torture` ends, and what it says of the program that was tortured. */
+import { gitCommitOf, packageRoot } from '../../harness/package-root.js';
+import { VERSION } from '../../src/cluster/version.js';
+import type { FailureKind } from './outcome.js';
+
+const EXIT_CODES: Readonly<Record<FailureKind, number>> = { correctness: 10, liveness: 11, crash: 12, tool: 1 };
+/** Nothing went wrong, and something that should have been shown never came to pass. */
+export const NOT_COVERED = 13;
+export const INTERRUPTED = 130;
+
+export const EXIT_HELP = `
+Exit code:
+   0  no guarantee was violated
+   1  the tool or its machine failed: no verdict on the engine
+   2  invalid flag
+  10  correctness: an invariant, the checker or the model was contradicted
+  11  liveness: no progress after all faults had ended
+  12  crash: the engine threw or stopped itself
+  13  coverage: an event that "sim" counts never occurred in 500 seeds or more
+ 130  interrupted by Ctrl-C: "sim" finishes its running seeds first; other levels give no verdict`;
+
+/** The engine's failures come first: they must not hide behind a failure of the tool. */
+export function exitCodeOf(failures: readonly { readonly kind: FailureKind }[]): number {
+  const failure = failures.find(({ kind }) => kind !== 'tool') ?? failures[0];
+  return failure === undefined ? 0 : EXIT_CODES[failure.kind];
+}
+
+export function about(): { version: string; gitCommit?: string } {
+  const gitCommit = gitCommitOf(packageRoot());
+  return { version: VERSION, ...(gitCommit !== undefined && { gitCommit }) };
+}
+
+export function versionLine(): string {
+  const { version, gitCommit } = about();
+  return gitCommit === undefined ? version : `${version}, commit ${gitCommit}`;
+}

@@ -1,0 +1,142 @@
+/**
+ * What happened in a run, for people who look for the reason of a failure: who led when, what was done to whom, how long each log was
+ * and how much of it committed, how much was acknowledged. It takes what the history is told, and what nodes say of themselves when they
+ * are asked: real ones a few times a second, simulated ones after each event. Times are milliseconds since the run began.
+ */
+import type { PartitionStatus } from '../../src/cluster/status.js';
+import type { Operation } from '../checker/operation.js';
+
+/** Of one entry of `acknowledged`. */
+export const BUCKET_MS = 250;
+/** Longer than the time between two questions to a node that is well. */
+const ANSWER_GAP_MS = 1000;
+
+export type ReplicaSample = Pick<PartitionStatus, 'topic' | 'partition' | 'role' | 'term' | 'logEnd' | 'highWatermark'>;
+
+export interface Leadership {
+  readonly node: number;
+  readonly epoch: number;
+  /** When somebody asked, and it first said so. */
+  readonly fromMs: number;
+  /** When it last said so. */
+  readonly toMs: number;
+}
+
+export interface Reach {
+  readonly ms: number;
+  readonly logEnd: number;
+  readonly highWatermark: number;
+}
+
+export interface TimelineFault {
+  readonly fault: string;
+  readonly nodes: readonly number[];
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+export interface TimelineData {
+  readonly beganMs: number;
+  readonly endMs: number;
+  readonly faults: readonly TimelineFault[];
+  /** Times at which each node answered, joined: [from, to]. */
+  readonly answered: Readonly<Record<string, readonly (readonly [fromMs: number, toMs: number])[]>>;
+  /** By partition. */
+  readonly leaders: Readonly<Record<string, readonly Leadership[]>>;
+  /** By partition and node: only where something has changed. */
+  readonly logs: Readonly<Record<string, Readonly<Record<string, readonly Reach[]>>>>;
+  /** Records acknowledged in each quarter of a second. */
+  readonly acknowledged: readonly number[];
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+export class Timeline {
+  readonly #now: () => number;
+  readonly #beganMs: number;
+  readonly #faults: TimelineFault[] = [];
+  readonly #answered: Record<string, [number, number][]> = {};
+  readonly #leaders: Record<string, Mutable<Leadership>[]> = {};
+  readonly #logs: Record<string, Record<string, Reach[]>> = {};
+  readonly #acknowledged: number[] = [];
+
+  /** @param now the clock of the history */
+  constructor(now: () => number) {
+    this.#now = now;
+    this.#beganMs = now();
+  }
+
+  /** An operation as the history has it. */
+  take(operation: Operation): void {
+    if (operation.op === 'fault') {
+      const { fault, nodes = [], begin = operation.time, time } = operation;
+      // What the checker has no word for may have a note that says it.
+      this.#faults.push({
+        fault: typeof operation.note === 'string' ? operation.note : fault,
+        nodes: nodes.map(Number),
+        fromMs: this.#at(begin),
+        toMs: this.#at(time),
+      });
+    } else if (operation.op === 'send' && operation.outcome === 'ok' && operation.acks !== 0) {
+      const bucket = Math.floor(this.#at(operation.time) / BUCKET_MS);
+      while (this.#acknowledged.length <= bucket) this.#acknowledged.push(0);
+      this.#acknowledged[bucket]! += operation.values?.length ?? 1;
+    }
+  }
+
+  /** @returns leaderships that nobody had told of before */
+  sample(
+    node: number,
+    status: { readonly partitions: readonly ReplicaSample[] },
+  ): { readonly partition: string; readonly epoch: number }[] {
+    const ms = this.#at(this.#now());
+    this.#answers(node, ms);
+    const news: { partition: string; epoch: number }[] = [];
+    for (const { topic, partition, role, term: epoch, logEnd, highWatermark } of status.partitions) {
+      const name = `${topic}-${partition}`;
+      const logs = entryOf(this.#logs, name, () => ({}));
+      const reaches = entryOf<Reach[]>(logs, node, () => []);
+      const last = reaches.at(-1);
+      if (last?.logEnd !== logEnd || last.highWatermark !== highWatermark) reaches.push({ ms, logEnd, highWatermark });
+      if (role !== 'leader') continue;
+      const leaders = entryOf(this.#leaders, name, () => []);
+      const known = leaders.find((one) => one.node === node && one.epoch === epoch);
+      if (known !== undefined) known.toMs = ms;
+      else {
+        leaders.push({ node, epoch, fromMs: ms, toMs: ms });
+        news.push({ partition: name, epoch });
+      }
+    }
+    return news;
+  }
+
+  get data(): TimelineData {
+    return {
+      beganMs: this.#beganMs,
+      endMs: this.#at(this.#now()),
+      faults: this.#faults,
+      answered: this.#answered,
+      leaders: this.#leaders,
+      logs: this.#logs,
+      acknowledged: this.#acknowledged,
+    };
+  }
+
+  #answers(node: number, ms: number): void {
+    const spans = entryOf(this.#answered, node, () => []);
+    const last = spans.at(-1);
+    if (last !== undefined && ms - last[1] < ANSWER_GAP_MS) last[1] = ms;
+    else spans.push([ms, ms]);
+  }
+
+  #at(ms: number): number {
+    return Math.round(ms - this.#beganMs);
+  }
+}
+
+/** What stands there, made if nothing does. */
+function entryOf<T>(entries: Record<string, T>, key: string | number, make: () => T): T {
+  const entry = entries[key] ?? make();
+  entries[key] = entry;
+  return entry;
+}

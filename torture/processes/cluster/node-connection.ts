@@ -1,0 +1,55 @@
+/** Asks one node about itself, past the network that is under attack. Each question has a deadline. */
+import { wholeStatus } from '../../../src/client/node-status.js';
+import type { NodeStatus } from '../../../src/cluster/status.js';
+import type { Connection } from '../../../src/rpc/connection.js';
+import { dial } from '../../../src/rpc/dial.js';
+import { FrameType } from '../../../src/rpc/protocol.js';
+import type { NodePlace } from '../network/cluster-network.js';
+
+const CLIENT = {
+  kind: 'client',
+  channel: 'client',
+  clusterId: '',
+  nodeId: 0,
+  directoryId: '',
+  incarnation: '',
+} as const;
+
+export class NodeConnection {
+  readonly #place: Pick<NodePlace, 'host' | 'port'>;
+  #connection: Promise<Connection> | undefined;
+
+  constructor(place: Pick<NodePlace, 'host' | 'port'>) {
+    this.#place = place;
+  }
+
+  /** Undefined: it did not answer in time. */
+  async status(timeoutMs = 2000): Promise<NodeStatus | undefined> {
+    const dialled = this.#connection ?? dialNode(this.#place, timeoutMs);
+    this.#connection = dialled;
+    try {
+      const connection = await dialled;
+      return await wholeStatus((header) => connection.request(FrameType.Status, header, undefined, { timeoutMs }));
+    } catch {
+      if (this.#connection === dialled) this.close();
+      return undefined;
+    }
+  }
+
+  close(): void {
+    this.#connection?.then(
+      (connection) => connection.close(),
+      () => {},
+    );
+    this.#connection = undefined;
+  }
+}
+
+/** A client connection to the node's own port. */
+export async function dialNode(
+  { host, port }: Pick<NodePlace, 'host' | 'port'>,
+  timeoutMs: number,
+): Promise<Connection> {
+  const { connection } = await dial({ host, port, handshake: CLIENT, timeoutMs });
+  return connection;
+}

@@ -1,0 +1,416 @@
+/**
+ * A cluster to be attacked: `varve node` processes on this machine, connected by a network that can fail, each with a data
+ * directory of its own or, as root, with a disk that can lose power.
+ *
+ * Files and intervals are small, so that journals roll, segments end and checkpoints are written all the time.
+ */
+import { cpSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Cleanup } from '../../../harness/cleanup.js';
+import { freePorts } from '../../../harness/free-ports.js';
+import { NodeProcess } from '../../../harness/node-process.js';
+import { compiled } from '../../../harness/package-root.js';
+import { Admin } from '../../../src/client/admin/admin.js';
+import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
+import { VarveError } from '../../../src/errors.js';
+import { cutPower, type FileSystem, PoweredDisk } from '../../../harness/power/powered-disk.js';
+import type { Prng } from '../../../harness/prng.js';
+import { FakedClock } from '../injection/faked-clock.js';
+import type { ClusterNetwork } from '../network/cluster-network.js';
+import { FaultyNetwork, PROXY_HOST } from '../network/faulty-network.js';
+import { KeptEnds } from './kept-ends.js';
+import { NodeConnection } from './node-connection.js';
+import { type Opening, Openings } from './openings.js';
+import { PacketNetwork } from '../network/packet-network.js';
+import { RunError } from '../../outcome/outcome.js';
+import { KAFKA_TOPIC_NAMES, TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
+import { Trap } from '../injection/trap.js';
+
+const CLUSTER_ID = 'varve-torture';
+const POLL_MS = 50;
+/** Of a machine that does much else. */
+export const PATIENCE_MS = 90_000;
+/** The bound of `async`: a power cut may take what was acknowledged within it. */
+export const ASYNC_MAX_MS = 50;
+export const JOURNAL_FILE_BYTES = 1024 * 1024;
+const NODE_FLAGS = [
+  ...['--journal-file-bytes', `${JOURNAL_FILE_BYTES}`, '--reserve-bytes', '3MiB', '--checkpoint-interval-ms', '500'],
+  ...['--async-max-ms', `${ASYNC_MAX_MS}`, '--balance-after-ms', '2000', '--scrub-interval-ms', '3000'],
+];
+
+export interface ClusterShape {
+  readonly nodes: number;
+  /** Of each topic (topics.ts). */
+  readonly partitions: number;
+  /** The nodes have Kafka listeners, and the topics for Kafka clients. */
+  readonly servesKafka?: boolean;
+}
+
+export interface ClusterPlace {
+  readonly folder: string;
+  /** The command line's program. Default: this package's. */
+  readonly program?: string;
+  /** Each node has a disk of its own, of so many bytes, that can lose power, fill up and fail. */
+  readonly diskBytes?: number;
+  /** Of those disks. Default: ext4. */
+  readonly fileSystem?: FileSystem;
+  /** The devices of those disks can run out of room; ext4 alone. */
+  readonly isThin?: boolean;
+  /** Each node has a wall clock of its own, which can be set; not together with disks. */
+  readonly hasClocks?: boolean;
+  /** Links are cut by dropping packets; not together with disks and clocks. Default: by a proxy. */
+  readonly dropsPackets?: boolean;
+  readonly random: Prng;
+  readonly cleanup: Cleanup;
+  /** How long anything may take to become well again. Default PATIENCE_MS. */
+  readonly patienceMs?: number;
+}
+
+export class ProcessCluster {
+  readonly nodeIds: readonly number[];
+  readonly brokers: readonly string[];
+  /** Empty unless it serves Kafka clients. */
+  readonly kafkaBrokers: readonly string[];
+  readonly network: ClusterNetwork;
+  readonly admin: Admin;
+  readonly shape: ClusterShape;
+  readonly patienceMs: number;
+  /** Unclean recoveries that the history knows of. */
+  readonly recoveries = new Set<string>();
+  readonly #nodes: readonly NodeProcess[];
+  readonly #connections: readonly NodeConnection[];
+  readonly #disks: readonly PoweredDisk[];
+  readonly #clocks: readonly FakedClock[];
+  readonly #traps: readonly Trap[];
+  readonly #openings: readonly Openings[];
+  readonly #keptEnds: readonly KeptEnds[];
+  readonly #folder: string;
+  /** Told when a node ends by itself. */
+  onBroken: (error: Error) => void = () => {};
+  /** Set by the first node that exits unexpectedly. */
+  nodeFailure: RunError | undefined;
+  /** The run has failed: whoever still waits for something has waited long enough. */
+  isGivenUp = false;
+
+  private constructor(
+    shape: ClusterShape,
+    {
+      folder,
+      program = compiled('src/cli/main.js'),
+      cleanup,
+      patienceMs = PATIENCE_MS,
+      hasClocks,
+      dropsPackets,
+    }: ClusterPlace,
+    network: ClusterNetwork,
+    disks: readonly PoweredDisk[],
+    kafkaPorts: readonly number[],
+  ) {
+    this.shape = shape;
+    this.patienceMs = patienceMs;
+    this.network = network;
+    this.#disks = disks;
+    this.#folder = folder;
+    this.nodeIds = network.places.map((_, i) => i + 1);
+    this.#clocks = hasClocks ? this.nodeIds.map((id) => new FakedClock(folder, `node-${id}`)) : [];
+    this.#traps = this.nodeIds.map((id) => new Trap(join(folder, `node-${id}.trap`)));
+    this.#keptEnds = this.nodeIds.map((id) => new KeptEnds(id));
+    this.brokers = network.places.map(({ broker }) => broker);
+    this.kafkaBrokers = kafkaPorts.map((port) => `${PROXY_HOST}:${port}`);
+    this.#connections = network.places.map((place) => new NodeConnection(place));
+    this.admin = new Admin({ brokers: this.brokers, clusterId: CLUSTER_ID });
+    const peers = this.brokers.map((broker, i) => `${i + 1}@${broker}`).join();
+    const topics = this.topics.flatMap((name) => ['--topic', topicFlag(name, shape.partitions)]);
+    this.#nodes = network.places.map(({ host, port, command }, i) => {
+      const id = i + 1;
+      const identity = ['--data', this.dataFolder(id), '--id', `${id}`, '--cluster-id', CLUSTER_ID];
+      const place = ['--listen', `${host}:${port}`, '--peers', peers];
+      const args = [
+        'node',
+        '--format-if-missing',
+        ...identity,
+        ...place,
+        ...topics,
+        ...NODE_FLAGS,
+        ...(shape.servesKafka
+          ? ['--kafka-listen', `${host}:${kafkaPorts[i]}`, '--advertise', `kafka=${this.kafkaBrokers[i]}`]
+          : []),
+        ...(dropsPackets ? ['--allow-plaintext'] : []),
+      ];
+      const disk = disks[i];
+      const machine =
+        disk !== undefined ? { command: disk.command.bind(disk) } : (this.#clocks[i] ?? (command && { command }));
+      const node = new NodeProcess(
+        { id, program, args, execArgv: this.trap(id).execArgv, folder, ...machine },
+        cleanup,
+      );
+      node.onUnexpectedEnd = (error) => {
+        this.nodeFailure ??= failureOfNode(node, error);
+        this.onBroken(this.nodeFailure);
+      };
+      return node;
+    });
+    this.#openings = this.#nodes.map(({ logFile }) => new Openings(logFile));
+  }
+
+  /** Starts the nodes; `ready` says when they serve. */
+  static async start(shape: ClusterShape, place: ClusterPlace): Promise<ProcessCluster> {
+    const { folder, diskBytes, fileSystem, isThin = false, dropsPackets, random, cleanup } = place;
+    const disks: PoweredDisk[] = [];
+    for (let id = 1; diskBytes !== undefined && id <= shape.nodes; id++) {
+      const path = join(folder, `machine-${id}`);
+      cleanup.atEnd(() => PoweredDisk.unmountAt(path));
+      const disk = await (isThin
+        ? PoweredDisk.createThin(path, diskBytes)
+        : PoweredDisk.create(path, diskBytes, fileSystem));
+      disks.push(disk);
+    }
+    const ports = await freePorts(shape.servesKafka ? 2 * shape.nodes : shape.nodes);
+    const kafkaPorts = ports.splice(shape.nodes);
+    const network = dropsPackets ? new PacketNetwork(ports) : await FaultyNetwork.open(ports, random, kafkaPorts);
+    cleanup.atEnd(() => network.close());
+    const cluster = new ProcessCluster(shape, place, network, disks, kafkaPorts);
+    for (const node of cluster.#nodes) node.start();
+    return cluster;
+  }
+
+  get topics(): readonly TopicName[] {
+    return this.shape.servesKafka ? KAFKA_TOPIC_NAMES : TOPIC_NAMES;
+  }
+
+  get partitions(): readonly { readonly topic: TopicName; readonly partition: number }[] {
+    return this.topics.flatMap((topic) =>
+      Array.from({ length: this.shape.partitions }, (_, partition) => ({ topic, partition })),
+    );
+  }
+
+  node(id: number): NodeProcess {
+    return this.#nodes[id - 1]!;
+  }
+
+  clock(id: number): FakedClock {
+    return this.#clocks[id - 1]!;
+  }
+
+  trap(id: number): Trap {
+    return this.#traps[id - 1]!;
+  }
+
+  keptEnds(id: number): KeptEnds {
+    return this.#keptEnds[id - 1]!;
+  }
+
+  disk(id: number): PoweredDisk {
+    return this.#disks[id - 1]!;
+  }
+
+  /** Of the partitions that clients write to, since the last call. */
+  takeOpenings(id: number): Opening[] {
+    const names = new Set(this.partitions.map(({ topic, partition }) => `${topic}-${partition}`));
+    return this.#openings[id - 1]!.take().filter(({ partition }) => names.has(partition));
+  }
+
+  get hasDisks(): boolean {
+    return this.#disks.length > 0;
+  }
+
+  dataFolder(id: number): string {
+    return join(this.#disks[id - 1]?.path ?? this.#folder, `node-${id}`);
+  }
+
+  /** Of several at one moment. They stay down, and their disks are back. */
+  async cutPower(ids: readonly number[]): Promise<void> {
+    await cutPower(ids.map((id) => ({ disk: this.disk(id), machine: this.node(id) })));
+  }
+
+  /** Every write of the node fails until its power is cut. */
+  async failDisk(id: number): Promise<void> {
+    await this.disk(id).fail();
+  }
+
+  /** As an operator does. @throws RunError liveness: it had to be killed */
+  async stop(id: number): Promise<void> {
+    if (await this.node(id).stop(this.patienceMs)) return;
+    throw new RunError('liveness', `node ${id} did not stop within ${this.patienceMs / 1000} s`);
+  }
+
+  /** Undefined: it does not answer. */
+  async status(id: number, timeoutMs?: number): Promise<NodeStatus | undefined> {
+    const status = await this.#connections[id - 1]!.status(timeoutMs);
+    if (status !== undefined) this.keptEnds(id).said(status.partitions);
+    return status;
+  }
+
+  /** @throws RunError liveness */
+  async answers(id: number): Promise<void> {
+    await this.until(`node ${id} to answer`, async () => (await this.status(id)) !== undefined);
+  }
+
+  /** Every partition has a leader that can commit. @throws RunError liveness */
+  async serves(): Promise<void> {
+    await this.until('every partition to have a leader', async () => (await this.leaderless()).length === 0);
+  }
+
+  /** Partitions that nobody leads with a commit in his term, by what the nodes say that answer. */
+  async leaderless(): Promise<ProcessCluster['partitions'][number][]> {
+    const led = new Set<string>();
+    for (const { role, highWatermark, lastEpoch, term, topic, partition } of await this.replicas()) {
+      if (role === 'leader' && highWatermark > 0 && lastEpoch === term) led.add(`${topic}-${partition}`);
+    }
+    return this.partitions.filter(({ topic, partition }) => !led.has(`${topic}-${partition}`));
+  }
+
+  /** Of those that say so, the one of the highest term. */
+  async leaderOf(topic: string, partition: number): Promise<number | undefined> {
+    const leaders = (await this.replicas()).filter(
+      (one) => one.topic === topic && one.partition === partition && one.role === 'leader',
+    );
+    return leaders.sort((a, b) => b.term - a.term)[0]?.node;
+  }
+
+  /** All that nodes say about their partitions that answer. */
+  async replicas(): Promise<(PartitionStatus & { readonly node: number })[]> {
+    const all = await Promise.all(this.nodeIds.map(async (node) => ({ node, status: await this.status(node) })));
+    return all.flatMap(({ node, status }) => (status?.partitions ?? []).map((partition) => ({ ...partition, node })));
+  }
+
+  /** The same once all nodes answer: a busy one may not do so in time. @throws RunError liveness */
+  async allReplicas(): Promise<Awaited<ReturnType<ProcessCluster['replicas']>>> {
+    let replicas: Awaited<ReturnType<ProcessCluster['replicas']>> = [];
+    await this.until('the status of all nodes', async () => {
+      replicas = await this.replicas();
+      return this.nodeIds.every((id) => replicas.some(({ node }) => node === id));
+    });
+    return replicas;
+  }
+
+  /** No replica lacks anything that it once had. @throws RunError liveness */
+  async whole(): Promise<void> {
+    const expected = this.partitions.length * this.nodeIds.length;
+    await this.until('all replicas to recover', async () => {
+      const replicas = await this.replicas();
+      // A broker's coordinators add topics of their own.
+      const own = replicas.filter(({ topic }) => (this.topics as readonly string[]).includes(topic));
+      return own.length === expected && replicas.every(({ health, forgetful }) => health === 'sound' && !forgetful);
+    });
+  }
+
+  /** A node has looked at all that it stores so many more times, and has back what it lacked. @throws RunError liveness */
+  async scrubbed(id: number, passes: number): Promise<void> {
+    let enough: number | undefined;
+    await this.until(`node ${id} to scrub its logs`, async () => {
+      const status = await this.status(id);
+      if (status === undefined) return false;
+      enough ??= status.scrubber.passes + passes;
+      return status.scrubber.passes >= enough;
+    });
+    await this.whole();
+  }
+
+  /**
+   * All replicas are there, sound, whole and equally long, and know it.
+   * @throws RunError liveness; correctness when one of them has given up: its log contradicts the leader's
+   */
+  async settled(): Promise<void> {
+    let behind = '';
+    let stopped = false;
+    const settled = this.until(
+      () => `all replicas to be in sync: ${behind}`,
+      async () => {
+        const replicas = await this.replicas();
+        behind = whyUnsettled(replicas, this.partitions, this.nodeIds.length);
+        stopped = replicas.some((replica) => replica.stopped !== '');
+        return behind === '';
+      },
+    );
+    await settled.catch((error: unknown) => {
+      throw stopped && error instanceof RunError ? new RunError('correctness', error.message) : error;
+    });
+  }
+
+  /** Asks until it is so. @throws RunError liveness after patienceMs; whatever else `ask` throws */
+  async until(what: string | (() => string), ask: () => Promise<boolean>): Promise<void> {
+    const deadlineMs = performance.now() + this.patienceMs;
+    while (!(await ask())) {
+      if (this.isGivenUp) throw new RunError('liveness', 'the run is over');
+      if (performance.now() > deadlineMs) {
+        const text = typeof what === 'string' ? what : what();
+        throw new RunError('liveness', `timed out after ${this.patienceMs / 1000} s waiting for ${text}`);
+      }
+      await delay(POLL_MS);
+    }
+  }
+
+  /** Repeats a request that times out, since a client gives up sooner than the run does. @throws RunError liveness */
+  async retried<T>(what: string, request: () => Promise<T>): Promise<T> {
+    let result: T | undefined;
+    await this.until(what, async () => {
+      try {
+        result = await request();
+        return true;
+      } catch (error) {
+        if (error instanceof VarveError && error.code === 'TIMEOUT') return false;
+        throw error;
+      }
+    });
+    return result as T;
+  }
+
+  /** Ends all that is left of it. @param keepsData what lies on disks of their own is copied into the folder before these go */
+  async close(keepsData = false): Promise<void> {
+    await this.admin.close();
+    for (const connection of this.#connections) connection.close();
+    await Promise.all(this.#nodes.map((node) => node.kill()));
+    this.network.close();
+    for (const [i, disk] of this.#disks.entries()) {
+      if (keepsData) copyReadable(this.dataFolder(i + 1), join(this.#folder, `node-${i + 1}`));
+      await disk.remove();
+    }
+  }
+}
+
+/** A node's last line when its port is taken, the kernel has given up on its file system, or its wrapper command failed. */
+const COULD_NOT_START = /EADDRINUSE|Read-only file system|^(unshare|mount|env|sh|ip|nsenter): /;
+
+function failureOfNode(node: NodeProcess, { message }: Error): RunError {
+  if (node.signal === 'SIGKILL') {
+    return new RunError('tool', `another program, such as the kernel's OOM killer, killed a node: ${message}`);
+  }
+  const couldNotStart = COULD_NOT_START.test(node.lastWords().split('\n').at(-1)!);
+  return new RunError(couldNotStart ? 'tool' : 'crash', message);
+}
+
+/** A disk that has failed may give nothing any more. */
+function copyReadable(from: string, to: string): void {
+  try {
+    cpSync(from, to, { recursive: true });
+  } catch (error) {
+    writeFileSync(`${to}.unreadable`, `${(error as Error).message}\n`);
+  }
+}
+
+type Place = ProcessCluster['partitions'][number];
+
+/** Empty: there is nothing to wait for. */
+function whyUnsettled(
+  replicas: readonly (PartitionStatus & { readonly node: number })[],
+  places: readonly Place[],
+  nodes: number,
+): string {
+  for (const { topic, partition } of places) {
+    const name = `${topic}-${partition}`;
+    const own = replicas.filter((one) => one.topic === topic && one.partition === partition);
+    if (own.length < nodes) return `${name} has ${own.length} of ${nodes} replicas`;
+    const leader = own.find(({ role }) => role === 'leader');
+    if (leader === undefined) return `${name} has no leader`;
+    for (const { node, logEnd, highWatermark, health, forgetful, stopped } of own) {
+      if (stopped !== '') return `${name} has stopped on node ${node}: ${stopped}`;
+      if (health !== 'sound') return `${name} is ${health} on node ${node}`;
+      if (forgetful) return `${name} on node ${node} may have lost unflushed data, and has not caught up`;
+      if (logEnd !== leader.logEnd || highWatermark !== leader.logEnd)
+        return `${name} ends at ${logEnd} on node ${node}, committed up to ${highWatermark}; on the leader at ${leader.logEnd}`;
+    }
+  }
+  return '';
+}

@@ -1,0 +1,48 @@
+/** What an attacked cluster stores, and what the checker may be told of it. */
+import type { PartitionSettings } from '../../checker/operation.js';
+import type { FlushMode } from '../../../src/disk/disk.js';
+
+const MIB = 1024 * 1024;
+
+interface Topic {
+  readonly flush: FlushMode;
+  /** Only the last record of each key is kept. */
+  readonly compacted?: true;
+  /** The oldest segments go while the others hold this much. */
+  readonly retentionBytes?: number;
+  readonly hasDenseOffsets?: true;
+}
+
+const ALL = {
+  sync: { flush: 'sync' },
+  async: { flush: 'async' },
+  none: { flush: 'none' },
+  compacted: { flush: 'sync', compacted: true },
+  shortened: { flush: 'sync', retentionBytes: MIB },
+} satisfies Record<string, Topic>;
+
+const FOR_KAFKA = {
+  orders: { flush: 'sync', hasDenseOffsets: true },
+  payments: { flush: 'sync', hasDenseOffsets: true },
+} satisfies Record<string, Topic>;
+
+export type TopicName = keyof typeof ALL | keyof typeof FOR_KAFKA;
+export const TOPICS: Readonly<Record<TopicName, Topic>> = { ...ALL, ...FOR_KAFKA };
+export const KAFKA_TOPIC_NAMES = Object.keys(FOR_KAFKA) as readonly TopicName[];
+export const TOPIC_NAMES = Object.keys(ALL) as readonly TopicName[];
+
+/** For `--topic`. */
+export function topicFlag(name: TopicName, partitions: number): string {
+  const { flush, compacted, retentionBytes, hasDenseOffsets } = TOPICS[name];
+  const settings = [`partitions=${partitions}`, `flush=${flush}`, 'segmentBytes=1MiB'];
+  if (hasDenseOffsets) settings.push('offsets=dense');
+  if (compacted) settings.push('cleanup=compact', 'minCleanableDirtyRatio=0.1');
+  if (retentionBytes !== undefined) settings.push(`retentionBytes=${retentionBytes}`);
+  return `${name}:${settings.join()}`;
+}
+
+export function partitionOf(name: TopicName, partition: number, replicas: readonly number[]): PartitionSettings {
+  // The checker's `dense` is stricter: transaction markers take offsets.
+  const { hasDenseOffsets: _, ...settings } = TOPICS[name];
+  return { op: 'partition', partition: `${name}-${partition}`, replicas, ...settings };
+}

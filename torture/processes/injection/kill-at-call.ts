@@ -1,0 +1,29 @@
+/** kill -9 at a moment that chance seldom finds: as a process enters its nth system call of a kind. */
+import type { NodeProcess } from '../../../harness/node-process.js';
+import { SYNCS, trace } from './tracer.js';
+
+/** What a node does when its files are about to change their state. strace counts for each thread by itself: of rare calls, take the first. */
+export const MOMENTS = [
+  { what: 'a sync', calls: SYNCS, most: 40 },
+  { what: 'a write to the journal', calls: ['pwritev', 'pwritev2', 'pwrite64'], most: 60 },
+  { what: 'a new file', calls: ['openat'], most: 6 },
+  { what: 'a rename', calls: ['?rename', '?renameat', 'renameat2'], most: 1 },
+  { what: 'a deletion', calls: ['?unlink', 'unlinkat'], most: 1 },
+  { what: 'an allocation or a truncation', calls: ['fallocate', 'ftruncate'], most: 1 },
+] as const;
+
+/** Resolves with whether the node was killed that way within `ms`; else it is killed all the same. */
+export async function killAtCall(
+  node: NodeProcess,
+  calls: readonly string[],
+  nth: number,
+  ms: number,
+): Promise<boolean> {
+  const tracer = trace(node.pid as number, calls, `signal=SIGKILL:when=${nth}`);
+  // Where there is none, the time runs out.
+  tracer.on('error', () => {});
+  const isMet = await node.endsWithin(ms);
+  tracer.kill('SIGKILL');
+  if (!isMet) await node.kill();
+  return isMet;
+}

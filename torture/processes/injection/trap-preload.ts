@@ -1,0 +1,21 @@
+/** The node's half of a trap (trap.ts), loaded by `node --import` before the program that is shipped. */
+import { existsSync, readFileSync, unlinkSync } from 'node:fs';
+import { crashPoints } from '../../../src/crash-points.js';
+import type { Moment } from './trap.js';
+
+const file = new URL(import.meta.url).searchParams.get('file') as string;
+/** No process outlives a trap that was set for it, so one count will do. */
+let passed = 0;
+
+function spring(): void {
+  unlinkSync(file);
+  process.kill(process.pid, 'SIGSTOP');
+}
+
+crashPoints.subscribe((name) => {
+  if (!existsSync(file)) return;
+  const { point, nth, afterMs } = JSON.parse(readFileSync(file, 'utf8')) as Moment;
+  if (name !== point || ++passed !== nth) return;
+  if (afterMs === 0) spring();
+  else setTimeout(spring, afterMs);
+});

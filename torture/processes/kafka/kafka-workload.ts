@@ -1,0 +1,155 @@
+/**
+ * The load of `varve torture kafka`: unmodified kafkajs clients on the nodes' Kafka listeners. Idempotent and transactional
+ * producers write, a consumer group reads, and an admin client watches committed offsets.
+ *
+ * In the end a record is written after everything else in each partition. A read-committed consumer reaches it only if no
+ * transaction hangs.
+ */
+import type { ProcessCluster } from '../cluster/process-cluster.js';
+import type { Prng } from '../../../harness/prng.js';
+import { VarveError } from '../../../src/errors.js';
+import type { HistoryRecorder } from '../load/history-recorder.js';
+import { acknowledged, type Load } from '../load/load.js';
+import { nameOf, REQUEST_TIMEOUT_MS, RETRY, type Run, type Sessions } from './clients.js';
+import { ReadingGroup, watchOffsets } from './readers.js';
+import { IdempotentWriter, TransactionalWriter } from './writers.js';
+
+type Kafkajs = typeof import('kafkajs');
+
+/** @throws VarveError UNSUPPORTED_PLATFORM: it is an optional peer dependency */
+export async function loadKafkajs(): Promise<Kafkajs> {
+  try {
+    return (await import('kafkajs')).default;
+  } catch (cause) {
+    throw new VarveError(
+      'UNSUPPORTED_PLATFORM',
+      'varve torture kafka needs a Kafka client: run "npm install kafkajs"',
+      { cause },
+    );
+  }
+}
+
+export class KafkaWorkload implements Load {
+  readonly tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
+  onBroken: (error: Error) => void = () => {};
+  readonly #run: Run;
+  readonly #idempotent: readonly IdempotentWriter[];
+  readonly #transactional: readonly TransactionalWriter[];
+  readonly #group: ReadingGroup;
+  readonly #watcher: Sessions;
+  /** The last acknowledged offset of each partition, once the writers have stopped. */
+  readonly #ends = new Map<string, number>();
+
+  constructor(
+    { Kafka, logLevel }: Kafkajs,
+    cluster: ProcessCluster,
+    history: HistoryRecorder,
+    random: Prng,
+    recordsPerSecond: number,
+    count: (what: string) => void,
+  ) {
+    const kafka = new Kafka({
+      brokers: [...cluster.kafkaBrokers],
+      logLevel: logLevel.NOTHING,
+      connectionTimeout: REQUEST_TIMEOUT_MS,
+      requestTimeout: REQUEST_TIMEOUT_MS,
+      retry: RETRY,
+    });
+    const run: Run = {
+      kafka,
+      cluster,
+      history,
+      random,
+      tally: this.tally,
+      count,
+      onBroken: (error) => this.onBroken(error),
+    };
+    const rate = recordsPerSecond / (2 + cluster.topics.length);
+    const group = new ReadingGroup(run, 'readers', false);
+    this.#run = run;
+    this.#group = group;
+    this.#idempotent = [1, 2].map((i) => new IdempotentWriter(run, `idempotent-${i}`, rate));
+    this.#transactional = cluster.topics.map(
+      (topic) => new TransactionalWriter(run, topic, rate, (...place) => group.hasPassed(...place)),
+    );
+    this.#watcher = watchOffsets(run, [group.id, ...this.#transactional.map(({ id }) => id)]);
+  }
+
+  /** The first call also waits until every kind of client works, so that no fault comes before there is something to break. */
+  async more(records: number): Promise<void> {
+    if (this.tally.read === 0) {
+      await this.#until('a first commit of every producer, and a first read', () => {
+        return this.tally.read > 0 && this.#writers.every(({ reached }) => reached.size > 0);
+      });
+    }
+    await acknowledged(this.#run.cluster, this.tally, records);
+  }
+
+  async reachesAll(): Promise<void> {
+    const { partitions } = this.#run.cluster;
+    for (const { reached } of this.#writers) reached.clear();
+    await this.#until('every producer to commit', () => {
+      const isDone = this.#idempotent.every(({ reached }) => reached.size === partitions.length);
+      return isDone && this.#transactional.every(({ reached }) => reached.size > 0);
+    });
+  }
+
+  async stop(): Promise<void> {
+    for (const writer of this.#transactional) writer.finish();
+    await this.#until('the last transactions', () => this.#transactional.every(({ sessions }) => sessions.isStopping));
+    await Promise.all(this.#transactional.map(({ sessions }) => sessions.stop()));
+    // Twice, since the first acknowledgement may be for a batch that was appended earlier.
+    for (let round = 0; round < 2; round++) {
+      for (const { reached } of this.#idempotent) reached.clear();
+      await this.#until('a last record in every partition', () => {
+        return this.#run.cluster.partitions.every((place) =>
+          this.#idempotent.some(({ reached }) => reached.has(nameOf(place))),
+        );
+      });
+    }
+    await Promise.all(this.#idempotent.map(({ sessions }) => sessions.stop()));
+    for (const [partition, offset] of this.#idempotent.flatMap(({ reached }) => [...reached])) {
+      this.#ends.set(partition, Math.max(offset, this.#ends.get(partition) ?? 0));
+    }
+  }
+
+  async readAll(): Promise<void> {
+    const last = new ReadingGroup(this.#run, 'last-reader', true);
+    try {
+      await Promise.all([this.#arrival(this.#group), this.#arrival(last)]);
+    } finally {
+      await last.stop();
+    }
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([
+      ...this.#writers.map(({ sessions }) => sessions.stop()),
+      this.#group.stop(),
+      this.#watcher.stop(),
+    ]);
+  }
+
+  get #writers(): readonly (IdempotentWriter | TransactionalWriter)[] {
+    return [...this.#idempotent, ...this.#transactional];
+  }
+
+  #arrival(group: ReadingGroup): Promise<void> {
+    const behind = (): string[] =>
+      [...this.#ends].filter((end) => !group.hasPassed(...end)).map(([partition]) => partition);
+    const errors = (): string => group.members.map(({ lastError }) => lastError).join('');
+    return this.#run.cluster.until(
+      () =>
+        `group ${group.id} to reach the end of ${behind().join(', ')}: a transaction hangs, or the group is stuck${errors()}`,
+      async () => behind().length === 0,
+    );
+  }
+
+  #until(what: string, isDone: () => boolean): Promise<void> {
+    const sessions = [...this.#writers.map((writer) => writer.sessions), ...this.#group.members];
+    return this.#run.cluster.until(
+      () => what + sessions.map(({ lastError }) => lastError).join(''),
+      async () => isDone(),
+    );
+  }
+}

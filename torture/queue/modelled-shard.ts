@@ -1,0 +1,110 @@
+/**
+ * A shard's real machine, compared with the model. The first replica to apply an entry also applies it to the model, and must then
+ * have the same messages in the same places. Every later replica, whichever snapshot it began with, must match the first.
+ */
+import assert from 'node:assert/strict';
+import type { Entry, SessionInfo } from '../../src/main.js';
+import type { MessageRef } from '../../src/queue/shard/message-ref.js';
+import { hashOf, type ShardCommand } from '../../src/queue/shard/shard-commands.js';
+import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
+import { ShardModel } from './shard-model.js';
+
+/** Shared by the replicas of one shard. */
+export class ShardOracle {
+  readonly model: ShardModel;
+  /** Of the first replica's state after each step. */
+  readonly hashes = new Map<string, number>();
+  readonly commands: Record<string, number> = {};
+  readonly index: number;
+
+  constructor(index: number) {
+    this.index = index;
+    this.model = new ShardModel(index);
+  }
+}
+
+const brief = ({ offset, failures }: Pick<MessageRef, 'offset' | 'failures'>): string => `${offset}:${failures}`;
+
+export class ModelledShard extends ShardMachine {
+  readonly #oracle: ShardOracle;
+
+  constructor(oracle: ShardOracle, reclaimBytes: number) {
+    super(oracle.index, reclaimBytes);
+    this.#oracle = oracle;
+  }
+
+  override apply(command: ShardCommand, entry: Entry): unknown {
+    const { model, commands } = this.#oracle;
+    let expected: boolean | undefined;
+    let answer: unknown;
+    this.#step(`${entry.offset} ${command[0]}`, entry, {
+      model: () => {
+        commands[command[0]] = (commands[command[0]] ?? 0) + 1;
+        expected = model.apply(command, entry, this.state);
+      },
+      engine: () => {
+        answer = super.apply(command, entry);
+      },
+    });
+    if (expected !== undefined) assert.equal(answer, expected, `the answer to ${command[0]} at offset ${entry.offset}`);
+    return answer;
+  }
+
+  override wake(entry: Entry): void {
+    this.#step(`${entry.offset} wake`, entry, { model: () => {}, engine: () => super.wake(entry) });
+  }
+
+  override sessionEnded(session: SessionInfo, entry: Entry): void {
+    this.#step(`${entry.offset} session end`, entry, {
+      model: () => this.#oracle.model.endSession(session.id),
+      engine: () => super.sessionEnded(session, entry),
+    });
+  }
+
+  #step(name: string, { time }: Entry, run: { model(): void; engine(): void }): void {
+    const { model, hashes } = this.#oracle;
+    const first = hashes.get(name);
+    const lastLetter = this.state.outbox.last;
+    if (first === undefined) {
+      model.advance(time);
+      run.model();
+    }
+    run.engine();
+    const view = JSON.stringify(this.#engineView(lastLetter));
+    const expected = first === undefined ? JSON.stringify(this.#modelView()) : view;
+    if (view !== expected) throw new Error(`after ${name}, the engine has\n${view}\nand the model\n${expected}`);
+    const { last, holds, outbox, transactions, timers } = this.state;
+    const numbers = Array.from(holds.values(), ({ number, message }) => [number, message.offset]);
+    const rest = [last, numbers, [...outbox.letters].map(brief), [...transactions.keys()], timers.due];
+    const hash = hashOf(view + JSON.stringify(rest));
+    assert.equal(hash, first ?? hash, `replicas differ after ${name}`);
+    hashes.set(name, hash);
+  }
+
+  #engineView(lastLetter: number): unknown[] {
+    const { queues, outbox } = this.state;
+    const letters = [...outbox.letters]
+      .filter(({ seq }) => seq > lastLetter)
+      .map((each) => ({ ...each, ...outbox.originOf(each) }));
+    return Array.from(queues, ([id, { lanes, delayed, holds }]) => ({
+      id,
+      ready: lanes.toReversed().flatMap((lane) => [...lane].map(brief)),
+      delayed: [...delayed].map(brief),
+      held: Array.from(holds, ({ session, id, message }) => `${brief(message)} ${session}/${id}`).sort(),
+      dead: letters
+        .filter(({ queue }) => queue.id === id)
+        .map(({ offset, reason }) => `${offset} ${reason}`)
+        .sort(),
+    }));
+  }
+
+  #modelView(): unknown[] {
+    return Array.from(this.#oracle.model.queues, ([id, { ready, delayed, held, deadLetters }]) => ({
+      id,
+      ready: ready.map(brief),
+      delayed: delayed.map(brief),
+      held: held.map((message) => `${brief(message)} ${message.holder}`).sort(),
+      dead: deadLetters.splice(0).sort(),
+    }));
+  }
+}

@@ -1,0 +1,240 @@
+/** The program in each node of a queue simulation: it publishes, consumes, runs transactions and changes the topology. */
+import assert from 'node:assert/strict';
+import type { Prng } from '../../harness/prng.js';
+import { sleep } from '../../src/environment.js';
+import { type Node, VarveError } from '../../src/main.js';
+import { type Delivery, openQueues, type Queue, type QueueEngine, type QueueSettings } from '../../src/queue/main.js';
+import type { QueueLedger } from './queue-ledger.js';
+
+export const SHARDS = 2;
+export const DEAD = 'dead';
+const deadLetter = { queue: DEAD };
+/** `input` is consumed by transactions, which publish to both outputs. */
+const QUEUES = {
+  ordered: { singleActiveConsumer: true },
+  work: { deadLetter, maxDeliveries: 3, backoffMs: [0, 300], maxPriority: 2, ackTimeoutMs: 2500 },
+  limited: { deadLetter, maxLength: 4, ttlMs: 1500 },
+  input: { maxLength: 20, overflow: 'reject', ackTimeoutMs: 2500 },
+  'output-a': {},
+  'output-b': {},
+  'output-c': {},
+  [DEAD]: {},
+} as const satisfies Record<string, QueueSettings>;
+type Name = keyof typeof QUEUES;
+const TARGETS: readonly Name[] = ['ordered', 'work', 'limited', 'input'];
+const OUTPUTS: readonly Name[] = ['output-a', 'output-b', 'output-c'];
+const EXPECTED: ReadonlySet<string> = new Set([
+  'OUTCOME_UNKNOWN',
+  'SESSION_EXPIRED',
+  'TIMEOUT',
+  'CLOSED',
+  'TRANSACTION_ABORTED',
+  'UNKNOWN_QUEUE',
+]);
+/** Of the engine's background work. */
+const REPORTED: ReadonlySet<string> = new Set(['DISK_FULL', 'DISK_FAILED']);
+
+export interface QueueWorld {
+  readonly random: Prng;
+  readonly ledger: QueueLedger;
+  /** The faults are over: publish no more, and acknowledge everything. */
+  readonly isStopped: boolean;
+  /** Of the processes that are alive. */
+  engines(): QueueEngine[];
+  newId(): number;
+  fail(error: unknown): void;
+}
+
+export class QueueClient {
+  engine: QueueEngine | undefined;
+  /** It has stopped publishing, and has all answers. */
+  isDone = false;
+  readonly #node: Node;
+  readonly #world: QueueWorld;
+  readonly #queues = new Map<Name, Queue>();
+
+  constructor(node: Node, world: QueueWorld) {
+    this.#node = node;
+    this.#world = world;
+    void this.#attempt(() => this.#start());
+  }
+
+  async #start(): Promise<void> {
+    const onError = (error: Error): void => {
+      if (!REPORTED.has((error as VarveError).code)) this.#world.fail(error);
+    };
+    await this.#repeatUntil(
+      () => this.engine !== undefined,
+      async () => {
+        this.engine = await openQueues(this.#node, { shards: SHARDS, onError });
+      },
+    );
+    const names = Object.keys(QUEUES) as Name[];
+    const declare = async (name: Name) =>
+      this.#queues.set(name, (await this.engine!.declare(name, QUEUES[name])).queue);
+    await this.#repeatUntil(
+      () => this.#queues.size === names.length,
+      () => Promise.all(names.map(declare)),
+    );
+    for (const name of names)
+      void this.#repeatUntil(
+        () => false,
+        () => this.#consume(name),
+      );
+    const isStopped = (): boolean => this.#world.isStopped;
+    await Promise.all([
+      this.#repeatUntil(isStopped, () => this.#publish()),
+      this.#repeatUntil(isStopped, () => this.#bind()),
+    ]);
+    this.isDone = true;
+  }
+
+  /** One stream of messages. It is numbered, and stops being ordered after a failure. */
+  async #publish(): Promise<void> {
+    const { random, ledger } = this.#world;
+    const stream = this.#world.newId();
+    const calls: Promise<boolean>[] = [];
+    let hasFailed = false;
+    for (let number = 0; number < 30 && !hasFailed && !this.#world.isStopped; number++) {
+      const text = `${stream}.${number}`;
+      const names = TARGETS.filter(() => random.chance(0.5));
+      const isPlain = names.includes('ordered');
+      const message = {
+        body: Buffer.from(text.padEnd(random.chance(0.005) ? 600_000 : random.below(500))),
+        priority: random.below(3),
+        ...(!isPlain && random.chance(0.2) && { delayMs: random.below(2000) }),
+        ...(!isPlain && random.chance(0.3) && { group: `${random.below(3)}` }),
+      };
+      const call = this.#attempt(async () => {
+        const isAccepted = await this.engine!.publish(this.#named(names), message);
+        for (const name of names) ledger[isAccepted || name !== 'input' ? 'confirmed' : 'forbidden'](name, text);
+      });
+      calls.push(call);
+      void call.then((isDone) => (hasFailed ||= !isDone));
+      if (random.chance(0.4)) await this.#sleep(1200);
+    }
+    await Promise.all(calls);
+  }
+
+  /** One consumer, or one `get`. */
+  async #consume(name: Name): Promise<void> {
+    const { random } = this.#world;
+    const queue = this.#queues.get(name)!;
+    if (name === 'work' && random.chance(0.5)) {
+      const got = await this.engine!.get(queue);
+      if (got !== undefined) await this.#handle(name, got.delivery);
+      return;
+    }
+    const last = new Map<string, number>();
+    let isLost = false;
+    const consumer = await this.engine!.consume(queue, {
+      prefetch: random.pick([0, 1, 5]),
+      onCancel: () => (isLost = true),
+      onDelivery: (delivery) => {
+        void this.#attempt(() => this.#handle(name, delivery));
+        if (name !== 'ordered' || delivery.redeliveries > 0) return;
+        const [stream, number] = textOf(delivery).split('.');
+        assert(Number(number) > (last.get(stream!) ?? -1), `ordered ${stream}.${number} came after a later message`);
+        last.set(stream!, Number(number));
+      },
+    });
+    while (!isLost && random.chance(0.9)) {
+      if (random.chance(0.1)) consumer.pause();
+      await this.#sleep(2000);
+      if (random.chance(0.7)) consumer.resume();
+    }
+    await consumer.cancel();
+  }
+
+  async #handle(name: Name, delivery: Delivery): Promise<void> {
+    const { random, ledger } = this.#world;
+    const { redeliveries, message } = delivery;
+    const text = name === DEAD ? `${message.deadLetterQueue} ${textOf(delivery)}` : textOf(delivery);
+    ledger.delivered(name, text, redeliveries);
+    if (OUTPUTS.includes(name)) {
+      ledger.transformed(text.split('>')[0]!, text);
+      ledger.settling('input', text.split('>')[0]!);
+      for (const output of OUTPUTS) ledger.confirmed(output, text);
+    }
+    if (random.chance(0.3)) await this.#sleep(random.chance(0.1) ? 5000 : 300);
+    if (!this.#world.isStopped && random.chance(0.15)) {
+      await (name === 'work' && random.chance(0.3) ? delivery.reject() : delivery.release());
+    } else if (name === 'input') {
+      await this.#transform(text, delivery);
+    } else {
+      ledger.settling(name, text);
+      // After a timeout, an acknowledgement has no effect.
+      if ((await delivery.ack()) && name !== 'work') ledger.acknowledged(name, text, redeliveries);
+    }
+  }
+
+  async #transform(input: string, delivery: Delivery): Promise<void> {
+    const { ledger } = this.#world;
+    const output = `${input}>${this.#world.newId()}`;
+    try {
+      await this.engine!.commit({
+        publish: [{ queues: this.#named(OUTPUTS), message: { body: Buffer.from(output) } }],
+        ack: [delivery],
+      });
+    } catch (error) {
+      if ((error as VarveError).code !== 'TRANSACTION_ABORTED') throw error;
+      for (const name of OUTPUTS) ledger.forbidden(name, output);
+      ledger.counts.aborts++;
+      return;
+    }
+    for (const name of OUTPUTS) ledger.confirmed(name, output);
+    ledger.acknowledged('input', input, delivery.redeliveries);
+    ledger.counts.commits++;
+  }
+
+  /** A change that has resolved is on every node that may route. */
+  async #bind(): Promise<void> {
+    const engine = this.engine!;
+    const key = `binding ${this.#world.newId()}`;
+    const check = (isThere: boolean): void => {
+      for (const { topology } of this.#world.engines()) {
+        assert(
+          !topology.isCurrent || (topology.entry(key) !== undefined) === isThere,
+          `a current node is wrong about ${key}`,
+        );
+      }
+    };
+    await engine.topology.add({ key, value: null, queue: this.#queues.get('work')!.id });
+    check(true);
+    await this.#sleep(1500);
+    await engine.topology.remove(key);
+    check(false);
+    const owner = engine.owner();
+    await engine.declare(key, {}, owner).finally(() => this.#sleep(1500).then(() => owner.close()));
+  }
+
+  #named(names: readonly Name[]): Queue[] {
+    return names.map((name) => this.#queues.get(name)!);
+  }
+
+  async #repeatUntil(isDone: () => boolean, step: () => Promise<unknown>): Promise<void> {
+    while (!isDone()) {
+      await this.#attempt(step);
+      await this.#sleep(200);
+    }
+  }
+
+  /** @returns false if it failed as the faults allow */
+  #attempt(call: () => Promise<unknown>): Promise<boolean> {
+    return call().then(
+      () => true,
+      (error: unknown) => {
+        if (!(error instanceof VarveError && EXPECTED.has(error.code))) this.#world.fail(error);
+        return false;
+      },
+    );
+  }
+
+  #sleep(maxMs: number): Promise<void> {
+    return sleep(this.#node.environment, this.#world.random.next() * maxMs);
+  }
+}
+
+function textOf({ message }: Delivery): string {
+  return message.body.toString('latin1').trimEnd();
+}

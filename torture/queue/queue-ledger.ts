@@ -1,0 +1,59 @@
+/** What the clients of a queue simulation saw, and what must hold of it. A message is known by its queue and its text. */
+import assert from 'node:assert/strict';
+
+export class QueueLedger {
+  readonly counts = { confirmed: 0, deliveries: 0, redeliveries: 0, commits: 0, aborts: 0 };
+  readonly #confirmed = new Set<string>();
+  /** The `redeliveries` of each delivery. */
+  readonly #deliveries = new Map<string, Set<number>>();
+  /** A client has asked to acknowledge it. */
+  readonly #settling = new Set<string>();
+  /** The `redeliveries` of the delivery whose acknowledgement was confirmed. */
+  readonly #acknowledged = new Map<string, number>();
+  readonly #forbidden = new Set<string>();
+  /** What each input of a transaction became. */
+  readonly #outputs = new Map<string, string>();
+
+  /** It must be acknowledged in the end, here or as a dead letter. */
+  confirmed(queue: string, text: string): void {
+    this.counts.confirmed = this.#confirmed.add(`${queue} ${text}`).size;
+  }
+
+  /** It was refused, or its transaction was aborted. */
+  forbidden(queue: string, text: string): void {
+    this.#forbidden.add(`${queue} ${text}`);
+  }
+
+  delivered(queue: string, text: string, redeliveries: number): void {
+    const key = `${queue} ${text}`;
+    const seen = this.#deliveries.get(key) ?? new Set();
+    assert(!seen.has(redeliveries), `${key} was delivered twice with ${redeliveries} redeliveries`);
+    this.#deliveries.set(key, seen.add(redeliveries));
+    this.counts[redeliveries === 0 ? 'deliveries' : 'redeliveries']++;
+  }
+
+  settling(queue: string, text: string): void {
+    this.#settling.add(`${queue} ${text}`);
+  }
+
+  acknowledged(queue: string, text: string, redeliveries: number): void {
+    this.#acknowledged.set(`${queue} ${text}`, redeliveries);
+  }
+
+  /** A transaction that acknowledged `input` has published `output`. */
+  transformed(input: string, output: string): void {
+    assert.equal(this.#outputs.get(input) ?? output, output, `two transactions have consumed ${input}`);
+    this.#outputs.set(input, output);
+  }
+
+  /** When all queues are empty. */
+  checkEnd(deadQueue: string): void {
+    for (const key of this.#confirmed) {
+      assert(this.#settling.has(key) || this.#settling.has(`${deadQueue} ${key}`), `${key} was confirmed, and is lost`);
+    }
+    for (const key of this.#forbidden) assert(!this.#deliveries.has(key), `${key} was refused, but delivered`);
+    for (const [key, count] of this.#acknowledged) {
+      assert.equal(Math.max(...this.#deliveries.get(key)!), count, `${key} was delivered after its acknowledgement`);
+    }
+  }
+}

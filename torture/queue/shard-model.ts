@@ -1,0 +1,220 @@
+/**
+ * A shard's commands, applied to model queues. Delivery numbers are the engine's own, so the model asks it which message a number
+ * stands for; everything else it decides by itself.
+ */
+import type { Entry } from '../../src/main.js';
+import {
+  CHUNK_BYTES,
+  type Envelope,
+  MAX_SHARDS,
+  type Outcome,
+  type Settlement,
+  type ShardCommand,
+} from '../../src/queue/shard/shard-commands.js';
+import type { ShardState } from '../../src/queue/shard/shard-state.js';
+import { type ModelMessage, ModelQueue } from './queue-model.js';
+
+interface Published {
+  readonly queues: readonly number[];
+  readonly envelope: Envelope;
+  readonly offset: number;
+  readonly size: number;
+}
+
+interface Settled {
+  readonly queue: ModelQueue;
+  readonly message: ModelMessage;
+  readonly outcome: Outcome;
+}
+
+export class ShardModel {
+  readonly queues = new Map<number, ModelQueue>();
+  readonly #index: number;
+  readonly #ids = new Map<string, number>();
+  readonly #moved = new Set<string>();
+  readonly #staged = new Map<number, Published[]>();
+  readonly #copies = new Map<number, Map<number, number>>();
+  readonly #prepared = new Map<string, { readonly published: Published[]; readonly settled: Settled[] }>();
+  readonly #committed = new Set<string>();
+  #queueCount = 0;
+  #now = 0;
+
+  constructor(index: number) {
+    this.#index = index;
+  }
+
+  advance(now: number): void {
+    this.#now = now;
+    for (const [id, queue] of this.queues) {
+      const isUnused = queue.consumers.length === 0 && now >= queue.usedAt + (queue.settings.expiresMs ?? Infinity);
+      if (isUnused) this.queues.delete(id);
+      else queue.advance(now);
+    }
+  }
+
+  endSession(session: number): void {
+    for (const [id, queue] of this.queues) {
+      for (const message of queue.held) {
+        if (message.holder!.startsWith(`${session}/`) && !message.isPinned) queue.settle(message, 'release', this.#now);
+      }
+      this.#cancel(id, (holder) => holder.startsWith(`${session}/`));
+      if (queue.ownerSession === session) this.queues.delete(id);
+    }
+    this.#deliver();
+  }
+
+  /** @param engine before it has applied the command; @returns the answer, for commands that answer true or false */
+  apply(command: ShardCommand, entry: Entry, engine: ShardState): boolean | undefined {
+    const answer = this.#publishing(command, entry, engine);
+    this.#consuming(command, entry.session!.id, engine);
+    this.#managing(command, entry);
+    this.#deliver();
+    return answer;
+  }
+
+  #publishing(command: ShardCommand, { offset, body, session }: Entry, engine: ShardState): boolean | undefined {
+    const staged = this.#staged.get(session!.id) ?? [];
+    if (command[0] === 'publish' || command[0] === 'move' || command[0] === 'stage') {
+      const [, queues, envelope] = command;
+      const published = { queues, envelope, offset, size: envelope[0] * CHUNK_BYTES + body!.length };
+      if (command[0] === 'publish') return this.#publish(published, false);
+      if (command[0] === 'stage') return void this.#staged.set(session!.id, [...staged, published]);
+      const key = `${command[3]}/${command[4]}`;
+      if (!this.#moved.has(key)) this.#publish(published, true);
+      this.#moved.add(key);
+      return true;
+    }
+    if (command[0] === 'prepare') {
+      const [, id, shards, , settlements] = command;
+      const settled = this.#held(settlements, session!.id, engine);
+      this.#staged.delete(session!.id);
+      if (settled.length < settlements.flatMap(([, numbers]) => numbers).length || this.#isFull(staged)) return false;
+      for (const { message } of settled) message.isPinned = true;
+      this.#prepared.set(id, { published: staged, settled });
+      return shards.length > 1 || this.#decide(id, true);
+    }
+    if (command[0] === 'decide') return this.#decide(command[1], command[2]);
+    if (command[0] === 'finish') {
+      this.#decide(command[1], command[2]);
+      this.#committed.delete(command[1]);
+    }
+    return undefined;
+  }
+
+  #consuming(command: ShardCommand, session: number, engine: ShardState): void {
+    const now = this.#now;
+    if (command[0] === 'settle') this.#settle(this.#held(command[1], session, engine));
+    if (command[0] === 'get') this.#use(command[1])?.take(`${session}/${command[2]}`, now);
+    if (command[0] === 'consume') {
+      const consumers = this.queues.get(command[1])?.consumers;
+      const added = { ...command[3], holder: `${session}/${command[2]}`, spent: 0 };
+      if (consumers?.every(({ isExclusive }) => !isExclusive && !added.isExclusive)) consumers.push(added);
+    }
+    if (command[0] !== 'flow' && command[0] !== 'cancel') return;
+    for (const [id, queue] of this.queues) {
+      const consumer = queue.consumers.find(({ holder }) => holder === `${session}/${command[1]}`);
+      if (consumer === undefined) continue;
+      if (command[0] === 'flow') {
+        Object.assign(consumer, { prefetch: command[2], limit: command[3] });
+        continue;
+      }
+      const unseen = [...engine.holds.keys()].filter((number) => number > command[2]);
+      for (const { message } of this.#held([['ack', unseen]], session, engine)) {
+        if (message.holder === consumer.holder) queue.settle(message, 'unseen', now);
+      }
+      this.#cancel(id, (holder) => holder === consumer.holder);
+    }
+  }
+
+  #managing(command: ShardCommand, { offset, session }: Entry): void {
+    const copies = this.#copies.get(session!.id) ?? new Map<number, number>();
+    if (command[0] === 'declare' && this.#use(this.#ids.get(command[1]) ?? -1) === undefined) {
+      const id = ++this.#queueCount * MAX_SHARDS + this.#index;
+      this.#ids.set(command[1], id);
+      this.queues.set(id, new ModelQueue(command[2], command[3] === undefined ? undefined : session!.id, this.#now));
+    }
+    if (command[0] === 'touch') this.#use(command[1]);
+    if (command[0] === 'copy') this.#copies.set(session!.id, copies.set(command[1], offset));
+    if (command[0] === 'relocate') {
+      for (const message of [...this.queues.values()].flatMap(({ messages }) => messages)) {
+        message.offset = copies.get(message.offset) ?? message.offset;
+      }
+      copies.clear();
+    }
+    if (command[0] !== 'purge' && command[0] !== 'delete') return;
+    const queue = this.queues.get(command[1]);
+    if (queue === undefined) return;
+    if (command[0] === 'purge') queue.messages = queue.held;
+    else if (
+      !(command[2] && queue.consumers.length > 0) &&
+      !(command[3] && queue.messages.length > queue.held.length)
+    ) {
+      this.queues.delete(command[1]);
+    }
+  }
+
+  #use(id: number): ModelQueue | undefined {
+    const queue = this.queues.get(id);
+    if (queue !== undefined) queue.usedAt = this.#now;
+    return queue;
+  }
+
+  #cancel(id: number, isCancelled: (holder: string) => boolean): void {
+    const queue = this.queues.get(id)!;
+    if (!queue.consumers.some(({ holder }) => isCancelled(holder))) return;
+    queue.consumers = queue.consumers.filter(({ holder }) => !isCancelled(holder));
+    queue.usedAt = this.#now;
+    if (queue.settings.autoDelete && queue.consumers.length === 0) this.queues.delete(id);
+  }
+
+  #publish({ queues, envelope, offset, size }: Published, force: boolean): boolean {
+    return queues
+      .map((id) => this.queues.get(id)?.publish(offset, size, envelope, this.#now, force) ?? true)
+      .every(Boolean);
+  }
+
+  #isFull(published: readonly Published[]): boolean {
+    return [...this.queues].some(([id, queue]) => {
+      const sizes = published.filter(({ queues }) => queues.includes(id)).map(({ envelope }) => envelope[1]);
+      const bytes = sizes.reduce((sum, size) => sum + size, 0);
+      return sizes.length > 0 && queue.refuses(sizes.length, bytes);
+    });
+  }
+
+  #decide(id: string, commit: boolean): boolean {
+    const prepared = this.#prepared.get(id);
+    if (prepared === undefined) return this.#committed.has(id);
+    this.#prepared.delete(id);
+    this.#settle(prepared.settled.map((each) => (commit ? each : { ...each, outcome: 'release' })));
+    if (!commit) return false;
+    for (const published of prepared.published) this.#publish(published, true);
+    this.#committed.add(id);
+    return true;
+  }
+
+  /** Those of the deliveries that the session holds and may settle. */
+  #held(settlements: readonly Settlement[], session: number, engine: ShardState): Settled[] {
+    return settlements.flatMap(([outcome, numbers]) =>
+      numbers.flatMap((number) => {
+        const hold = engine.holds.get(number);
+        const queue = hold && this.queues.get(hold.queue.queue.id);
+        const message = queue?.held.find(({ offset }) => offset === hold!.message.offset);
+        return message?.holder?.startsWith(`${session}/`) && !message.isPinned
+          ? [{ queue: queue!, message, outcome }]
+          : [];
+      }),
+    );
+  }
+
+  #settle(settled: readonly Settled[]): void {
+    for (const { queue, message, outcome } of settled) {
+      if (message.holder !== undefined && [...this.queues.values()].includes(queue))
+        queue.settle(message, outcome, this.#now);
+    }
+    this.#deliver();
+  }
+
+  #deliver(): void {
+    for (const queue of this.queues.values()) queue.deliver(this.#now);
+  }
+}

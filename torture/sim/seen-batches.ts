@@ -1,0 +1,71 @@
+/**
+ * The batches that the referee has seen, and the offsets and transactions that follow from them. Dense offsets are found by
+ * counting batches from the beginning, independently of the nodes' map.
+ */
+import type { TransactionResult } from '../../src/record/transaction-marker.js';
+
+export interface SeenBatch {
+  readonly start: number;
+  readonly end: number;
+  readonly epoch: number;
+  readonly crc: number;
+  readonly isControl: boolean;
+  /** It has no dense offset. */
+  readonly isHidden: boolean;
+  readonly hiddenBelow: number;
+  /** −1: no idempotent producer. */
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly sequence: number;
+  readonly isTransactional: boolean;
+  /** Of a transaction marker. */
+  readonly result: TransactionResult | undefined;
+  /** Of this batch and all before it. */
+  readonly identity: number;
+}
+
+/** Of the batch that holds the offset, or the first one after it. */
+export function indexOf(batches: readonly SeenBatch[], offset: number): number {
+  return firstWhere(batches, ({ end }) => end > offset);
+}
+
+/** The number of hidden batches up to and including this one. */
+export function hiddenThrough(batch: SeenBatch | undefined): number {
+  return batch === undefined ? 0 : batch.hiddenBelow + Number(batch.isHidden);
+}
+
+export function toDense(batches: readonly SeenBatch[], raw: number): number {
+  return raw - hiddenThrough(batches[indexOf(batches, raw) - 1]);
+}
+
+/** The lowest raw offset that maps to a dense one: hidden batches may follow it. */
+export function lowestRaw(batches: readonly SeenBatch[], dense: number): number {
+  const batch = batches[firstWhere(batches, (each) => each.end - hiddenThrough(each) >= dense)];
+  return dense + (batch?.hiddenBelow ?? hiddenThrough(batches.at(-1)));
+}
+
+/** The index of the visible batch that holds a dense offset. */
+export function indexOfDense(batches: readonly SeenBatch[], dense: number): number {
+  return firstWhere(batches, (each) => each.end - hiddenThrough(each) > dense);
+}
+
+/** How the transaction of the batch at `index` ended; undefined: it is open. */
+export function resultOf(batches: readonly SeenBatch[], index: number): TransactionResult | undefined {
+  const { producerId } = batches[index]!;
+  for (let at = index + 1; at < batches.length; at++) {
+    const batch = batches[at]!;
+    if (batch.producerId === producerId && batch.result !== undefined) return batch.result;
+  }
+  return undefined;
+}
+
+function firstWhere(batches: readonly SeenBatch[], holds: (batch: SeenBatch) => boolean): number {
+  let low = 0;
+  let high = batches.length;
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (holds(batches[middle]!)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
