@@ -102,7 +102,8 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   get start(): number {
-    return this.#cursor('start');
+    const replica = this.#found;
+    return replica === undefined ? -1 : replica.log.hidden.toDense(replica.start);
   }
 
   get highWatermark(): number {
@@ -179,7 +180,7 @@ export class LocalPartition implements Partition, FetchSource {
       throw new VarveError('OFFSET_OUT_OF_RANGE', message);
     }
     if (offset > this.start) await replica.deleteBefore(Math.min(log.hidden.toRaw(offset), log.highWatermark));
-    return log.hidden.toDense(log.start);
+    return log.hidden.toDense(replica.start);
   }
 
   // ---- reading ----
@@ -242,7 +243,12 @@ export class LocalPartition implements Partition, FetchSource {
       throw replica.readFailure(error);
     });
     if (found === undefined || found.offset >= limitOf(replica, isolation)) return undefined;
-    if (found.offset < log.start) return this.offsetFor(at, isolation);
+    if (found.offset < replica.start) {
+      await replica.idle();
+      // Else the deletion has failed on this disk.
+      if (found.offset < log.start) return this.offsetFor(at, isolation);
+      throw replica.notLeader();
+    }
     return { offset: log.hidden.toDense(found.offset), timestamp: found.timestamp, epoch: log.epochAt(found.offset) };
   }
 
@@ -280,7 +286,7 @@ export class LocalPartition implements Partition, FetchSource {
     return this.#host.stateOf(this.topic, this.topicId, this.index);
   }
 
-  #cursor(name: 'start' | 'highWatermark' | 'lastStableOffset'): number {
+  #cursor(name: 'highWatermark' | 'lastStableOffset'): number {
     const log = this.#found?.log;
     return log === undefined ? -1 : log.hidden.toDense(log[name]);
   }

@@ -28,11 +28,11 @@ export function limitOf({ log, name }: Replica, isolation: Isolation): number {
   throw new VarveError('CORRUPT_LOG', `${name}: transactions cannot be decided until corrupted batches are repaired`);
 }
 
-function isInRange({ hidden, start, end }: Log, offset: number): boolean {
+function isInRange({ start, log: { hidden, end } }: Replica, offset: number): boolean {
   return offset >= hidden.toDense(start) && offset <= hidden.toDense(end);
 }
 
-function outOfRange({ name, log: { hidden, start, end } }: Replica, offset: number): VarveError {
+function outOfRange({ name, start, log: { hidden, end } }: Replica, offset: number): VarveError {
   return new VarveError(
     'OFFSET_OUT_OF_RANGE',
     `${name}: offset ${offset} is out of range: the log holds [${hidden.toDense(start)}, ${hidden.toDense(end)}); continue from its start or end`,
@@ -42,7 +42,7 @@ function outOfRange({ name, log: { hidden, start, end } }: Replica, offset: numb
 /** @returns how many bytes a read would return, but Infinity if waiting cannot make it more, or there are `enough` for sure */
 export function availableBytes(replica: Replica, { offset, maxBytes, isolation }: ReadRequest, enough: number): number {
   const { log } = replica;
-  if (!isInRange(log, offset)) return Number.POSITIVE_INFINITY;
+  if (!isInRange(replica, offset)) return Number.POSITIVE_INFINITY;
   const from = log.hidden.toRaw(offset);
   const limit = limitOf(replica, isolation);
   if (from >= limit) return 0;
@@ -73,7 +73,7 @@ function readLog(replica: Replica, request: ReadRequest): PartitionRead | Promis
   const { log } = replica;
   const { hidden } = log;
   const { offset, maxBytes, isolation } = request;
-  if (!isInRange(log, offset)) throw outOfRange(replica, offset);
+  if (!isInRange(replica, offset)) throw outOfRange(replica, offset);
   const from = hidden.toRaw(offset);
   const limit = limitOf(replica, isolation);
   let { views: stored, nextOffset: to } = viewsOf(log, from, maxBytes, isolation);
@@ -90,7 +90,7 @@ function readLog(replica: Replica, request: ReadRequest): PartitionRead | Promis
     nextOffset: hidden.toDense(to),
     highWatermark: hidden.toDense(log.highWatermark),
     lastStableOffset: hidden.toDense(log.lastStableOffset),
-    logStart: hidden.toDense(log.start),
+    logStart: hidden.toDense(replica.start),
     abortedTransactions: NO_TRANSACTIONS,
   };
   if (isolation === 'read_uncommitted' || stored.length === 0 || !log.producerState.hasAborted) return read;

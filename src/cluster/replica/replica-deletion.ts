@@ -32,6 +32,7 @@ export class ReplicaDeletion {
   #running: Promise<void> = Promise.resolve();
   /** A committed offset that was found to be a control batch's, so that an idle log is read only once. */
   #controlOffset = -1;
+  #committedStart = 0;
 
   /** @param onFailure a deletion that is committed could not be done here */
   constructor(log: Log, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
@@ -41,6 +42,11 @@ export class ReplicaDeletion {
     this.#onFailure = onFailure;
     this.#unread = { from: Math.max(log.highWatermark, log.start), to: log.end };
     this.readStored();
+  }
+
+  /** The log start by the committed controls. The log's own follows an fsync later. */
+  get start(): number {
+    return Math.max(this.#committedStart, this.#log.start);
   }
 
   /** Looks for controls that were there before this process; in a damaged log again when it was mended. */
@@ -113,6 +119,7 @@ export class ReplicaDeletion {
     if (this.#unread !== undefined) this.#unread = { ...this.#unread, to: Math.min(this.#unread.to, to) };
     this.#controls.truncate(to);
     if (to <= this.#controlOffset) this.#controlOffset = -1;
+    if (to < this.#committedStart) this.#committedStart = 0;
   }
 
   /** The high watermark is about to move to `to`: what lies below it takes effect. */
@@ -120,7 +127,9 @@ export class ReplicaDeletion {
     const log = this.#log;
     for (const { start, logStart } of this.#controls.takeTo(to)) {
       log.advanceHighWatermark(start);
-      const done = log.deleteBefore(Math.min(logStart, start));
+      const offset = Math.min(logStart, start);
+      this.#committedStart = Math.max(this.#committedStart, offset);
+      const done = log.deleteBefore(offset);
       this.#running = Promise.all([this.#running, done]).then(this.#onDeleted, this.#onFailure);
     }
   }

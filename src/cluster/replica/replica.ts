@@ -167,6 +167,11 @@ export class Replica {
     return this.#leader;
   }
 
+  /** The first offset that clients may read. A new leader's log may still hold records whose deletion was acknowledged. */
+  get start(): number {
+    return this.#deletion.start;
+  }
+
   get highWatermark(): number {
     return this.#highWatermark;
   }

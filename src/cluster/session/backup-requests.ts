@@ -49,8 +49,8 @@ async function logBounds(host: Host, header: Buffer): Promise<LogBoundsReplyHead
   const replica = leaderOf(host, topic, partition, topicId);
   await replica.readIndex();
   // Of one moment: what justifies the start, such as a state machine's snapshot, lies below the end.
-  const { start, hidden } = replica.log;
-  return [start, replica.highWatermark, hidden.below(start)];
+  const { start, highWatermark, log } = replica;
+  return [start, highWatermark, log.hidden.below(start)];
 }
 
 async function readLog(host: Host, header: Buffer): Promise<{ header: ReadLogReplyHeader; body: readonly Buffer[] }> {

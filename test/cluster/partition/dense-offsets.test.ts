@@ -43,6 +43,30 @@ test('offsets have no gaps through elections, deletions and restarts, and lag re
   expect(await admin.listOffsets('events', 0, 'latest')).toMatchObject({ offset: 4 });
 });
 
+test('a new leader serves no record whose deletion was acknowledged, although its own disk still has it', async () => {
+  const cluster = await denseCluster(3);
+  const old = await onLeader(cluster);
+  for (const value of ['a', 'b']) await old.append(batchOf(value));
+  await cluster.settled();
+  const next = followerOf(old);
+  const { log } = cluster.replicas().find(({ host }) => host.self.id === next);
+  const deleteBefore = log.deleteBefore.bind(log);
+  let letDelete = () => {};
+  const gate = new Promise((resolve) => (letDelete = resolve));
+  log.deleteBefore = (offset) => gate.then(() => deleteBefore(offset));
+  try {
+    await old.deleteBefore(1);
+    const partition = await leadOn(cluster, next);
+    expect(await partition.offsetFor('start')).toMatchObject({ offset: 1 });
+    await expect(partition.read(0)).rejects.toMatchObject(code('OFFSET_OUT_OF_RANGE'));
+    const oldest = partition.offsetFor(0);
+    letDelete();
+    expect(await oldest).toMatchObject({ offset: 1 });
+  } finally {
+    letDelete();
+  }
+});
+
 test('a large batch is not copied', async () => {
   const partition = await onLeader(await denseCluster(1));
   await partition.append(Buffer.concat([batchOf('small'), batchOf(large('large')), batchOf('tail')]));
