@@ -8,7 +8,7 @@ import { number, oneOf, positiveTimeOf, rangeOf, type SeedFlags, seedOf, seedsFr
 import { FILE_SYSTEMS, type FileSystem } from '../harness/power/powered-disk.js';
 import type { Level } from './processes/arena.js';
 import { type Campaign, playCampaign } from './processes/campaign.js';
-import { loadKafkajs } from './processes/kafka/kafka-workload.js';
+import { brokerOf } from './processes/brokers.js';
 import { NEMESES, type NemesisName, nemesesOf } from './processes/nemeses.js';
 import { ATTACK_DEFAULTS, type PlanOptions } from './processes/plan.js';
 import { attackFailureText, campaignLine, notAppliedLines } from './processes/report.js';
@@ -68,7 +68,7 @@ async function run(level: Level, flags: AttackFlags): Promise<void> {
   const status = new ProgressLine(process.stderr, 30_000);
   const { out, keep = false, json = false } = flags;
   const range = { ...seedsFrom(flags), repeat: flags.repeat };
-  if (level === 'kafka') await loadKafkajs();
+  await brokerOf(level)?.loadClients();
   const findings = await examine(flags.fs);
   const possible = flags.packets ? cutsByPackets(findings, flags.only) : possibleOf(level, findings, flags.only);
   const nemeses = faultsOn(flags, possible);

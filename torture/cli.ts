@@ -7,6 +7,7 @@ import { doctorCommand } from './doctor.js';
 import { EXIT_HELP, exitCodeOf } from './outcome/exit.js';
 import { newSeed, seedOf, timeOf } from './flags.js';
 import { imagesCommand } from './images-command.js';
+import { BROKERS, type BrokerName } from './processes/brokers.js';
 import { simCommand } from './sim-command.js';
 
 /** It is done within five minutes, with the build of a fresh clone before it and a last fault that takes long. */
@@ -31,35 +32,26 @@ interface AllFlags {
 }
 
 export function tortureCommand(): Command {
-  return (
-    new Command('torture')
-      .description(
-        'inject crashes, power cuts, network partitions and disk faults, and check the guarantees (default: all levels)',
-      )
-      // What follows the name of a level is that level's.
-      .enablePositionalOptions()
-      .option('--seed <n>', 'decimal or 0x…; fixes the faults (default: random)', seedOf)
-      .option('--budget <time>', 'approximate duration: 3m, 10m (default: 4m)', budgetOf)
-      .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
-      .option('--json', 'print the result as JSON')
-      .addCommand(simCommand())
-      .addCommand(imagesCommand())
-      .addCommand(attackCommand('kill', 'real processes under load: kill -9, SIGSTOP, restarts'))
-      .addCommand(
-        attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets, floods'),
-      )
-      .addCommand(attackCommand('power', 'real processes on disks that lose power (as root on Linux)'))
-      .addCommand(attackCommand('disk', 'real processes whose disks are corrupted, lost, full or failing'))
-      .addCommand(
-        attackCommand(
-          'kafka',
-          'Kafka clients with groups and transactions, through kills, partitions and power cuts (needs kafkajs)',
-        ),
-      )
-      .addCommand(doctorCommand())
-      .addHelpText('after', EXIT_HELP)
-      .action(all)
-  );
+  const command = new Command('torture')
+    .description(
+      'inject crashes, power cuts, network partitions and disk faults, and check the guarantees (default: all levels)',
+    )
+    // What follows the name of a level is that level's.
+    .enablePositionalOptions()
+    .option('--seed <n>', 'decimal or 0x…; fixes the faults (default: random)', seedOf)
+    .option('--budget <time>', 'approximate duration: 3m, 10m (default: 4m)', budgetOf)
+    .option('--out <folder>', 'where the history, logs and data of a failed run are saved', 'varve-torture')
+    .option('--json', 'print the result as JSON')
+    .addCommand(simCommand())
+    .addCommand(imagesCommand())
+    .addCommand(attackCommand('kill', 'real processes under load: kill -9, SIGSTOP, restarts'))
+    .addCommand(
+      attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets, floods'),
+    )
+    .addCommand(attackCommand('power', 'real processes on disks that lose power (as root on Linux)'))
+    .addCommand(attackCommand('disk', 'real processes whose disks are corrupted, lost, full or failing'));
+  for (const name of Object.keys(BROKERS) as BrokerName[]) command.addCommand(attackCommand(name, BROKERS[name].about));
+  return command.addCommand(doctorCommand()).addHelpText('after', EXIT_HELP).action(all);
 }
 
 async function all({ seed = newSeed(), budget = BUDGET_MS, out, json = false }: AllFlags): Promise<void> {

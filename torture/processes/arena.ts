@@ -2,6 +2,7 @@
 import type { FaultName } from '../checker/operation.js';
 import type { CrashPoint } from '../../src/crash-points.js';
 import type { Prng } from '../../harness/prng.js';
+import type { BrokerName } from './brokers.js';
 import type { HistoryRecorder } from './load/history-recorder.js';
 import type { Strike } from './plan.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';
@@ -9,8 +10,8 @@ import { momentAt } from './injection/trap.js';
 import type { Load } from './load/load.js';
 
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
-/** `kafka` has no faults of its own: it runs Kafka clients through some of the others'. */
-export type Level = (typeof LEVELS)[number] | 'kafka';
+/** A broker has no faults of its own: it runs its clients through some of the others'. */
+export type Level = (typeof LEVELS)[number] | BrokerName;
 
 /** For a node to come to a point: retention is looked after every 10 s. */
 const POINT_MS = 20_000;

@@ -26,7 +26,7 @@ import { recordReplicas } from './replica-files.js';
 import { Observer } from './observer.js';
 import { attackFailureText, attackReplayLine } from './report.js';
 import { partitionOf } from './cluster/topics.js';
-import { KafkaWorkload, loadKafkajs } from './kafka/kafka-workload.js';
+import { brokerOf } from './brokers.js';
 import type { Load, Tally } from './load/load.js';
 import { Workload } from './workload.js';
 
@@ -153,7 +153,7 @@ class Attack {
     const { folder, cleanup, program, keep = false, onProgress } = this.#ground;
     const { hasDisks, ...needs } = needsOf(steps);
     const cluster = await ProcessCluster.start(
-      { nodes, partitions, servesKafka: options.level === 'kafka' },
+      { nodes, partitions, broker: brokerOf(options.level) },
       {
         folder,
         cleanup,
@@ -202,9 +202,10 @@ class Attack {
       this.#happened[what] = (this.#happened[what] ?? 0) + times;
     };
     const random = new Prng(this.#plan.seed);
-    const workload: Load = cluster.shape.servesKafka
-      ? new KafkaWorkload(await loadKafkajs(), cluster, history, random, records, count)
-      : new Workload(cluster, history, random, records);
+    const startClients = await brokerOf(this.#plan.options.level)?.loadClients();
+    const workload: Load =
+      startClients?.({ cluster, history, random, recordsPerSecond: records, count }) ??
+      new Workload(cluster, history, random, records);
     workload.onBroken = cluster.onBroken;
     this.#tally = workload.tally;
     try {

@@ -1,5 +1,6 @@
 /** All that can be done to a cluster of real processes, by name. */
 import type { Level, Nemesis } from './arena.js';
+import { brokerOf } from './brokers.js';
 import { CLOCK_NEMESES } from './clock-nemeses.js';
 import { MEMBERSHIP_NEMESES } from './membership-nemeses.js';
 import { NETWORK_NEMESES } from './network-nemeses.js';
@@ -24,13 +25,13 @@ const ALL = {
 export type NemesisName = keyof typeof ALL;
 export const NEMESES: Readonly<Record<NemesisName, Nemesis>> = ALL;
 
-const KAFKA: readonly NemesisName[] = [
+const FOR_BROKERS: readonly NemesisName[] = [
   ...(['kill', 'kill-all', 'kill-leader', 'pause', 'rolling-restart'] as const),
   ...(Object.keys(NETWORK_NEMESES) as NemesisName[]),
   ...(['power', 'power-all', 'power-after-kill'] as const),
 ];
 
 export function nemesesOf(level: Level): NemesisName[] {
-  if (level === 'kafka') return [...KAFKA];
+  if (brokerOf(level) !== undefined) return [...FOR_BROKERS];
   return (Object.keys(NEMESES) as NemesisName[]).filter((name) => NEMESES[name].level === level);
 }

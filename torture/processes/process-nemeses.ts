@@ -43,7 +43,7 @@ export const PROCESS_NEMESES = {
     needsDisks: false,
     strike: async (arena, { nodes, forMs, seed }) => {
       const { cluster } = arena;
-      const { topic, partition } = new Prng(seed).pick(cluster.partitions);
+      const { topic, partition } = new Prng(seed).pick(cluster.busyPartitions);
       // While there is none, the first one that was chosen.
       const leader = (await cluster.leaderOf(topic, partition)) ?? nodes[0]!;
       const followers = nodes.filter((id) => id !== leader);

@@ -14,6 +14,7 @@ import { compiled } from '../../../harness/package-root.js';
 import { Admin } from '../../../src/client/admin/admin.js';
 import type { NodeStatus, PartitionStatus } from '../../../src/cluster/status.js';
 import { VarveError } from '../../../src/errors.js';
+import { SHARD_TOPIC } from '../../../src/queue/shard-reader.js';
 import { cutPower, type FileSystem, PoweredDisk } from '../../../harness/power/powered-disk.js';
 import type { Prng } from '../../../harness/prng.js';
 import { FakedClock } from '../injection/faked-clock.js';
@@ -24,11 +25,13 @@ import { NodeConnection } from './node-connection.js';
 import { type Opening, Openings } from './openings.js';
 import { PacketNetwork } from '../network/packet-network.js';
 import { RunError } from '../../outcome/outcome.js';
-import { KAFKA_TOPIC_NAMES, TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
+import { TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
 import { Trap } from '../injection/trap.js';
 
 const CLUSTER_ID = 'varve-torture';
 const POLL_MS = 50;
+/** The engine's default. */
+const QUEUE_SHARDS = 4;
 /** Of a machine that does much else. */
 export const PATIENCE_MS = 90_000;
 /** The bound of `async`: a power cut may take what was acknowledged within it. */
@@ -43,8 +46,18 @@ export interface ClusterShape {
   readonly nodes: number;
   /** Of each topic (topics.ts). */
   readonly partitions: number;
-  /** The nodes have Kafka listeners, and the topics for Kafka clients. */
-  readonly servesKafka?: boolean;
+  /** Default: the nodes serve only Varve's own clients. */
+  readonly broker?: BrokerShape | undefined;
+}
+
+/** A listener on every node, behind the proxy. */
+export interface BrokerShape {
+  /** As the flags of `varve node` name it. */
+  readonly listener: string;
+  /** Instead of the topics for Varve's own clients. None for a broker that has only queues. */
+  readonly topics: readonly TopicName[];
+  /** Further flags of `varve node`. */
+  readonly flags?: readonly string[];
 }
 
 export interface ClusterPlace {
@@ -70,8 +83,8 @@ export interface ClusterPlace {
 export class ProcessCluster {
   readonly nodeIds: readonly number[];
   readonly brokers: readonly string[];
-  /** Empty unless it serves Kafka clients. */
-  readonly kafkaBrokers: readonly string[];
+  /** Where a broker's clients connect, by node. */
+  readonly listeners: readonly string[];
   readonly network: ClusterNetwork;
   readonly admin: Admin;
   readonly shape: ClusterShape;
@@ -105,7 +118,7 @@ export class ProcessCluster {
     }: ClusterPlace,
     network: ClusterNetwork,
     disks: readonly PoweredDisk[],
-    kafkaPorts: readonly number[],
+    listenerPorts: readonly number[],
   ) {
     this.shape = shape;
     this.patienceMs = patienceMs;
@@ -117,7 +130,7 @@ export class ProcessCluster {
     this.#traps = this.nodeIds.map((id) => new Trap(join(folder, `node-${id}.trap`)));
     this.#keptEnds = this.nodeIds.map((id) => new KeptEnds(id));
     this.brokers = network.places.map(({ broker }) => broker);
-    this.kafkaBrokers = kafkaPorts.map((port) => `${PROXY_HOST}:${port}`);
+    this.listeners = listenerPorts.map((port) => `${PROXY_HOST}:${port}`);
     this.#connections = network.places.map((place) => new NodeConnection(place));
     this.admin = new Admin({ brokers: this.brokers, clusterId: CLUSTER_ID });
     const peers = this.brokers.map((broker, i) => `${i + 1}@${broker}`).join();
@@ -133,9 +146,7 @@ export class ProcessCluster {
         ...place,
         ...topics,
         ...NODE_FLAGS,
-        ...(shape.servesKafka
-          ? ['--kafka-listen', `${host}:${kafkaPorts[i]}`, '--advertise', `kafka=${this.kafkaBrokers[i]}`]
-          : []),
+        ...(shape.broker ? listenerFlags(shape.broker, `${host}:${listenerPorts[i]}`, this.listeners[i]!) : []),
         ...(dropsPackets ? ['--allow-plaintext'] : []),
       ];
       const disk = disks[i];
@@ -166,23 +177,29 @@ export class ProcessCluster {
         : PoweredDisk.create(path, diskBytes, fileSystem));
       disks.push(disk);
     }
-    const ports = await freePorts(shape.servesKafka ? 2 * shape.nodes : shape.nodes);
-    const kafkaPorts = ports.splice(shape.nodes);
-    const network = dropsPackets ? new PacketNetwork(ports) : await FaultyNetwork.open(ports, random, kafkaPorts);
+    const ports = await freePorts(shape.broker ? 2 * shape.nodes : shape.nodes);
+    const listenerPorts = ports.splice(shape.nodes);
+    const network = dropsPackets ? new PacketNetwork(ports) : await FaultyNetwork.open(ports, random, listenerPorts);
     cleanup.atEnd(() => network.close());
-    const cluster = new ProcessCluster(shape, place, network, disks, kafkaPorts);
+    const cluster = new ProcessCluster(shape, place, network, disks, listenerPorts);
     for (const node of cluster.#nodes) node.start();
     return cluster;
   }
 
   get topics(): readonly TopicName[] {
-    return this.shape.servesKafka ? KAFKA_TOPIC_NAMES : TOPIC_NAMES;
+    return this.shape.broker?.topics ?? TOPIC_NAMES;
   }
 
   get partitions(): readonly { readonly topic: TopicName; readonly partition: number }[] {
     return this.topics.flatMap((topic) =>
       Array.from({ length: this.shape.partitions }, (_, partition) => ({ topic, partition })),
     );
+  }
+
+  /** The partitions whose leaders do the clients' work: without topics, the queue engine's shards. */
+  get busyPartitions(): readonly { readonly topic: string; readonly partition: number }[] {
+    if (this.topics.length > 0) return this.partitions;
+    return Array.from({ length: QUEUE_SHARDS }, (_, partition) => ({ topic: SHARD_TOPIC, partition }));
   }
 
   node(id: number): NodeProcess {
@@ -368,6 +385,10 @@ export class ProcessCluster {
       await disk.remove();
     }
   }
+}
+
+function listenerFlags({ listener, flags = [] }: BrokerShape, bound: string, advertised: string): string[] {
+  return [`--${listener}-listen`, bound, '--advertise', `${listener}=${advertised}`, ...flags];
 }
 
 /** A node's last line when its port is taken, the kernel has given up on its file system, or its wrapper command failed. */

@@ -1,10 +1,10 @@
-/** What the kafkajs clients of a run share: their settings, the history, and a loop that replaces a client after each failure. */
-import { setTimeout as delay } from 'node:timers/promises';
+/** What the kafkajs clients of a run share: their settings, the history, and the errors that no fault explains. */
 import type { Kafka, RetryOptions } from 'kafkajs';
 import type { Prng } from '../../../harness/prng.js';
 import { RunError } from '../../outcome/outcome.js';
 import type { ProcessCluster } from '../cluster/process-cluster.js';
 import type { HistoryRecorder } from '../load/history-recorder.js';
+import { ClientSessions } from '../load/client-sessions.js';
 
 export type Place = ProcessCluster['partitions'][number];
 
@@ -41,35 +41,14 @@ export function nameOf({ topic, partition }: Place): string {
   return `${topic}-${partition}`;
 }
 
-/** Runs one session of a client after another. A session ends when it fails, so it never builds on an unknown outcome. */
-export class Sessions {
-  isStopping = false;
-  /** For messages about a client that makes no progress. */
-  lastError = '';
-  readonly #running: Promise<void>;
-
-  /** @param session is given a name that is new each time */
+export class Sessions extends ClientSessions {
   constructor(run: Run, client: string, session: (name: string) => Promise<void>) {
-    this.#running = this.#loop(run, client, session);
-  }
-
-  stop(): Promise<void> {
-    this.isStopping = true;
-    return this.#running;
-  }
-
-  async #loop(run: Run, client: string, session: (name: string) => Promise<void>): Promise<void> {
-    for (let generation = 1; ; generation++) {
-      await delay(generation === 1 ? 0 : RETRY.initialRetryTime);
-      if (this.isStopping) return;
-      await session(`${client}.${generation}`).catch((error: Error) => {
-        this.lastError = ` (last error of ${client}: ${error.message})`;
-        for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
-          if (!UNEXPLAINED.has((cause as { type?: string }).type)) continue;
-          run.onBroken(new RunError('correctness', `${client} got an error that no fault explains: ${cause.message}`));
-        }
-      });
-    }
+    super(client, session, (error) => {
+      for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
+        if (!UNEXPLAINED.has((cause as { type?: string }).type)) continue;
+        run.onBroken(new RunError('correctness', `${client} got an error that no fault explains: ${cause.message}`));
+      }
+    });
   }
 }
 

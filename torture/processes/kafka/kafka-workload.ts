@@ -5,11 +5,8 @@
  * In the end a record is written after everything else in each partition. A read-committed consumer reaches it only if no
  * transaction hangs.
  */
-import type { ProcessCluster } from '../cluster/process-cluster.js';
-import type { Prng } from '../../../harness/prng.js';
 import { VarveError } from '../../../src/errors.js';
-import type { HistoryRecorder } from '../load/history-recorder.js';
-import { acknowledged, type Load } from '../load/load.js';
+import { acknowledged, type Load, type LoadOptions } from '../load/load.js';
 import { nameOf, REQUEST_TIMEOUT_MS, RETRY, type Run, type Sessions } from './clients.js';
 import { ReadingGroup, watchOffsets } from './readers.js';
 import { IdempotentWriter, TransactionalWriter } from './writers.js';
@@ -40,16 +37,9 @@ export class KafkaWorkload implements Load {
   /** The last acknowledged offset of each partition, once the writers have stopped. */
   readonly #ends = new Map<string, number>();
 
-  constructor(
-    { Kafka, logLevel }: Kafkajs,
-    cluster: ProcessCluster,
-    history: HistoryRecorder,
-    random: Prng,
-    recordsPerSecond: number,
-    count: (what: string) => void,
-  ) {
+  constructor({ Kafka, logLevel }: Kafkajs, { cluster, history, random, recordsPerSecond, count }: LoadOptions) {
     const kafka = new Kafka({
-      brokers: [...cluster.kafkaBrokers],
+      brokers: [...cluster.listeners],
       logLevel: logLevel.NOTHING,
       connectionTimeout: REQUEST_TIMEOUT_MS,
       requestTimeout: REQUEST_TIMEOUT_MS,

@@ -1,5 +1,18 @@
 /** What a run needs of its clients, whichever protocol they speak. Waits throw RunError liveness when patience runs out. */
+import type { Prng } from '../../../harness/prng.js';
 import type { ProcessCluster } from '../cluster/process-cluster.js';
+import type { HistoryRecorder } from './history-recorder.js';
+
+/** What a broker's clients are started with. */
+export interface LoadOptions {
+  readonly cluster: ProcessCluster;
+  readonly history: HistoryRecorder;
+  readonly random: Prng;
+  /** Of all producers together. */
+  readonly recordsPerSecond: number;
+  /** Counts what happened, for the report. */
+  readonly count: (what: string) => void;
+}
 
 export interface Tally {
   /** By acks all and 1, with an answer. */

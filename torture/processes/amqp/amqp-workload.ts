@@ -1,0 +1,93 @@
+/** The load of `varve torture amqp`: amqplib clients (clients.ts) on the nodes' AMQP listeners, judged by the queue checker. */
+import { VarveError } from '../../../src/errors.js';
+import { acknowledged, type Load, type LoadOptions } from '../load/load.js';
+import { QueueChecker } from '../load/queue-checker.js';
+import { type Amqplib, Client, consuming, publishing, QUEUES, type Run, transacting } from './clients.js';
+
+const PUBLISHERS = 3;
+const CONSUMED = ['ordered', 'ordered', 'work', 'work', 'poison', 'dead', 'output'] as const;
+
+/** @throws VarveError UNSUPPORTED_PLATFORM: it is an optional peer dependency */
+export async function loadAmqplib(): Promise<Amqplib> {
+  try {
+    return await import('amqplib');
+  } catch (cause) {
+    const message = 'varve torture amqp needs an AMQP client: run "npm install amqplib"';
+    throw new VarveError('UNSUPPORTED_PLATFORM', message, { cause });
+  }
+}
+
+export class AmqpWorkload implements Load {
+  readonly tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
+  onBroken: (error: Error) => void = () => {};
+  readonly #run: Run;
+  readonly #publishers: readonly Client[];
+  readonly #consumers: readonly Client[];
+
+  constructor(amqplib: Amqplib, options: LoadOptions) {
+    const onBroken = (error: Error): void => this.onBroken(error);
+    const run: Run = { ...options, amqplib, checker: new QueueChecker(onBroken), tally: this.tally, onBroken };
+    const rate = options.recordsPerSecond / PUBLISHERS;
+    this.#run = run;
+    this.#publishers = Array.from({ length: PUBLISHERS }, (_, i) => new Client(run, `p${i + 1}`, publishing(rate)));
+    this.#consumers = [
+      ...CONSUMED.map((queue, i) => new Client(run, `${queue}-${i + 1}`, consuming(queue))),
+      ...[1, 2].map((i) => new Client(run, `mover-${i}`, transacting)),
+    ];
+  }
+
+  /** The first call also waits for deliveries, so that no fault comes before there is something to break. */
+  async more(records: number): Promise<void> {
+    await this.#until('a first delivery', () => this.tally.read > 0);
+    await acknowledged(this.#run.cluster, this.tally, records);
+  }
+
+  async reachesAll(): Promise<void> {
+    for (const publisher of this.#publishers) publisher.hasProgressed = false;
+    await this.#until('a confirm for every publisher', () => this.#publishers.every((each) => each.hasProgressed));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#publishers.map(({ sessions }) => sessions.stop()));
+  }
+
+  /** What is still owed when patience runs out is lost if the queues answer and are empty. Otherwise they are stuck. */
+  async readAll(): Promise<void> {
+    const { checker } = this.#run;
+    try {
+      await this.#until('every confirmed message to be delivered', () => checker.owed === 0);
+    } catch (error) {
+      if (this.#run.cluster.isGivenUp) throw error;
+      throw (await this.#depth()) === 0 ? checker.losses() : error;
+    }
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#clients.map(({ sessions }) => sessions.stop()));
+  }
+
+  get #clients(): readonly Client[] {
+    return [...this.#publishers, ...this.#consumers];
+  }
+
+  /** The ready messages of all queues. */
+  async #depth(): Promise<number> {
+    let depth: number | undefined;
+    const { sessions }: Client = new Client(this.#run, 'inspector', async ({ connection, open }) => {
+      const channel = await open(connection.createChannel());
+      let sum = 0;
+      for (const queue of Object.keys(QUEUES)) sum += (await channel.checkQueue(queue)).messageCount;
+      depth = sum;
+    });
+    await this.#until('the depth of the queues', () => depth !== undefined).finally(() => void sessions.stop());
+    return depth!;
+  }
+
+  #until(what: string, isDone: () => boolean): Promise<void> {
+    const errors = (): string => this.#clients.map(({ sessions }) => sessions.lastError).join('');
+    return this.#run.cluster.until(
+      () => what + errors(),
+      async () => isDone(),
+    );
+  }
+}

@@ -1,0 +1,35 @@
+/** The brokers that `varve torture NAME` runs real clients against. */
+import { AmqpWorkload, loadAmqplib } from './amqp/amqp-workload.js';
+import type { BrokerShape } from './cluster/process-cluster.js';
+import { KAFKA_TOPIC_NAMES } from './cluster/topics.js';
+import { KafkaWorkload, loadKafkajs } from './kafka/kafka-workload.js';
+import type { Load, LoadOptions } from './load/load.js';
+
+export interface TorturedBroker extends BrokerShape {
+  /** For the help text. */
+  readonly about: string;
+  /** Finds the client library. @returns what starts the clients @throws VarveError UNSUPPORTED_PLATFORM */
+  loadClients(): Promise<(options: LoadOptions) => Load>;
+}
+
+export const BROKERS = {
+  kafka: {
+    about: 'Kafka clients with groups and transactions, through kills, partitions and power cuts (needs kafkajs)',
+    listener: 'kafka',
+    topics: KAFKA_TOPIC_NAMES,
+    loadClients: () => loadKafkajs().then((kafkajs) => (options) => new KafkaWorkload(kafkajs, options)),
+  },
+  amqp: {
+    about: 'RabbitMQ clients with confirms, dead letters and transactions, through the same faults (needs amqplib)',
+    listener: 'amqp',
+    topics: [],
+    loadClients: () => loadAmqplib().then((amqplib) => (options) => new AmqpWorkload(amqplib, options)),
+  },
+} satisfies Record<string, TorturedBroker>;
+
+export type BrokerName = keyof typeof BROKERS;
+
+/** Undefined for a level that runs Varve's own clients. */
+export function brokerOf(level: string): TorturedBroker | undefined {
+  return (BROKERS as Record<string, TorturedBroker>)[level];
+}

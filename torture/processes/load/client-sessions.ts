@@ -1,0 +1,34 @@
+/** Runs one session of a client after another. A session ends when it fails, so it never builds on an unknown outcome. */
+import { setTimeout as delay } from 'node:timers/promises';
+
+const BACKOFF_MS = 100;
+
+type Session = (name: string) => Promise<void>;
+
+export class ClientSessions {
+  isStopping = false;
+  /** For messages about a client that makes no progress. */
+  lastError = '';
+  readonly #running: Promise<void>;
+
+  /** @param session is given a name that is new each time @param onError is told why a session failed */
+  constructor(client: string, session: Session, onError: (error: Error) => void) {
+    this.#running = this.#loop(client, session, onError);
+  }
+
+  stop(): Promise<void> {
+    this.isStopping = true;
+    return this.#running;
+  }
+
+  async #loop(client: string, session: Session, onError: (error: Error) => void): Promise<void> {
+    for (let generation = 1; ; generation++) {
+      await delay(generation === 1 ? 0 : BACKOFF_MS);
+      if (this.isStopping) return;
+      await session(`${client}.${generation}`).catch((error: Error) => {
+        this.lastError = ` (last error of ${client}: ${error.message})`;
+        onError(error);
+      });
+    }
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * What must hold of queues, judged from what their clients see, for any protocol. A message is known by its queue and its identity,
+ * `producer-sequence` (identified-value.ts). A producer is one channel, and sends each identity once.
+ *
+ * - lost: a confirmed message never reaches the queue where it must end, or is not offered until a consumer acknowledges it.
+ * - phantom: a message is delivered that nobody sent, that is damaged, or that was refused.
+ * - unflagged-repeat: two deliveries of a message both claim to be the first. Which came first cannot be told across connections.
+ * - reordered: a consumer gets a producer's messages in another order than they were sent.
+ * - resurrected: a message is delivered after the broker confirmed its acknowledgement.
+ */
+import { RunError } from '../../outcome/outcome.js';
+
+export interface QueueDelivery {
+  readonly queue: string;
+  readonly identity: string;
+  /** One subscription: the name must change when the client reconnects. */
+  readonly consumer: string;
+  readonly isRedelivered: boolean;
+  /** The queue promises this consumer order: nobody competes with it, and it requeues nothing. */
+  readonly isOrdered?: boolean;
+}
+
+interface Tracked {
+  /** What the clients saw of it, for a report. */
+  readonly trail: string[];
+  hasFirstDelivery: boolean;
+  isDelivered: boolean;
+  isSettled: boolean;
+  isRefused: boolean;
+  /** The subscriptions that had begun when its acknowledgement was confirmed. */
+  goneAfter: number;
+}
+
+const SHOWN = 10;
+
+export class QueueChecker {
+  readonly #onAnomaly: (error: RunError) => void;
+  readonly #sent = new Set<string>();
+  readonly #messages = new Map<string, Tracked>();
+  /** Confirmed and not settled. */
+  readonly #owed = new Set<string>();
+  /** The last sequence, by consumer and producer. */
+  readonly #positions = new Map<string, number>();
+  /** Numbered in the order in which they began. */
+  readonly #subscriptions = new Map<string, number>();
+
+  constructor(onAnomaly: (error: RunError) => void) {
+    this.#onAnomaly = onAnomaly;
+  }
+
+  /** How many confirmed messages no consumer has acknowledged yet. */
+  get owed(): number {
+    return this.#owed.size;
+  }
+
+  /** Call it before the message is published. */
+  sending(identity: string): void {
+    this.#sent.add(identity);
+  }
+
+  /** @param queue where it must end: for a message that is bound to be dead-lettered, the dead-letter queue */
+  confirmed(queue: string, identity: string): void {
+    if (!this.#note(queue, identity, 'confirmed').isSettled) this.#owed.add(keyOf(queue, identity));
+  }
+
+  /** It must never be delivered: it was rolled back, say. */
+  refused(queue: string, identity: string): void {
+    const message = this.#note(queue, identity, 'refused');
+    message.isRefused = true;
+    if (message.isDelivered) this.#report('phantom', queue, identity, 'was refused, but delivered');
+  }
+
+  /** Call it before the subscription is asked for. Without it, resurrected messages are not looked for. */
+  subscribing(consumer: string): void {
+    this.#subscriptions.set(consumer, this.#subscriptions.size + 1);
+  }
+
+  delivered({ queue, identity, consumer, isRedelivered, isOrdered = false }: QueueDelivery): void {
+    const message = this.#note(queue, identity, `${isRedelivered ? 'redelivered' : 'delivered'} to ${consumer}`);
+    const report = (anomaly: string, what: string): void => this.#report(anomaly, queue, identity, what);
+    if (!this.#sent.has(identity)) report('phantom', 'was never sent');
+    if (message.isRefused) report('phantom', 'was refused, but delivered');
+    if (message.hasFirstDelivery && !isRedelivered) report('unflagged-repeat', 'was repeated without the flag');
+    // An older subscription may get a delivery late that was on its way all along.
+    if ((this.#subscriptions.get(consumer) ?? 0) > message.goneAfter)
+      report('resurrected', 'was delivered after its acknowledgement');
+    message.isDelivered = true;
+    message.hasFirstDelivery ||= !isRedelivered;
+    if (!isOrdered) return;
+    const dash = identity.lastIndexOf('-');
+    const [stream, sequence] = [`${queue} ${consumer} ${identity.slice(0, dash)}`, Number(identity.slice(dash + 1))];
+    const last = this.#positions.get(stream) ?? -1;
+    if (sequence <= last) report('reordered', `came after sequence ${last}`);
+    this.#positions.set(stream, sequence);
+  }
+
+  /** A consumer has sent its acknowledgement, which may or may not take effect. */
+  settling(queue: string, identity: string): void {
+    this.#note(queue, identity, 'acknowledged').isSettled = true;
+    this.#owed.delete(keyOf(queue, identity));
+  }
+
+  /** The broker has confirmed the acknowledgement, as a commit does. */
+  settled(queue: string, identity: string): void {
+    const message = this.#note(queue, identity, 'acknowledgement confirmed');
+    message.goneAfter = Math.min(message.goneAfter, this.#subscriptions.size);
+  }
+
+  /** The failure to throw if messages are still owed although the queues are empty. */
+  losses(): RunError {
+    const lines = [...this.#owed].slice(0, SHOWN).map((key) => `lost: ${key} (${this.#trailOf(key)})`);
+    return new RunError('correctness', [`confirmed messages are lost: ${this.owed}`, ...lines].join('\n'));
+  }
+
+  #note(queue: string, identity: string, event: string): Tracked {
+    const key = keyOf(queue, identity);
+    const message = this.#messages.get(key) ?? {
+      ...{ trail: [], hasFirstDelivery: false, isDelivered: false, isSettled: false, isRefused: false },
+      goneAfter: Number.POSITIVE_INFINITY,
+    };
+    this.#messages.set(key, message);
+    message.trail.push(`${event} at ${Math.round(performance.now())} ms`);
+    return message;
+  }
+
+  #trailOf(key: string): string {
+    return this.#messages.get(key)!.trail.slice(-SHOWN).join(', ');
+  }
+
+  #report(anomaly: string, queue: string, identity: string, what: string): void {
+    const key = keyOf(queue, identity);
+    this.#onAnomaly(new RunError('correctness', `${anomaly}: ${key} ${what} (${this.#trailOf(key)})`));
+  }
+}
+
+function keyOf(queue: string, identity: string): string {
+  return `${identity} in queue ${queue}`;
+}
