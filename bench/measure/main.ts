@@ -27,6 +27,7 @@ import { scanCosts } from './scenarios/scan-cost.js';
 import type { Scenario } from './scenarios/scenario.js';
 
 const PROGRAMS: Readonly<Record<string, string>> = {
+  'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
   groups: 'idle cost and failover time of 1,000 partitions on three nodes',
   'idle-partitions': 'disk, memory and file descriptors of 5,000 idle partitions',
   'idle-segments': 'memory and mappings of an idle segment',

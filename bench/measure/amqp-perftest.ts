@@ -1,0 +1,164 @@
+/**
+ * RabbitMQ's PerfTest against three nodes of RabbitMQ and then of Varve: quorum queues, persistent messages of 1 KiB, confirms and
+ * acknowledgements, all clients on the first node. Each load runs at full speed, and again at half of RabbitMQ's rate for its
+ * latency. The figures are those that PerfTest prints for its last interval; the ones before it warm up.
+ */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import Table from 'cli-table3';
+import { Option } from 'commander';
+import { Cleanup } from '../../harness/cleanup.js';
+import { existingFolder } from '../../harness/data-folder.js';
+import { freePorts } from '../../harness/free-ports.js';
+import { compiled } from '../../harness/package-root.js';
+import { whole } from '../../harness/report/format.js';
+import { script } from '../../harness/script.js';
+import { argument, integerArgument } from '../../src/input/argument.js';
+import type { Deployment } from '../peers/broker.js';
+import { cpuMeter } from '../peers/cpu-meter.js';
+import { install, mavenPackage } from '../peers/install.js';
+import type { PeerContext } from '../peers/peer.js';
+import { rabbitmq } from '../peers/rabbitmq.js';
+import { ServerProcess, untilReady } from '../peers/server-process.js';
+
+const PERF_TEST = mavenPackage('perf-test-2.22.1', ['com.rabbitmq:perf-test:2.22.1']);
+const CPU_SHARE_MAX = 1 / 3;
+const INTERVAL = /received: (\d+) msg\/s.*?consumer latency:? ([\d/]+) µs/;
+/** Of min/median/75th/95th/99th/max. */
+const P99_AT = 4;
+
+/** Each queue has one producer and one consumer. `speedUp` is the target. */
+const LOADS = [
+  { queues: 1, speedUp: 3, flags: '--confirm 1000 --qos 1000 --multi-ack-every 100' },
+  { queues: 100, speedUp: 2, flags: '--confirm 20 --qos 50 --multi-ack-every 10' },
+] as const;
+
+type Load = (typeof LOADS)[number];
+type Servers = Pick<Deployment, 'address' | 'servers'>;
+
+interface Sample {
+  /** Messages consumed per second. */
+  readonly rate: number;
+  /** CPU time per message. */
+  readonly serverUs: number;
+  readonly clientUs: number;
+  /** From publishing to delivery. */
+  readonly p99Ms: number;
+}
+
+interface Result {
+  readonly system: keyof typeof SYSTEMS;
+  readonly load: Load;
+  readonly full: Sample;
+  /** Needs RabbitMQ's rate. */
+  readonly paced: Sample | undefined;
+}
+
+const SYSTEMS = {
+  async rabbitmq(context: PeerContext): Promise<Servers> {
+    if (rabbitmq.find() === undefined) install(rabbitmq.server!, context.say);
+    return (await rabbitmq.start(rabbitmq.find()!, context))[0]!;
+  },
+  async varve({ folder, cleanup }: PeerContext): Promise<Servers> {
+    const [port, , , amqpPort] = await freePorts(6, { consecutive: true });
+    const args = [compiled('src/cli/main.js'), 'dev', '--json', '--port', `${port}`, '--amqp', `${amqpPort}`];
+    const servers = [new ServerProcess({ name: 'varve', command: process.execPath, args, folder }, cleanup)];
+    await untilReady('varve dev', servers, async () => {
+      if (!readFileSync(join(folder, 'varve.log'), 'utf8').includes('"ready"')) throw new Error('it is still starting');
+    });
+    return { address: `amqp://guest:guest@127.0.0.1:${amqpPort}`, servers };
+  },
+};
+
+const flags = script('measure -- amqp-perftest', "RabbitMQ's PerfTest on RabbitMQ and on Varve (needs Java and Maven)")
+  .addOption(new Option('--only <system>', 'measure one system, without targets').choices(Object.keys(SYSTEMS)))
+  .addOption(new Option('--queues <n>', 'run one load').choices(LOADS.map(({ queues }) => `${queues}`)))
+  .option('--seconds <n>', 'length of an interval; two warm up, or one at a fixed rate', integerArgument(1, 3600), 10)
+  .option('--dir <folder>', 'data folder (default: the temporary folder)', argument(existingFolder))
+  .parse()
+  .opts<{ only?: string; queues?: string; seconds: number; dir?: string }>();
+const classPath = join(install(PERF_TEST, console.log), 'libs', '*');
+
+/** @param rate of all producers together; default: no limit */
+async function perfTest({ address, servers }: Servers, load: Load, cleanup: Cleanup, rate?: number): Promise<Sample> {
+  const { queues } = load;
+  // New queues each time: what an earlier run left would count as latency.
+  const names = `${rate === undefined ? 'full' : 'paced'}-${queues}-%d`;
+  const line = [
+    `--uri ${address} --quorum-queue --flag persistent --size 1024 ${load.flags} --interval ${flags.seconds}`,
+    `--queue-pattern ${names} --queue-pattern-from 1 --queue-pattern-to ${queues} -x ${queues} -y ${queues}`,
+    ...(rate === undefined ? [] : [`--rate ${rate / queues}`]),
+  ].join(' ');
+  const args = ['-XX:+UseSerialGC', '-Dfile.encoding=UTF-8', '-Dstdout.encoding=UTF-8', '-cp', classPath];
+  const client = cleanup.spawn('java', [...args, 'com.rabbitmq.perf.PerfTest', ...line.split(' ')], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const exited = once(client, 'exit');
+  const meters = (): (() => number | undefined)[] =>
+    [() => servers.flatMap(({ pids }) => pids), () => [client.pid!]].map(cpuMeter);
+  let running = meters();
+  let warmUps = rate === undefined ? 2 : 1;
+  let last = '';
+  for await (last of createInterface({ input: client.stdout! })) {
+    const [, received, latencies] = INTERVAL.exec(last) ?? [];
+    if (latencies === undefined) continue;
+    const [serverUs, clientUs] = running.map((cores) => (1e6 * cores()!) / Number(received)) as [number, number];
+    running = meters();
+    if (warmUps-- > 0) continue;
+    client.kill('SIGKILL');
+    await exited;
+    return { rate: Number(received), serverUs, clientUs, p99Ms: Number(latencies.split('/')[P99_AT]) / 1000 };
+  }
+  throw new Error(`PerfTest ended early: ${last}`);
+}
+
+const results: Result[] = [];
+const resultOf = (system: Result['system'], load: Load): Result | undefined =>
+  results.find((result) => result.system === system && result.load === load);
+
+for (const system of ['rabbitmq', 'varve'] as const) {
+  if ((flags.only ?? system) !== system) continue;
+  const cleanup = new Cleanup();
+  try {
+    const context = { folder: cleanup.folder(flags.dir), cleanup, address: undefined, say: console.log };
+    const servers = await SYSTEMS[system](context);
+    for (const load of LOADS.filter(({ queues }) => Number(flags.queues ?? queues) === queues)) {
+      console.log(`${system}, queues: ${load.queues}…`);
+      const full = await perfTest(servers, load, cleanup);
+      const baseline = system === 'rabbitmq' ? full : resultOf('rabbitmq', load)?.full;
+      results.push({
+        system,
+        load,
+        full,
+        paced: baseline && (await perfTest(servers, load, cleanup, baseline.rate / 2)),
+      });
+    }
+  } finally {
+    await cleanup.finish();
+  }
+}
+
+const table = new Table({
+  head: ['', 'queues', 'messages/s', 'server CPU, µs', 'client CPU, µs', 'paced at, /s', 'p99, ms'],
+  colAligns: ['left', 'right', 'right', 'right', 'right', 'right', 'right'],
+  style: { head: [], border: [] },
+});
+for (const { system, load, full, paced } of results) {
+  const latency = paced === undefined ? ['', ''] : [whole(paced.rate), paced.p99Ms.toFixed(1)];
+  table.push([system, load.queues, whole(full.rate), full.serverUs.toFixed(1), full.clientUs.toFixed(1), ...latency]);
+}
+console.log(table.toString());
+for (const load of LOADS) {
+  const [ours, theirs] = [resultOf('varve', load)?.full, resultOf('rabbitmq', load)?.full];
+  if (ours === undefined || theirs === undefined) continue;
+  const [speedUp, share] = [ours.rate / theirs.rate, ours.serverUs / theirs.serverUs];
+  for (const [isMet, says] of [
+    [speedUp >= load.speedUp, `${speedUp.toFixed(2)}× RabbitMQ's rate, target ≥ ${load.speedUp}`],
+    [share <= CPU_SHARE_MAX, `${share.toFixed(2)} of its server CPU per message, target ≤ ${CPU_SHARE_MAX.toFixed(2)}`],
+  ] as const) {
+    console.log(`${isMet ? 'met    ' : 'NOT MET'}  queues: ${load.queues}, ${says}`);
+    if (!isMet) process.exitCode = 1;
+  }
+}
