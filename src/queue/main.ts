@@ -4,4 +4,5 @@
  */
 export { MAX_BODY_BYTES } from './contract/message-format.js';
 export { openQueues, queueMachines } from './open.js';
+export { parseSelector } from './selector/parser.js';
 export type * from './contract/types.js';

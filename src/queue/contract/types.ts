@@ -3,6 +3,15 @@
 /** A typed value that selectors and other protocols can read. */
 export type PropertyValue = string | number | bigint | boolean;
 
+/**
+ * 'jms' compares only values of one type. 'jms-strings' converts a string that meets a number or a boolean, as ActiveMQ does for
+ * STOMP and after the prefix `convert_string_expressions:`. 'rocketmq' converts too, and adds CONTAINS, STARTSWITH and ENDSWITH.
+ */
+export type SelectorDialect = 'jms' | 'jms-strings' | 'rocketmq';
+
+/** Says whether a message is selected, given a function that looks up its properties and headers. */
+export type Selector = (lookUp: (name: string) => PropertyValue | null | undefined) => boolean;
+
 /** Why a message left its queue without being acknowledged. */
 export type DeadLetterReason = 'rejected' | 'expired' | 'overflow' | 'delivery-limit';
 
