@@ -170,6 +170,8 @@ export type {
   SessionInfo,
   StateMachine,
 } from './machine/state-machine.js';
+export { FrameMemory } from './rpc/frame-memory.js';
+export { type InPlaceSocket, readInPlace } from './rpc/in-place-socket.js';
 export type { TlsOptions } from './rpc/tls-credentials.js';
 export { BatchBuilder, type BatchBuilderOptions } from './record/batch-builder.js';
 export type { BatchProducer } from './record/batch-producer.js';

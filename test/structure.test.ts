@@ -24,6 +24,7 @@ const doors: readonly string[] = [
   'src/store/store.ts',
   // Compression runs on threads: simulated records are not compressed.
   'src/record/codecs.ts',
+  'src/rpc/in-place-socket.ts',
   'src/rpc/tls-credentials.ts',
   'src/rpc/tls-transport.ts',
   'src/rpc/transport.ts',

@@ -148,6 +148,7 @@ export class Connection {
 
     socket.setNoDelay(true);
     socket.setKeepAlive(true, 10_000);
+    socket.nextRead = () => this.#decoder.missing;
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     socket.on('drain', () => this.#onDrain());
     socket.on('end', () => this.#onEnd());

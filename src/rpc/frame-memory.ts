@@ -8,6 +8,7 @@
 export const SMALLEST_BYTES = 64 * 1024;
 const KEPT_BYTES = 32 * 1024 * 1024;
 
+/** A bounded stock of buffers for incoming frames, which spares the garbage collector. */
 export class FrameMemory {
   readonly #free = new Map<number, Buffer[]>();
   #keptBytes = 0;

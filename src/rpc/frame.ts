@@ -3,7 +3,7 @@
  * chunks TCP delivers.
  *
  * Contract of the decoder. Lengths are checked before anything is allocated. A frame that lies whole inside one chunk is
- * handed out as views of it; a frame that spans chunks is copied once, straight into memory of its size. Either way
+ * handed out as views of it; a frame that spans chunks gets memory of its size, into which the rest is read (`missing`) or copied. Either way
  * nobody else uses the bytes of `header` and `body`: the receiver may write to them, and hold them; but with a
  * `FrameMemory` only until `onFrame` returns.
  *
@@ -156,6 +156,11 @@ export class FrameDecoder {
     }
   }
 
+  /** Where the rest of the incomplete frame belongs. A chunk that was read into its start is not copied. */
+  get missing(): Buffer | undefined {
+    return this.#partial?.subarray(this.#partialBytes);
+  }
+
   /** A frame waits for room: the stream should not be read. */
   get isWaiting(): boolean {
     return this.#unread !== undefined;
@@ -230,7 +235,7 @@ export class FrameDecoder {
 
   #fillPartial(partial: Buffer, chunk: Buffer, at: number): number {
     const take = Math.min(partial.length - this.#partialBytes, chunk.length - at);
-    chunk.copy(partial, this.#partialBytes, at, at + take);
+    if (chunk.buffer !== partial.buffer) chunk.copy(partial, this.#partialBytes, at, at + take);
     this.#partialBytes += take;
     const headerBytes = this.#prefix.readUInt32BE(4) & 0xffffff;
     if (this.#lacksHeader && this.#partialBytes >= headerBytes) {

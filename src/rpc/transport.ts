@@ -6,8 +6,9 @@
  * The owner of a stream ends its side itself when the other side has ended.
  */
 import { once } from 'node:events';
-import { connect, createServer, type Server } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import type { VarveError } from '../errors.js';
+import { inPlaceSocket, readInPlace } from './in-place-socket.js';
 import type { PeerCertificate } from './peer-certificate.js';
 
 export interface ByteStream {
@@ -17,6 +18,8 @@ export interface ByteStream {
   readonly timeout?: number | undefined;
   /** Bytes that the kernel has not taken yet. */
   readonly writableLength: number;
+  /** Set by the owner; a stream may ignore it. See in-place-socket.ts. */
+  nextRead?: () => Buffer | undefined;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
   on(event: 'drain' | 'end' | 'close' | 'timeout', listener: () => void): unknown;
@@ -59,11 +62,11 @@ export interface Transport {
 }
 
 export const tcpTransport: Transport = {
-  connect: (host, port, onConnect) => connect({ host, port, noDelay: true }, () => onConnect()),
+  connect: (host, port, onConnect) => inPlaceSocket().connect({ host, port }, () => onConnect()),
 
   async listen({ host, port, onStream }) {
-    const server = createServer({ noDelay: true, allowHalfOpen: true });
-    server.on('connection', (socket) => onStream(socket));
+    const server = createServer({ noDelay: true, allowHalfOpen: true, pauseOnConnect: true });
+    server.on('connection', (socket) => onStream(readInPlace(socket)));
     server.listen({ host, port });
     await once(server, 'listening');
     return new SocketServer(server);

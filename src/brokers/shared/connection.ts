@@ -5,8 +5,14 @@
  * or unsent output exceed their limit, or while a large frame waits for room in the listener's budget.
  */
 import type { X509Certificate } from 'node:crypto';
-import type { Socket } from 'node:net';
-import { type Address, type BrokerSecurity, type ClientAccess, VarveError } from '../../main.js';
+import {
+  type Address,
+  type BrokerSecurity,
+  type ClientAccess,
+  type FrameMemory,
+  type InPlaceSocket,
+  VarveError,
+} from '../../main.js';
 import type { Authenticator, SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
 import type { ResolvedListenerOptions } from './options.js';
@@ -18,6 +24,11 @@ export interface FrameHandler {
   frameBytes(head: Buffer): number;
   /** The handler may keep the frame. If it returns a promise, the frame counts against the limits until that settles. */
   onFrame(frame: Buffer): unknown;
+  /**
+   * True if nothing refers to the frame that starts with `head` once `onFrame` has returned and its promise has resolved. Its memory
+   * is then used again.
+   */
+  borrows?(head: Buffer): boolean;
   /** A frame is too long. The connection closes after what is written here. */
   onOversized?(bytes: number): void;
   /** The listener is closing. The connection closes after what is written here. */
@@ -42,6 +53,7 @@ export interface ConnectionHost {
   readonly options: ResolvedListenerOptions;
   readonly security: BrokerSecurity;
   readonly authenticator: Authenticator;
+  readonly frameMemory: FrameMemory;
   readonly input: Budget;
   readonly output: Budget;
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
@@ -51,6 +63,8 @@ export interface ConnectionHost {
 
 /** The limit before authentication. Frames up to this size never wait for the listener's budget. */
 const SMALL_FRAME_BYTES = 64 * 1024;
+/** Borrowed memory comes in powers of two from 64 KiB, and the budget counts only the frame's length. */
+const BORROWED_BYTES = { min: 16 * 1024, max: 8 * 1024 * 1024 };
 /** Charged for each unanswered frame on top of its length, so that their number is limited too. */
 const FRAME_OVERHEAD_BYTES = 4096;
 /** Time for a closing connection's last bytes. */
@@ -65,7 +79,7 @@ export class BrokerConnection {
   readonly local: Address;
   /** The client's verified certificate, if it has shown one. */
   readonly certificate: X509Certificate | undefined;
-  readonly #socket: Socket;
+  readonly #socket: InPlaceSocket;
   readonly #host: ConnectionHost;
   readonly #output: Output;
   readonly #handler: FrameHandler;
@@ -76,6 +90,8 @@ export class BrokerConnection {
   #unread = EMPTY;
   /** The frame that is being filled, or the length of one that waits for room. Its bytes are taken from the input budget. */
   #partial: Buffer | undefined;
+  /** What `#partial` is a part of, if that goes back to the listener. */
+  #borrowed: Buffer | undefined;
   #filledBytes = 0;
   #awaitedBytes = 0;
   #unansweredBytes = 0;
@@ -90,7 +106,7 @@ export class BrokerConnection {
   #closed = false;
 
   /** @param acceptedAt when the TCP connection was accepted, by `performance.now()` */
-  constructor(socket: Socket, host: ConnectionHost, acceptedAt: number, certificate?: X509Certificate) {
+  constructor(socket: InPlaceSocket, host: ConnectionHost, acceptedAt: number, certificate?: X509Certificate) {
     this.remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 };
     this.local = { host: socket.localAddress ?? '', port: socket.localPort ?? 0 };
     this.certificate = certificate;
@@ -100,6 +116,7 @@ export class BrokerConnection {
     if (certificate !== undefined || host.options.allowAnonymous) this.#access = host.security.accessOf(certificate);
     this.#output = new Output(socket, host.output, () => this.#onSent());
     this.#handler = host.protocol.accept(this);
+    socket.nextRead = () => (this.#unread.length === 0 ? this.#partial?.subarray(this.#filledBytes) : undefined);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     // Frames that arrived before the end are still delivered, after a pause too.
     socket.allowHalfOpen = true;
@@ -191,6 +208,8 @@ export class BrokerConnection {
     this.#host.input.cancel(this.#onRoom);
     this.#host.input.release(this.#partial?.length ?? 0);
     this.#partial = undefined;
+    // The socket may still read into it.
+    this.#borrowed = undefined;
     if (reason !== undefined) this.#host.onError(this, reason);
     if (!this.#socket.destroyed) {
       // Closing a socket with unread bytes resets it, and the client may then miss the last response.
@@ -302,12 +321,14 @@ export class BrokerConnection {
     const unread = this.#unread;
     const partial = this.#partial;
     if (partial !== undefined) {
-      const copied = unread.copy(partial, this.#filledBytes);
+      const copied = unread.buffer === partial.buffer ? unread.length : unread.copy(partial, this.#filledBytes);
       this.#filledBytes += copied;
       this.#unread = copied === unread.length ? EMPTY : unread.subarray(copied);
       if (this.#filledBytes < partial.length) return true;
+      const borrowed = this.#borrowed;
       this.#partial = undefined;
-      this.#dispatch(partial, partial.length);
+      this.#borrowed = undefined;
+      this.#dispatch(partial, partial.length, borrowed);
       return true;
     }
 
@@ -339,17 +360,24 @@ export class BrokerConnection {
   };
 
   #beginFrame(bytes: number): void {
-    this.#partial = Buffer.allocUnsafe(bytes);
+    const isBorrowed =
+      bytes >= BORROWED_BYTES.min && bytes <= BORROWED_BYTES.max && this.#handler.borrows?.(this.#unread);
+    this.#borrowed = isBorrowed ? this.#host.frameMemory.take(bytes) : undefined;
+    // Not from Node's pool: a chunk that shares this memory was read in place.
+    this.#partial = this.#borrowed?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes);
     this.#filledBytes = 0;
     this.#frameAt = performance.now();
   }
 
   /** @param takenBytes what the input budget counts for the frame so far */
-  #dispatch(frame: Buffer, takenBytes: number): void {
-    const { input } = this.#host;
+  #dispatch(frame: Buffer, takenBytes: number, borrowed?: Buffer): void {
+    const { input, frameMemory } = this.#host;
     try {
       const answered = this.#handler.onFrame(frame);
-      if (!(answered instanceof Promise)) return;
+      if (!(answered instanceof Promise)) {
+        if (borrowed !== undefined) frameMemory.give(borrowed);
+        return;
+      }
       const bytes = frame.length + FRAME_OVERHEAD_BYTES;
       const release = (): void => {
         this.#unansweredBytes -= bytes;
@@ -358,7 +386,11 @@ export class BrokerConnection {
       };
       this.#unansweredBytes += bytes;
       input.add(bytes);
-      answered.then(release, (error: unknown) => {
+      const onAnswered = (): void => {
+        if (borrowed !== undefined) frameMemory.give(borrowed);
+        release();
+      };
+      answered.then(onAnswered, (error: unknown) => {
         this.close(error);
         release();
       });

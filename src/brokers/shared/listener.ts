@@ -6,7 +6,16 @@ import { constants, type X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from 'node:tls';
-import { type Address, type Metric, type Node, type NodeEvent, type ServerTlsOptions, VarveError } from '../../main.js';
+import {
+  type Address,
+  FrameMemory,
+  readInPlace,
+  type Metric,
+  type Node,
+  type NodeEvent,
+  type ServerTlsOptions,
+  VarveError,
+} from '../../main.js';
 import { Authenticator } from './authenticator.js';
 import { Budget } from './budget.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';
@@ -54,6 +63,7 @@ export class BrokerListener {
       options,
       security: node.security,
       authenticator: new Authenticator(node.security, given.users),
+      frameMemory: new FrameMemory(),
       input: new Budget(options.maxTotalBytes),
       output: new Budget(options.maxTotalBytes),
       onAuthenticationFailed: ({ remote }, { message }) => {
@@ -63,7 +73,11 @@ export class BrokerListener {
       onError: ({ remote }, error) => this.#report(remote.host, error),
     };
     const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
-    this.#server = createServer(socketOptions, (socket) => this.#accept(socket));
+    // TLS reads the socket itself.
+    const isPlain = options.tls === undefined;
+    this.#server = createServer({ ...socketOptions, pauseOnConnect: isPlain }, (socket) =>
+      this.#accept(isPlain ? readInPlace(socket) : socket),
+    );
   }
 
   /**

@@ -12,6 +12,8 @@ import { Authority } from '../../security/authority.js';
 import { sharedDirectory } from '../../temporary-directory.js';
 
 const MIB = 2 ** 20;
+/** The first byte of the bodies that the protocol does not keep. */
+const BORROWED = 0xff;
 const directory = sharedDirectory();
 const accessFile = join(directory, 'access.yaml');
 const authority = new Authority(sharedDirectory());
@@ -42,6 +44,7 @@ async function serve(options: ListenerOptions = {}, onFrame: OnFrame = (bytes, c
     return {
       frameBytes: (head: Buffer) => (head.length < 4 ? 0 : head.readUInt32BE(0)),
       onFrame: (bytes: Buffer) => onFrame(bytes, connection),
+      borrows: (head: Buffer) => head[4] === BORROWED,
       onShutdown: () => connection.write(Buffer.from('bye')),
       onClose: () => {},
     };
@@ -90,6 +93,25 @@ test.each([
   expect(await metric('received_bytes_total')).toBeGreaterThanOrEqual(bytes.length);
   await Promise.all([listener.close(), closed]);
   expect(received().subarray(bytes.length).toString()).toBe('bye');
+});
+
+test("a borrowed frame's memory is used again once it is answered, and a kept frame's never", async () => {
+  const frames: Buffer[] = [];
+  const answers: (() => void)[] = [];
+  const { client } = await serve({}, (bytes) => {
+    frames.push(bytes);
+    return new Promise<void>((resolve) => answers.push(resolve));
+  });
+  const { socket } = client();
+  const send = async (first: number) => {
+    const { length } = frames;
+    socket.write(frame(Buffer.alloc(MIB / 2, length).fill(first, 0, 1)));
+    await until(() => expect(frames.length).toBe(length + 1));
+  };
+  for (const first of [BORROWED, BORROWED, 0]) await send(first);
+  for (const i of [0, 2]) answers[i]!();
+  for (const first of [BORROWED, BORROWED]) await send(first);
+  expect(frames.map((bytes) => bytes.at(-1))).toEqual([3, 1, 2, 3, 4]);
 });
 
 test('frames that a client sent before it hung up are delivered after a pause', async () => {

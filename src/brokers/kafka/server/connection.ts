@@ -8,6 +8,7 @@
 import { setMaxListeners } from 'node:events';
 import type { Address } from '../../../main.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { Produce } from '../protocol/apis/data.js';
 import { KafkaError } from '../protocol/errors.js';
 import { framed, LENGTH_BYTES } from '../protocol/frames.js';
 import type { KafkaBroker } from './broker.js';
@@ -76,6 +77,11 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   frameBytes(head: Buffer): number {
     // Unsigned, so that a negative length is an oversized one.
     return head.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + head.readUInt32BE(0);
+  }
+
+  /** The log copies a Produce request's records. Other requests' bytes may be kept, in a group's state for example. */
+  borrows(head: Buffer): boolean {
+    return head.length >= LENGTH_BYTES + 2 && head.readInt16BE(LENGTH_BYTES) === Produce.key;
   }
 
   onFrame(frame: Buffer): Promise<void> {

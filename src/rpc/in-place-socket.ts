@@ -1,0 +1,62 @@
+/**
+ * TCP sockets that read the rest of a frame straight into the frame's memory.
+ *
+ * An ordinary socket allocates 64 KiB for every read, and the owner copies that into its frame: sixteen system calls, allocations and
+ * copies for each MiB. These sockets ask their owner where the next bytes belong. If the owner does not know, because no frame has
+ * begun, they read into memory that all sockets share, and copy what came.
+ *
+ * Either way the bytes arrive as 'data' events, in order, and pausing works as it does on any socket.
+ */
+import { Socket, type SocketConstructorOpts } from 'node:net';
+import { Duplex } from 'node:stream';
+
+/** A socket whose owner can say where the next bytes belong. */
+export interface InPlaceSocket extends Socket {
+  /**
+   * Called after each read, if all data so far have been emitted. The next chunk is then a view of the start of the returned
+   * buffer, which nobody else may use until that chunk has come. Undefined: the next chunk has memory of its own.
+   */
+  nextRead?: () => Buffer | undefined;
+}
+
+/** For a run of small frames. */
+const LARGE = Buffer.allocUnsafeSlow(64 * 1024);
+/** For what may be the head of a large frame, which is copied twice. Node.js takes copies below 4 KiB from a pool. */
+const SMALL = LARGE.subarray(0, 4000);
+
+export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocket {
+  let shared = SMALL;
+  const onread = {
+    // The first call comes from the constructor.
+    buffer: (): Buffer => (socket?.readableLength === 0 && socket.nextRead?.()) || shared,
+    callback(bytes: number, buffer: Buffer): boolean {
+      const isShared = buffer === SMALL || buffer === LARGE;
+      shared = isShared && bytes >= SMALL.length ? LARGE : SMALL;
+      if (!isShared) return socket!.push(buffer.subarray(0, bytes));
+      const chunk = Buffer.allocUnsafe(bytes);
+      buffer.copy(chunk, 0, 0, bytes);
+      return socket!.push(chunk);
+    },
+  };
+  let socket: InPlaceSocket | undefined;
+  socket = new Socket({ ...options, onread } as SocketConstructorOpts);
+  // With `onread`, a socket's own `pause` stops reading at once, so it would not notice that the other side has gone.
+  socket.pause = Duplex.prototype.pause as Socket['pause'];
+  return socket;
+}
+
+/**
+ * Makes an accepted TCP connection read in place. Use the returned socket instead of the given one.
+ * @param accepted from a server with `pauseOnConnect`, before anything else has been done with it
+ */
+export function readInPlace(accepted: Socket): InPlaceSocket {
+  // Servers do not take `onread`, so the connection moves to a new socket. Where a runtime has no such handle, reads are copied.
+  const internals = accepted as unknown as { _handle?: { useUserBuffer?: unknown } | null };
+  const handle = internals._handle;
+  if (typeof handle?.useUserBuffer !== 'function') return accepted.resume();
+  internals._handle = null;
+  const socket = inPlaceSocket({ handle, allowHalfOpen: accepted.allowHalfOpen } as SocketConstructorOpts);
+  // The server counts the connection until then.
+  socket.once('close', () => accepted.destroy());
+  return socket;
+}
