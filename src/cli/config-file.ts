@@ -2,10 +2,20 @@
  * The YAML file of `varve node`. Every key is known or refused, with its line; a mistake is never skipped, because a
  * setting that is silently ignored is found out in the worst moment.
  */
-import { isMap, isScalar, isSeq, type Pair, type YAMLMap, type Node as YamlNode } from 'yaml';
+import type { Pair, YAMLMap, Node as YamlNode } from 'yaml';
 import { VarveError } from '../errors.js';
 import { quoted } from '../input/terminal-text.js';
-import { isEmpty, nameOf, parseYaml, readYamlText, valueText, type WrongYaml } from '../input/yaml-file.js';
+import {
+  isEmpty,
+  isMap,
+  isScalar,
+  isSeq,
+  nameOf,
+  parseYaml,
+  readYamlText,
+  valueText,
+  type WrongYaml,
+} from '../input/yaml-file.js';
 import { didYouMean } from '../suggestion.js';
 import { SETTINGS, type Setting } from './settings.js';
 import { topicName, topicSetting } from './topic-spec.js';

@@ -11,10 +11,10 @@
  *     - who: CN:alice
  *       may: admin                    # without resources: all of them, and the cluster itself
  */
-import { isMap, isScalar, isSeq, type Pair, type Node as YamlNode } from 'yaml';
+import type { Pair, Node as YamlNode } from 'yaml';
 import { didYouMean } from '../suggestion.js';
 import { quoted } from '../input/terminal-text.js';
-import { nameOf, parseYaml, type WrongYaml as Wrong } from '../input/yaml-file.js';
+import { isMap, isScalar, isSeq, nameOf, parseYaml, type WrongYaml as Wrong } from '../input/yaml-file.js';
 
 export const OPERATIONS = ['produce', 'consume', 'admin'] as const;
 /**

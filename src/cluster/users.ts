@@ -10,9 +10,9 @@
  *     bob:
  *       password: secret
  */
-import { isMap, isScalar, isSeq, type Pair, type Node as YamlNode } from 'yaml';
+import type { Pair, Node as YamlNode } from 'yaml';
 import { quoted } from '../input/terminal-text.js';
-import { isEmpty, nameOf, parseYaml, type WrongYaml } from '../input/yaml-file.js';
+import { isEmpty, isMap, isScalar, isSeq, nameOf, parseYaml, type WrongYaml } from '../input/yaml-file.js';
 
 /** The SASL names of SCRAM with each supported hash. */
 export type ScramMechanism = 'SCRAM-SHA-256' | 'SCRAM-SHA-512';

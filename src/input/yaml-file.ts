@@ -1,6 +1,7 @@
 /** YAML files whose mistakes are refused with file and line. */
-import { isScalar, LineCounter, type Node, parseDocument, type Scalar, visit } from 'yaml';
+import type { Node, Scalar, YAMLMap, YAMLSeq } from 'yaml';
 import { type ErrorCode, VarveError } from '../errors.js';
+import { requireNative } from '../package-files.js';
 import { readTextFile } from './text-file.js';
 
 /** The error of a place in the file; without a position it is the file's. */
@@ -14,6 +15,18 @@ export interface YamlFile {
 
 const MAX_BYTES = 16 * 2 ** 20;
 
+let library: typeof import('yaml') | undefined;
+
+/** Loaded on first use: its 72 files take a tenth of a node's start-up, and most programs read no YAML. */
+function yaml(): typeof import('yaml') {
+  library ??= requireNative('yaml') as typeof import('yaml');
+  return library;
+}
+
+export const isMap = <K, V>(node: unknown): node is YAMLMap<K, V> => yaml().isMap(node);
+export const isScalar = (node: unknown): node is Scalar => yaml().isScalar(node);
+export const isSeq = <T>(node: unknown): node is YAMLSeq<T> => yaml().isSeq(node);
+
 /** The text for `parseYaml`. @throws VarveError INVALID_CONFIG */
 export function readYamlText(path: string): string {
   return readTextFile(path, { maxBytes: MAX_BYTES, allowInvalid: true });
@@ -21,6 +34,7 @@ export function readYamlText(path: string): string {
 
 /** @param path for messages @throws VarveError INVALID_CONFIG with file and line */
 export function parseYaml(text: string, path: string, { isSecret = false } = {}): YamlFile {
+  const { LineCounter, parseDocument, visit } = yaml();
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, uniqueKeys: true });
   const wrong: WrongYaml = (position, message, code = 'INVALID_CONFIG') => {
