@@ -1,5 +1,7 @@
 /** State machines on an embedded log: reading commands back, and how long a large snapshot blocks the event loop. */
 import { join } from 'node:path';
+import { setFlagsFromString } from 'node:v8';
+import { HEAP_GROWING_PERCENT } from '../../../src/cli/node-command.js';
 import { runMachine } from '../../../src/machine/embedded-machine.js';
 import type { Entry, PartedStateMachine } from '../../../src/machine/state-machine.js';
 import { openStore } from '../../../src/store/store.js';
@@ -98,6 +100,8 @@ function machineSnapshots(): Scenario {
     higherIsBetter: false,
     checks: [{ says: `in parts ÷ ${PAUSE_LIMIT_MS} ms`, value: 'in parts', references: ['limit'], atMost: 1 }],
     async open(folder) {
+      // As in `varve node`. With V8's default, a heap of this size is collected twice a second, which hides the snapshot's own turns.
+      setFlagsFromString(`--heap-growing-percent=${HEAP_GROWING_PERCENT}`);
       const store = await openStore(join(folder, 'data'), { create: true });
       const table = new Table();
       for (let i = 0; i < ENTRIES; i++) table.rows.set(`job-${i}`, { offset: i, attempts: 0 });
@@ -113,7 +117,7 @@ function machineSnapshots(): Scenario {
         { name: 'at once', measure: () => longestTurn(() => whole.snapshot()) },
         { name: 'limit', measure: async () => PAUSE_LIMIT_MS },
       ];
-      return { variants, close: () => store.close() };
+      return { variants, close: () => store.close().then(() => setFlagsFromString('--heap-growing-percent=0')) };
     },
   };
 }
