@@ -253,6 +253,8 @@ describe('Fetch', () => {
 
   test('a session reports only news, takes turns, forgets partitions, and checks its id and epoch', async () => {
     const { name, topicId, client } = await setUp({ partitions: 3 });
+    // A new partition still commits hidden batches, which would give it a place in the order of turns.
+    for (const index of [0, 1, 2]) await produce(client, name, batchOf(['first']), { index });
     const at = (...positions: number[][]) => [
       {
         topicId,
@@ -261,7 +263,7 @@ describe('Fetch', () => {
     ];
     const { sessionId, responses } = await client.send(Fetch, 16, {
       sessionEpoch: 0,
-      topics: at([0, 0], [1, 0], [2, 0]),
+      topics: at([0, 1], [1, 1], [2, 1]),
     });
     expect(responses[0].partitions).toHaveLength(3);
     let sessionEpoch = 1;
@@ -278,9 +280,9 @@ describe('Fetch', () => {
     await produce(client, name, batchOf(['b']), { index: 1 });
     await produce(client, name, batchOf(['c']), { index: 2 });
     expect(await round({ maxBytes: 1 })).toEqual(['1: a']);
-    expect(await round({ maxBytes: 1, topics: at([1, 1]) })).toEqual(['2: c']);
+    expect(await round({ maxBytes: 1, topics: at([1, 2]) })).toEqual(['2: c']);
     expect(await round({ forgottenTopicsData: [{ topicId, partitions: [2] }] })).toEqual(['1: b']);
-    expect(await round({ topics: at([1, 2]) })).toEqual([]);
+    expect(await round({ topics: at([1, 3]) })).toEqual([]);
 
     const errorOf = async (version, body) =>
       (await client.send(Fetch, version, { sessionId, sessionEpoch, ...body })).errorCode;
