@@ -280,11 +280,22 @@ export class Connection {
     else this.#unwritten.push({ frame: this.#framesQueued, done });
   }
 
-  /** Answers a request. A reply that can't be delivered closes the connection: the peer must not wait for it. */
-  reply(type: number, correlationId: number, header: readonly unknown[], bodies?: readonly Buffer[]): void {
+  /**
+   * Answers a request. A reply that can't be delivered closes the connection: the peer must not wait for it.
+   * @param onSent called when the kernel has taken the frame, if it ever does
+   */
+  reply(
+    type: number,
+    correlationId: number,
+    header: readonly unknown[],
+    bodies?: readonly Buffer[],
+    onSent?: () => void,
+  ): void {
     if (this.#state !== 'open') return;
     const refused = this.#enqueue(type, correlationId, header, bodies ?? NO_BODIES);
     if (refused !== undefined) this.destroy(refused);
+    else if (onSent !== undefined)
+      this.#unwritten.push({ frame: this.#framesQueued, done: (error) => error ?? onSent() });
   }
 
   replyError(correlationId: number, error: VarveError): void {

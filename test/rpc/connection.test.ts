@@ -417,3 +417,21 @@ test.each<[string, () => Promise<Partial<ListenerOptions>>, RegExp]>([
     message: expect.stringMatching(message),
   });
 });
+
+test('the body of a reply may be reused once onSent says so', async () => {
+  const reused = [];
+  const listener = await listen({
+    onConnection: (connection) => {
+      connection.onFrame = ({ correlationId }) => {
+        const body = Buffer.alloc(4 * 2 ** 20, 1);
+        const reply = (resolve) =>
+          connection.reply(FrameType.FetchReply, correlationId, [], [body], () => resolve(body.fill(0)));
+        reused.push(new Promise(reply));
+      };
+    },
+  });
+  const connection = await open(listener);
+  const replies = await Promise.all([1, 2, 3].map(() => connection.request(FrameType.Fetch, [])));
+  expect(replies.map(({ body }) => body.includes(0))).toEqual([false, false, false]);
+  expect(await Promise.all(reused)).toHaveLength(3);
+});

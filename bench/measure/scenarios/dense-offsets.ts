@@ -1,5 +1,5 @@
 /**
- * What dense offsets cost: the same work on a dense and a sparse topic whose leaders are on the same node. Batches below 8 KiB are
+ * What dense offsets cost: the same work on a dense and a sparse topic whose leaders are on the same node. Batches below 64 KiB are
  * copied when a dense topic is read and larger ones are not, so fetching is measured on both sides of that.
  */
 import { Cleanup } from '../../../harness/cleanup.js';

@@ -190,6 +190,11 @@ export class BrokerConnection {
     else for (const buffer of bytes) this.#output.add(buffer);
   }
 
+  /** Calls `done` when the socket has taken all that was written so far, if it ever does. */
+  afterSent(done: () => void): void {
+    this.#output.afterSent(done);
+  }
+
   /** No frame is delivered until every `pause` has had its `resume`. */
   pause(): void {
     this.#pauses++;

@@ -20,6 +20,9 @@ export class Output {
   #isSending = false;
   #isDiscarded = false;
   #waiters: (() => void)[] = [];
+  #sentBytes = 0;
+  /** In the order of `atBytes`, a value of `#sentBytes`. */
+  readonly #marks: { readonly atBytes: number; readonly done: () => void }[] = [];
 
   /** @param onSent called whenever the socket has taken bytes */
   constructor(socket: Socket, budget: Budget, onSent: () => void) {
@@ -59,6 +62,13 @@ export class Output {
     process.nextTick(this.#send);
   }
 
+  /** Calls `done` when the socket has taken all that was added so far, if it ever does. */
+  afterSent(done: () => void): void {
+    if (this.#isDiscarded) return;
+    if (this.#bytes === 0) done();
+    else this.#marks.push({ atBytes: this.#sentBytes + this.#bytes, done });
+  }
+
   /** The socket has closed. */
   discard(): void {
     const bytes = this.#bytes;
@@ -88,6 +98,8 @@ export class Output {
     if (this.#isDiscarded) return;
     this.progressAt = performance.now();
     this.#bytes -= bytes;
+    this.#sentBytes += bytes;
+    while (this.#marks.length > 0 && this.#marks[0]!.atBytes <= this.#sentBytes) this.#marks.shift()!.done();
     this.#budget.release(bytes);
     this.#isSending = this.#bytes > 0;
     if (this.#isSending) this.#send();

@@ -2,6 +2,8 @@
  * Rewrites stored batches to dense offsets: hidden batches are dropped, and the others get a new base offset, which lies
  * outside the CRC. A large batch becomes 8 new bytes and a view of the rest; runs of small batches are copied, which is cheaper
  * than two entries each in a gathered write.
+ *
+ * Copies go into memory that is used again: faulting in a fresh buffer costs twice as much as sending it.
  */
 import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
@@ -13,21 +15,61 @@ import {
   lastOffsetDeltaAt,
   writeInt64,
 } from '../../record/record-batch.js';
+import { FrameMemory, SMALLEST_BYTES } from '../../rpc/frame-memory.js';
+import type { PartitionRead } from './types.js';
 
 /** Smaller batches are copied. */
-const COPY_BELOW_BYTES = 8192;
+const COPY_BELOW_BYTES = 64 * 1024;
+
+const memory = new FrameMemory();
+
+/** view[start, end) is copied, with lower base offsets; view[end, restEnd) follows as it is. */
+interface Run {
+  readonly view: Buffer;
+  readonly start: number;
+  readonly end: number;
+  readonly restEnd: number;
+  /** How many hidden batches precede it in the log. */
+  readonly hidden: number;
+}
 
 /**
- * @param views whole batches, of which the first holds the raw offset `from`
+ * @param stored whole batches, of which the first holds the raw offset `from`
  * @throws VarveError CORRUPT_LOG if their headers do not follow each other
  */
-export function denseViews(log: Log, views: readonly Buffer[], from: number): Buffer[] {
-  const dense: Buffer[] = [];
+export function denseViews(
+  log: Log,
+  stored: readonly Buffer[],
+  from: number,
+): Pick<PartitionRead, 'views' | 'release'> {
+  const runs = runsOf(log, stored, from);
+  const bytes = runs.reduce((sum, { start, end }) => sum + end - start, 0);
+  let taken = 4 * bytes >= SMALLEST_BYTES ? memory.take(bytes) : undefined;
+  const copies = taken ?? Buffer.allocUnsafe(bytes);
+  const views: Buffer[] = [];
+  let used = 0;
+  for (const run of runs) {
+    const copy = copies.subarray(used, used + run.end - run.start);
+    used += copy.length;
+    copyPatched(run, copy);
+    views.push(copy);
+    if (run.restEnd > run.end) views.push(run.view.subarray(run.end, run.restEnd));
+  }
+  if (taken === undefined) return { views };
+  const release = (): void => {
+    if (taken !== undefined) memory.give(taken);
+    taken = undefined;
+  };
+  return { views, release };
+}
+
+function runsOf(log: Log, views: readonly Buffer[], from: number): Run[] {
+  const runs: Run[] = [];
   let hidden = log.hidden.below(from);
   let nextHidden = log.hidden.nextFrom(from);
   let expected = -1;
   for (const view of views) {
-    let runStart = 0;
+    let start = 0;
     for (let position = 0; position < view.length; ) {
       const size = position + BATCH_HEADER_BYTES <= view.length ? batchSizeAt(view, position) : 0;
       const end = position + size;
@@ -36,30 +78,27 @@ export function denseViews(log: Log, views: readonly Buffer[], from: number): Bu
       if (expected < 0 ? base > from : base !== expected) throw corrupt(log, Math.max(from, expected));
       expected = base + lastOffsetDeltaAt(view, position) + 1;
       if (base === nextHidden) {
-        if (position > runStart) dense.push(patchedCopy(view, runStart, position, hidden));
+        if (position > start) runs.push({ view, start, end: position, restEnd: position, hidden });
         hidden++;
         nextHidden = log.hidden.nextFrom(base + 1);
-        runStart = end;
+        start = end;
       } else if (size >= COPY_BELOW_BYTES) {
-        dense.push(patchedCopy(view, runStart, position + LENGTH_AT, hidden), view.subarray(position + LENGTH_AT, end));
-        runStart = end;
+        runs.push({ view, start, end: position + LENGTH_AT, restEnd: end, hidden });
+        start = end;
       }
       position = end;
     }
-    if (runStart < view.length) dense.push(patchedCopy(view, runStart, view.length, hidden));
+    if (start < view.length) runs.push({ view, start, end: view.length, restEnd: view.length, hidden });
   }
-  return dense;
+  return runs;
 }
 
-/** A copy of view[start, end) in which the base offset of every batch is lower by `hidden`. */
-function patchedCopy(view: Buffer, start: number, end: number, hidden: number): Buffer {
-  const copy = Buffer.allocUnsafe(end - start);
+function copyPatched({ view, start, end, hidden }: Run, copy: Buffer): void {
   if (end - start > LENGTH_AT) view.copy(copy, 0, start, end);
   // The lower bound only matters if the page is lost between the two passes, and then reads as zeros.
   for (let at = start; at < end; at += Math.max(BATCH_HEADER_BYTES, batchSizeAt(view, at))) {
     writeInt64(copy, at - start, baseOffsetAt(view, at) - hidden);
   }
-  return copy;
 }
 
 function corrupt(log: Log, offset: number): VarveError {

@@ -82,16 +82,16 @@ function readLog(replica: Replica, request: ReadRequest): PartitionRead | Promis
     ({ views: added, nextOffset: to } = viewsOf(log, to, 1, isolation));
     stored = stored.concat(added);
   }
-  const views = hidden.count === 0 ? stored : denseViews(log, stored, from);
+  const batches = hidden.count === 0 ? { views: stored } : denseViews(log, stored, from);
   const read: PartitionRead = {
     offset,
-    views,
-    bytes: lengthOf(views),
+    bytes: lengthOf(batches.views),
     nextOffset: hidden.toDense(to),
     highWatermark: hidden.toDense(log.highWatermark),
     lastStableOffset: hidden.toDense(log.lastStableOffset),
     logStart: hidden.toDense(replica.start),
     abortedTransactions: NO_TRANSACTIONS,
+    ...batches,
   };
   if (isolation === 'read_uncommitted' || stored.length === 0 || !log.producerState.hasAborted) return read;
   const base = baseOffsetAt(stored[0]!, 0);

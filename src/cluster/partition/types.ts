@@ -70,6 +70,11 @@ export interface PartitionRead {
    * the mapped log: they stay valid while they are held, and must never be written to.
    */
   readonly views: readonly Buffer[];
+  /**
+   * Present if some views are copies. Calling it lets later reads overwrite them, which makes reading small batches several times
+   * cheaper: do so once the socket has taken them. Otherwise the garbage collector frees them.
+   */
+  readonly release?: () => void;
   /** Total length of the views. */
   readonly bytes: number;
   /** Where to continue. */

@@ -79,7 +79,7 @@ export class FetchRequests {
         this.#host.authorize(topic);
         const read = await partition.readNow({ offset, ...limits });
         const reply = isolation === undefined ? headerOf(read).slice(0, 3) : headerOf(read);
-        this.#connection.reply(FrameType.FetchReply, correlationId, reply, read.views);
+        this.#connection.reply(FrameType.FetchReply, correlationId, reply, read.views, read.release);
       });
     } finally {
       this.#single.delete(session);
@@ -105,8 +105,10 @@ export class FetchRequests {
     const [oldest] = this.#open;
     const waitMs = oldest === undefined || answers.length > 0 ? 0 : Math.max(0, Math.ceil(oldest.deadline - now));
     await this.#many.wait({ minBytes, maxWaitMs: waitMs });
-    const reply = (views: readonly Buffer[]): void =>
-      this.#connection.reply(FrameType.FetchManyReply, correlationId, [answers], views);
+    const reply = (found: readonly PartitionRead[]): void => {
+      const views = found.flatMap((read) => read.views);
+      this.#connection.reply(FrameType.FetchManyReply, correlationId, [answers], views, releaseOfAll(found));
+    };
     if (request !== this.#lastRequest) reply([]);
     else await this.#whenItIsItsTurn(async () => reply(await this.#answer(answers)));
   }
@@ -129,15 +131,15 @@ export class FetchRequests {
     this.#open.add(read);
   }
 
-  /** Answers the reads that have batches or an error, or have waited long enough. @returns the batches */
-  async #answer(answers: Answer[]): Promise<Buffer[]> {
+  /** Answers the reads that have batches or an error, or have waited long enough. @returns those without an error */
+  async #answer(answers: Answer[]): Promise<PartitionRead[]> {
     // A timer may fire up to a millisecond early.
     const now = this.#host.environment.monotonic() + 1;
     for (const open of this.#open) {
       if (open.deadline > now) break;
       this.#many.set(open, open.partition, open.offset, open.limits);
     }
-    const views: (readonly Buffer[])[] = [];
+    const found: PartitionRead[] = [];
     for (const { key: open, read, error } of await this.#many.read(MAX_FETCH_BYTES)) {
       if (answers.length >= MAX_ANSWERS) break;
       if (read?.bytes === 0 && open.deadline > now) continue;
@@ -147,12 +149,12 @@ export class FetchRequests {
         this.#host.authorize(open.partition.topic);
         if (error !== undefined) throw error;
         answers.push([open.id, '', read.bytes, headerOf(read)]);
-        views.push(read.views);
+        found.push(read);
       } catch (refusal) {
         answers.push(this.#refusal(open.id, refusal));
       }
     }
-    return views.flat();
+    return found;
   }
 
   #refusal(id: number, error: unknown): Answer {
@@ -172,6 +174,13 @@ export class FetchRequests {
       if (connection.isOpen) await answer();
     });
   }
+}
+
+function releaseOfAll(reads: readonly PartitionRead[]): (() => void) | undefined {
+  if (!reads.some(({ release }) => release !== undefined)) return undefined;
+  return () => {
+    for (const { release } of reads) release?.();
+  };
 }
 
 function headerOf({

@@ -270,3 +270,18 @@ test.each([{ user: { alice: 'secret' } }, { tls: { ...serverTls, ca: 'ca.pem' } 
     await expect(serve(options as ListenerOptions)).rejects.toThrow(/^toy listener: there is no option "(user|ca)"$/);
   },
 );
+
+test('memory may be reused once afterSent says so, however slowly the client reads', async () => {
+  const { client, connections } = await serve();
+  const { received } = client();
+  await until(() => expect(connections).toHaveLength(1));
+  const buffers = [Buffer.alloc(12 * MIB, 1), Buffer.alloc(12 * MIB, 2)];
+  const expected = Buffer.concat(buffers);
+  const reused = buffers.map((buffer) => {
+    connections[0].write(buffer);
+    return new Promise((resolve) => connections[0].afterSent(() => resolve(buffer.fill(0))));
+  });
+  await Promise.all(reused);
+  await until(() => expect(received().length).toBe(expected.length));
+  expect(received().equals(expected)).toBe(true);
+});

@@ -77,6 +77,19 @@ test('a large batch is not copied', async () => {
   expect(await readAll(partition)).toEqual(['0:small', '1:large', '2:tail']);
 });
 
+test('copies stay as they are until they are released, and then their memory is used again', async () => {
+  const partition = await onLeader(await denseCluster(1));
+  for (const value of ['a', 'b', 'c']) await partition.append(batchOf(value.padEnd(40_000)));
+  const read = (offset) => partition.read(offset, { maxBytes: 1 });
+  const [kept, released] = [await read(0), await read(1)];
+  released.release();
+  released.release();
+  const [second, third] = [await read(1), await read(2)];
+  expect(second.views[0].buffer).toBe(released.views[0].buffer);
+  const records = await Promise.all([kept, second, third].map((each) => decodeRead(each)));
+  expect(records.map(([{ offset, value }]) => `${offset}:${value}`.trim())).toEqual(['0:a', '1:b', '2:c']);
+});
+
 test('an existing topic keeps every offset when it becomes dense, and cannot go back', async () => {
   const cluster = await startCluster(3);
   let partition = await onLeader(cluster);

@@ -84,6 +84,7 @@ export class FetchedPartitions {
           throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
         if (error !== undefined) throw error;
         checkLeader(context.node, entry.partition!, entry.position.currentLeaderEpoch);
+        if (read.release !== undefined) context.connection.afterResponse(read.release);
         if (read.bytes > 0 || !isSame(entry.sent, read)) results.set(entry, this.#resultOf(entry, read));
       } catch (error) {
         this.#fail(entry, error);

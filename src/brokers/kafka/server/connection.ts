@@ -24,6 +24,7 @@ interface Slot {
   readonly release: () => void;
   /** The response, or the reason to close the connection in its place. */
   outcome: Buffer[] | Error | undefined;
+  readonly afterSent: (() => void)[];
 }
 
 export class KafkaConnection implements PipelinedConnection, FrameHandler {
@@ -60,6 +61,11 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     return this.#state.get(create) as T;
   }
 
+  afterResponse(done: () => void): void {
+    // The caller's own request is answered no later than the newest one.
+    this.#running.at(-1)!.afterSent.push(done);
+  }
+
   end(): void {
     this.#isEnding = true;
     if (this.#running.length === 0) this.transport.close();
@@ -86,7 +92,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
 
   onFrame(frame: Buffer): Promise<void> {
     return new Promise((release) => {
-      this.#waiting.push({ frame, release, outcome: undefined });
+      this.#waiting.push({ frame, release, outcome: undefined, afterSent: [] });
       this.#advance();
     });
   }
@@ -144,9 +150,10 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     return framed((writer) => writer.bytes(token));
   }
 
-  #respond({ outcome, release }: Slot): void {
+  #respond({ outcome, release, afterSent }: Slot): void {
     release();
     if (!Array.isArray(outcome)) this.transport.close(outcome instanceof KafkaError ? outcome.message : outcome);
     else this.transport.write(outcome);
+    for (const done of afterSent) this.transport.afterSent(done);
   }
 }

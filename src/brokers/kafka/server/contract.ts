@@ -108,6 +108,8 @@ export interface ClientConnection {
   onToken: ((token: Buffer) => Uint8Array | Promise<Uint8Array>) | undefined;
   /** The result of `create` for this connection, computed once. */
   state<T>(create: (connection: ClientConnection) => T): T;
+  /** For a handler: calls `done` when the socket has taken its response, if it ever does. */
+  afterResponse(done: () => void): void;
   /** Starts no further request, sends the responses of those in progress, and closes. */
   end(): void;
 }
