@@ -5,7 +5,7 @@
 import { check, integer } from './contract/arguments.js';
 import type { Refusal } from './shard/shard-commands.js';
 import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
-import type { ConsumeOptions, Queue, QueueConsumer } from './contract/types.js';
+import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
 
 /** As many small messages, or 8 MiB. */
 const CREDITS = 2048;
@@ -44,8 +44,15 @@ export class LocalConsumer implements QueueConsumer, Receiver {
 
   async start(): Promise<Refusal | null> {
     const session = this.#session;
-    const { priority = 0, exclusive: isExclusive = false } = this.#options;
-    const settings = { prefetch: this.#prefetch, priority, isExclusive, limit: this.#limit };
+    const { priority = 0, exclusive: isExclusive = false, single: isSingle = false, filter } = this.#options;
+    const settings = {
+      prefetch: this.#prefetch,
+      priority,
+      isExclusive,
+      isSingle,
+      isFiltered: filter !== undefined,
+      limit: this.#limit,
+    };
     try {
       const refusal = await session.submit<'consume'>(['consume', this.queue.id, this.#id, settings]);
       if (refusal !== null) session.receivers.delete(this.#id);
@@ -96,6 +103,7 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   #begin(): void {
     const ended = this.#ended;
     this.#isStarted = true;
+    if (this.#options.filter) void this.#session.scan(this.#id, this.queue, (message) => this.#wants(message));
     if (ended === 'deleted' || ended === 'lost') this.#call(() => this.#options.onCancel?.(ended));
     this.#handOn();
   }
@@ -116,6 +124,13 @@ export class LocalConsumer implements QueueConsumer, Receiver {
       }
       this.#call(() => this.#options.onDelivery(delivery));
     }
+  }
+
+  /** A filter that throws does not want that message. */
+  #wants(message: Message): boolean {
+    let isWanted = false;
+    this.#call(() => (isWanted = this.#options.filter!(message)));
+    return isWanted;
   }
 
   #sendFlow(): void {

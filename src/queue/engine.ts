@@ -4,16 +4,20 @@ import {
   check,
   checkConsumer,
   checkDeclaration,
+  checkFields,
   checkMessage,
   FUNCTION,
+  idOf,
   integer,
   invalid,
   NAME,
+  oneOf,
 } from './contract/arguments.js';
 import { LocalConsumer } from './consumer.js';
 import { decodeMessage } from './contract/message-format.js';
 import { Owner } from './owner.js';
-import type { MessageRow, Refusal } from './shard/shard-commands.js';
+import type { MessageRow, Place, Refusal } from './shard/shard-commands.js';
+import type { BrowsePage, BrowsePosition, ShardQuestion } from './shard/shard-machine.js';
 import { ShardDuties } from './shard-duties.js';
 import { encode } from './shard-session.js';
 import { Shard, Shards } from './shards.js';
@@ -21,11 +25,11 @@ import { TopologyCopy } from './topology/topology-copy.js';
 import { commitTransaction } from './transactions.js';
 import type {
   ConsumeOptions,
-  DeadLetter,
   DeadLetterRouter,
   Declaration,
   Delivery,
   Message,
+  MessageFilter,
   Queue,
   QueueConsumer,
   QueuedMessage,
@@ -43,6 +47,9 @@ const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
 /** What an unconfirmed message costs besides its bytes. */
 const PUBLISH_BYTES = 512;
 const CLOSE_MS = 2000;
+const TICKET = integer(0);
+
+type Taken = { readonly delivery: Delivery; readonly ready: number };
 
 const REFUSALS: Readonly<Record<Refusal, string>> = {
   UNKNOWN_QUEUE: 'has been deleted',
@@ -70,7 +77,7 @@ export class Engine implements QueueEngine {
         if (receiver.queue.id === change.queue.id) receiver.end('deleted');
       }
     });
-    const duties = { shards, topology, lifetime, onError, route: (letter: DeadLetter) => this.#route(letter) };
+    const duties = { node, engine: this, shards, topology, lifetime, onError, routers: this.#routers };
     for (const shard of shards.all) new ShardDuties(shard, duties).start();
   }
 
@@ -120,13 +127,10 @@ export class Engine implements QueueEngine {
       session.submit<'publish'>(['publish', ids, encoded.envelope], session.sendChunks(encoded)),
     );
     const bytes = targets.length * (encoded.bytes.length + PUBLISH_BYTES);
-    this.#unconfirmedBytes += bytes;
-    try {
-      return answers.length === 1 ? await answers[0]! : (await Promise.all(answers)).every(Boolean);
-    } finally {
-      this.#unconfirmedBytes -= bytes;
-      if (!this.throttled) this.#drained.fire();
-    }
+    return this.#confirm(
+      bytes,
+      answers.length === 1 ? answers[0]! : Promise.all(answers).then((all) => all.every(Boolean)),
+    );
   }
 
   get throttled(): boolean {
@@ -145,33 +149,48 @@ export class Engine implements QueueEngine {
     return consumer;
   }
 
-  async get(queue: Queue): Promise<{ delivery: Delivery; ready: number } | undefined> {
-    const { session } = this.shards.of(queue);
-    let delivery: Delivery | undefined;
-    const id = session.addReceiver({ queue, receive: (received) => (delivery = received), end: () => {} });
-    try {
-      const answer = accepted(queue, await session.submit<'get'>(['get', queue.id, id]));
-      if (answer === null) return undefined;
-      await session.whenReceived(answer.delivery);
-      return delivery && { delivery, ready: answer.ready };
-    } finally {
-      session.receivers.delete(id);
+  async get(queue: Queue, options: { readonly filter?: MessageFilter | undefined } = {}): Promise<Taken | undefined> {
+    checkFields('get options', options, { filter: FUNCTION });
+    if (options.filter === undefined) return this.#get(queue);
+    await this.touch(queue);
+    for await (const [{ message }, place] of this.#browse(queue, false)) {
+      const taken = options.filter(message) ? await this.#get(queue, place) : undefined;
+      if (taken !== undefined) return taken;
     }
+    return undefined;
   }
 
   async peek(queue: Queue, count: number): Promise<QueuedMessage[]> {
     check('count', count, integer(0, 1000));
-    const { lastSession, handle, reader } = this.shards.of(queue);
-    await lastSession?.idle();
-    return this.#lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
-      const rows = accepted(queue, (await handle.ask(['peek', queue.id, count])) as MessageRow[] | Refusal);
-      const messages = await reader.read(rows);
-      return rows.map(([, storedAt, redeliveries], i) => ({
-        message: decodeMessage(messages[i]!),
-        storedAt,
-        redeliveries,
-      }));
-    });
+    return (await this.#read(queue, ['peek', idOf(queue), count])).messages;
+  }
+
+  async *browse(queue: Queue): AsyncIterable<QueuedMessage> {
+    idOf(queue);
+    for await (const [message] of this.#browse(queue, true)) yield message;
+  }
+
+  async deposit(queue: Queue, message: Message): Promise<number> {
+    checkMessage(message);
+    const { session } = this.#shardWithTickets(queue);
+    const encoded = encode(message);
+    const answer = session.submit<'deposit'>(['deposit', queue.id, encoded.envelope], session.sendChunks(encoded));
+    const ticket = accepted(queue, await this.#confirm(encoded.bytes.length + PUBLISH_BYTES, answer));
+    if (ticket > 0) return ticket;
+    throw new VarveError('OVERLOADED', `queue ${JSON.stringify(queue.name)} could not store the message: try again`);
+  }
+
+  async find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined> {
+    check('ticket', ticket, TICKET);
+    this.#shardWithTickets(queue);
+    return (await this.#read(queue, ['find', queue.id, ticket])).messages[0];
+  }
+
+  async settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean> {
+    check('ticket', ticket, TICKET);
+    check('outcome', outcome, oneOf(['ack', 'reject']));
+    const { session } = this.#shardWithTickets(queue);
+    return accepted(queue, await session.submit<'redeem'>(['redeem', queue.id, ticket, outcome]));
   }
 
   commit(transaction: QueueTransaction): Promise<void> {
@@ -201,16 +220,65 @@ export class Engine implements QueueEngine {
     });
   }
 
-  async #route(letter: DeadLetter): Promise<ReturnType<DeadLetterRouter>> {
-    const target = letter.queue.settings.deadLetter!;
-    if ('queue' in target) {
-      const queue = this.topology.queue(target.queue) ?? (await this.declare(target.queue)).queue;
-      return { queues: [queue], message: letter.message };
+  /** Counts the bytes as unconfirmed until the answer has come. */
+  async #confirm<T>(bytes: number, answer: Promise<T>): Promise<T> {
+    this.#unconfirmedBytes += bytes;
+    try {
+      return await answer;
+    } finally {
+      this.#unconfirmedBytes -= bytes;
+      if (!this.throttled) this.#drained.fire();
     }
-    const router = this.#routers.get(target.router);
-    if (router !== undefined) return router(letter);
-    const message = `dead letters of queue ${JSON.stringify(letter.queue.name)} are waiting for router ${JSON.stringify(target.router)}`;
-    throw new VarveError('INVALID_CONFIG', `${message}: register it on every node`);
+  }
+
+  async #get(queue: Queue, place?: Place): Promise<Taken | undefined> {
+    const { session } = this.shards.of(queue);
+    let delivery: Delivery | undefined;
+    const id = session.addReceiver({ queue, receive: (received) => (delivery = received), end: () => {} });
+    try {
+      const answer = accepted(queue, await session.submit<'get'>(['get', queue.id, id, place]));
+      if (answer === null) return undefined;
+      await session.whenReceived(answer.delivery);
+      return delivery && { delivery, ready: answer.ready };
+    } finally {
+      session.receivers.delete(id);
+    }
+  }
+
+  async *#browse(queue: Queue, withHeld: boolean): AsyncIterable<readonly [QueuedMessage, Place]> {
+    for (let from: BrowsePosition | undefined; ; ) {
+      const { rows, messages, end } = await this.#read(queue, ['browse', queue.id, withHeld, from]);
+      if (rows.length === 0) return;
+      for (const [i, [, , , priority, seq]] of rows.entries()) {
+        from = { after: [priority, seq], end };
+        yield [messages[i]!, from.after];
+      }
+    }
+  }
+
+  /** Asks the shard for messages, after this node's earlier commands, and reads them. */
+  async #read(queue: Queue, question: ShardQuestion): Promise<BrowsePage & { readonly messages: QueuedMessage[] }> {
+    const { lastSession, handle, reader } = this.shards.of(queue);
+    await lastSession?.idle();
+    return this.#lifetime.retry(`queue ${JSON.stringify(queue.name)}`, async () => {
+      const answer = accepted(queue, (await handle.ask(question)) as BrowsePage | MessageRow[] | Refusal);
+      const page = Array.isArray(answer) ? { rows: answer, end: 0 } : answer;
+      const encoded = await reader.read(page.rows);
+      const messages = page.rows.map(([, storedAt, redeliveries, , seq], i) => ({
+        message: decodeMessage(encoded[i]!),
+        storedAt,
+        redeliveries,
+        ticket: queue.settings.tickets ? seq : undefined,
+      }));
+      return { ...page, messages };
+    });
+  }
+
+  /** @throws VarveError INVALID_ARGUMENT */
+  #shardWithTickets(queue: Queue): Shard {
+    const shard = this.shards.of(queue);
+    if (queue.settings?.tickets) return shard;
+    throw invalid('queue', queue.name, 'one that was declared with { tickets: true }');
   }
 }
 

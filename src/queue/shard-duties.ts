@@ -3,40 +3,27 @@
  * does not matter if a deposed leader is still at it while the next one begins.
  */
 import type { RunningMachine } from '../main.js';
-import { checkMessage, firstBySize } from './contract/arguments.js';
-import { decodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
-import { piecesOf } from './shard/message-ref.js';
+import { firstBySize } from './contract/arguments.js';
+import { LetterMover, type MoverOptions, nextLetters } from './dead-letters.js';
 import type { Notice } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
-import { encode } from './shard-session.js';
 import type { ShardState, Transaction } from './shard/shard-state.js';
-import type { Shard, Shards } from './shards.js';
+import type { Shard } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
 import { completeTransaction } from './transactions.js';
-import type { DeadLetter, DeadLetterRouter } from './contract/types.js';
 import { isPassing, type Lifetime, type Signal } from './contract/waiting.js';
 
 const IDLE_MS = 1000;
 const NOTICE_BYTES = 256 * 1024;
-const MOVE = { messages: 1024, bytes: 4 * 1024 * 1024 };
 /** A transaction that is open this long was given up, though its session lives. */
 const TRANSACTION_MS = 60_000;
 
-export interface DutiesOptions {
-  readonly shards: Shards;
+export interface DutiesOptions extends MoverOptions {
   readonly topology: TopologyCopy;
   readonly lifetime: Lifetime;
-  /** @throws if it cannot be routed yet */
-  route(letter: DeadLetter): ReturnType<DeadLetterRouter> | Promise<ReturnType<DeadLetterRouter>>;
-  onError(error: Error): void;
 }
 
 type Running = RunningMachine<ShardMachine>;
-
-interface Letter extends Omit<DeadLetter, 'message'> {
-  readonly number: number;
-  readonly pieces: number[];
-}
 
 export class ShardDuties {
   readonly #shard: Shard;
@@ -49,6 +36,7 @@ export class ShardDuties {
   }
 
   start(): void {
+    const mover = new LetterMover(this.#shard, this.#options);
     void this.#repeat(
       ({ state }) => firstBySize(state.notices, 0, NOTICE_BYTES),
       (notices) => this.#sendNotices(notices),
@@ -56,7 +44,8 @@ export class ShardDuties {
     );
     void this.#repeat(
       nextLetters,
-      (letters, running) => this.#move(letters, running),
+      async (letters, running) =>
+        mover.move(letters, await running.readBodies(letters.flatMap(({ pieces }) => pieces))),
       (machine) => machine.hasLetters,
     );
     void this.#repeat(
@@ -98,31 +87,6 @@ export class ShardDuties {
     await this.#shard.session.submit<'noticed'>(['noticed', notices.at(-1)![0]]);
   }
 
-  async #move(letters: Letter[], running: Running): Promise<void> {
-    const { shards, topology, route } = this.#options;
-    const pieces = await running.readBodies(letters.flatMap((letter) => letter.pieces));
-    const moves = [];
-    for (const { number, queue, reason, pieces: offsets } of letters) {
-      const { ttlMs, delayMs, ...stored } = decodeMessage(Buffer.concat(pieces.splice(0, offsets.length)));
-      if (!topology.isCurrent) await topology.whenCurrent();
-      const letter = { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason } };
-      const { queues, message } = await route(letter);
-      checkMessage(message);
-      moves.push({ number, targets: shards.group(queues), encoded: encode(message, MAX_DEAD_LETTER_HEAD_BYTES) });
-    }
-    const floor = letters[0]!.number;
-    const stored = moves.flatMap(({ number, targets, encoded }) =>
-      targets.map(([{ session }, ids]) =>
-        session.submit<'move'>(
-          ['move', ids, encoded.envelope, this.#shard.index, number, floor],
-          session.sendChunks(encoded),
-        ),
-      ),
-    );
-    if (!(await Promise.all(stored)).every(Boolean)) throw new Error('a shard refused a piece of a dead letter');
-    await this.#shard.session.submit<'moved'>(['moved', letters.at(-1)!.number]);
-  }
-
   async #copy(offsets: number[], running: Running): Promise<void> {
     const pieces = await running.readBodies(offsets);
     const { session } = this.#shard;
@@ -137,15 +101,4 @@ export class ShardDuties {
       return !sessions.has(transaction.session) || now - this.#firstSeen.get(transaction)! > TRANSACTION_MS;
     });
   }
-}
-
-function nextLetters({ state: { outbox } }: ShardMachine): Letter[] {
-  const letters: Letter[] = [];
-  let bytes = 0;
-  for (const message of outbox.letters) {
-    letters.push({ number: message.seq, pieces: piecesOf(message), ...outbox.originOf(message) });
-    bytes += message.size;
-    if (letters.length >= MOVE.messages || bytes >= MOVE.bytes) break;
-  }
-  return letters;
 }

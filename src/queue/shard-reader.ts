@@ -3,7 +3,7 @@
  * once; any other asks the leader.
  */
 import { type Channel, type MachineHandle, type Node, type RunningMachine, VarveError } from '../main.js';
-import type { FeedPosition, MessageRow } from './shard/shard-commands.js';
+import type { FeedPosition, MessageRow, ScanPosition } from './shard/shard-commands.js';
 import type { FeedPage, ShardMachine } from './shard/shard-machine.js';
 import type { Lifetime } from './contract/waiting.js';
 
@@ -12,14 +12,15 @@ const POLL_MS = 1000;
 /** Of one response; a piece is at most CHUNK_BYTES. */
 const READ_BYTES = 3 * 1024 * 1024;
 
-type Request = readonly ['feed', FeedPosition] | readonly ['read', offsets: number[]];
+type Request = readonly ['feed', FeedPosition] | readonly ['scan', ScanPosition] | readonly ['read', offsets: number[]];
+type Response = FeedPage | MessageRow[] | Buffer[];
 
 export class ShardReader {
   readonly #node: Node;
   readonly #index: number;
   readonly #handle: MachineHandle<ShardMachine>;
   readonly #lifetime: Lifetime;
-  readonly #channel: Channel<Request, FeedPage | Buffer[]>;
+  readonly #channel: Channel<Request, Response>;
 
   constructor(node: Node, index: number, lifetime: Lifetime) {
     this.#node = node;
@@ -34,6 +35,14 @@ export class ShardReader {
   async feed(position: FeedPosition): Promise<FeedPage> {
     const local = this.#local;
     return local === undefined ? ((await this.#ask(['feed', position])) as FeedPage) : this.#poll(local, position);
+  }
+
+  /** A long poll. */
+  async scan(position: ScanPosition): Promise<MessageRow[]> {
+    const local = this.#local;
+    return local === undefined
+      ? ((await this.#ask(['scan', position])) as MessageRow[])
+      : this.#pollScan(local, position);
   }
 
   /** The encoded messages. @throws VarveError OFFSET_OUT_OF_RANGE if one has been settled or copied since */
@@ -57,13 +66,13 @@ export class ShardReader {
     return inSyncReplicas.includes(this.#node.options.nodeId) ? local : undefined;
   }
 
-  async #ask(request: Request): Promise<FeedPage | Buffer[]> {
+  async #ask(request: Request): Promise<Response> {
     const { leader } = this.#handle;
     if (leader === 0) throw new VarveError('NOT_LEADER', `${SHARD_TOPIC}-${this.#index} has no leader`);
     return this.#channel.request(leader, request);
   }
 
-  async #serve(request: Request): Promise<FeedPage | Buffer[]> {
+  async #serve(request: Request): Promise<Response> {
     this.#lifetime.check();
     const running = this.#handle.local;
     if (!running?.isLeading) {
@@ -73,11 +82,19 @@ export class ShardReader {
       );
     }
     if (request[0] === 'feed') return this.#poll(running, request[1]);
+    if (request[0] === 'scan') return this.#pollScan(running, request[1]);
     let bytes = 0;
     return (await running.readBodies(request[1])).filter(({ length }) => {
       bytes += length;
       return bytes <= READ_BYTES;
     });
+  }
+
+  async #pollScan({ machine }: RunningMachine<ShardMachine>, position: ScanPosition): Promise<MessageRow[]> {
+    const rows = machine.scan(position);
+    if (rows.length > 0) return rows;
+    await this.#lifetime.wait(POLL_MS, machine.stirred(position.queue));
+    return machine.scan(position);
   }
 
   async #poll({ machine }: RunningMachine<ShardMachine>, position: FeedPosition): Promise<FeedPage> {

@@ -22,7 +22,7 @@ import {
 } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import type { ShardReader } from './shard-reader.js';
-import type { Delivery, Message, Queue } from './contract/types.js';
+import type { Delivery, Message, MessageFilter, Queue } from './contract/types.js';
 import { isPassing, type Lifetime, Signal } from './contract/waiting.js';
 
 /** Keeps a `settle` command well below the size of a batch. */
@@ -45,6 +45,7 @@ export class HeldDelivery implements Delivery {
   readonly message: Message;
   readonly storedAt: number;
   readonly redeliveries: number;
+  readonly ticket: number | undefined;
   readonly #session: ShardSession;
   readonly number: number;
   readonly spent: number;
@@ -54,6 +55,7 @@ export class HeldDelivery implements Delivery {
     this.message = decodeMessage(bytes);
     this.storedAt = row[1];
     this.redeliveries = row[2];
+    this.ticket = queue.settings.tickets ? row[4] : undefined;
     this.#session = session;
     this.number = number;
     this.spent = spent;
@@ -66,6 +68,10 @@ export class HeldDelivery implements Delivery {
   release(delayMs?: number): Promise<boolean> {
     if (delayMs !== undefined) check('delayMs', delayMs, DURATION);
     return this.#session.settle(delayMs ?? 'release', this.number);
+  }
+
+  requeue(): Promise<boolean> {
+    return this.#session.settle('unseen', this.number);
   }
 
   reject(): Promise<boolean> {
@@ -81,7 +87,8 @@ export class ShardSession {
   readonly #reader: ShardReader;
   readonly #advanced = new Signal();
   #lastReceiver = 0;
-  #isFeeding = false;
+  /** From the first receiver on. Undefined if the session has failed. */
+  #attached: Promise<FeedPosition | undefined> | undefined;
   /** Deliveries up to this number have been received, or never will be. */
   #after = 0;
   #lastCommand: Promise<unknown> | undefined;
@@ -140,8 +147,27 @@ export class ShardSession {
   /** @returns the id under which deliveries reach it */
   addReceiver(receiver: Receiver): number {
     this.receivers.set(++this.#lastReceiver, receiver);
-    if (!this.#isFeeding) void this.#feed();
+    if (this.#attached === undefined) void this.#feed();
     return this.#lastReceiver;
+  }
+
+  /** Tells the shard which messages pass a consumer's filter, for as long as that is a receiver: see shard/selection.ts. */
+  async scan(consumer: number, queue: Queue, filter: MessageFilter): Promise<void> {
+    const start = await this.#attached;
+    for (let offset = 0, failures = 0; start !== undefined && !this.isEnded && this.receivers.has(consumer); ) {
+      try {
+        const rows = await this.#reader.scan({ queue: queue.id, session: start.session, consumer, offset });
+        if (rows.length === 0) continue;
+        const messages = await this.#reader.read(rows);
+        const checked = rows.map((row) => row[4]);
+        const matches = checked.filter((_, i) => filter(decodeMessage(messages[i]!)));
+        offset = await this.submit<'select'>(['select', consumer, rows[0]![3], checked, matches]);
+        failures = 0;
+      } catch (error) {
+        if (!isPassing(error)) this.onError(error as Error);
+        await this.lifetime.pause(failures++);
+      }
+    }
   }
 
   /** @throws VarveError SESSION_EXPIRED, CLOSED */
@@ -178,8 +204,8 @@ export class ShardSession {
   }
 
   async #feed(): Promise<void> {
-    this.#isFeeding = true;
-    const start = await this.submit<'attach'>(['attach']).catch(() => undefined);
+    this.#attached = this.submit<'attach'>(['attach']).catch(() => undefined);
+    const start = await this.#attached;
     this.#after = start?.after ?? 0;
     for (let failures = 0; start !== undefined && !this.isEnded; ) {
       try {
@@ -216,14 +242,20 @@ export class ShardSession {
 export function encode(message: Message, maxHeadBytes?: number): Encoded {
   const bytes = encodeMessage(message, maxHeadBytes);
   const chunks = Math.ceil(bytes.length / CHUNK_BYTES) - 1;
-  const { body, priority = 0, ttlMs = null, delayMs = 0, group } = message;
+  const { body, priority = 0, ttlMs = null, delayMs = 0, group, producer = '', sequence = 0 } = message;
   // A dead letter that comes back is no duplicate of its earlier self.
   const id = message.deadLetterQueue === undefined ? (message.id ?? '') : '';
-  if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '') {
+  if (priority === 0 && ttlMs === null && delayMs === 0 && group === undefined && id === '' && producer === '') {
     return { bytes, envelope: [chunks, body.length] };
   }
-  return {
-    bytes,
-    envelope: [chunks, body.length, priority, ttlMs, delayMs, group === undefined ? 0 : hashOf(group), id],
-  };
+  const envelope = [
+    chunks,
+    body.length,
+    priority,
+    ttlMs,
+    delayMs,
+    group === undefined ? 0 : hashOf(group),
+    id,
+  ] as const;
+  return { bytes, envelope: producer === '' ? envelope : [...envelope, producer, sequence] };
 }

@@ -1,5 +1,6 @@
 /** The engine through its public API. Of four nodes, one has no replica of a given shard. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { decodeRead } from '../../src/main.js';
 import {
   type ConsumeOptions,
   type Delivery,
@@ -270,6 +271,106 @@ test('bad arguments are refused before they reach a log', async () => {
   }
 });
 
+test('filters find their messages deep in a backlog, on any node, and leave the others in place', async () => {
+  const queue = await declare();
+  await publish(queue, ...range(2400));
+  const filterOf = (i: number) => (message: Message) => Number(`${message.body}`) % 600 === 599 - i;
+  const consumers = await Promise.all(engines.map((on, i) => consume(queue, { filter: filterOf(i) }, on)));
+  await publish(queue, ...range(4).map((i) => `${2999 - +i}`));
+  for (const [i, { got, has }] of consumers.entries()) {
+    await has(5);
+    expect(bodies(got)).toEqual([599, 1199, 1799, 2399, 2999].map((number) => `${number - i}`));
+  }
+  const { got, has } = consumers[0]!;
+  await Promise.all([got[1]!.release(), got[0]!.requeue()]);
+  await has(7);
+  expect(got.slice(5).map(({ message, redeliveries }) => `${message.body}:${redeliveries}`)).toEqual([
+    '599:0',
+    '1199:1',
+  ]);
+
+  const only = (body: string) => ({ filter: (message: Message) => `${message.body}` === body });
+  expect(await engine.get(queue, only('599'))).toBeUndefined();
+  await (await engine.get(queue, only('2000')))!.delivery.ack();
+  const browsed: string[] = [];
+  for await (const { message } of engines[3]!.browse(queue)) {
+    if (browsed.push(`${message.body}`) === 1) await publish(queue, 'later');
+  }
+  expect(browsed).toEqual([...range(2400).filter((body) => body !== '2000'), '2999', '2998', '2997', '2996']);
+  await engine.delete(queue);
+});
+
+test("a producer's repeated sequence is dropped; groups stay with their consumer; a single consumer takes over", async () => {
+  const queue = await declare({ stickyGroups: true });
+  const [a, b] = [await consume(queue), await consume(queue)];
+  for (const sequence of [1, 1, 3, 2, 4]) {
+    await publish(queue, text(sequence, { producer: 'p', sequence, group: 'g' }));
+    await a.has([1, 1, 2, 3][sequence - 1]!);
+    await a.got.at(-1)!.ack();
+  }
+  const [first, second] = [await consume(queue, { single: true }), await consume(queue, { single: true })];
+  await publish(queue, text('x', { group: 'g' }), 'y');
+  await first.has(2);
+  await first.consumer.cancel();
+  await publish(queue, 'z');
+  await second.has(1);
+  expect([a, b, first, second].map(({ got }) => bodies(got))).toEqual([['1', '3', '4'], [], ['x', 'y'], ['z']]);
+});
+
+test('messages go into a partition by ticket or after a delay; one that it refuses is set aside', async () => {
+  await cluster.node(1).cluster.createTopic('target', { maxBatchBytes: 1024 });
+  const target = (id: number) => cluster.node(id).partition('target', 0, { forward: true });
+  for (const [i, on] of engines.entries()) {
+    await cluster.node(i + 1).cluster.sync();
+    on.route('append', ({ reason, message }) =>
+      reason === 'delivery-limit'
+        ? { queues: [], message }
+        : { partition: target(i + 1), record: { value: message.body } },
+    );
+  }
+  const deadLetter = { router: 'append' };
+  const half = await declare({ tickets: true, deadLetter, maxDeliveries: 2 }, 0);
+  const later = { delayMs: 3_600_000 };
+  const messages = [text('delayed', later), text('rolled back', later), text('held'), text('unanswered')];
+  const tickets = await Promise.all(messages.map((message) => engine.deposit(half, message)));
+  expect(tickets).toEqual([1, 2, 3, 4]);
+  const checks = await consume(half, {}, engines[1]);
+  await checks.has(2);
+  expect(checks.got.map(({ ticket }) => ticket)).toEqual([3, 4]);
+  expect(bodies((await Promise.all(tickets.map((ticket) => engines[2]!.find(half, ticket)))) as never)).toEqual(
+    messages.map(({ body }) => `${body}`),
+  );
+  const decisions = [
+    [3, 'reject'],
+    [2, 'ack'],
+    [2, 'reject'],
+    [1, 'reject'],
+    [1, 'reject'],
+    [9, 'ack'],
+  ] as const;
+  const decided = await Promise.all(decisions.map(([ticket, outcome]) => engines[3]!.settle(half, ticket, outcome)));
+  expect(decided).toEqual([true, true, false, true, false, false]);
+  await checks.got[1]!.release();
+  await checks.has(3);
+  await checks.got[2]!.release();
+  expect(await engine.find(half, 4)).toBeUndefined();
+
+  const timers = await declare({ ttlMs: 0, deadLetter }, 0);
+  await publish(timers, ...['x'.repeat(2000), ...range(100)].map((body) => text(body, { delayMs: 1 })));
+  let values: string[] = [];
+  await until('all are appended', async () => {
+    const read = await target(1)
+      .read(0)
+      .catch(() => undefined);
+    values = read === undefined ? [] : (await decodeRead(read)).map(({ value }) => `${value}`);
+    return values.length >= 102;
+  });
+  expect(values).toEqual(['held', 'delayed', ...range(100)]);
+  await engine.topology.whenCurrent();
+  expect(bodies(await engine.peek(engine.topology.queue(`${timers.name}/refused`)!, 9))).toEqual(['x'.repeat(2000)]);
+  await expect(engine.deposit(timers, text(''))).rejects.toMatchObject(code('INVALID_ARGUMENT'));
+});
+
 test('one old message does not keep the log', async () => {
   const [old, busy] = [await declare({}, 1), await declare({ maxLength: 0 }, 1)];
   await publish(old, 'held', 'ready');
@@ -307,5 +408,5 @@ test('a leader that stops loses nothing; its deliveries come again, and its excl
   await cluster.startNode(lost);
   const restarted = await open(lost);
   expect([...restarted.topology.queues()]).toEqual([...survivor.topology.queues()]);
-  expect(errors.filter(({ message }) => !message.includes('"late"'))).toEqual([]);
+  expect(errors.filter(({ message }) => !/"late"|\/refused"/.test(message))).toEqual([]);
 });

@@ -64,6 +64,8 @@ function randomSettings(random: Prng): QueueSettings {
     maxDeliveries: 3,
     singleActiveConsumer: true,
     deduplicationMs: 200,
+    stickyGroups: true,
+    tickets: true,
     autoDelete: true,
     expiresMs: 400,
   };
@@ -79,6 +81,8 @@ test('random commands have the effect that the model says, also after snapshots'
     const driver = new Driver([new ModelledShard(oracle, 1024), new ModelledShard(oracle, 1024)]);
     const [machine, shadow] = driver.machines as [ShardMachine, ShardMachine];
     let [firstSession, consumers, moves] = [1, 0, 0];
+    // A scan takes effect some commands later.
+    const scans: (() => unknown)[] = [];
     for (let step = 0; step < 500; step++) {
       const { state } = machine;
       const session = firstSession + random.below(2);
@@ -87,9 +91,19 @@ test('random commands have the effect that the model says, also after snapshots'
       const consumer = () => random.pick([0, ...(state.sessions.get(session)?.consumers.keys() ?? [])]);
       const maybe = (max: number) => (random.chance(0.25) ? random.below(max) : 0);
       const envelope = () =>
-        [0, random.below(60), random.below(4), maybe(200) || null, maybe(100), maybe(4), `${maybe(9) || ''}`] as const;
+        [
+          0,
+          random.below(60),
+          random.below(4),
+          maybe(200) || null,
+          maybe(100),
+          maybe(4),
+          `${maybe(9) || ''}`,
+          `${maybe(3) || ''}`,
+          step - random.below(30),
+        ] as const;
       const own = [...state.holds.values()].filter((hold) => hold.session === session || random.chance(0.05));
-      const outcome = () => random.pick(['ack', 'ack', 'release', 'reject', 40] as const);
+      const outcome = () => random.pick(['ack', 'ack', 'release', 'reject', 'unseen', 40] as const);
       const settlements = () => some(own).map(({ number }) => [outcome(), [number]] as [never, number[]]);
       const transaction = () => random.pick(['none', ...state.transactions.keys()]);
       const body = Buffer.alloc(random.pick([10, 10, 5000]));
@@ -99,8 +113,28 @@ test('random commands have the effect that the model says, also after snapshots'
         const number = moves === 0 || random.chance(0.5) ? ++moves : moves - random.below(Math.min(moves, 6));
         return run(['move', [queue()], envelope(), 1, number, number - 2], body)();
       };
+      const scan = () => {
+        const filtered = [...(state.sessions.get(session)?.consumers.values() ?? [])].filter((each) => each.selection);
+        if (filtered.length === 0) return;
+        const { id, queue } = random.pick(filtered);
+        const rows = machine.scan({ queue, session, consumer: id, offset: 0 }).slice(0, 1 + random.below(9));
+        const checked = rows.map((row) => row[4]);
+        const matches = checked.filter((seq) => (seq + id) % 3 > 0);
+        if (rows.length > 0) scans.push(run(['select', id, rows[0]![3], checked, matches]));
+      };
+      const ticketed = random.pick([
+        0,
+        ...[...state.queues.values()].flatMap(({ queue }) => (queue.settings.tickets ? queue.id : [])),
+      ]);
+      const recent = (id: number) => (state.queues.get(id)?.counters.nextSeq ?? 0) - random.below(9);
+      const from = queue();
       const weighted: [number, () => unknown][] = [
         [30, run(['publish', some(state.queues.keys()), envelope()], body)],
+        [10, scan],
+        [10, () => scans.shift()?.()],
+        [3, run(['deposit', ticketed, envelope()], body)],
+        [3, run(['redeem', ticketed, recent(ticketed), random.pick(['ack', 'reject'] as const)])],
+        [2, run(['get', from, ++consumers, [maybe(3), recent(from)]])],
         [12, run(['settle', settlements()])],
         [4, run(['declare', `q${random.below(4)}`, randomSettings(random), random.chance(0.2) ? 'owner' : undefined])],
         [
@@ -109,7 +143,14 @@ test('random commands have the effect that the model says, also after snapshots'
             'consume',
             queue(),
             ++consumers,
-            { prefetch: random.below(4), priority: maybe(2), isExclusive: random.chance(0.1), limit: 9 },
+            {
+              prefetch: random.below(4),
+              priority: maybe(2),
+              isExclusive: random.chance(0.1),
+              isSingle: random.chance(0.1),
+              isFiltered: random.chance(0.4),
+              limit: 9,
+            },
           ]),
         ],
         [4, run(['flow', consumer(), random.below(4), random.below(99)])],
@@ -215,16 +256,30 @@ test('a backlog takes a few bytes a message and is not copied; a lone old messag
   expect(driver.reclaim()).toBe(0);
 });
 
-test('a mass expiry is spread over entries, and nothing expired is delivered meanwhile', () => {
+test.each([25_000, 45_000])('the expiry of %i messages is spread over entries, and then delivery goes on', (count) => {
   const machine = new ShardMachine(0, 1 << 30);
   const driver = new Driver([machine]);
   const { id } = driver.apply(['declare', 'q', {}, undefined]).queue;
-  for (let i = 0; i <= 45_000; i++) driver.apply(['publish', [id], [0, 1, 0, i < 45_000 ? 5 : null]], 1, Buffer.of(1));
+  for (let i = 0; i <= count; i++) driver.apply(['publish', [id], [0, 1, 0, i < count ? 5 : null]], 1, Buffer.of(1));
   driver.time += 10;
   driver.apply(['consume', id, 1, { prefetch: 0, priority: 0, isExclusive: false, limit: 9 }]);
-  expect(machine.state.holds.size).toBe(0);
-  for (; machine.wakeAt() !== undefined; driver.time++) driver.apply(['touch', id]);
+  if (count > 30_000) expect(machine.state.holds.size).toBe(0);
+  for (; machine.wakeAt() !== undefined; driver.time++) driver.apply(['attach']);
   expect(Array.from(machine.state.holds.values(), ({ message }) => message.expiresAt)).toEqual([0]);
+});
+
+test('a round is sealed once, for exactly its letters, and outlives a snapshot', async () => {
+  const machine = new ShardMachine(0, 1 << 30);
+  const driver = new Driver([machine]);
+  const { id } = driver.apply(['declare', 'q', { ttlMs: 0, deadLetter: { router: 'r' } }, undefined]).queue;
+  for (let i = 0; i < 4; i++) driver.apply(['publish', [id], [0, 1]], 1, Buffer.of(1));
+  const seal = (first: number, last: number, producerId: number) =>
+    driver.apply(['seal', first, { producerId, producerEpoch: 0, last }])?.producerId;
+  expect(seal(1, 2, 7)).toBe(7);
+  await restore(machine);
+  expect([seal(1, 2, 8), seal(1, 3, 8)]).toEqual([7, undefined]);
+  driver.apply(['moved', 2]);
+  expect([seal(1, 4, 8), seal(3, 4, 9)]).toEqual([undefined, 9]);
 });
 
 test('the pieces of a message that was never published do not become part of the next one', () => {

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import type { Entry, SessionInfo } from '../../src/main.js';
 import type { MessageRef } from '../../src/queue/shard/message-ref.js';
+import { unchecked } from '../../src/queue/shard/selection.js';
 import { hashOf, type ShardCommand } from '../../src/queue/shard/shard-commands.js';
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { ShardModel } from './shard-model.js';
@@ -35,7 +36,7 @@ export class ModelledShard extends ShardMachine {
 
   override apply(command: ShardCommand, entry: Entry): unknown {
     const { model, commands } = this.#oracle;
-    let expected: boolean | undefined;
+    let expected: boolean | number | undefined;
     let answer: unknown;
     this.#step(`${entry.offset} ${command[0]}`, entry, {
       model: () => {
@@ -75,7 +76,7 @@ export class ModelledShard extends ShardMachine {
     if (view !== expected) throw new Error(`after ${name}, the engine has\n${view}\nand the model\n${expected}`);
     const { last, holds, outbox, transactions, timers } = this.state;
     const numbers = Array.from(holds.values(), ({ number, message }) => [number, message.offset]);
-    const rest = [last, numbers, [...outbox.letters].map(brief), [...transactions.keys()], timers.due];
+    const rest = [last, numbers, [...outbox.letters].map(brief), [...transactions.keys()], timers.due, outbox.round];
     const hash = hashOf(view + JSON.stringify(rest));
     assert.equal(hash, first ?? hash, `replicas differ after ${name}`);
     hashes.set(name, hash);
@@ -86,11 +87,18 @@ export class ModelledShard extends ShardMachine {
     const letters = [...outbox.letters]
       .filter(({ seq }) => seq > lastLetter)
       .map((each) => ({ ...each, ...outbox.originOf(each) }));
-    return Array.from(queues, ([id, { lanes, delayed, holds }]) => ({
+    return Array.from(queues, ([id, { lanes, delayed, holds, consumers }]) => ({
       id,
       ready: lanes.toReversed().flatMap((lane) => [...lane].map(brief)),
       delayed: [...delayed].map(brief),
       held: Array.from(holds, ({ session, id, message }) => `${brief(message)} ${session}/${id}`).sort(),
+      unchecked: consumers
+        .flatMap(({ session, id, selection }) =>
+          lanes
+            .flatMap((lane, priority) => (selection ? [...unchecked(selection, priority, lane, Infinity)] : []))
+            .map(({ offset }) => `${offset} ${session}/${id}`),
+        )
+        .sort(),
       dead: letters
         .filter(({ queue }) => queue.id === id)
         .map(({ offset, reason }) => `${offset} ${reason}`)
@@ -99,12 +107,16 @@ export class ModelledShard extends ShardMachine {
   }
 
   #modelView(): unknown[] {
-    return Array.from(this.#oracle.model.queues, ([id, { ready, delayed, held, deadLetters }]) => ({
+    return Array.from(this.#oracle.model.queues, ([id, queue]) => ({
       id,
-      ready: ready.map(brief),
-      delayed: delayed.map(brief),
-      held: held.map((message) => `${brief(message)} ${message.holder}`).sort(),
-      dead: deadLetters.splice(0).sort(),
+      ready: queue.ready.map(brief),
+      delayed: queue.delayed.map(brief),
+      held: queue.held.map((message) => `${brief(message)} ${message.holder}`).sort(),
+      unchecked: queue.consumers
+        .filter(({ isFiltered }) => isFiltered)
+        .flatMap(({ holder }) => queue.unchecked(holder).map(({ offset }) => `${offset} ${holder}`))
+        .sort(),
+      dead: queue.deadLetters.splice(0).sort(),
     }));
   }
 }

@@ -1,13 +1,14 @@
 /**
  * What the queues of a shard should do, written as plainly as possible: each queue is one array, and every question is a scan.
  * It has no blocks, heaps, cached bounds or snapshots. It does not model the bounds on the work of one entry, so keep queues with
- * groups below 1,000 messages, and others below 10,000.
+ * groups below 1,000 messages, and others below 10,000, with fewer than 1,024 groups and producers.
  */
 import {
   CREDIT_BYTES,
   type ConsumerSettings,
   type Envelope,
   type Outcome,
+  type Place,
 } from '../../src/queue/shard/shard-commands.js';
 import type { DeadLetterReason, QueueSettings } from '../../src/queue/main.js';
 
@@ -26,6 +27,8 @@ export interface ModelMessage {
   holder: string | undefined;
   deadline: number;
   isPinned: boolean;
+  /** What each consumer with a filter has said of it. 'again': it has come back since. */
+  readonly verdicts: Map<string, boolean | 'again'>;
 }
 
 export interface ModelConsumer extends ConsumerSettings {
@@ -44,7 +47,10 @@ export class ModelQueue {
   readonly ownerSession: number | undefined;
   usedAt: number;
   readonly #ids = new Map<string, number>();
-  #seq = 0;
+  readonly #producers = new Map<string, { readonly sequence: number; readonly at: number }>();
+  /** The last consumer of each group. */
+  readonly sticky = new Map<number, string>();
+  seq = 0;
 
   constructor(settings: QueueSettings, ownerSession: number | undefined, now: number) {
     this.settings = settings;
@@ -72,12 +78,14 @@ export class ModelQueue {
   }
 
   publish(offset: number, size: number, envelope: Envelope, now: number, force: boolean): boolean {
-    const [, bodySize, priority = 0, ttlMs, delayMs = 0, group = 0, id = ''] = envelope;
+    const [, bodySize, priority = 0, ttlMs, delayMs = 0, group = 0, id = '', producer, sequence = 0] = envelope;
     const { deduplicationMs = 0, maxPriority = 0, overflow } = this.settings;
     if (id !== '' && now < (this.#ids.get(id) ?? 0)) return true;
+    const last = producer ? this.#producers.get(producer) : undefined;
+    if (last !== undefined && sequence <= last.sequence && now < last.at + 600_000) return true;
     const message: ModelMessage = {
       offset,
-      seq: ++this.#seq,
+      seq: ++this.seq,
       due: delayMs === 0 ? 0 : now + delayMs,
       expiresAt: now + delayMs + Math.min(ttlMs ?? Infinity, this.settings.ttlMs ?? Infinity),
       failures: 0,
@@ -88,27 +96,51 @@ export class ModelQueue {
       holder: undefined,
       deadline: Infinity,
       isPinned: false,
+      verdicts: new Map(),
     };
     if (!force && this.refuses(1, bodySize)) {
       if (overflow === 'reject-dead-letter') this.#remove(message, 'overflow');
       return false;
     }
     this.#ids.set(id, now + deduplicationMs);
+    if (producer) this.#producers.set(producer, { sequence, at: now });
     this.messages.push(message);
     this.deliver(now);
     return true;
   }
 
   /** Gives the holder the next message that it may have. */
-  take(holder: string, now: number): ModelMessage | undefined {
+  take(holder: string, now: number, place?: Place): ModelMessage | undefined {
     const busy = this.messages.filter(
       (each) => (each.holder ?? holder) !== holder || (each.due > 0 && each.failures > 0),
     );
-    const message = this.ready.find(({ group }) => group === 0 || !busy.some((each) => each.group === group));
+    const isFree = (group: number): boolean => {
+      const last = this.consumers.find((each) => each.holder === this.sticky.get(group))?.holder ?? holder;
+      return !busy.some((each) => each.group === group) && last === holder;
+    };
+    const { ready } = this;
+    const isFiltered = this.consumers.some((each) => each.holder === holder && each.isFiltered);
+    const isSelected = ({ verdicts, priority, seq }: ModelMessage): boolean =>
+      verdicts.get(holder) === true &&
+      !ready.some((each) => each.priority === priority && each.seq < seq && each.verdicts.get(holder) === 'again');
+    const message = ready
+      .filter(({ priority, seq }) => place === undefined || (priority === place[0] && seq === place[1]))
+      .find((each) => (each.group === 0 || isFree(each.group)) && (!isFiltered || isSelected(each)));
     return message && Object.assign(message, { holder, deadline: now + (this.settings.ackTimeoutMs ?? Infinity) });
   }
 
-  settle(message: ModelMessage, outcome: Outcome | 'unseen', now: number): void {
+  /** What a consumer's filter has yet to see. */
+  unchecked(holder: string): ModelMessage[] {
+    return this.ready.filter(({ verdicts }) => (verdicts.get(holder) ?? 'again') === 'again');
+  }
+
+  redeem(ticket: number, outcome: 'ack' | 'reject'): boolean {
+    const message = this.messages.find(({ seq, isPinned }) => seq === ticket && !isPinned);
+    if (message !== undefined) this.#remove(message, outcome === 'reject' ? 'rejected' : undefined);
+    return message !== undefined;
+  }
+
+  settle(message: ModelMessage, outcome: Outcome, now: number): void {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false });
     if (outcome !== 'unseen') message.failures++;
@@ -119,16 +151,19 @@ export class ModelQueue {
     else if (message.failures >= maxDeliveries) this.#remove(message, 'delivery-limit');
     else if (message.expiresAt <= now) this.#remove(message, 'expired');
     else if (delayMs > 0) message.due = Math.min(now + delayMs, message.expiresAt);
+    else this.#comeBack(message);
   }
 
   /** Time has passed. */
   advance(now: number): void {
     for (const message of this.held)
       if (message.deadline <= now && !message.isPinned) this.settle(message, 'release', now);
-    for (const message of this.delayed) if (message.due <= now && message.failures > 0) message.due = 0;
+    for (const message of this.delayed) if (message.due <= now && message.failures > 0) this.#comeBack(message);
     this.#expire(now);
     for (const message of this.delayed.filter(({ due }) => due <= now)) {
-      Object.assign(message, { seq: ++this.#seq, due: 0, expiresAt: message.expiresAt + now - message.due });
+      message.expiresAt += now - message.due;
+      if (this.settings.tickets) this.#comeBack(message);
+      else Object.assign(message, { seq: ++this.seq, due: 0 });
     }
     this.deliver(now);
   }
@@ -142,7 +177,9 @@ export class ModelQueue {
 
   #deliverOne(now: number): boolean {
     const isSingle = this.settings.singleActiveConsumer;
-    const order = isSingle ? this.consumers.slice(0, 1) : this.consumers.toSorted((a, b) => b.priority - a.priority);
+    const byPriority = this.consumers.toSorted((a, b) => b.priority - a.priority);
+    const only = isSingle ? this.consumers[0] : byPriority.find((each) => each.isSingle);
+    const order = only === undefined ? byPriority : [only];
     for (const consumer of order) {
       const held = this.held.filter(({ holder }) => holder === consumer.holder).length;
       if (isSingle && held < this.held.length) return false;
@@ -150,10 +187,16 @@ export class ModelQueue {
       const message = this.take(consumer.holder, now);
       if (message === undefined) continue;
       consumer.spent += 1 + Math.floor(message.size / CREDIT_BYTES);
-      if (!isSingle) this.consumers = [...this.consumers.filter((each) => each !== consumer), consumer];
+      if (this.settings.stickyGroups) this.sticky.set(message.group, consumer.holder);
+      if (only === undefined) this.consumers = [...this.consumers.filter((each) => each !== consumer), consumer];
       return true;
     }
     return false;
+  }
+
+  #comeBack(message: ModelMessage): void {
+    message.due = 0;
+    for (const { holder } of this.consumers) message.verdicts.set(holder, 'again');
   }
 
   #expire(now: number): void {

@@ -63,8 +63,8 @@ export class ShardModel {
     this.#deliver();
   }
 
-  /** @param engine before it has applied the command; @returns the answer, for commands that answer true or false */
-  apply(command: ShardCommand, entry: Entry, engine: ShardState): boolean | undefined {
+  /** @param engine before it has applied the command; @returns the answer, for commands that answer true, false or a ticket */
+  apply(command: ShardCommand, entry: Entry, engine: ShardState): boolean | number | undefined {
     const answer = this.#publishing(command, entry, engine);
     this.#consuming(command, entry.session!.id, engine);
     this.#managing(command, entry);
@@ -72,7 +72,11 @@ export class ShardModel {
     return answer;
   }
 
-  #publishing(command: ShardCommand, { offset, body, session }: Entry, engine: ShardState): boolean | undefined {
+  #publishing(
+    command: ShardCommand,
+    { offset, body, session }: Entry,
+    engine: ShardState,
+  ): boolean | number | undefined {
     const staged = this.#staged.get(session!.id) ?? [];
     if (command[0] === 'publish' || command[0] === 'move' || command[0] === 'stage') {
       const [, queues, envelope] = command;
@@ -84,6 +88,13 @@ export class ShardModel {
       this.#moved.add(key);
       return true;
     }
+    if (command[0] === 'deposit') {
+      const [chunks, bodySize, priority = 0, ttlMs = null, delayMs = 0, group = 0] = command[2];
+      const envelope = [chunks, bodySize, priority, ttlMs, delayMs, group] as const;
+      this.#publish({ queues: [command[1]], envelope, offset, size: chunks * CHUNK_BYTES + body!.length }, true);
+      return this.queues.get(command[1])?.seq;
+    }
+    if (command[0] === 'redeem') return this.queues.get(command[1])?.redeem(command[2], command[3]);
     if (command[0] === 'prepare') {
       const [, id, shards, , settlements] = command;
       const settled = this.#held(settlements, session!.id, engine);
@@ -104,18 +115,26 @@ export class ShardModel {
   #consuming(command: ShardCommand, session: number, engine: ShardState): void {
     const now = this.#now;
     if (command[0] === 'settle') this.#settle(this.#held(command[1], session, engine));
-    if (command[0] === 'get') this.#use(command[1])?.take(`${session}/${command[2]}`, now);
+    if (command[0] === 'get') this.#use(command[1])?.take(`${session}/${command[2]}`, now, command[3]);
     if (command[0] === 'consume') {
       const consumers = this.queues.get(command[1])?.consumers;
       const added = { ...command[3], holder: `${session}/${command[2]}`, spent: 0 };
-      if (consumers?.every(({ isExclusive }) => !isExclusive && !added.isExclusive)) consumers.push(added);
+      if (consumers?.every(({ isExclusive }) => !isExclusive && !added.isExclusive)) {
+        consumers.push(added);
+        if (added.isSingle) this.queues.get(command[1])!.sticky.clear();
+      }
     }
-    if (command[0] !== 'flow' && command[0] !== 'cancel') return;
+    if (command[0] !== 'flow' && command[0] !== 'cancel' && command[0] !== 'select') return;
     for (const [id, queue] of this.queues) {
       const consumer = queue.consumers.find(({ holder }) => holder === `${session}/${command[1]}`);
       if (consumer === undefined) continue;
       if (command[0] === 'flow') {
         Object.assign(consumer, { prefetch: command[2], limit: command[3] });
+        continue;
+      }
+      if (command[0] === 'select') {
+        const checked = queue.ready.filter(({ priority, seq }) => priority === command[2] && command[3].includes(seq));
+        for (const { seq, verdicts } of checked) verdicts.set(consumer.holder, command[4].includes(seq));
         continue;
       }
       const unseen = [...engine.holds.keys()].filter((number) => number > command[2]);

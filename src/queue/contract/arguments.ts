@@ -27,7 +27,7 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Rule {
 }
 
 const ofType = (type: string): Rule => ({ expected: `a ${type}`, test: (value) => typeof value === type });
-const oneOf = (values: readonly unknown[]): Rule => ({
+export const oneOf = (values: readonly unknown[]): Rule => ({
   expected: values.join(', '),
   test: (value) => values.includes(value),
 });
@@ -64,6 +64,8 @@ const SETTINGS: Rules<QueueSettings> = {
       isObject(value) && ['queue', 'router'].includes(Object.keys(value).join()) && NAME.test(Object.values(value)[0]),
   },
   singleActiveConsumer: BOOLEAN,
+  stickyGroups: BOOLEAN,
+  tickets: BOOLEAN,
   deduplicationMs: PERIOD,
   autoDelete: BOOLEAN,
   expiresMs: PERIOD,
@@ -75,6 +77,8 @@ const MESSAGE: Rules<Message> = {
   protocol: STRING,
   header: BYTES,
   id: text(0, MAX_NAME_LENGTH),
+  producer: NAME,
+  sequence: integer(0),
   group: STRING,
   contentType: STRING,
   priority: integer(0, 255),
@@ -94,6 +98,8 @@ const CONSUMER: Rules<ConsumeOptions> = {
   prefetch: integer(0),
   priority: integer(Number.MIN_SAFE_INTEGER),
   exclusive: BOOLEAN,
+  single: BOOLEAN,
+  filter: FUNCTION,
 };
 
 const ENTRY: Rules<TopologyEntry> = {
@@ -132,6 +138,7 @@ export function checkDeclaration(name: string, settings: QueueSettings): void {
 
 export function checkMessage(message: Message): void {
   checkFields('a message', message, MESSAGE, 'body');
+  if (message.producer !== undefined) check('sequence', message.sequence, MESSAGE.sequence);
 }
 
 export function checkConsumer(options: ConsumeOptions): void {

@@ -1,4 +1,5 @@
 /** The public interface of the queue engine: docs/QUEUES.md. */
+import type { Partition, RecordInput } from '../../main.js';
 
 /** A typed value that selectors and other protocols can read. */
 export type PropertyValue = string | number | bigint | boolean;
@@ -25,6 +26,13 @@ export interface Message {
   readonly header?: Buffer | undefined;
   /** For deduplication; up to 1,024 characters. */
   readonly id?: string | undefined;
+  /**
+   * With `sequence`, for deduplication in any queue: a message is dropped, and confirmed, unless its sequence is above the last one
+   * of its producer there. A queue remembers its last 1,024 producers, for 10 minutes. Neither field is delivered.
+   */
+  readonly producer?: string | undefined;
+  /** Rises with each message of the `producer`; gaps are allowed. */
+  readonly sequence?: number | undefined;
   /** While a consumer holds messages of a group, no other consumer gets any. */
   readonly group?: string | undefined;
   /** The media type of the body. */
@@ -65,6 +73,10 @@ export interface QueueSettings {
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
   /** Only the oldest consumer gets messages. The next one takes over once that one is cancelled and holds none. */
   readonly singleActiveConsumer?: boolean | undefined;
+  /** A group also stays with its consumer while that holds none of it, until it is cancelled. For the last 1,024 groups. */
+  readonly stickyGroups?: boolean | undefined;
+  /** Each message has a ticket, for `find` and `settle`. A delayed one keeps its place, instead of joining the tail. */
+  readonly tickets?: boolean | undefined;
   /** A message is dropped, and confirmed, if one with its `id` was stored less than this long ago. */
   readonly deduplicationMs?: number | undefined;
   /** The queue is deleted when its last consumer is cancelled. */
@@ -129,6 +141,8 @@ export interface QueuedMessage {
   readonly storedAt: number;
   /** Earlier deliveries from this queue. Above 0, it is a redelivery. */
   readonly redeliveries: number;
+  /** Only in a queue with `tickets`. */
+  readonly ticket: number | undefined;
 }
 
 /**
@@ -143,9 +157,14 @@ export interface Delivery extends QueuedMessage {
   ack(): Promise<boolean>;
   /** Puts it back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
   release(delayMs?: number): Promise<boolean>;
+  /** Puts it back in its place at once, uncounted: the application has never seen it. */
+  requeue(): Promise<boolean>;
   /** Dead-letters it. */
   reject(): Promise<boolean>;
 }
+
+/** Says whether a message is wanted. It must always give the same answer for one message. */
+export type MessageFilter = (message: Message) => boolean;
 
 /** How to consume. */
 export interface ConsumeOptions {
@@ -162,6 +181,13 @@ export interface ConsumeOptions {
   readonly priority?: number | undefined;
   /** It must be, and stays, the only consumer. */
   readonly exclusive?: boolean | undefined;
+  /** While any consumers have this, only the oldest of them, at the highest priority, gets messages. All others stand by. */
+  readonly single?: boolean | undefined;
+  /**
+   * It gets only these messages; the others stay where they are. Its node reads each message first, so consumers without a filter
+   * are served earlier, and one with `ttlMs: 0` expires.
+   */
+  readonly filter?: MessageFilter | undefined;
 }
 
 /** A subscription to one queue. Consumers of a queue take turns. */
@@ -198,11 +224,16 @@ export interface DeadLetter {
   readonly message: Message;
 }
 
+/** Where a dead letter goes, and in what form. With no queues it is dropped. Get the partition with `{ forward: true }`. */
+export type DeadLetterRoute =
+  | { readonly queues: readonly Queue[]; readonly message: Message }
+  | { readonly partition: Partition; readonly record: RecordInput };
+
 /**
- * Says where a dead letter goes, and in what form; with no queues it is dropped. It runs on any node, with a current topology,
- * and may be called again for the same message. If it throws, the message is kept and tried again.
+ * It runs on any node, with a current topology, and may be called again for the same message: it must then choose the same
+ * partition. If it throws, the message is kept and tried again.
  */
-export type DeadLetterRouter = (letter: DeadLetter) => { readonly queues: readonly Queue[]; readonly message: Message };
+export type DeadLetterRouter = (letter: DeadLetter) => DeadLetterRoute | Promise<DeadLetterRoute>;
 
 /** A piece of a broker's routing state, such as an exchange or a binding. It is deleted with whatever it refers to. */
 export interface TopologyEntry {
@@ -282,9 +313,20 @@ export interface QueueEngine {
   /** Starts a consumer. @throws VarveError QUEUE_IN_USE if it or another consumer is exclusive */
   consume(queue: Queue, options: ConsumeOptions): Promise<QueueConsumer>;
   /** Takes the next message, and says how many are still ready. Undefined if there is none. */
-  get(queue: Queue): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
+  get(
+    queue: Queue,
+    options?: { readonly filter?: MessageFilter | undefined },
+  ): Promise<{ readonly delivery: Delivery; readonly ready: number } | undefined>;
   /** Reads up to `count` (at most 1,000) ready messages from the head without taking them; fewer if they exceed 32 MiB. */
   peek(queue: Queue, count: number): Promise<QueuedMessage[]>;
+  /** Reads all ready and unacknowledged messages in the order of the queue, a page at a time, without those that come later. */
+  browse(queue: Queue): AsyncIterable<QueuedMessage>;
+  /** As `publish` to one queue with `tickets`, without deduplication or refusal. @returns its ticket: 1, 2, … in each queue */
+  deposit(queue: Queue, message: Message): Promise<number>;
+  /** Reads the message with this ticket, whether it is delayed, ready or held. */
+  find(queue: Queue, ticket: number): Promise<QueuedMessage | undefined>;
+  /** Removes or dead-letters the message with this ticket, wherever it is. @returns false if it is gone, or in a transaction */
+  settle(queue: Queue, ticket: number, outcome: 'ack' | 'reject'): Promise<boolean>;
   /**
    * Applies a transaction atomically, over any queues. Await it before calls that must come after it.
    * @throws VarveError TRANSACTION_ABORTED if a queue is full or a delivery is no longer held: nothing was published, and its

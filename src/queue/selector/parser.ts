@@ -4,7 +4,7 @@
  *
  *   OR    AND    NOT    = <> < <= > >= BETWEEN IN LIKE IS NULL    + -    * / %    sign
  */
-import { check, invalid } from '../contract/arguments.js';
+import { check, invalid, oneOf } from '../contract/arguments.js';
 import {
   ANY_MANY,
   ANY_ONE,
@@ -25,7 +25,7 @@ const MAX_LENGTH = 32 * 1024;
 const MAX_DEPTH = 100;
 /** Some milliseconds. Enough for a few patterns over the largest property. */
 const MAX_STEPS = 4_000_000;
-const DIALECTS: readonly unknown[] = ['jms', 'jms-strings', 'rocketmq'];
+const DIALECT = oneOf(['jms', 'jms-strings', 'rocketmq']);
 const CONVERT_PREFIX = 'convert_string_expressions:';
 const RESERVED = new Set(['NOT', 'AND', 'OR', 'BETWEEN', 'LIKE', 'ESCAPE', 'IN', 'IS', 'XPATH', 'XQUERY']);
 const CONSTANTS = new Map([
@@ -54,7 +54,7 @@ interface Expression {
  * @throws VarveError INVALID_ARGUMENT, with the place and the problem
  */
 export function parseSelector(text: string, dialect: SelectorDialect = 'jms'): Selector {
-  check('dialect', dialect, { expected: DIALECTS.join(', '), test: (value) => DIALECTS.includes(value) });
+  check('dialect', dialect, DIALECT);
   if (typeof text !== 'string' || text.length > MAX_LENGTH) {
     throw invalid('selector', text, `text of at most ${MAX_LENGTH} characters`);
   }

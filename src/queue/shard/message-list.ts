@@ -31,7 +31,7 @@ export class MessageList {
   readonly blocks: Block[] = [];
   /** Only in lists whose messages expire. */
   readonly #expiries: Heap<Block> | undefined;
-  /** The block that the last insertion unpacked. */
+  /** The block that the last access by key unpacked. */
   #unpacked: Block | undefined;
 
   constructor({ expires = false } = {}) {
@@ -69,6 +69,28 @@ export class MessageList {
 
   shift(): MessageRef | undefined {
     return this.length === 0 ? undefined : this.#removeAt(0, 0);
+  }
+
+  find(due: number, seq: number): MessageRef | undefined {
+    const index = this.#indexOf(due, seq);
+    if (index === this.blocks.length) return undefined;
+    const messages = this.#openAt(index);
+    const message = messages[firstNot(messages, (each) => isAfter({ due, seq }, each.due, each.seq))];
+    return message?.seq === seq && message.due === due ? message : undefined;
+  }
+
+  remove(due: number, seq: number): MessageRef | undefined {
+    const message = this.find(due, seq);
+    if (message === undefined) return undefined;
+    const index = this.#indexOf(due, seq);
+    return this.#removeAt(index, this.#openAt(index).indexOf(message));
+  }
+
+  /** Of a list of ready messages. */
+  *after(seq: number): Iterable<MessageRef> {
+    for (let index = this.#indexOf(0, seq + 1); index < this.blocks.length; index++) {
+      for (const message of messagesOf(this.blocks[index]!)) if (message.seq > seq) yield message;
+    }
   }
 
   /** Removes the first acceptable message among the first `limit`. */
@@ -136,18 +158,22 @@ export class MessageList {
 
   #insert(message: MessageRef): Block {
     const index = this.#indexOf(message.due, message.seq);
-    const block = this.blocks[index]!;
-    if (index > 0 && block !== this.#unpacked) {
-      if (this.#unpacked !== undefined) pack(this.#unpacked);
-      this.#unpacked = block;
-    }
-    const messages = open(block);
+    const messages = this.#openAt(index);
     messages.splice(
       firstNot(messages, ({ due, seq }) => isAfter(message, due, seq)),
       0,
       message,
     );
-    return block;
+    return this.blocks[index]!;
+  }
+
+  #openAt(index: number): MessageRef[] {
+    const block = this.blocks[index]!;
+    if (index > 0 && block !== this.#unpacked) {
+      if (this.#unpacked !== undefined) pack(this.#unpacked);
+      this.#unpacked = block;
+    }
+    return open(block);
   }
 
   #split(block: Block): void {
@@ -218,7 +244,7 @@ function isAfter(message: Pick<MessageRef, 'due' | 'seq'>, due: number, seq: num
 }
 
 /** Binary search: `holds` is true of a prefix. */
-function firstNot<T>(items: readonly T[], holds: (item: T) => boolean): number {
+export function firstNot<T>(items: readonly T[], holds: (item: T) => boolean): number {
   let low = 0;
   for (let high = items.length; low < high; ) {
     const middle = (low + high) >> 1;

@@ -5,6 +5,7 @@
  */
 import { MessageList } from './message-list.js';
 import type { MessageRef } from './message-ref.js';
+import type { Round } from './shard-commands.js';
 import { DEAD_LETTER_REASONS } from '../contract/message-format.js';
 import type { DeadLetterReason, Queue } from '../contract/types.js';
 
@@ -15,6 +16,8 @@ export class Outbox {
   /** `seq` is the number of an entry. */
   readonly letters = new MessageList();
   last = 0;
+  /** From the `seal` until its letters have left. */
+  round: Round | undefined;
   /** The queues that have entries, by id, with the number of their last one. They may have been deleted. */
   readonly sources = new Map<number, { readonly queue: Queue; last: number }>();
   /** As a target, by source shard. */
@@ -33,7 +36,14 @@ export class Outbox {
     return { queue, reason: DEAD_LETTER_REASONS[origin % REASONS]! };
   }
 
+  seal(first: number, proposed: Round): Round | null {
+    if (this.letters.first?.seq !== first) return null;
+    this.round ??= proposed;
+    return this.round.last === proposed.last ? this.round : null;
+  }
+
   removeUpTo(number: number): void {
+    if (this.round !== undefined && this.round.last <= number) this.round = undefined;
     while ((this.letters.first?.seq ?? Infinity) <= number) {
       const id = Math.floor(this.letters.shift()!.origin / REASONS);
       if ((this.sources.get(id)?.last ?? Infinity) <= number) this.sources.delete(id);

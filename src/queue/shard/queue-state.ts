@@ -5,9 +5,10 @@
  * After any change the shard calls `settle`, which delivers what can be delivered and enforces the limits.
  */
 import type { HeapItem } from './heap.js';
-import { MessageList } from './message-list.js';
+import { type BlockSnapshot, MessageList, messagesOf } from './message-list.js';
 import type { MessageRef } from './message-ref.js';
-import { CREDIT_BYTES, type Outcome } from './shard-commands.js';
+import { firstMatch, forget, remember, type Selection } from './selection.js';
+import { CREDIT_BYTES, type Outcome, type Place } from './shard-commands.js';
 import type { DeadLetterReason, Queue, QueueSettings, QueueStats } from '../contract/types.js';
 
 /** How far delivery looks past messages whose group is busy. */
@@ -16,6 +17,9 @@ const GROUP_LOOKAHEAD = 1000;
 const TIMER_MESSAGES = 10_000;
 /** Expired ids are ignored at once, and forgotten in steps of this. */
 const FORGET_IDS_MS = 1000;
+/** How many producers and sticky groups a queue remembers. */
+const REMEMBERED = 1024;
+const FORGET_PRODUCER_MS = 600_000;
 
 /** A stored message on its way into queues. */
 export interface Publication
@@ -24,6 +28,8 @@ export interface Publication
   readonly ttlMs: number | null;
   readonly delayMs: number;
   readonly id: string;
+  readonly producer: string;
+  readonly sequence: number;
 }
 
 /** A consumer, or one `get`. */
@@ -36,6 +42,9 @@ export interface Consumer extends Holder {
   readonly queue: number;
   readonly priority: number;
   readonly isExclusive: boolean;
+  readonly isSingle: boolean;
+  /** If it has a filter. */
+  readonly selection: Selection | undefined;
   prefetch: number;
   limit: number;
   spent: number;
@@ -89,6 +98,14 @@ export class QueueState implements HeapItem {
   readonly ids = new Map<string, number>();
   /** How many messages of each group are in backoff. Such a group is not delivered. */
   readonly resting = new Map<number, number>();
+  /** The last message of each producer, least recent first. */
+  readonly producers = new Map<string, { readonly sequence: number; readonly until: number }>();
+  /** With `stickyGroups`: the last consumer of each group, least recent first. */
+  readonly sticky = new Map<number, Holder>();
+  /** Those of its consumers. */
+  readonly selections = new Set<Selection>();
+  /** With `tickets`: the `due` of each delayed message, by `seq`. */
+  readonly #dues = new Map<number, number>();
   /** Who holds messages of each group, and how many. */
   readonly #owners = new Map<number, { readonly holder: Holder; count: number }>();
   readonly #settings: QueueSettings;
@@ -143,9 +160,11 @@ export class QueueState implements HeapItem {
   /** @param force it is taken beyond a limit; @returns false if it is refused */
   enqueue(publication: Publication, now: number, force: boolean): boolean {
     const { deduplicationMs, maxPriority = 0, overflow } = this.#settings;
-    const { id, delayMs } = publication;
+    const { id, delayMs, producer, sequence } = publication;
     const isTracked = deduplicationMs !== undefined && id !== '';
     if (isTracked && (this.ids.get(id) ?? 0) > now) return true;
+    const last = producer === '' ? undefined : this.producers.get(producer);
+    if (last !== undefined && last.until > now && last.sequence >= sequence) return true;
     const ttlMs = Math.min(publication.ttlMs ?? Infinity, this.#settings.ttlMs ?? Infinity);
     const message: MessageRef = {
       seq: this.counters.nextSeq++,
@@ -166,7 +185,9 @@ export class QueueState implements HeapItem {
       return false;
     }
     if (isTracked) this.#rememberId(id, now + deduplicationMs);
-    (delayMs > 0 ? this.delayed : this.lane(message.priority)).add(message);
+    if (producer !== '') this.#rememberProducer(producer, sequence, now);
+    if (delayMs > 0) this.#delay(message);
+    else this.lane(message.priority).add(message);
     return true;
   }
 
@@ -174,18 +195,54 @@ export class QueueState implements HeapItem {
     const { consumers } = this;
     const at = this.#settings.singleActiveConsumer ? -1 : consumers.findIndex((c) => c.priority < consumer.priority);
     consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
+    if (consumer.selection !== undefined) this.selections.add(consumer.selection);
+    // Their consumers may stand by from now on.
+    if (consumer.isSingle) this.sticky.clear();
   }
 
   removeConsumer(consumer: Consumer, now: number): void {
     this.consumers.splice(this.consumers.indexOf(consumer), 1);
     this.counters.usedAt = now;
+    if (consumer.selection !== undefined) this.selections.delete(consumer.selection);
+    for (const [group, holder] of this.sticky) if (isSame(holder, consumer)) this.sticky.delete(group);
+  }
+
+  restoreDelayed(block: BlockSnapshot): void {
+    this.delayed.restore(block);
+    if (!this.#settings.tickets) return;
+    for (const { seq, due } of messagesOf(this.delayed.blocks.at(-1)!)) this.#dues.set(seq, due);
+  }
+
+  /** The message with this ticket, and its hold if it has one. */
+  find(ticket: number): { readonly message: MessageRef; readonly hold?: Hold } | undefined {
+    const due = this.#dues.get(ticket);
+    for (const list of due === undefined ? this.lanes : [this.delayed]) {
+      const message = list.find(due ?? 0, ticket);
+      if (message !== undefined) return { message };
+    }
+    for (const hold of this.holds) if (hold.message.seq === ticket) return { message: hold.message, hold };
+    return undefined;
+  }
+
+  /** Settles the message with this ticket. @returns false if it is gone or pinned */
+  redeem(ticket: number, outcome: 'ack' | 'reject', now: number): boolean {
+    const { message, hold } = this.find(ticket) ?? {};
+    if (message === undefined || hold?.isPinned) return false;
+    if (hold !== undefined) {
+      this.endHold(hold, outcome, now);
+      return true;
+    }
+    if (message.due === 0) this.#leaveLane(this.lanes[message.priority]!.remove(0, ticket)!);
+    else this.#endDelay(this.delayed.remove(message.due, ticket)!);
+    if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
+    return true;
   }
 
   /** @returns the number of the delivery, if there was a message */
-  get(holder: Holder, now: number): number | undefined {
+  get(holder: Holder, now: number, place?: Place): number | undefined {
     this.counters.usedAt = now;
     this.#expire(now, Infinity);
-    const message = this.#take(holder);
+    const message = place === undefined ? this.#take(holder) : this.#takeAt(holder, place);
     return message && this.#deliver(holder, 0, message, now);
   }
 
@@ -200,8 +257,7 @@ export class QueueState implements HeapItem {
     else owner.count++;
   }
 
-  /** @param outcome 'unseen': it never reached the consumer, so it has not failed */
-  endHold(hold: Hold, outcome: Outcome | 'unseen', now: number): void {
+  endHold(hold: Hold, outcome: Outcome, now: number): void {
     const { message } = hold;
     this.holds.delete(hold);
     this.#host.holds.delete(hold.number);
@@ -220,6 +276,8 @@ export class QueueState implements HeapItem {
     this.lanes.length = 0;
     this.delayed = new MessageList();
     this.resting.clear();
+    this.#dues.clear();
+    for (const selection of this.selections) selection.length = 0;
     return count;
   }
 
@@ -231,26 +289,33 @@ export class QueueState implements HeapItem {
     for (let count = 0; count < TIMER_MESSAGES && (this.delayed.first?.due ?? Infinity) <= now; count++) {
       const message = this.delayed.shift()!;
       const lateMs = now - message.due;
-      message.due = 0;
+      this.#endDelay(message);
       if (message.failures > 0) {
-        this.#rest(message.group, -1);
         this.#requeue(message, 0, now);
+        continue;
+      }
+      // Its time to live begins now, however late this entry is.
+      if (message.expiresAt > 0) message.expiresAt += lateMs;
+      if (this.#settings.tickets) {
+        this.#returnToLane(message);
       } else {
-        // It joins the tail, and its time to live begins now, however late this entry is.
         message.seq = this.counters.nextSeq++;
-        if (message.expiresAt > 0) message.expiresAt += lateMs;
         this.lane(message.priority).add(message);
       }
     }
   }
 
   settle(now: number): void {
-    // Otherwise expired messages are still in the lanes.
-    if (this.#expiry >= now) while (this.#deliverOne(now));
-    this.#expire(now, TIMER_MESSAGES);
+    this.#expire(now - 1, TIMER_MESSAGES);
+    // Otherwise expired messages are still in the lanes, and their timer brings the queue back here.
+    if (this.#expiry >= now) {
+      while (this.#deliverOne(now));
+      this.#expire(now, TIMER_MESSAGES);
+    }
     if ((this.#settings.overflow ?? 'drop-head') !== 'drop-head') return;
     while (this.#exceeds(0, 0)) {
-      this.#host.deadLetter(this.queue, this.lanes.findLast((lane) => lane.length > 0)!.shift()!, 'overflow');
+      const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
+      this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
   }
 
@@ -273,17 +338,22 @@ export class QueueState implements HeapItem {
   #deliverOne(now: number): boolean {
     const { consumers } = this;
     if (consumers.length === 0 || this.ready === 0) return false;
-    const isSingle = this.#settings.singleActiveConsumer === true;
-    if (isSingle && consumers[0]!.held < this.holds.size) return false;
-    for (let at = 0; at < (isSingle ? 1 : consumers.length); at++) {
+    const takesTurns = this.#settings.singleActiveConsumer !== true;
+    if (!takesTurns && consumers[0]!.held < this.holds.size) return false;
+    const single = takesTurns ? consumers.findIndex((each) => each.isSingle) : 0;
+    const isSingle = single >= 0;
+    for (let at = Math.max(single, 0); at < (isSingle ? single + 1 : consumers.length); at++) {
       const consumer = consumers[at]!;
       const { held, prefetch, spent, limit, priority } = consumer;
       if (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch))) continue;
-      const message = this.#take(consumer);
+      const message = this.#take(consumer, consumer.selection);
       if (message === undefined) continue;
       consumer.held++;
       consumer.spent += 1 + Math.floor(message.size / CREDIT_BYTES);
       this.#deliver(consumer, consumer.spent, message, now);
+      if (this.#settings.stickyGroups && message.group !== 0) {
+        setLast(this.sticky, message.group, { session: consumer.session, id: consumer.id });
+      }
       // It goes to the back among those of its priority.
       for (; !isSingle && consumers[at + 1]?.priority === priority; at++) consumers[at] = consumers[at + 1]!;
       consumers[at] = consumer;
@@ -292,23 +362,37 @@ export class QueueState implements HeapItem {
     return false;
   }
 
-  #take({ session, id }: Holder): MessageRef | undefined {
-    const isAnyBusy = this.#owners.size > 0 || this.resting.size > 0;
+  #take(holder: Holder, selection?: Selection): MessageRef | undefined {
+    const isAnyBusy = this.#owners.size > 0 || this.resting.size > 0 || this.sticky.size > 0;
     for (let priority = this.lanes.length - 1; priority >= 0; priority--) {
       const lane = this.lanes[priority]!;
-      const message = !isAnyBusy
-        ? lane.shift()
-        : lane.take(({ group }) => {
-            const owner = this.#owners.get(group)?.holder;
-            return !this.resting.has(group) && (owner === undefined || (owner.session === session && owner.id === id));
-          }, GROUP_LOOKAHEAD);
-      if (message !== undefined) return message;
+      if (selection !== undefined) {
+        const seq = firstMatch(selection, priority, (group) => this.#mayHave(holder, group));
+        if (seq !== undefined) return lane.remove(0, seq);
+      } else {
+        const message = isAnyBusy
+          ? lane.take(({ group }) => this.#mayHave(holder, group), GROUP_LOOKAHEAD)
+          : lane.shift();
+        if (message !== undefined) return message;
+      }
     }
     return undefined;
   }
 
+  #takeAt(holder: Holder, [priority, seq]: Place): MessageRef | undefined {
+    const lane = this.lanes[priority];
+    const message = lane?.find(0, seq);
+    return message !== undefined && this.#mayHave(holder, message.group) ? lane!.remove(0, seq) : undefined;
+  }
+
+  #mayHave(holder: Holder, group: number): boolean {
+    const owner = this.#owners.get(group)?.holder ?? this.sticky.get(group);
+    return !this.resting.has(group) && (owner === undefined || isSame(owner, holder));
+  }
+
   #deliver({ session, id }: Holder, spent: number, message: MessageRef, now: number): number {
     const number = this.#host.nextDelivery();
+    this.#leaveLane(message);
     this.addHold({ session, id, number, queue: this, message, deliveredAt: now, spent, isPinned: false });
     this.counters.timeoutAt = Math.min(this.counters.timeoutAt, now + (this.#settings.ackTimeoutMs ?? Infinity));
     return number;
@@ -325,12 +409,35 @@ export class QueueState implements HeapItem {
     if (expiresAt <= now) {
       this.#host.deadLetter(this.queue, message, 'expired');
     } else if (delayMs === 0) {
-      this.lane(message.priority).add(message);
+      this.#returnToLane(message);
     } else {
       message.due = Math.min(now + delayMs, expiresAt);
       this.#rest(message.group, 1);
-      this.delayed.add(message);
+      this.#delay(message);
     }
+  }
+
+  #returnToLane(message: MessageRef): void {
+    this.lane(message.priority).add(message);
+    for (const selection of this.selections) remember(selection, message, false);
+  }
+
+  /** For each message that was taken out of a lane. */
+  #leaveLane(message: MessageRef): MessageRef {
+    if (this.selections.size > 0) for (const selection of this.selections) forget(selection, message);
+    return message;
+  }
+
+  #delay(message: MessageRef): void {
+    if (this.#settings.tickets) this.#dues.set(message.seq, message.due);
+    this.delayed.add(message);
+  }
+
+  /** For each message that was taken out of `delayed`. */
+  #endDelay(message: MessageRef): void {
+    this.#dues.delete(message.seq);
+    message.due = 0;
+    if (message.failures > 0) this.#rest(message.group, -1);
   }
 
   #rest(group: number, change: 1 | -1): void {
@@ -346,7 +453,7 @@ export class QueueState implements HeapItem {
       const lane = this.lanes[priority]!;
       while (lane.expiry <= now && count < limit) {
         const expired = lane.expire(now);
-        for (const message of expired) this.#host.deadLetter(this.queue, message, 'expired');
+        for (const message of expired) this.#host.deadLetter(this.queue, this.#leaveLane(message), 'expired');
         count += expired.length;
       }
     }
@@ -365,6 +472,16 @@ export class QueueState implements HeapItem {
     }
   }
 
+  #rememberProducer(producer: string, sequence: number, now: number): void {
+    if (!this.producers.has(producer)) {
+      for (const [each, { until }] of this.producers) {
+        if (until > now) break;
+        this.producers.delete(each);
+      }
+    }
+    setLast(this.producers, producer, { sequence, until: now + FORGET_PRODUCER_MS });
+  }
+
   #rememberId(id: string, until: number): void {
     this.ids.delete(id);
     this.ids.set(id, until);
@@ -381,4 +498,15 @@ export class QueueState implements HeapItem {
       this.ids.delete(id);
     }
   }
+}
+
+function isSame(a: Holder, b: Holder): boolean {
+  return a.session === b.session && a.id === b.id;
+}
+
+/** Makes it the most recent entry, and forgets the least recent one beyond the limit. */
+function setLast<Key, Value>(map: Map<Key, Value>, key: Key, value: Value): void {
+  map.delete(key);
+  map.set(key, value);
+  if (map.size > REMEMBERED) map.delete(map.keys().next().value!);
 }

@@ -20,16 +20,21 @@ export type Envelope = readonly [
   delayMs?: number,
   group?: number,
   id?: string,
+  producer?: string,
+  sequence?: number,
 ];
 
-/** A number is a release after that delay. */
-export type Outcome = 'ack' | 'reject' | 'release' | number;
+/** A number is a release after that delay. 'unseen': it never reached the application, so it has not failed. */
+export type Outcome = 'ack' | 'reject' | 'release' | 'unseen' | number;
 export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
 
 export interface ConsumerSettings {
   readonly prefetch: number;
   readonly priority: number;
   readonly isExclusive: boolean;
+  readonly isSingle?: boolean;
+  /** It gets only what its session selects: see selection.ts. */
+  readonly isFiltered?: boolean;
   /** It gets messages while it has spent fewer credits than this, or holds none. */
   readonly limit: number;
 }
@@ -45,6 +50,8 @@ export interface ShardCommands {
   chunk(index: number): void;
   /** @returns false if a queue was full */
   publish(queues: readonly number[], envelope: Envelope): boolean;
+  /** @returns its ticket; 0 if the log refused a piece */
+  deposit(queue: number, envelope: Envelope): number | Refusal;
   /** Publishes entry `number` of a shard's outbox, once. The entries before `floor` have left that outbox. */
   move(queues: readonly number[], envelope: Envelope, shard: number, number: number, floor: number): boolean;
 
@@ -54,8 +61,13 @@ export interface ShardCommands {
   flow(consumer: number, prefetch: number, limit: number): void;
   /** Deliveries after `lastSeen` go back uncounted. @returns a notice if that deleted the queue, or 0 */
   cancel(consumer: number, lastSeen: number): number;
-  get(queue: number, consumer: number): { delivery: number; ready: number } | null | Refusal;
+  /** The messages of one priority that were checked, and those of them that match. @returns the offset of the command */
+  select(consumer: number, priority: number, checked: readonly number[], matches: readonly number[]): number;
+  /** @param place of the only message that will do */
+  get(queue: number, consumer: number, place?: Place): { delivery: number; ready: number } | null | Refusal;
   settle(settlements: readonly Settlement[]): void;
+  /** Settles a message by its ticket. */
+  redeem(queue: number, ticket: number, outcome: 'ack' | 'reject'): boolean | Refusal;
 
   /** As `publish`, for the session's next `prepare`. */
   stage(queues: readonly number[], envelope: Envelope): void;
@@ -67,6 +79,8 @@ export interface ShardCommands {
 
   /** The topology has the notices up to this number. */
   noticed(number: number): void;
+  /** See dead-letters.ts. @returns the open round; null unless it has exactly the letters from `first` to `proposed.last` */
+  seal(first: number, proposed: Round): Round | null;
   /** The outbox has been delivered up to this number. */
   moved(number: number): void;
   /** Its body is a copy of the piece at this offset, for the session's next `relocate`. */
@@ -91,6 +105,24 @@ export interface Declared {
 /** Tells the topology of a new queue, or of the id of a deleted one. Numbered from 1 in each shard. */
 export type Notice = readonly [number: number, queue: Queue | number];
 
+/** The letters of an outbox up to `last` go into partitions under this producer. */
+export interface Round {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly last: number;
+}
+
+/** Of a message in its queue. */
+export type Place = readonly [priority: number, seq: number];
+
+export interface ScanPosition {
+  readonly queue: number;
+  readonly session: number;
+  readonly consumer: number;
+  /** Of its last `select`. */
+  readonly offset: number;
+}
+
 export interface FeedPosition {
   readonly session: number;
   /** A replica that has applied this offset and lacks the session has seen it end. */
@@ -100,7 +132,7 @@ export interface FeedPosition {
 }
 
 /** Where to read a message, and what a reader is told of it. */
-export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number];
+export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number, priority: number, seq: number];
 /** `spent` is what the consumer had spent with this delivery. */
 export type DeliveryRow = readonly [number: number, consumer: number, spent: number, message: MessageRow];
 

@@ -2,8 +2,17 @@
 import type { Entry, PartedStateMachine, SessionInfo } from '../../main.js';
 import { firstNeeded, LogSpace, type SpaceSnapshot } from './log-space.js';
 import { type MessageRef, piecesOf } from './message-ref.js';
-import type { Hold } from './queue-state.js';
-import type { DeliveryRow, FeedPosition, MessageRow, Refusal, ShardCommand } from './shard-commands.js';
+import type { Hold, QueueState } from './queue-state.js';
+import { unchecked } from './selection.js';
+import type {
+  DeliveryRow,
+  FeedPosition,
+  MessageRow,
+  Place,
+  Refusal,
+  ScanPosition,
+  ShardCommand,
+} from './shard-commands.js';
 import { restorerOf, type StatePart, snapshotOf } from './shard-snapshot.js';
 import { ShardState } from './shard-state.js';
 import type { QueueStats } from '../contract/types.js';
@@ -12,9 +21,27 @@ import { Signal } from '../contract/waiting.js';
 /** One answer to a feed. */
 const FEED = { messages: 1024, bytes: 8 * 1024 * 1024 };
 const PEEK_BYTES = 32 * 1024 * 1024;
+/** Queues share this many signals. */
+const QUEUE_SIGNALS = 61;
 
 export type ShardPart = StatePart | readonly ['space', SpaceSnapshot];
-export type ShardQuestion = readonly ['stats', queues: number[]] | readonly ['peek', queue: number, count: number];
+export type ShardQuestion =
+  | readonly ['stats', queues: number[]]
+  | readonly ['peek', queue: number, count: number]
+  | readonly ['find', queue: number, ticket: number]
+  | readonly ['browse', queue: number, withHeld: boolean, from: BrowsePosition | undefined];
+
+export interface BrowsePosition {
+  readonly after: Place;
+  /** The first `seq` that came after the first page. */
+  readonly end: number;
+}
+
+/** No rows: that was all. */
+export interface BrowsePage {
+  readonly rows: MessageRow[];
+  readonly end: number;
+}
 
 /** The next deliveries of a session, and the new `after` of its position. */
 export type FeedPage = { readonly rows: DeliveryRow[]; readonly after: number } | 'ended';
@@ -28,6 +55,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   readonly hasNotices = new Signal();
   readonly hasLetters = new Signal();
   readonly hasGrown = new Signal();
+  readonly #stirred = Array.from({ length: QUEUE_SIGNALS }, () => new Signal());
   readonly #reclaimBytes: number;
 
   constructor(index: number, reclaimBytes: number) {
@@ -67,21 +95,20 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     return firstNeeded(this.state);
   }
 
-  answer(question: ShardQuestion): (QueueStats | undefined)[] | MessageRow[] | Refusal {
+  answer(question: ShardQuestion): (QueueStats | undefined)[] | MessageRow[] | BrowsePage | Refusal {
     const { queues } = this.state;
     if (question[0] === 'stats') return question[1].map((id) => queues.get(id)?.stats);
-    const lanes = queues.get(question[1])?.lanes;
-    if (lanes === undefined) return 'UNKNOWN_QUEUE';
-    const rows: MessageRow[] = [];
-    let bytes = 0;
-    for (const lane of lanes.toReversed()) {
-      for (const message of lane) {
-        bytes += message.size;
-        if (rows.length >= question[2] || bytes > PEEK_BYTES) return rows;
-        rows.push(rowOf(message));
-      }
+    const state = queues.get(question[1]);
+    if (state === undefined) return 'UNKNOWN_QUEUE';
+    if (question[0] === 'find') {
+      const found = state.find(question[2]);
+      return found === undefined ? [] : [rowOf(found.message)];
     }
-    return rows;
+    const head: BrowsePosition = { after: [Infinity, 0], end: state.counters.nextSeq };
+    if (question[0] === 'peek')
+      return firstRows(browsed(state, false, head), { messages: question[2], bytes: PEEK_BYTES });
+    const from = question[3] ?? head;
+    return { rows: firstRows(browsed(state, question[2], from), FEED), end: from.end };
   }
 
   /** Any replica can answer: it has only committed deliveries, and all of them up to its last. */
@@ -97,6 +124,23 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
       if (rows.length >= FEED.messages || bytes >= FEED.bytes) return { rows, after: hold.number };
     }
     return { rows, after: Math.max(after, last.delivery) };
+  }
+
+  /** Messages of one priority that a consumer's filter has to check. Any replica can answer. */
+  scan({ session, consumer, queue, offset }: ScanPosition): MessageRow[] {
+    const selection = this.state.consumerOf({ session, id: consumer })?.selection;
+    if (selection === undefined || this.state.last.offset < offset) return [];
+    const { lanes } = this.state.queues.get(queue)!;
+    for (let priority = lanes.length - 1; priority >= 0; priority--) {
+      const rows = firstRows(unchecked(selection, priority, lanes[priority]!), FEED);
+      if (rows.length > 0) return rows;
+    }
+    return [];
+  }
+
+  /** Fires when `scan` may have more for a consumer of this queue. */
+  stirred(queue: number): Signal {
+    return this.#stirred[queue % QUEUE_SIGNALS]!;
   }
 
   *snapshotParts(): Iterable<ShardPart> {
@@ -129,7 +173,11 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   }
 
   #signal(lastDelivery: number): void {
-    const { last, notices, outbox } = this.state;
+    const { last, notices, outbox, stirred } = this.state;
+    if (stirred.size > 0) {
+      for (const queue of stirred) this.stirred(queue).fire();
+      stirred.clear();
+    }
     if (last.delivery !== lastDelivery) this.delivered.fire();
     if (notices.length > 0) this.hasNotices.fire();
     if (outbox.letters.length > 0) this.hasLetters.fire();
@@ -137,5 +185,37 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
 }
 
 function rowOf(message: MessageRef): MessageRow {
-  return [piecesOf(message), message.storedAt, message.failures];
+  return [piecesOf(message), message.storedAt, message.failures, message.priority, message.seq];
+}
+
+/** At least one, however large. */
+function firstRows(messages: Iterable<MessageRef>, limit: typeof FEED): MessageRow[] {
+  const rows: MessageRow[] = [];
+  let bytes = 0;
+  for (const message of messages) {
+    bytes += message.size;
+    if (rows.length >= limit.messages || (bytes > limit.bytes && rows.length > 0)) break;
+    rows.push(rowOf(message));
+  }
+  return rows;
+}
+
+/** In the order of the queue. */
+function* browsed(
+  { lanes, holds }: QueueState,
+  withHeld: boolean,
+  { after, end }: BrowsePosition,
+): Iterable<MessageRef> {
+  const held = withHeld ? Array.from(holds, ({ message }) => message).sort((a, b) => b.seq - a.seq) : [];
+  const top = held.reduce((highest, { priority }) => Math.max(highest, priority), lanes.length - 1);
+  for (let priority = Math.min(top, after[0]); priority >= 0; priority--) {
+    const start = priority === after[0] ? after[1] : 0;
+    const rest = held.filter((each) => each.priority === priority && each.seq > start && each.seq < end);
+    for (const message of lanes[priority]?.after(start) ?? []) {
+      if (message.seq >= end) break;
+      while (rest.length > 0 && rest.at(-1)!.seq < message.seq) yield rest.pop()!;
+      yield message;
+    }
+    yield* rest.reverse();
+  }
 }

@@ -4,15 +4,15 @@
  */
 import type { BlockSnapshot } from './message-list.js';
 import { packRefs, unpackRefs } from './message-ref.js';
-import type { Consumer, Hold, Publication, QueueCounters, QueueState } from './queue-state.js';
-import type { Notice } from './shard-commands.js';
+import type { Consumer, Hold, Holder, Publication, QueueCounters, QueueState } from './queue-state.js';
+import type { Notice, Round } from './shard-commands.js';
 import type { ShardState, Transaction } from './shard-state.js';
 import type { Queue } from '../contract/types.js';
 
 const PART_ITEMS = 256;
 
 interface Items {
-  head: { readonly last: ShardState['last']; readonly lastLetter: number };
+  head: { readonly last: ShardState['last']; readonly lastLetter: number; readonly round: Round | undefined };
   session: { readonly id: number; chunks: number[]; staged: Publication[]; readonly copies: [number, number][] };
   notice: Notice;
   transaction: Transaction;
@@ -25,6 +25,8 @@ interface Items {
   delayed: BlockSnapshot;
   id: readonly [id: string, until: number];
   resting: readonly [group: number, count: number];
+  producer: readonly [producer: string, last: { readonly sequence: number; readonly until: number }];
+  sticky: readonly [group: number, consumer: Holder];
   hold: readonly [
     number: number,
     queue: number,
@@ -41,7 +43,7 @@ export type StatePart = { [Kind in keyof Items]: readonly [Kind, Items[Kind][]] 
 
 export function* snapshotOf(state: ShardState): Iterable<StatePart> {
   const { outbox } = state;
-  yield ['head', [{ last: state.last, lastLetter: outbox.last }]];
+  yield ['head', [{ last: state.last, lastLetter: outbox.last, round: outbox.round }]];
   for (const { id, chunks, staged, copies } of state.sessions.values()) {
     yield ['session', [{ id, chunks, staged, copies: [...copies] }]];
   }
@@ -50,7 +52,18 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
   yield* parts('letters', outbox.letters.snapshot());
   yield* parts('source', outbox.sources.values());
   for (const [shard, { floor, numbers }] of outbox.arrived) yield ['arrived', [[shard, floor, [...numbers]]]];
-  for (const { queue, counters, due, consumers, lanes, delayed, ids, resting } of state.queues.values()) {
+  for (const {
+    queue,
+    counters,
+    due,
+    consumers,
+    lanes,
+    delayed,
+    ids,
+    resting,
+    producers,
+    sticky,
+  } of state.queues.values()) {
     yield ['queue', [{ queue, counters, due }]];
     yield* parts('consumer', consumers);
     for (const [priority, lane] of lanes.entries()) {
@@ -62,6 +75,8 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
     yield* parts('delayed', delayed.snapshot());
     yield* parts('id', ids);
     yield* parts('resting', resting);
+    yield* parts('producer', producers);
+    yield* parts('sticky', sticky);
   }
   yield* parts('hold', mapped(state.holds.values(), holdItem));
 }
@@ -71,9 +86,10 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
   const { outbox } = state;
   let current: QueueState;
   const restorers: { [Kind in keyof Items]: (item: Items[Kind]) => unknown } = {
-    head({ last, lastLetter }) {
+    head({ last, lastLetter, round }) {
       Object.assign(state.last, last);
       outbox.last = lastLetter;
+      outbox.round = round;
     },
     session: ({ id, chunks, staged, copies }) =>
       Object.assign(state.session(id), { chunks, staged, copies: new Map(copies) }),
@@ -88,12 +104,15 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     },
     consumer(consumer) {
       current.consumers.push(consumer);
+      if (consumer.selection !== undefined) current.selections.add(consumer.selection);
       state.session(consumer.session).consumers.set(consumer.id, consumer);
     },
     ready: ([priority, block]) => current.lane(priority).restore(block),
-    delayed: (block) => current.delayed.restore(block),
+    delayed: (block) => current.restoreDelayed(block),
     id: ([id, until]) => current.ids.set(id, until),
     resting: ([group, count]) => current.resting.set(group, count),
+    producer: ([producer, last]) => current.producers.set(producer, last),
+    sticky: ([group, consumer]) => current.sticky.set(group, consumer),
     hold([number, queueId, session, id, deliveredAt, spent, isPinned, packed]) {
       const queue = state.queues.get(queueId)!;
       const message = unpackRefs(packed.toString('latin1'))[0]!;

@@ -16,6 +16,7 @@ import {
   type QueueHost,
   QueueState,
 } from './queue-state.js';
+import { select } from './selection.js';
 import {
   CHUNK_BYTES,
   type ConsumerSettings,
@@ -65,6 +66,8 @@ export class ShardState implements QueueHost {
   /** Those that the topology may lack. */
   notices: Notice[] = [];
   readonly timers = new Heap<QueueState>(({ queue }) => queue.id);
+  /** The ids of queues with filtered consumers that have changed, until the machine has signalled that. Not replicated. */
+  readonly stirred = new Set<number>();
   readonly #byName = new Map<string, QueueState>();
   /** The time of the entry that is being applied. */
   #now = 0;
@@ -93,6 +96,18 @@ export class ShardState implements QueueHost {
         if (publication === undefined) return false;
         return !this.outbox.admit(command[3], command[4], command[5]) || this.#publish(publication, true);
       }
+      case 'deposit': {
+        const publication = publicationOf(session, [command[1]], command[2], entry);
+        return this.#change(command[1], (state) => {
+          const ticket = state.counters.nextSeq;
+          return publication && state.enqueue({ ...publication, id: '', producer: '' }, entry.time, true) ? ticket : 0;
+        });
+      }
+      case 'redeem':
+        return this.#change(command[1], (state) => state.redeem(command[2], command[3], entry.time));
+      case 'select':
+        this.#select(session.consumers.get(command[1]), command[2], command[3], command[4]);
+        return entry.offset;
       case 'declare':
         return this.#declare(session, command[1], command[2], command[3]);
       case 'delete':
@@ -109,7 +124,7 @@ export class ShardState implements QueueHost {
         return this.#cancel(session, command[1], command[2]);
       case 'get':
         return this.#change(command[1], (state) => {
-          const delivery = state.get({ session: session.id, id: command[2] }, entry.time);
+          const delivery = state.get({ session: session.id, id: command[2] }, entry.time, command[3]);
           return delivery === undefined ? null : { delivery, ready: state.ready };
         });
       case 'stage': {
@@ -126,6 +141,8 @@ export class ShardState implements QueueHost {
       case 'noticed':
         this.notices = this.notices.filter(([number]) => number > command[1]);
         return undefined;
+      case 'seal':
+        return this.outbox.seal(command[1], command[2]);
       case 'moved':
         return this.outbox.removeUpTo(command[1]);
       case 'copy':
@@ -221,6 +238,7 @@ export class ShardState implements QueueHost {
   #changed(state: QueueState): void {
     if (!this.queues.has(state.queue.id)) return;
     state.settle(this.#now);
+    if (state.selections.size > 0) this.stirred.add(state.queue.id);
     this.timers.set(state, Math.max(state.nextTimer, this.#now + 1));
   }
 
@@ -284,9 +302,22 @@ export class ShardState implements QueueHost {
   #consume(state: QueueState, session: Session, id: number, settings: ConsumerSettings): Refusal | null {
     const [first] = state.consumers;
     if (first !== undefined && (first.isExclusive || settings.isExclusive)) return 'QUEUE_IN_USE';
-    const { prefetch, priority, isExclusive, limit } = settings;
+    const { prefetch, priority, isExclusive, isSingle = false, isFiltered, limit } = settings;
+    const selection = isFiltered ? [] : undefined;
     const queue = state.queue.id;
-    const consumer = { session: session.id, id, queue, priority, isExclusive, prefetch, limit, spent: 0, held: 0 };
+    const consumer = {
+      session: session.id,
+      id,
+      queue,
+      priority,
+      isExclusive,
+      isSingle,
+      selection,
+      prefetch,
+      limit,
+      spent: 0,
+      held: 0,
+    };
     session.consumers.set(id, consumer);
     state.addConsumer(consumer);
     return null;
@@ -297,6 +328,18 @@ export class ShardState implements QueueHost {
     consumer.prefetch = prefetch;
     consumer.limit = limit;
     this.#changed(this.queues.get(consumer.queue)!);
+  }
+
+  #select(
+    consumer: Consumer | undefined,
+    priority: number,
+    checked: readonly number[],
+    matches: readonly number[],
+  ): void {
+    if (consumer?.selection === undefined) return;
+    const state = this.queues.get(consumer.queue)!;
+    select(consumer.selection, priority, state.lane(priority), checked, matches);
+    this.#changed(state);
   }
 
   #cancel(session: Session, id: number, lastSeen: number): number {
@@ -385,12 +428,22 @@ export class ShardState implements QueueHost {
 function publicationOf(
   session: Session,
   queues: readonly number[],
-  [chunkCount, bodySize, priority = 0, ttlMs = null, delayMs = 0, group = 0, id = '']: Envelope,
+  [
+    chunkCount,
+    bodySize,
+    priority = 0,
+    ttlMs = null,
+    delayMs = 0,
+    group = 0,
+    id = '',
+    producer = '',
+    sequence = 0,
+  ]: Envelope,
   { offset, body }: Entry,
 ): Publication | undefined {
   const chunks = chunkCount === 0 ? NO_CHUNKS : session.chunks;
   if (session.chunks.length > 0) session.chunks = [];
   if (chunks.length !== chunkCount) return undefined;
   const size = chunkCount * CHUNK_BYTES + body!.length;
-  return { queues, offset, chunks, size, bodySize, priority, ttlMs, delayMs, group, id };
+  return { queues, offset, chunks, size, bodySize, priority, ttlMs, delayMs, group, id, producer, sequence };
 }
