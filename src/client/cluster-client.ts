@@ -52,6 +52,9 @@ const NOT_HEARD_OF: ReadonlySet<string> = new Set(['UNKNOWN_TOPIC', 'UNKNOWN_PAR
 const TOPICS_IN_USE = '';
 /** When topics are asked for one by one: a node refuses a connection's requests beyond its limit. */
 const PARALLEL_REFRESHES = 64;
+/** A client with more topics asks for one alone, unless several need it at once, as when a node has failed. */
+const FEW_TOPICS = 100;
+const LONE_REFRESHES = 4;
 
 export class ClusterClient {
   readonly #options: ResolvedClientOptions;
@@ -165,7 +168,8 @@ export class ClusterClient {
    * spoils the answer for all.
    */
   refresh(topic: string): Promise<void> {
-    return this.#refresh(this.#topics.has(topic) ? TOPICS_IN_USE : topic);
+    const isOneOfMany = this.#topics.size > FEW_TOPICS && this.#refreshes.size < LONE_REFRESHES;
+    return this.#refresh(this.#topics.has(topic) && !isOneOfMany ? TOPICS_IN_USE : topic);
   }
 
   /** Metadata of the whole cluster, as the first node that answers knows it. */

@@ -3,18 +3,30 @@ import { ClusterClient } from '../../src/client/cluster-client.js';
 import { resolveClientOptions } from '../../src/client/resolved-options.js';
 import { FakeCluster } from './fake-cluster.js';
 
-test('a client with more topics than requests in flight still learns new leaders after one topic is deleted', async () => {
+/** Uses 5,000 topics, of which t4998 and t4999 have got a leader since it last asked. */
+async function outdatedClient() {
   const names = Array.from({ length: 5000 }, (_, i) => `t${i}`);
   const cluster = await FakeCluster.open(1, Object.fromEntries(names.map((name) => [name, 1])));
   onTestFinished(() => cluster.close());
   const client = new ClusterClient(resolveClientOptions({ brokers: cluster.brokers }));
   onTestFinished(() => client.close());
-  cluster.partition('t4999').moveTo(0);
+  const changed = [cluster.partition('t4998'), cluster.partition('t4999')];
+  for (const partition of changed) partition.moveTo(0);
   for (const name of names) await client.topic(name);
   expect(client.leaderOf('t4999', 0)).toBe(0);
+  for (const partition of changed) partition.moveTo(1);
+  return { cluster, client, names };
+}
 
-  cluster.topics.delete('t4998');
-  cluster.partition('t4999').moveTo(1);
-  await client.refresh('t4999');
+test('a client with more topics than requests in flight still learns new leaders after one topic is deleted', async () => {
+  const { cluster, client, names } = await outdatedClient();
+  cluster.topics.delete('t4997');
+  await Promise.all(names.slice(0, 100).map((name) => client.refresh(name)));
   expect(client.leaderOf('t4999', 0)).toBe(1);
+});
+
+test('a client with many topics does not ask for all of them because one needs it', async () => {
+  const { client } = await outdatedClient();
+  await client.refresh('t4999');
+  expect([client.leaderOf('t4998', 0), client.leaderOf('t4999', 0)]).toEqual([0, 1]);
 });
