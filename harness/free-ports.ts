@@ -1,33 +1,57 @@
 /**
- * Ports for nodes that will be killed and come back. None from the range that the kernel takes for outgoing connections:
- * while a node is down its port could go to one of these, and the node could not start again.
+ * Ports for nodes that will be killed and come back. While a node is down nothing else may take its port, so none is from the
+ * kernel's range for outgoing connections, and each process takes them in turn from blocks of its own. It claims a block by
+ * listening on the block's first port.
  */
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { VarveError } from '../src/errors.js';
 
 const FIRST = 10_000;
 /** Linux's own default for the first port of outgoing connections. */
 const EPHEMERAL = 32_768;
+const BLOCK_PORTS = 100;
+const BLOCKS_MIN = 50;
+/** A process that runs for long gives its oldest block back. */
+const CLAIMS_MAX = 16;
 const ATTEMPTS = 1000;
 
+const claims: Server[] = [];
+/** A multiple of `BLOCK_PORTS`: the block is used up. */
+let next = 0;
+let previousCall: Promise<unknown> = Promise.resolve();
+
 /** With `consecutive`, each port is one more than the one before. */
-export async function freePorts(count: number, { consecutive = false } = {}): Promise<number[]> {
-  const end = Math.max(FIRST + 100, firstEphemeralPort());
-  const ports = new Set<number>();
-  let port = 0;
-  for (let attempt = 0; attempt < ATTEMPTS && ports.size < count; attempt += 1) {
-    port = consecutive && ports.size > 0 ? port + 1 : FIRST + Math.floor(Math.random() * (end - FIRST));
-    if (port < end && !ports.has(port) && (await canListen(port))) ports.add(port);
-    else if (consecutive) ports.clear();
+export function freePorts(count: number, { consecutive = false } = {}): Promise<number[]> {
+  const ports = previousCall.then(() => take(count, consecutive));
+  previousCall = ports.catch(() => {});
+  return ports;
+}
+
+async function take(count: number, consecutive: boolean): Promise<number[]> {
+  const blocks = Math.max(BLOCKS_MIN, Math.floor((firstEphemeralPort() - FIRST) / BLOCK_PORTS));
+  let ports: number[] = [];
+  for (let attempt = 0; attempt < ATTEMPTS && ports.length < count; attempt += 1) {
+    if (next % BLOCK_PORTS === 0 && !(await claim(FIRST + BLOCK_PORTS * Math.floor(Math.random() * blocks)))) continue;
+    const port = next++;
+    if (consecutive && ports.at(-1) !== port - 1) ports = [];
+    if (await canListen(port)) ports.push(port);
   }
-  if (ports.size < count) {
+  if (ports.length < count) {
     throw new VarveError(
       'OVERLOADED',
-      `fewer than ${count} ports from ${FIRST} to ${end} are free on the loopback interface`,
+      `fewer than ${count} ports from ${FIRST} to ${FIRST + blocks * BLOCK_PORTS} are free on the loopback interface`,
     );
   }
-  return [...ports];
+  return ports;
+}
+
+async function claim(first: number): Promise<boolean> {
+  const server = await listen(first, '127.0.0.1');
+  if (server === undefined) return false;
+  if (claims.push(server.unref()) > CLAIMS_MAX) claims.shift()!.close();
+  next = first + 1;
+  return true;
 }
 
 function firstEphemeralPort(): number {
@@ -40,10 +64,15 @@ function firstEphemeralPort(): number {
 }
 
 /** On any address: that of a node may be free only while it is down, and whoever stands before it listens on another one. */
-function canListen(port: number): Promise<boolean> {
+async function canListen(port: number): Promise<boolean> {
+  const server = await listen(port, '0.0.0.0');
+  return server !== undefined && new Promise((resolve) => server.close(() => resolve(true)));
+}
+
+function listen(port: number, host: string): Promise<Server | undefined> {
   return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', () => resolve(false));
-    server.listen(port, '0.0.0.0', () => server.close(() => resolve(true)));
+    const server = createServer((socket) => socket.destroy());
+    server.once('error', () => resolve(undefined));
+    server.listen(port, host, () => resolve(server));
   });
 }

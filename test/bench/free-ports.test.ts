@@ -1,19 +1,44 @@
 /** Ports for nodes that will be killed and come back. */
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../harness/free-ports.js';
+import { compiled } from '../../harness/package-root.js';
+
+/** The port that is looked at next, in the same block as the one before it. */
+async function nextPort(): Promise<number> {
+  const [port] = (await freePorts(1)) as [number];
+  return port % 100 === 99 ? nextPort() : port + 1;
+}
 
 test.skipIf(process.platform !== 'linux')(
   'the port of a node that is down is not free: its proxy still listens',
   async () => {
-    const [taken] = (await freePorts(1)) as [number];
+    const taken = await nextPort();
     const proxy = createServer().listen(taken, '127.0.0.2');
     onTestFinished(() => void proxy.close());
     await once(proxy, 'listening');
-    // It is drawn first: ports begin at 10,000.
-    const drawn = vi.spyOn(Math, 'floor').mockReturnValueOnce(taken - 10_000);
-    onTestFinished(() => drawn.mockRestore());
     expect(await freePorts(1)).not.toEqual([taken]);
   },
 );
+
+test('no port is given out twice, and consecutive ones have no gap', async () => {
+  const lists = await Promise.all([60, 60, 60].map((count) => freePorts(count, { consecutive: true })));
+  expect(new Set(lists.flat()).size).toBe(180);
+  expect(lists.map((ports) => ports.at(-1)! - ports[0]!)).toEqual([59, 59, 59]);
+});
+
+test('another process that draws the block of this one takes another', async () => {
+  const block = Math.floor((await nextPort()) / 100);
+  const script = `
+    const { freePorts } = await import(${JSON.stringify(compiled('harness/free-ports.js'))});
+    const { floor } = Math;
+    // The first call counts the blocks, and the second draws one.
+    let calls = 0;
+    Math.floor = (value) => (++calls === 2 ? ${block - 100} : floor(value));
+    console.log(String(await freePorts(1)));`;
+  const port = Number(execFileSync(process.execPath, ['--input-type=module', '--eval', script]));
+  expect(port).toBeGreaterThan(10_000);
+  expect(Math.floor(port / 100)).not.toBe(block);
+});
