@@ -1,5 +1,5 @@
-import { describe, expect, test, vi } from 'vitest';
-import { Load } from '../../bench/load/load.js';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { Load, type Measured } from '../../bench/load/load.js';
 import { loadEvents, makeTemplates, RecordSource } from '../../bench/payload/record-source.js';
 import type { TargetProducer } from '../../bench/load/target.js';
 import type { SendCallback } from '../../src/client/options.js';
@@ -24,21 +24,26 @@ class HeldTarget implements TargetProducer {
   async close(): Promise<void> {}
 }
 
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] }));
+afterEach(() => void vi.useRealTimers());
+
+/** Measures while `ms` pass on the fake clock. */
+function measure(load: Load, ms: number): Promise<Measured> {
+  const measured = load.measure(0);
+  vi.advanceTimersByTime(ms);
+  return measured;
+}
+
 test('an open loop skips what is overdue beyond its backlog limit, and a closed loop can be slowed down', async () => {
-  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
-  try {
-    const [limited, slowed] = [new HeldTarget(), new HeldTarget()];
-    const open = new Load([limited], SOURCE, 100, { perSecond: 1000, backlogMsMax: 10 });
-    const closed = new Load([slowed], SOURCE, 100);
-    vi.advanceTimersByTime(5000);
-    closed.changeRate(1);
-    limited.answer();
-    slowed.answer();
-    expect([limited.held.length, slowed.held.length]).toEqual([11, 1]);
-    await Promise.all([open.drain(0), closed.drain(0)]);
-  } finally {
-    vi.useRealTimers();
-  }
+  const [limited, slowed] = [new HeldTarget(), new HeldTarget()];
+  const open = new Load([limited], SOURCE, 100, { perSecond: 1000, backlogMsMax: 10 });
+  const closed = new Load([slowed], SOURCE, 100);
+  vi.advanceTimersByTime(5000);
+  closed.changeRate(1);
+  limited.answer();
+  slowed.answer();
+  expect([limited.held.length, slowed.held.length]).toEqual([11, 1]);
+  await Promise.all([open.drain(0), closed.drain(0)]);
 });
 
 describe('the closed loop', () => {
@@ -94,16 +99,10 @@ describe('the closed loop', () => {
   test('counts latency from the moment a slot became free, the wait of a stalled target included', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 1);
-    const answerLater = () =>
-      setTimeout(() => {
-        target.answer();
-        answerLater();
-      }, 60).unref();
-    answerLater();
-    const measured = await load.measure(200);
-    expect(measured.records).toBeGreaterThan(0);
-    // Timers of 60 ms never fire 20 ms early.
-    expect(measured.latency.minNonZeroValue).toBeGreaterThan(40_000);
+    setInterval(() => target.answer(), 60);
+    const measured = await measure(load, 200);
+    expect(measured.records).toBe(3);
+    expect(measured.latency.minNonZeroValue).toBeCloseTo(60_000, -3);
     const drained = load.drain(DEADLINE_MS);
     target.answer();
     await drained;
@@ -115,18 +114,21 @@ describe('the open loop', () => {
     const target = new HeldTarget();
     // One slot, 100 records a second: what is due during the stall is sent after it.
     const load = new Load([target], SOURCE, 1, { perSecond: 100 });
-    setTimeout(() => setInterval(() => target.answer(), 1).unref(), 200);
-    const measured = await load.measure(400);
+    const endOfStall = performance.now() + 200;
+    setInterval(() => performance.now() > endOfStall && target.answer(), 1);
+    const measured = await measure(load, 400);
     expect(measured.records).toBeGreaterThan(10);
     expect(measured.latency.maxValue).toBeGreaterThan(150_000);
     expect(measured.latency.getValueAtPercentile(75)).toBeGreaterThan(20_000);
-    await load.drain(DEADLINE_MS);
+    const drained = load.drain(DEADLINE_MS);
+    target.answer();
+    await drained;
   });
 
   test('tells how far behind its schedule it is', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 1, { perSecond: 1000 });
-    const measured = await load.measure(100);
+    const measured = await measure(load, 100);
     expect(measured.behindRecords).toBeGreaterThan(50);
     expect(target.held).toHaveLength(1);
     const drained = load.drain(DEADLINE_MS);
@@ -137,7 +139,7 @@ describe('the open loop', () => {
   test('counts what was due in the measured time and never sent, with the time that it waited', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 1, { perSecond: 1000 });
-    const measured = await load.measure(100);
+    const measured = await measure(load, 100);
     const drained = load.drain(DEADLINE_MS);
     target.answer();
     await drained;
