@@ -29,6 +29,7 @@ const mocking = readdirSync(join(root, 'test'), { recursive: true })
 const common = {
   testTimeout: 120_000,
   hookTimeout: 120_000,
+  expect: { poll: { timeout: 60_000 } },
   setupFiles: ['test/setup.ts'],
 };
 

@@ -6,7 +6,7 @@ import { afterAll } from 'vitest';
 
 const MEMORY = '/dev/shm';
 /** A file system in memory with less than this is left alone. */
-const NEEDED_BYTES = 512 * 1024 * 1024;
+const NEEDED_BYTES = 2 * 1024 * 1024 * 1024;
 
 const ofTest: string[] = [];
 

@@ -99,7 +99,7 @@ test('a dry run leaves the node a member, and the command can be repeated', asyn
   await produce(cluster.node(1), [record('b')]);
   await cluster.settled();
 
-  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   for (let run = 0; run < 2; run++) await continueFromSurvivor({ dataDirectory, acceptDataLoss: true });
   const survivor = await cluster.startNode(3);
   expect(values(await consume(survivor, 'events'))).toEqual(['a', 'b']);

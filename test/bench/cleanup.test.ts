@@ -6,8 +6,6 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cleanup } from '../../harness/cleanup.js';
 
-const PATIENT = { timeout: 20_000 };
-
 /** False for one that has ended, also while nobody has taken note of it. */
 async function isRunning(pid: number): Promise<boolean> {
   const stat = await readFile(`/proc/${pid}/stat`, 'latin1').catch(() => ') Z ');
@@ -22,7 +20,7 @@ test('what a detached process has started ends with it', async () => {
   const grandchild = Number(line.toString());
   expect(await isRunning(grandchild)).toBe(true);
   await cleanup.finish();
-  await expect.poll(() => isRunning(grandchild), PATIENT).toBe(false);
+  await expect.poll(() => isRunning(grandchild)).toBe(false);
 });
 
 test('a program that is not there keeps nobody waiting', async () => {
@@ -38,7 +36,7 @@ test('a folder goes although somebody still writes files into it for a while', a
   const script = 'i=0; while [ $i -lt 1500 ]; do i=$((i + 1)); : > "$0/$i" || exit 0; done';
   const writer = spawn('sh', ['-c', script, folder], { stdio: 'ignore' });
   const ended = once(writer, 'exit');
-  await expect.poll(() => existsSync(join(folder, '20')), PATIENT).toBe(true);
+  await expect.poll(() => existsSync(join(folder, '20'))).toBe(true);
   await cleanup.finish();
   expect(existsSync(folder)).toBe(false);
   await ended;

@@ -21,7 +21,7 @@ async function offlineCluster() {
     await cluster.leader(topic, partition);
     await cluster.settled(topic, partition);
   }
-  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   for (const id of [1, 2, 3]) {
     // As recovery leaves them after a power cut.
     const store = await openStore(cluster.directoryOf(id));

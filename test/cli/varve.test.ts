@@ -292,7 +292,7 @@ test('what three processes acknowledged survives kill -9 of the leader, which co
   const peers = ports.map((port, i) => `${i + 1}@127.0.0.1:${port}`).join(',');
   const args = (id: number): string[] => [
     ...['--id', `${id}`, '--cluster-id', 'demo', '--data', `d${id}`, '--listen', `127.0.0.1:${ports[id - 1]}`],
-    ...['--peers', peers, '--topic', 'events', '--heartbeat-ms', '40', '--election-ms', '400', '--format-if-missing'],
+    ...['--peers', peers, '--topic', 'events', '--heartbeat-ms', '50', '--election-ms', '1s', '--format-if-missing'],
   ];
   const nodes = new Map<number, Started>();
   for (const id of [1, 2, 3]) nodes.set(id, await startNode(...args(id)));

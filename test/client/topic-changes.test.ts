@@ -1,6 +1,7 @@
 // Clients of topics that are deleted, created again or given more partitions.
 import { randomUUID } from 'node:crypto';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ClusterClient } from '../../src/client/cluster-client.js';
 import { Accumulator } from '../../src/client/producer/accumulator.js';
 import { resolveBatchingOptions } from '../../src/client/resolved-options.js';
 import { VarveError } from '../../src/errors.js';
@@ -184,12 +185,15 @@ test('a producer does not look for partitions of topics that were deleted', asyn
   const asked = (topic: string): number =>
     cluster.seen.filter(({ type, header }) => type === FrameType.Metadata && (header[0] as string[]).includes(topic))
       .length;
+  const lookups = [vi.spyOn(ClusterClient.prototype, 'refresh'), vi.spyOn(ClusterClient.prototype, 'topic')];
+  onTestFinished(() => void vi.restoreAllMocks());
   const look = async (): Promise<void> => {
     const before = asked('kept');
     vi.advanceTimersByTime(5000);
-    await until('it has looked', () => asked('kept') > before);
-    // The answers have come before this one.
-    await producer.send({ topic: 'kept', value: 'b' });
+    await until('it has the answers', () =>
+      lookups.every(({ mock }) => mock.settledResults.every(({ type }) => type !== 'incomplete')),
+    );
+    expect(asked('kept')).toBeGreaterThan(before);
   };
   await look();
   const before = asked('gone');

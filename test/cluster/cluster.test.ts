@@ -89,11 +89,7 @@ describe('a cluster of three', () => {
     await client.produce(batchOf('kept'));
     await cluster.settled();
     const [b, c] = otherThan(old);
-    await cluster.stopNode(b!);
-    // The connections end at once; the leader keeps its role until check-quorum finds out.
-    const stopping = cluster.stopNode(c!);
-    await client.produce(batchOf('only here 1', 'only here 2'), { acks: 1 });
-    await stopping;
+    await cluster.leaveAlone(old, () => client.produce(batchOf('only here 1', 'only here 2'), { acks: 1 }));
     const lone = cluster.node(old).replica('events', 0);
     expect(lone.log.end).toBeGreaterThan(lone.highWatermark);
     await cluster.stopNode(old);
@@ -134,7 +130,7 @@ describe('a cluster of three', () => {
       const client = await cluster.client(await cluster.leader(topic));
       for (let i = 0; i < 20; i++) await client.produce(batchOf(`${topic} ${i}`), { topic });
     }
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
     for (const topic of ['events', 'loose']) {
       const client = await cluster.client(await cluster.leader(topic));
@@ -165,7 +161,7 @@ describe('a cluster of three', () => {
     });
 
     await cluster.settled();
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
     for (const replica of cluster.replicas()) expect(replica.log.start).toBe(base + 2);
   });
@@ -177,16 +173,16 @@ describe('a cluster of three', () => {
     await until('the follower knows the leader', () => cluster.node(follower!).replica('events', 0).leader === leader);
     const client = await cluster.client(follower!);
     const refusal = { code: 'NOT_LEADER', message: expect.stringContaining(`the leader is node ${leader}`) };
-    await expect(client.produce(batchOf('x'))).rejects.toMatchObject(refusal);
-    await expect(client.produce(batchOf('x'), { acks: 1 })).rejects.toMatchObject(refusal);
+    await expect(client.produce(batchOf('misdirected'))).rejects.toMatchObject(refusal);
+    await expect(client.produce(batchOf('misdirected'), { acks: 1 })).rejects.toMatchObject(refusal);
     await expect(client.fetch(0)).rejects.toMatchObject(refusal);
     await expect(client.connection.request(FrameType.ListOffsets, ['events', 0, -1])).rejects.toMatchObject(refusal);
     const closed = new Promise((resolve) => {
       client.connection.onClose = resolve;
     });
-    client.send(batchOf('x'));
+    client.send(batchOf('misdirected'));
     expect(await closed).toMatchObject({ code: 'NOT_LEADER' });
-    expect(bytesOf(cluster.node(leader).replica('events', 0)).includes('x')).toBe(false);
+    expect(bytesOf(cluster.node(leader).replica('events', 0)).includes('misdirected')).toBe(false);
   });
 
   test('reports what it knows: metadata and status', async () => {

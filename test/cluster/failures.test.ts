@@ -1,5 +1,6 @@
 /** What a node does when its store fails under it. The failures are put in place of single calls of its logs. */
 import { describe, expect, test } from 'vitest';
+import { type NodeGround, systemGround } from '../../src/cluster/node/node-ground.js';
 import { VarveError } from '../../src/errors.js';
 import type { Log } from '../../src/log/log.js';
 import { FrameType } from '../../src/rpc/protocol.js';
@@ -122,9 +123,12 @@ describe('a node whose disk', () => {
     const cluster = await startCluster(1);
     await cluster.leader();
     await cluster.stopNode(1);
-    const node = await cluster.startNode(1);
-    // Its election is under way: the vote for itself is not durable yet.
-    const mend = fail(node.replica('events', 0).log, 'appendControl', full);
+    let mend = (): void => {};
+    const createCore: NodeGround['createCore'] = (options, log) => {
+      if (log.topic === 'events') mend = fail(log, 'appendControl', full);
+      return systemGround.createCore(options, log);
+    };
+    const node = await cluster.startNode(1, {}, { ...systemGround, createCore });
     await until('it could not store its first batch', () => cluster.events.some(({ event }) => event === 'disk-full'));
     expect(node.replica('events', 0).mayRead).toBe(false);
     mend();

@@ -2,11 +2,10 @@
  * A cluster of nodes in one process, over real TCP on loopback, and a client that speaks the protocol by hand. Everything
  * is awaited by its own events; the deadlines are only there so that a broken build ends.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
+import { freePorts } from '../../harness/free-ports.js';
 import { Admin } from '../../src/client/admin/admin.js';
 import { Node } from '../../src/cluster/node/node.js';
 import type { NodeGround } from '../../src/cluster/node/node-ground.js';
@@ -21,6 +20,9 @@ import { dial } from '../../src/rpc/dial.js';
 import type { TlsOptions } from '../../src/rpc/tls-credentials.js';
 import { clientTransport } from '../../src/rpc/tls-transport.js';
 import { FrameType, type ProduceReplyHeader } from '../../src/rpc/protocol.js';
+import { fastDirectory } from '../temporary-directory.js';
+
+export { freePorts };
 
 const DEADLINE_MS = 60_000;
 /** No leader, or not all nodes have said who they are. */
@@ -35,24 +37,6 @@ const NOT_YET: ReadonlySet<string> = new Set([
 /** Whether a client would ask again. */
 export function isNotYet(error: unknown): boolean {
   return error instanceof VarveError && NOT_YET.has(error.code);
-}
-
-/** Ports below the range that outgoing connections take theirs from, so that nobody takes them while a node restarts. */
-export async function freePorts(count: number): Promise<number[]> {
-  const ports: number[] = [];
-  while (ports.length < count) {
-    const port = 12_000 + Math.floor(Math.random() * 20_000);
-    if (!ports.includes(port) && (await isFree(port))) ports.push(port);
-  }
-  return ports;
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', () => resolve(false));
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
-  });
 }
 
 /** Resolves when the condition holds; looked at once per turn of the event loop. */
@@ -112,6 +96,8 @@ export class TestCluster {
   readonly #overrides: (id: number) => Partial<NodeOptions>;
   readonly #nodes = new Map<number, Node>();
   readonly #connections: Connection[] = [];
+  /** A test may not wait for a node that it stops, whose directory must stay until then. */
+  readonly #closing: unknown[] = [];
 
   private constructor(directory: string, peers: PeerOptions[], overrides: Overrides) {
     this.#directory = directory;
@@ -125,7 +111,8 @@ export class TestCluster {
     overrides: Overrides = {},
     groundOf: (id: number) => NodeGround | undefined = () => undefined,
   ): Promise<TestCluster> {
-    const directory = await mkdtemp(join(tmpdir(), 'varve-cluster-'));
+    // On a disk that other tests keep busy, the sync of a vote can take longer than an election timeout.
+    const directory = fastDirectory();
     const ports = await freePorts(size);
     const peers = ports.map((port, i) => ({ id: i + 1, host: '127.0.0.1', port }));
     const cluster = new TestCluster(directory, peers, overrides);
@@ -150,6 +137,8 @@ export class TestCluster {
       formatIfMissing: true,
       heartbeatMs: 40,
       electionMs: 400,
+      // Otherwise leaders move once a test has run for half a minute.
+      balanceAfterMs: 0,
       onEvent: (event) => this.events.push({ ...event, node: id }),
       ...overrides,
       store: { journalFileBytes: 4 * 2 ** 20, ...overrides.store },
@@ -165,7 +154,21 @@ export class TestCluster {
   async stopNode(id: number): Promise<void> {
     const node = this.#nodes.get(id);
     this.#nodes.delete(id);
-    await node?.close();
+    const closing = node?.close();
+    this.#closing.push(closing);
+    await closing;
+  }
+
+  /** All in the same moment, so that the last ones elect nobody. */
+  async stopAll(): Promise<void> {
+    await Promise.all([...this.#nodes.keys()].map((id) => this.stopNode(id)));
+  }
+
+  /** Stops all other nodes. `action` does not wait for their stores to close: by then the leader may have stepped down. */
+  async leaveAlone<T>(leader: number, action: () => Promise<T>): Promise<T> {
+    const stopping = [...this.#nodes.keys()].filter((id) => id !== leader).map((id) => this.stopNode(id));
+    const [result] = await Promise.all([action(), ...stopping]);
+    return result;
   }
 
   get nodes(): Node[] {
@@ -250,7 +253,8 @@ export class TestCluster {
 
   async close(): Promise<void> {
     for (const connection of this.#connections) connection.destroy();
-    for (const id of [...this.#nodes.keys()]) await this.stopNode(id);
+    await this.stopAll();
+    await Promise.allSettled(this.#closing);
     await rm(this.#directory, { recursive: true, force: true });
   }
 }

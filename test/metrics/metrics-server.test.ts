@@ -27,7 +27,7 @@ function valueIn(text: string, series: string): number | undefined {
 describe('the metrics of a node', () => {
   test('say what it holds, leads, wrote and refused', async () => {
     const cluster = await startCluster(1, { topics: [{ name: 'events', partitions: 2 }] });
-    for (const partition of [0, 1]) await cluster.leader('events', partition);
+    for (const { log } of cluster.node(1).replicas) await cluster.leader(log.topic, log.partition);
     const client = await cluster.client(1);
     await client.produce(batchOf('a', 'b', 'c'));
     await client.connection.request(FrameType.Fetch, ['nothing', 0, 0, 100, 0, 0]).catch(() => {});
@@ -99,7 +99,10 @@ describe('the metrics of a node', () => {
   test('tell a follower that is gone, and a cluster without a majority', async () => {
     const cluster = await startCluster(3);
     const leader = await cluster.leader();
-    await cluster.settled();
+    for (const topic of ['events', '__controller', '__positions']) {
+      await cluster.leader(topic);
+      await cluster.settled(topic);
+    }
     const get = await serve(cluster.node(leader));
     const figure = async (name: string): Promise<number> => valueIn((await get('/metrics')).text, name)!;
     await until('the node is ready', async () => (await get('/readyz')).status === 200);

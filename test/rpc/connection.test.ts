@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, describe, expect, test } from 'vitest';
 import { VarveError } from '../../src/errors.js';
 import type { Connection, ConnectionOptions } from '../../src/rpc/connection.js';
 import { type DialOptions, dial } from '../../src/rpc/dial.js';
@@ -359,7 +359,7 @@ describe('a handshake', () => {
     socket.write(handshakeFrame([PROTOCOL_VERSION, 'client', 'demo', 0, '', '', 'client']));
     const body = Buffer.alloc(900_000);
     socket.write(Buffer.concat([encodeFrame(FrameType.Fetch, 1, [], body.length), body.subarray(0, 100_000)]));
-    await vi.waitFor(() => expect(clientFrameRoom.takenBytes).toBeGreaterThan(0));
+    await expect.poll(() => clientFrameRoom.takenBytes).toBeGreaterThan(0);
 
     let isAnswered = false;
     const waits = (await open(listener)).request(FrameType.Fetch, [], [body]).then((reply) => {
@@ -372,7 +372,7 @@ describe('a handshake', () => {
 
     socket.write(body.subarray(100_000));
     expect((await waits).body.length).toBe(body.length);
-    await vi.waitFor(() => expect(frames).toHaveLength(2));
+    await expect.poll(() => frames).toHaveLength(2);
     expect(clientFrameRoom.takenBytes).toBe(0);
   });
 

@@ -43,7 +43,7 @@ test('the next consumer of a name goes on behind what was committed, whichever n
   await second.close();
 
   await cluster.startNode(leader);
-  for (const { id } of cluster.peers) await cluster.stopNode(id);
+  await cluster.stopAll();
   for (const { id } of cluster.peers) await cluster.startNode(id);
   expect(await read(consumer(cluster), 10)).toEqual(numbers(20, 30));
   expect(await read(consumer(cluster, { name: 'shipping' }), 30)).toEqual(numbers(0, 30));

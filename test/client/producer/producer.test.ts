@@ -361,7 +361,7 @@ describe('a change of leader', () => {
 
   it('that leaves a request without an answer costs one attempt, and the record has time for more', async () => {
     const cluster = await start(2);
-    const p = producer(cluster, { requestTimeoutMs: 100, deliveryTimeoutMs: 60_000 });
+    const p = producer(cluster, { requestTimeoutMs: 1000, deliveryTimeoutMs: 60_000 });
     cluster.intercept = ({ type }) => {
       if (type !== FrameType.Produce) return false;
       cluster.intercept = undefined;

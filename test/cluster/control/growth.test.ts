@@ -41,9 +41,7 @@ test('a cluster grown from one node to three survives the first', async () => {
   for (const topic of [...INTERNAL, 'static']) await untilVoters(cluster, [1, 2, 3], topic);
   for (let partition = 0; partition < 6; partition++) await untilVoters(cluster, [1, 2, 3], '__shards', partition);
   for (const node of cluster.nodes) {
-    await expect
-      .poll(() => [...notReadyBecause(node.figures()), ...node.status().warnings], { timeout: 10_000 })
-      .toEqual([]);
+    await expect.poll(() => [...notReadyBecause(node.figures()), ...node.status().warnings]).toEqual([]);
   }
 
   const preferred = (i: number) => cluster.node(1).replica('__shards', i).membership.configuration.voters[0]!.id;
@@ -60,15 +58,13 @@ test('a cluster grown from one node to three survives the first', async () => {
   await consumer.close();
   await admin.addPartitions('__shards', 7);
   await expect
-    .poll(
-      () =>
-        adminOf(cluster)
-          .describePartition('__shards', 6)
-          .then(
-            ({ replicas }) => replicas.length,
-            () => 0,
-          ),
-      { timeout: 10_000 },
+    .poll(() =>
+      adminOf(cluster)
+        .describePartition('__shards', 6)
+        .then(
+          ({ replicas }) => replicas.length,
+          () => 0,
+        ),
     )
     .toBe(3);
 });
@@ -82,9 +78,7 @@ test('topics that still have one replica are reported until they are given a tar
   const counts = () => cluster.nodes.map((node) => node.status().replication);
   const ofEach = (expected: object) => cluster.nodes.map(() => expected);
 
-  await expect
-    .poll(counts, { timeout: 10_000 })
-    .toMatchObject(ofEach({ offline: 0, singleReplica: 2, lackingReplicas: 1 }));
+  await expect.poll(counts).toMatchObject(ofEach({ offline: 0, singleReplica: 2, lackingReplicas: 1 }));
   expect(cluster.node(3).status().warnings[0]).toMatch(/one replica.*: 2; see "varve cluster replicate"/);
   expect((await admin.describePartition('events', 0)).advice).toEqual([
     expect.stringContaining('events:targetReplicas=3'),
@@ -94,13 +88,13 @@ test('topics that still have one replica are reported until they are given a tar
   await admin.alterTopic('events', { targetReplicas: 3 });
   await untilVoters(cluster, [1, 2, 3], 'events');
   expect((await admin.describePartition('events', 0)).advice).toEqual([]);
-  await expect.poll(counts, { timeout: 10_000 }).toMatchObject(ofEach({ singleReplica: 1, lackingReplicas: 0 }));
+  await expect.poll(counts).toMatchObject(ofEach({ singleReplica: 1, lackingReplicas: 0 }));
 
   // Nodes 2 and 3 have no replica of "scratch", and still report that it is offline.
   await cluster.stopNode(1);
   const metrics = new NodeMetrics(cluster.node(2));
   onTestFinished(() => metrics.close());
-  await expect.poll(() => metrics.text(), { timeout: 10_000 }).toMatch(/^varve_cluster_partitions_offline 1$/m);
+  await expect.poll(() => metrics.text()).toMatch(/^varve_cluster_partitions_offline 1$/m);
   expect(await metrics.text()).toMatch(/^varve_cluster_partitions_single_replica 1$/m);
 });
 
@@ -111,7 +105,7 @@ test('a configured topic keeps its target, and keeps following the configuration
   await cluster.startNode(1, { topics: [{ name: 'events', segmentMs: 5000 }] });
   const admin = adminOf(cluster);
   await expect
-    .poll(async () => (await admin.listTopics())[0]!.settings, { timeout: 10_000 })
+    .poll(async () => (await admin.listTopics())[0]!.settings)
     .toMatchObject({ segmentMs: 5000, targetReplicas: 3 });
 });
 

@@ -124,14 +124,12 @@ test('a leader of the controller that is new itself gives a new node its log', a
     onFatal: (error: unknown) => expect.unreachable(String(error)),
   } as unknown as ControllerDutiesParts);
   duties.start();
-  await vi.waitUntil(() => duties.isCurrent);
+  await until('it is current', () => duties.isCurrent);
   expect(replica.changeMembership).not.toHaveBeenCalled();
 
   replica.mayRead = true;
   for (const run of timers) run();
-  await vi.waitFor(() =>
-    expect(replica.changeMembership).toHaveBeenCalledWith({ voters: [self], learners: [stranger] }),
-  );
+  await expect.poll(() => replica.changeMembership).toHaveBeenCalledWith({ voters: [self], learners: [stranger] });
 });
 
 /**

@@ -207,7 +207,7 @@ test('a node that cannot delete a topic yet makes others, and starts', async () 
 test('a node that was just started does not say that there is no such topic before it can know', async () => {
   const cluster = await startCluster(3);
   await cluster.leader();
-  for (const { id } of cluster.peers) await cluster.stopNode(id);
+  await cluster.stopAll();
   await cluster.startNode(1);
   const client = await cluster.client(1);
   const ask = (...topics: string[]): Promise<unknown> => client.connection.request(FrameType.Metadata, [topics]);

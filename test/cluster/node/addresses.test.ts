@@ -78,7 +78,7 @@ test('every node gives clients the advertised addresses, also those set after th
   const expected = [{ varve: local(mapped) }, { kafka: { host: 'kafka-2.example', port: 9092 } }, {}];
   const admin = adminAt(cluster.node(3).port);
   const advertised = async () => (await admin.describeCluster()).nodes.map((node) => node.advertised);
-  await expect.poll(advertised, { timeout: 20_000 }).toEqual(expected);
+  await expect.poll(advertised).toEqual(expected);
   for (const { port } of cluster.nodes) {
     await expect.poll(async () => (await adminAt(port).metadata()).nodes[0]).toEqual({ id: 1, ...local(mapped) });
   }
@@ -86,7 +86,7 @@ test('every node gives clients the advertised addresses, also those set after th
 
   await cluster.stopNode(2);
   await cluster.startNode(2);
-  await expect.poll(advertised, { timeout: 20_000 }).toEqual([expected[0], {}, {}]);
+  await expect.poll(advertised).toEqual([expected[0], {}, {}]);
 });
 
 test('a node that advertises an address works in a cluster held at feature level 3', async () => {
@@ -121,7 +121,7 @@ test('all nodes can move after "node add", and one can move alone', async () => 
   };
   const expectNewAddresses = async () => {
     for (const { port } of cluster.peers) {
-      await expect.poll(async () => (await adminAt(port).metadata()).nodes, { timeout: 20_000 }).toEqual(cluster.peers);
+      await expect.poll(async () => (await adminAt(port).metadata()).nodes).toEqual(cluster.peers);
     }
     await until('all are connected', () => cluster.nodes.every((node) => node.figures().connectedPeers === 2));
   };

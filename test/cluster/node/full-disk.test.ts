@@ -32,7 +32,7 @@ describe('cluster without space', () => {
       const first = await cluster.client(await cluster.leader());
       for (let i = 0; i < 60; i++) await large(first);
       await cluster.settled();
-      for (const node of [1, 2, 3]) await cluster.stopNode(node);
+      await cluster.stopAll();
       // What they are to keep for a full disk is more than there is.
       for (const disk of disks) await leave(disk, 2 * MIB);
       for (const node of [1, 2, 3]) await cluster.startNode(node, { store: { ...store, reserveBytes: 10 * MIB } });

@@ -71,9 +71,10 @@ describe('no descriptor for a log that was opened', () => {
     const cluster = await startCluster(2, { topics: [{ name: 'events', segmentBytes: 2 ** 20 }] });
     const leader = await cluster.leader();
     const client = await cluster.client(leader);
-    await cluster.stopNode(3 - leader);
     // They are not committed: whoever opens the log looks through them for what waits for that.
-    await Promise.all(VALUES.map((value) => client.produce(batchOf(value), { acks: 1 })));
+    await cluster.leaveAlone(leader, () =>
+      Promise.all(VALUES.map((value) => client.produce(batchOf(value), { acks: 1 }))),
+    );
     const lastOffset = cluster.node(leader).replica('events', 0).log.end - 1;
     await cluster.stopNode(leader);
 

@@ -16,8 +16,7 @@ test('a node starts although a batch that was never committed has rotted', async
   const client = await cluster.client(leader);
   await client.produce(batchOf('committed'));
   await cluster.settled();
-  for (const id of [1, 2, 3]) if (id !== leader) await cluster.stopNode(id);
-  await client.produce(batchOf('by the leader alone'), { acks: 1 });
+  await cluster.leaveAlone(leader, () => client.produce(batchOf('by the leader alone'), { acks: 1 }));
   await cluster.stopNode(leader);
   const data = cluster.directoryOf(leader);
   const file = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!, `${'0'.repeat(20)}.log`);
@@ -55,8 +54,7 @@ describe('damage around another history', () => {
     const client = await cluster.client(leader);
     await client.produce(batchOf(COMMITTED));
     await cluster.settled();
-    for (const id of [1, 2, 3]) if (id !== leader) await cluster.stopNode(id);
-    await client.produce(batchOf(ALONE), { acks: 1 });
+    await cluster.leaveAlone(leader, () => client.produce(batchOf(ALONE), { acks: 1 }));
     await cluster.stopNode(leader);
     const data = cluster.directoryOf(leader);
     const file = join(data, readdirSync(data).find((name) => name.startsWith('events-0.'))!, `${'0'.repeat(20)}.log`);

@@ -70,7 +70,7 @@ async function allMended(cluster: TestCluster): Promise<void> {
 test('damage elsewhere on every replica is mended, though nobody may lead meanwhile', async () => {
   const cluster = await filled();
   const before = bytesOf(cluster.replicas()[0]!.log);
-  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   flip(logFiles(cluster, 1)[0]!, 5);
   rmSync(logFiles(cluster, 2)[1]!);
   flip(logFiles(cluster, 3).at(-1)!, 2);
@@ -99,7 +99,7 @@ test('replicas that were compacted apart mend each other, each damaged elsewhere
   }
   await cluster.settled();
   await cluster.node(2).replica('events', 0).log.compact();
-  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   for (const id of [1, 2, 3]) flipAt(logFiles(cluster, id), 100 + 25 * id);
   await Promise.all([1, 2, 3].map((id) => cluster.startNode(id)));
   await until('all damage was found and mended', () => {
@@ -126,7 +126,7 @@ test('the only one that may be elected does not lead before it is mended, and th
   await client.produce(batchOf('the end'));
   await cluster.settled();
   const ahead = 2;
-  for (const id of cluster.nodes.map(({ options }) => options.nodeId)) await cluster.stopNode(id);
+  await cluster.stopAll();
   flip(logFiles(cluster, ahead)[0]!, 3);
   cluster.events.length = 0;
   await cluster.startNode(ahead);

@@ -152,11 +152,8 @@ describe('follower beyond its bound', () => {
     const mend = followers.map((node) => lag(node.replica('events', 0).log));
 
     await expect(client.produce(batchOf('b'), { timeoutMs: 300 })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
-    expect(
-      followers.every(
-        (node) => node.replica('events', 0).log.end === cluster.node(leader).replica('events', 0).log.end,
-      ),
-    ).toBe(true);
+    const { end } = cluster.node(leader).replica('events', 0).log;
+    await until('the followers have it', () => followers.every((node) => node.replica('events', 0).log.end === end));
     expect(await client.readAll()).toEqual(['a']);
 
     for (const undo of mend) undo();

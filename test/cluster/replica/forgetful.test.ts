@@ -4,11 +4,13 @@ import type { Log } from '../../../src/log/log.js';
 import { batchOf, TestCluster, until } from '../harness.js';
 
 /** As recovery leaves it after a power cut under relaxed flush. */
-async function forgets(cluster: TestCluster, id: number): Promise<void> {
-  const { log } = cluster.node(id).replica('events', 0) as { log: Log };
-  const { term, vote } = log.hardState;
-  await new Promise<void>((resolve) => log.saveHardState({ term, vote, forgot: term }, resolve));
-  await cluster.stopNode(id);
+async function forgets(cluster: TestCluster, ...ids: number[]): Promise<void> {
+  for (const id of ids) {
+    const { log } = cluster.node(id).replica('events', 0) as { log: Log };
+    const { term, vote } = log.hardState;
+    await new Promise<void>((resolve) => log.saveHardState({ term, vote, forgot: term }, resolve));
+  }
+  await Promise.all(ids.map((id) => cluster.stopNode(id)));
 }
 
 test('a follower that forgot abstains until it has the log of the leader again', async () => {
@@ -68,7 +70,7 @@ test('a partition of which a majority forgot is offline until longest-log is all
   const client = await cluster.client(await cluster.leader());
   await client.produce(batchOf('a', 'b'));
   await cluster.settled();
-  for (const id of [1, 2, 3]) await forgets(cluster, id);
+  await forgets(cluster, 1, 2, 3);
 
   for (const id of [1, 2, 3]) await cluster.startNode(id);
   const { uptimeMs } = cluster.node(3).status();

@@ -119,7 +119,7 @@ describe('only replica that forgot', () => {
     await (await cluster.client(await cluster.leader())).produce(batchOf('lost'));
     await cluster.settled();
 
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     for (const id of others) await keepsOnly(kept, founded, id);
     for (const id of others) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
     await (await cluster.client(await cluster.leader())).produce(batchOf('new'));
@@ -137,7 +137,7 @@ describe('only replica that forgot', () => {
     const { cluster, admin, founder, others } = founded;
     await admin.moveReplicas('events', 0, [founder, ...others]);
     const { value } = cluster.node(founder).replica('events', 0).log.configurations.at(-1)!;
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     await keepsOnly(NOTHING, founded, founder, value);
 
     const node = await cluster.startNode(founder);
@@ -190,7 +190,7 @@ describe('unclean recovery below a high watermark', () => {
     const client = await cluster.client(await cluster.leader());
     await client.produce(batchOf('lost', 'lost too'));
     await cluster.settled();
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
 
     for (const id of [1, 2]) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
@@ -214,7 +214,7 @@ describe('unclean recovery below a high watermark', () => {
     await cluster.node(1).cluster.sync();
     await (await cluster.client(await cluster.leader())).produce(batchOf('lost', 'lost too'));
     await cluster.settled();
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
     for (const id of [1, 2]) await cluster.startNode(id);
     await cluster.node(1).cluster.sync();
@@ -251,7 +251,7 @@ describe('unclean recovery below a high watermark', () => {
     const client = await cluster.client(await cluster.leader());
     await client.produce(batchOf('lost', 'lost too'));
     await cluster.settled();
-    for (const id of [1, 2, 3]) await cluster.stopNode(id);
+    await cluster.stopAll();
     for (const id of [1, 2]) await forgetsAll(cluster.directoryOf(id));
     for (const id of [1, 2]) await cluster.startNode(id, { uncleanRecovery: 'longest-log' });
     await (await cluster.client(await cluster.leader())).produce(batchOf('new'));

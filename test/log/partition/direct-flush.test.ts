@@ -1,7 +1,7 @@
 // Direct flush: large runs of batches are synced in their segments instead of being copied into the journal.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from '../../../src/disk/journal-format.js';
 import { RecordType } from '../../../src/journal/journal-records.js';
 import type { Log } from '../../../src/log/log.js';
@@ -114,7 +114,7 @@ test('on an idle store the mark is written by itself, and from then on rot in th
   const store = await open(path, { directMarkMaxMs: 1 });
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   for (let i = 0; i < 3; i++) await append(log);
-  await vi.waitFor(() => expect(typesOf(crashImage(path)).at(-1)).toBe(DURABLE_MARK_RECORD_TYPE), 10_000);
+  await expect.poll(() => typesOf(crashImage(path)).at(-1)).toBe(DURABLE_MARK_RECORD_TYPE);
   const image = powerCutImage(path, NOTHING, log.durable);
   await store.close();
   damage(segmentFiles(image)[0]!, 2 * LARGE + 1000);
@@ -204,7 +204,7 @@ test('an acknowledgement by direct flush covers what was written before it witho
   const { syncs, directSyncs } = store.stats().journal;
   // The relaxed batches are written without a sync once 4 MiB of them are pending.
   for (let i = 0; i < 75; i++) await append(relaxed);
-  await vi.waitFor(() => expect(store.stats().journal.writtenBytes).toBeGreaterThan(MIB), 10_000);
+  await expect.poll(() => store.stats().journal.writtenBytes).toBeGreaterThan(MIB);
   expect(store.stats().journal.syncs).toBe(syncs);
   await append(log);
   expect(relaxed.durable).toBe(relaxed.end);
@@ -222,7 +222,7 @@ test('flush=none causes no fsync, however much is appended at once', async () =>
   const before = store.stats().journal;
   for (let i = 0; i < 150; i++) await append(log);
   const written = () => store.stats().journal.writtenBytes - before.writtenBytes;
-  await vi.waitFor(() => expect(written()).toBeGreaterThan(4 * MIB), 10_000);
+  await expect.poll(written).toBeGreaterThan(4 * MIB);
   expect(store.stats().journal).toMatchObject({ syncs: before.syncs, directFlushes: 0 });
   expect(log.durable).toBe(1);
   await store.close();
@@ -236,7 +236,7 @@ test('relaxed batches that nobody waits for are synced in their segment, and sur
   await log.flush();
   const { writtenBytes } = store.stats().journal;
   const durable = async (): Promise<void> => {
-    await vi.waitFor(() => expect(log.durable).toBe(log.end), 10_000);
+    await expect.poll(() => log.durable).toBe(log.end);
   };
   for (let i = 0; i < 5; i++) {
     await append(log);

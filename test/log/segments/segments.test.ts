@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import type { Disk } from '../../../src/disk/disk.js';
 import { bootId } from '../../../src/disk/boot-id.js';
 import { openDisk } from '../../../src/disk/native-disk.js';
@@ -232,7 +232,7 @@ test('a segment that was rolled or cut holds no space behind its bytes after the
   // Space is prepared on another thread.
   const appendUntilPrepared = async (count: number): Promise<void> => {
     for (let i = 0; i < count; i++) log.appendProduced(batch, 0, batch.length, 1);
-    await vi.waitFor(() => expect(statSync(lastFile()).size).toBeGreaterThan(count * batch.length + 2 * MIB));
+    await expect.poll(() => statSync(lastFile()).size).toBeGreaterThan(count * batch.length + 2 * MIB);
   };
   await appendUntilPrepared(4);
   const { views } = log.viewsFrom(3, MIB, 'end');
