@@ -1,0 +1,88 @@
+/**
+ * Destinations, wildcards, and the names of their queues in the engine.
+ *
+ * A JMS queue is the engine's queue of the same name, which is also that of AMQP's default virtual host. Everything else is
+ * `@jms:KIND/NAME`, which no client can name. A topic is only a name: each of its subscriptions is a queue.
+ */
+import { JmsError } from './errors.js';
+
+export type DestinationType = 'queue' | 'topic' | 'temp-queue' | 'temp-topic';
+
+export interface Destination {
+  readonly type: DestinationType;
+  /** Segments are separated by dots. A name with commas is a list of destinations. */
+  readonly name: string;
+}
+
+export const DEAD_LETTER_QUEUE = 'ActiveMQ.DLQ';
+const MAX_NAME_LENGTH = 512;
+const MAX_PARTS = 100;
+/** As AMQP escapes the names that begin with `@`. */
+const ESCAPE = '@%2F/';
+const WILDCARD = /(?:^|\.)[*>](?:\.|$)/;
+
+export function internalName(kind: DestinationType | 'client' | 'durable' | 'subscription', name: string): string {
+  return `@jms:${kind}/${name}`;
+}
+
+/** For a temporary topic, that of an empty queue which shows that it exists. */
+export function queueNameOf({ type, name }: Destination): string {
+  if (type !== 'queue') return internalName(type, name);
+  return name.startsWith('@') ? ESCAPE + name : name;
+}
+
+/** The reverse of `queueNameOf`; undefined for any other queue. */
+export function destinationOf(queueName: string): Destination | undefined {
+  if (!queueName.startsWith('@')) return { type: 'queue', name: queueName };
+  if (queueName.startsWith(ESCAPE)) return { type: 'queue', name: queueName.slice(ESCAPE.length) };
+  const [, type, name] = /^@jms:(temp-queue|temp-topic)\/(.*)$/s.exec(queueName) ?? [];
+  return name === undefined ? undefined : { type: type as DestinationType, name };
+}
+
+export function isTopic({ type }: Destination): boolean {
+  return type === 'topic' || type === 'temp-topic';
+}
+
+export function isTemporary({ type }: Destination): boolean {
+  return type === 'temp-queue' || type === 'temp-topic';
+}
+
+export function isPattern(destination: Destination): boolean {
+  return !isTemporary(destination) && WILDCARD.test(destination.name);
+}
+
+/** As ActiveMQ prints it: `queue://orders`. */
+export function uriOf({ type, name }: Destination): string {
+  return `${type}://${name}`;
+}
+
+/** The destinations of a list such as `a,b,topic://c`, or the destination itself. @throws JmsError InvalidDestination */
+export function partsOf(destination: Destination): Destination[] {
+  if (!destination.name.includes(',')) return [checked(destination)];
+  const names = new Set(destination.name.split(',', MAX_PARTS + 1).map((name) => name.trim()));
+  names.delete('');
+  if (names.size === 0 || destination.name.split(',', MAX_PARTS + 1).length > MAX_PARTS) {
+    throw new JmsError('InvalidDestination', `a composite destination must have 1 to ${MAX_PARTS} parts`);
+  }
+  return Array.from(names, (part) => {
+    const [, type = destination.type, name] = /^(?:((?:temp-)?(?:queue|topic)):\/\/)?(.*)$/s.exec(part)!;
+    return checked({ type: type as DestinationType, name: name! });
+  });
+}
+
+/** `*` stands for one segment, and `>` for all that follow, or none. */
+export function matches(pattern: string, name: string): boolean {
+  const [wanted, given] = [pattern.split('.'), name.split('.')];
+  for (const [i, segment] of wanted.entries()) {
+    if (segment === '>') return true;
+    if (i >= given.length || (segment !== '*' && segment !== given[i])) return false;
+  }
+  return wanted.length === given.length;
+}
+
+function checked(destination: Destination): Destination {
+  const { length } = destination.name;
+  if (length > 0 && length <= MAX_NAME_LENGTH) return destination;
+  const message = `the name of a destination has ${length} characters; it must have 1 to ${MAX_NAME_LENGTH}`;
+  throw new JmsError('InvalidDestination', message);
+}

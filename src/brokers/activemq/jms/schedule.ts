@@ -1,0 +1,52 @@
+/** ActiveMQ's scheduled delivery: `AMQ_SCHEDULED_DELAY`, `_PERIOD` and `_REPEAT`. Each repetition is stored as a message of its own. */
+import { randomUUID } from 'node:crypto';
+import { JmsError } from './errors.js';
+import { type JmsMessage, MAX_MS } from './message.js';
+
+/** ActiveMQ's default limit. */
+const MAX_REPEATS = 1000;
+const MAX_TOTAL_BYTES = 64 * 2 ** 20;
+
+/** The copies of a scheduled message, each with its delay; undefined if it is not scheduled. @throws JmsError MessageFormat */
+export function scheduleOf(message: JmsMessage): [JmsMessage, delayMs: number][] | undefined {
+  const given = message.properties;
+  if (given['AMQ_SCHEDULED_CRON'] !== undefined) {
+    throw new JmsError('MessageFormat', 'AMQ_SCHEDULED_CRON is not supported: use AMQ_SCHEDULED_DELAY');
+  }
+  if (given['AMQ_SCHEDULED_DELAY'] === undefined && given['AMQ_SCHEDULED_PERIOD'] === undefined) return undefined;
+  const { AMQ_SCHEDULED_DELAY, AMQ_SCHEDULED_PERIOD, AMQ_SCHEDULED_REPEAT, ...others } = given;
+  const repeats = integer('AMQ_SCHEDULED_REPEAT', AMQ_SCHEDULED_REPEAT, MAX_REPEATS);
+  const delayMs = integer('AMQ_SCHEDULED_DELAY', AMQ_SCHEDULED_DELAY, MAX_MS / 2);
+  const periodMs = integer('AMQ_SCHEDULED_PERIOD', AMQ_SCHEDULED_PERIOD, MAX_MS / 2 / MAX_REPEATS);
+  if (repeats * sizeOf(message) > MAX_TOTAL_BYTES) {
+    throw new JmsError('MessageFormat', `the repetitions of a message may have ${MAX_TOTAL_BYTES} bytes in all`);
+  }
+  const job = `ID:${randomUUID()}`;
+  const properties = { ...others, scheduledJobId: message.id ?? job };
+  const encodings = Object.entries(message.encodings ?? {}).filter(([name]) => !name.startsWith('AMQ_SCHEDULED_'));
+  return Array.from({ length: repeats + 1 }, (_, i) => {
+    const waitMs = delayMs + i * periodMs;
+    const copy: JmsMessage = {
+      ...message,
+      // Clients drop a message whose id they have seen, or which is far behind its producer's latest.
+      id: `${job}:1:1:${i + 1}`,
+      timestamp: message.timestamp && message.timestamp + waitMs,
+      expiration: message.expiration && message.expiration + waitMs,
+      properties,
+      encodings: encodings.length === 0 ? undefined : Object.fromEntries(encodings),
+    };
+    return [copy, waitMs];
+  });
+}
+
+/** About what a message takes in memory. */
+export function sizeOf({ body, properties, encodings, correlationId, type, group }: JmsMessage): number {
+  const texts = [...Object.entries({ ...properties, ...encodings }).flat(), correlationId, type, group];
+  return texts.reduce<number>((sum, text) => sum + 8 + String(text).length, 512 + (body?.length ?? 0));
+}
+
+function integer(name: string, value: unknown, max: number): number {
+  const number = Number(value ?? 0);
+  if (Number.isInteger(number) && number >= 0 && number <= max) return number;
+  throw new JmsError('MessageFormat', `invalid ${name} ${String(value).slice(0, 100)}: expected 0 to ${max}`);
+}

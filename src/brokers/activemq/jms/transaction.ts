@@ -1,0 +1,51 @@
+/** A local transaction. It is kept in memory until it commits, and its messages are routed then. */
+import type { Delivery } from '../../../queue/main.js';
+import type { Consumer, Dispatch } from './consumer.js';
+import { JmsError } from './errors.js';
+import type { JmsMessage } from './message.js';
+
+export class Transaction {
+  /** Each for one destination, with its delay. */
+  readonly sends: (readonly [JmsMessage, delayMs: number | undefined])[] = [];
+  /** What they count against the connection's limit. */
+  bytes = 0;
+  #failure: JmsError | undefined;
+  readonly #acks = new Map<Consumer, Set<Dispatch>>();
+
+  /** Why it cannot commit. */
+  get failure(): JmsError | undefined {
+    return this.#failure;
+  }
+
+  /** It can only be rolled back now. Clients send without waiting for answers, so the commit must report this. */
+  fail(why: string): void {
+    this.#failure ??= new JmsError('TransactionRolledBack', `the transaction was rolled back: ${why}`);
+  }
+
+  ack(consumer: Consumer, dispatches: readonly Dispatch[]): void {
+    consumer.markSeen(dispatches);
+    if (consumer.isBrowser) return;
+    const enlisted = this.#acks.get(consumer) ?? new Set();
+    this.#acks.set(consumer, enlisted);
+    for (const dispatch of dispatches) {
+      dispatch.isEnlisted = true;
+      enlisted.add(dispatch);
+    }
+  }
+
+  /** For the client: takes the acknowledged deliveries from their consumers. */
+  takeDeliveries(): Delivery[] {
+    const deliveries = [...this.#acks].flatMap(([consumer, dispatches]) => consumer.take([...dispatches]));
+    this.#acks.clear();
+    return deliveries;
+  }
+
+  /** For the client. As in ActiveMQ, an open consumer keeps its messages: the client library delivers them again. */
+  undoAcks(): void {
+    for (const [consumer, dispatches] of this.#acks) {
+      for (const dispatch of dispatches) dispatch.isEnlisted = false;
+      if (consumer.isClosed) void consumer.release([...dispatches]);
+    }
+    this.#acks.clear();
+  }
+}
