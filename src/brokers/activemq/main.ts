@@ -1,0 +1,8 @@
+/**
+ * ActiveMQ's protocols on Varve: docs/ACTIVEMQ.md.
+ * @module varve/activemq
+ */
+
+export type { ListenerOptions } from '../shared/listener.js';
+export { type EmbeddedActiveMq, type EmbeddedActiveMqOptions, startOpenWire } from './embedded.js';
+export { type ActiveMqListener, activeMqMachines, listenOpenWire } from './listener.js';

@@ -1,0 +1,58 @@
+/**
+ * `MessageAck`. It names a range of a consumer's dispatches by its first and last message, and says how many that are.
+ *
+ * After a failover, a client may name messages that it got from another node, and that have not been dispatched here, or in
+ * another order. A range is applied only if its count agrees, since it would otherwise cover messages that nobody has seen.
+ */
+import type { Consumer, Dispatch } from '../jms/consumer.js';
+import type { Transaction } from '../jms/transaction.js';
+import { AckType, type Structure } from './commands.js';
+import { isNamedBy } from './messages.js';
+
+type Ack = Structure<'MessageAck'>;
+
+/** @returns whether a settlement is committed, if there is one */
+export function applyAck(ack: Ack, consumer: Consumer, transaction?: Transaction): Promise<boolean> | undefined {
+  const { ackType, firstMessageId, messageCount, poisonCause } = ack;
+  // The client delivers them again by itself.
+  if (ackType === AckType.Redelivered) return undefined;
+  const last = find(consumer, ack.lastMessageId);
+  if (ackType === AckType.Delivered || consumer.isBrowser) {
+    const isAlone = firstMessageId === undefined && messageCount === 1;
+    if (last !== undefined) consumer.markSeen(isAlone ? [last] : upTo(consumer.unseen(), last));
+    return undefined;
+  }
+  const isSingle = ackType === AckType.Individual || messageCount === 1;
+  const first = isSingle ? last : find(consumer, firstMessageId);
+  let range = last === undefined ? [] : isSingle ? [last] : upTo(consumer.pending(), last);
+  if (!isSingle) range = range.slice(first === undefined ? 0 : range.indexOf(first) >>> 0);
+  if (range.length === 0 || (!isSingle && range.length !== messageCount)) {
+    if (ackType === AckType.Standard || ackType === AckType.Individual) {
+      transaction?.fail('it acknowledges messages that this consumer does not hold');
+    }
+    range = [...new Set([first, last])].filter((dispatch) => dispatch !== undefined);
+  }
+  if (ackType === AckType.Expired) return consumer.deadLetter(range, 'expired');
+  if (ackType === AckType.Poison) {
+    return consumer.deadLetter(range, 'rejected', poisonCause && `${poisonCause.className}: ${poisonCause.message}`);
+  }
+  return transaction === undefined ? consumer.ack(range) : void transaction.ack(consumer, range);
+}
+
+function find(consumer: Consumer, id: Structure<'MessageId'> | undefined): Dispatch | undefined {
+  if (id === undefined) return undefined;
+  const known = consumer.find(id.brokerSequenceId);
+  if (known !== undefined && isNamedBy(known, id)) return known;
+  for (const dispatch of consumer.pending()) if (isNamedBy(dispatch, id)) return dispatch;
+  return undefined;
+}
+
+/** Empty if `last` is not among them. */
+function upTo(dispatches: Iterable<Dispatch>, last: Dispatch): Dispatch[] {
+  const range: Dispatch[] = [];
+  for (const dispatch of dispatches) {
+    range.push(dispatch);
+    if (dispatch === last) return range;
+  }
+  return [];
+}

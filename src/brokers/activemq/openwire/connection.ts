@@ -1,0 +1,230 @@
+/**
+ * One OpenWire socket: the handshake, the login, keep-alives, and the answers to commands.
+ *
+ * The broker offers neither tight encoding nor the value cache, so every client falls back to what commands.ts reads. A command
+ * that is refused gets an exception. One whose outcome is unknown closes the socket: a `failover:` client then repeats it elsewhere.
+ */
+import { type Node, VarveError } from '../../../main.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { Client } from '../jms/client.js';
+import { hasCode, JmsError } from '../jms/errors.js';
+import { routerOf } from '../jms/router.js';
+import {
+  type Draft,
+  decodeFrame,
+  encodeFrame,
+  type JavaException,
+  LENGTH_BYTES,
+  type Structure,
+  VERSIONS,
+} from './commands.js';
+import { DataWriter, malformed } from './data.js';
+import { decodeProperties, encodeProperties } from './properties.js';
+import { Session } from './session.js';
+
+/** Clients apply it to what they receive too, and the largest text grows by half in Java's encoding. */
+export const MAX_FRAME_BYTES = 32 * 2 ** 20;
+/** ActiveMQ's default. The client's value counts if it is lower; with 0, silence is never a reason to close. */
+const MAX_INACTIVITY_MS = 30_000;
+const MIN_TICK_MS = 50;
+const TICKS = 3;
+const FLUSH_BYTES = 48 * 1024;
+/** How long a new connection waits for a node that is cut off, before its client is made to try another. */
+const QUORUM_WAIT_MS = 10_000;
+/** The type of `WireFormatInfo`. */
+const HANDSHAKE = 1;
+
+export class OpenWireConnection implements FrameHandler {
+  readonly #node: Node;
+  readonly #transport: BrokerConnection;
+  readonly #onFinishing: (work: Promise<void>) => void;
+  readonly #writer = new DataWriter();
+  /** 0 until the handshake. */
+  #version = 0;
+  #session: Session | undefined;
+  #isLoggingIn = false;
+  #isFlushDue = false;
+  #hasSent = false;
+  #silentTicks = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** @param onFinishing given the work that goes on after the socket has closed */
+  constructor(node: Node, transport: BrokerConnection, onFinishing: (work: Promise<void>) => void) {
+    this.#node = node;
+    this.#transport = transport;
+    this.#onFinishing = onFinishing;
+    this.#timer = setTimeout(() => this.#close('no OpenWire handshake in time'), MAX_INACTIVITY_MS).unref();
+  }
+
+  frameBytes(head: Buffer): number {
+    if (head.length <= LENGTH_BYTES) return 0;
+    if (this.#version === 0 && head[LENGTH_BYTES] !== HANDSHAKE) throw malformed('the client speaks another protocol');
+    const length = head.readInt32BE(0);
+    // A frame that is arriving slowly is a sign of life, and has a deadline of its own.
+    this.#silentTicks = LENGTH_BYTES + length > head.length ? -Infinity : 0;
+    return length > 0 ? LENGTH_BYTES + length : -1;
+  }
+
+  onFrame(frame: Buffer): unknown {
+    this.#silentTicks = 0;
+    const command = decodeFrame(frame, this.#version);
+    if (this.#version === 0 && command.type === 'WireFormatInfo') return this.#negotiate(command);
+    if (!('commandId' in command)) throw malformed(`${command.type} is not a command`);
+    const { commandId, responseRequired } = command;
+    const answer = (): void => {
+      if (responseRequired) this.#send({ type: 'Response', correlationId: commandId });
+    };
+    const refuse = (error: unknown): void => this.#refuse(error, responseRequired ? commandId : undefined);
+    try {
+      const work = this.#handle(command);
+      return work === undefined ? answer() : work.then(answer, refuse);
+    } catch (error) {
+      return refuse(error);
+    }
+  }
+
+  onOversized(bytes: number): void {
+    if (this.#version === 0) return;
+    this.#refuse(new JmsError('General', `a frame of ${bytes} bytes is too large`), undefined);
+    this.#flush();
+  }
+
+  onShutdown(): void {
+    this.#flush();
+  }
+
+  onClose(): void {
+    clearTimeout(this.#timer);
+    if (this.#session !== undefined) this.#onFinishing(this.#session.close());
+  }
+
+  #handle(command: Structure): Promise<unknown> | undefined {
+    switch (command.type) {
+      case 'KeepAliveInfo':
+        return void (command.responseRequired && this.#send({ type: 'KeepAliveInfo' }));
+      case 'ShutdownInfo':
+        return void this.#close();
+      case 'ConnectionInfo':
+        return this.#connect(command);
+      case 'BrokerInfo':
+        throw new VarveError('PROTOCOL_ERROR', 'networks of brokers are not supported');
+    }
+    if (this.#session === undefined) throw new JmsError('IllegalState', 'the connection has not been opened');
+    const work = this.#session.handle(command);
+    if (command.type !== 'RemoveInfo' || command.objectId?.type !== 'ConnectionId') return work;
+    return work!.then(() => (this.#session = undefined));
+  }
+
+  #negotiate({ version, properties }: Structure<'WireFormatInfo'>): void {
+    if (version < VERSIONS.min) {
+      throw new VarveError('PROTOCOL_ERROR', `OpenWire version ${version} is too old: use ${VERSIONS.min} or later`);
+    }
+    const asked = Number(decodeProperties(properties).properties['MaxInactivityDuration'] ?? 0);
+    const options = {
+      TcpNoDelayEnabled: true,
+      MaxInactivityDuration: BigInt(MAX_INACTIVITY_MS),
+      MaxInactivityDurationInitalDelay: 10_000n,
+      MaxFrameSize: BigInt(MAX_FRAME_BYTES - LENGTH_BYTES),
+      ProviderName: 'Varve',
+    };
+    this.#version = Math.min(version, VERSIONS.max);
+    this.#send({ type: 'WireFormatInfo', version: VERSIONS.max, properties: encodeProperties({ properties: options }) });
+    const { clusterId, nodeId } = this.#node.options;
+    const brokerId = { type: 'BrokerId', value: `ID:${clusterId}-${nodeId}` } as const;
+    this.#send({ type: 'BrokerInfo', brokerId, brokerName: clusterId });
+    clearTimeout(this.#timer);
+    if (!(asked > 0)) return;
+    const tickMs = Math.max(Math.min(asked, MAX_INACTIVITY_MS) / TICKS, MIN_TICK_MS);
+    // After a blocked event loop, what the client has sent meanwhile is read first.
+    this.#timer = setInterval(() => setImmediate(() => this.#tick()), tickMs).unref();
+  }
+
+  #tick(): void {
+    if (!this.#hasSent) this.#send({ type: 'KeepAliveInfo' });
+    this.#hasSent = false;
+    if (this.#isLoggingIn || this.#session?.client.isPaused || this.#session?.isBusy) this.#silentTicks = 0;
+    // As in ActiveMQ, whose check may pass once more, a client gets up to twice its time.
+    if (++this.#silentTicks > 2 * TICKS) this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
+  }
+
+  async #connect(info: Structure<'ConnectionInfo'>): Promise<void> {
+    if (this.#session !== undefined) throw new JmsError('IllegalState', 'a socket carries one connection');
+    const transport = this.#transport;
+    const deadline = setTimeout(() => this.#close(new VarveError('TIMEOUT', 'this node has no quorum')), QUORUM_WAIT_MS);
+    this.#isLoggingIn = true;
+    transport.pause();
+    let client: Client | undefined;
+    try {
+      await this.#logIn(info.userName, info.password);
+      const router = await routerOf(this.#node);
+      await router.engine.topology.whenCurrent();
+      const { connectionId, clientId, faultTolerant } = info;
+      client = new Client(router, transport, {
+        connectionId: connectionId?.value,
+        clientId,
+        onLost: (error) => this.#close(error),
+      });
+      // A generated id is unique, but a failover client must displace what its last socket has left.
+      if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId();
+      if (transport.closed) return await client.close();
+      this.#session = new Session(client, this.#send, faultTolerant ? (transport.user ?? '') : undefined);
+    } catch (error) {
+      await client?.close();
+      // Nobody waits for the answer to a reconnection, so the client would never learn of the failure.
+      if (info.failoverReconnect) this.#close(error);
+      else if (!transport.isAuthenticated || (error as JmsError).kind === 'Security') setImmediate(() => this.#close());
+      throw error;
+    } finally {
+      clearTimeout(deadline);
+      this.#isLoggingIn = false;
+      setImmediate(() => transport.resume());
+    }
+  }
+
+  /** A listener without users ignores the credentials, as ActiveMQ does. */
+  async #logIn(user: string | undefined, password: string | undefined): Promise<void> {
+    const transport = this.#transport;
+    const refusal = (): JmsError => new JmsError('Security', `User name [${user ?? null}] or password is invalid.`);
+    if (user && transport.mechanisms.length > 0) {
+      await transport.login(user, password ?? '').catch((error: unknown) => {
+        throw hasCode(error, 'AUTHENTICATION_FAILED') ? refusal() : error;
+      });
+    }
+    if (!transport.isAuthenticated) throw refusal();
+  }
+
+  /** @param commandId undefined if the client does not wait for an answer: its exception listener is told */
+  #refuse(error: unknown, commandId: number | undefined): void {
+    if (!(error instanceof JmsError)) return this.#close(error);
+    // Clients of ActiveMQ 6 read `javax` as `jakarta`.
+    const className =
+      error.kind === 'Security'
+        ? 'java.lang.SecurityException'
+        : `javax.jms.${error.kind === 'General' ? 'JMS' : error.kind}Exception`;
+    const exception: JavaException = { className, message: error.message };
+    if (commandId === undefined) this.#send({ type: 'ConnectionError', exception });
+    else this.#send({ type: 'ExceptionResponse', correlationId: commandId, exception });
+  }
+
+  #close(reason?: unknown): void {
+    this.#flush();
+    this.#transport.close(reason instanceof JmsError ? reason.message : reason);
+  }
+
+  readonly #send = (command: Draft): void => {
+    if (this.#transport.closed) return;
+    encodeFrame(this.#writer, command, this.#version);
+    if (this.#writer.length >= FLUSH_BYTES) this.#flush();
+    else if (!this.#isFlushDue) {
+      this.#isFlushDue = true;
+      process.nextTick(this.#flush);
+    }
+  };
+
+  readonly #flush = (): void => {
+    this.#isFlushDue = false;
+    if (this.#writer.length === 0) return;
+    this.#hasSent = true;
+    this.#transport.write(this.#writer.take());
+  };
+}

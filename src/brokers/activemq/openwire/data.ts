@@ -1,0 +1,237 @@
+/**
+ * Java's `DataInput` and `DataOutput`: big-endian numbers, and text in modified UTF-8, which encodes each UTF-16 code unit by
+ * itself and NUL in two bytes. A `long` is read as a number, since OpenWire's are counters and times.
+ */
+import { isUtf8 } from 'node:buffer';
+import { VarveError } from '../../../main.js';
+
+const MAX_UTF_BYTES = 0xffff;
+const CHUNK_BYTES = 16 * 1024;
+/** Longer buffers are passed on without a copy. */
+const COPY_BYTES = 4096;
+const MAX_LONG = 2n ** 63n - 1n;
+
+export function malformed(what: string): VarveError {
+  return new VarveError('PROTOCOL_ERROR', `malformed OpenWire data: ${what}`);
+}
+
+/** Each method throws VarveError PROTOCOL_ERROR if the bytes end first. */
+export class DataReader {
+  readonly buffer: Buffer;
+  offset: number;
+
+  constructor(buffer: Buffer, offset = 0) {
+    this.buffer = buffer;
+    this.offset = offset;
+  }
+
+  /** @returns where the skipped bytes begin */
+  skip(length: number): number {
+    const start = this.offset;
+    if (length < 0 || start + length > this.buffer.length) throw malformed(`${length} bytes expected at offset ${start}`);
+    this.offset = start + length;
+    return start;
+  }
+
+  byte(): number {
+    return this.buffer[this.skip(1)]!;
+  }
+
+  boolean(): boolean {
+    return this.byte() !== 0;
+  }
+
+  short(): number {
+    return this.buffer.readInt16BE(this.skip(2));
+  }
+
+  int(): number {
+    return this.buffer.readInt32BE(this.skip(4));
+  }
+
+  long(): number {
+    const at = this.skip(8);
+    return this.buffer.readInt32BE(at) * 2 ** 32 + this.buffer.readUInt32BE(at + 4);
+  }
+
+  /** A view. */
+  bytes(length: number): Buffer {
+    return this.buffer.subarray(this.skip(length), this.offset);
+  }
+
+  utf(length = this.short() & MAX_UTF_BYTES): string {
+    const start = this.skip(length);
+    const text = this.buffer.toString('utf8', start, this.offset);
+    return text.includes('\ufffd') ? decodeModified(this.buffer.subarray(start, this.offset)) : text;
+  }
+}
+
+/** Collects output in shared chunks, so that many small frames become one buffer. */
+export class DataWriter {
+  #done: Buffer[] = [];
+  #doneBytes = 0;
+  #chunk: Buffer = Buffer.alloc(0);
+  #start = 0;
+  #end = 0;
+  readonly #chunkBytes: number;
+
+  constructor(chunkBytes = CHUNK_BYTES) {
+    this.#chunkBytes = chunkBytes;
+  }
+
+  get length(): number {
+    return this.#doneBytes + this.#end - this.#start;
+  }
+
+  byte(value: number): this {
+    const at = this.#reserve(1);
+    this.#chunk[at] = value;
+    return this;
+  }
+
+  boolean(value: boolean): this {
+    return this.byte(value ? 1 : 0);
+  }
+
+  short(value: number): this {
+    return this.byte(value >> 8).byte(value);
+  }
+
+  int(value: number): this {
+    const at = this.#reserve(4);
+    this.#chunk.writeInt32BE(value | 0, at);
+    return this;
+  }
+
+  long(value: number | bigint): this {
+    if (typeof value === 'number' && value < 2 ** 63) return this.int(Math.floor(value / 2 ** 32)).int(value);
+    const at = this.#reserve(8);
+    this.#chunk.writeBigInt64BE(typeof value === 'number' ? MAX_LONG : value, at);
+    return this;
+  }
+
+  double(value: number): this {
+    const at = this.#reserve(8);
+    this.#chunk.writeDoubleBE(value, at);
+    return this;
+  }
+
+  /** The buffer must not change afterwards. */
+  bytes(bytes: Buffer): this {
+    if (bytes.length <= COPY_BYTES) {
+      const at = this.#reserve(bytes.length);
+      this.#chunk.set(bytes, at);
+      return this;
+    }
+    this.#cut();
+    this.#done.push(bytes);
+    this.#doneBytes += bytes.length;
+    return this;
+  }
+
+  /** Text of other protocols may be longer than the 65,535 bytes that fit; it is cut at a character. */
+  utf(text: string): this {
+    const { length } = text;
+    if (length <= MAX_UTF_BYTES && Buffer.byteLength(text) === length) {
+      const at = this.short(length).#reserve(length);
+      this.#chunk.write(text, at, 'latin1');
+      return this;
+    }
+    const bytes = encodeModified(text);
+    let end = Math.min(bytes.length, MAX_UTF_BYTES);
+    while (((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
+    return this.short(end).bytes(bytes.subarray(0, end));
+  }
+
+  /** Writes what `content` writes, after its length. */
+  sized(content: () => void): this {
+    const at = this.#reserve(4);
+    const [chunk, before] = [this.#chunk, this.length];
+    content();
+    chunk.writeInt32BE(this.length - before, at);
+    return this;
+  }
+
+  take(): Buffer[] {
+    this.#cut();
+    const done = this.#done;
+    this.#done = [];
+    this.#doneBytes = 0;
+    return done;
+  }
+
+  #cut(): void {
+    if (this.#end === this.#start) return;
+    this.#done.push(this.#chunk.subarray(this.#start, this.#end));
+    this.#doneBytes += this.#end - this.#start;
+    this.#start = this.#end;
+  }
+
+  #reserve(length: number): number {
+    if (this.#end + length > this.#chunk.length) {
+      this.#cut();
+      this.#chunk = Buffer.allocUnsafe(Math.max(length, this.#chunkBytes));
+      this.#start = 0;
+      this.#end = 0;
+    }
+    this.#end += length;
+    return this.#end - length;
+  }
+}
+
+/** Text with a lone surrogate has no UTF-8 form, and stays as it is. @throws VarveError PROTOCOL_ERROR */
+export function modifiedToUtf8(bytes: Buffer): Buffer {
+  if (isUtf8(bytes)) return bytes;
+  const text = decodeModified(bytes);
+  return isWellFormed(text) ? Buffer.from(text) : bytes;
+}
+
+/** The reverse. Bytes that are neither become replacement characters. */
+export function utf8ToModified(bytes: Buffer): Buffer {
+  const hasLongSequence = (): boolean => [0xf0, 0xf1, 0xf2, 0xf3, 0xf4].some((lead) => bytes.includes(lead));
+  const isReadable = isUtf8(bytes) ? !hasLongSequence() : tryToDecode(bytes) !== undefined;
+  return isReadable ? bytes : encodeModified(bytes.toString());
+}
+
+export function isWellFormed(text: string): boolean {
+  return !/\p{Surrogate}/u.test(text);
+}
+
+export function encodeModified(text: string): Buffer {
+  const bytes = Buffer.allocUnsafe(3 * text.length);
+  let at = 0;
+  for (let i = 0; i < text.length; i++) {
+    const unit = text.charCodeAt(i);
+    if (unit >= 0x800) {
+      bytes[at++] = 0xe0 | (unit >> 12);
+      bytes[at++] = 0x80 | ((unit >> 6) & 0x3f);
+    } else if (unit >= 0x80 || unit === 0) bytes[at++] = 0xc0 | (unit >> 6);
+    bytes[at++] = unit > 0 && unit < 0x80 ? unit : 0x80 | (unit & 0x3f);
+  }
+  return bytes.subarray(0, at);
+}
+
+function decodeModified(bytes: Buffer): string {
+  const text = tryToDecode(bytes);
+  if (text === undefined) throw malformed('text is not in modified UTF-8');
+  return text;
+}
+
+function tryToDecode(bytes: Buffer): string | undefined {
+  const units = Buffer.allocUnsafe(2 * bytes.length);
+  let end = 0;
+  for (let at = 0; at < bytes.length; ) {
+    let unit = bytes[at++]!;
+    if (unit >= 0x80) {
+      if (unit < 0xc0 || unit >= 0xf0) return undefined;
+      let more = unit < 0xe0 ? 1 : 2;
+      for (unit &= 0x3f >> more; more > 0; more--) {
+        const next = bytes[at++] ?? 0;
+        if ((next & 0xc0) !== 0x80) return undefined;
+        unit = (unit << 6) | (next & 0x3f);
+      }
+    }
+    end = units.writeUInt16LE(unit, end);
+  }
+  return units.toString('utf16le', 0, end);
+}

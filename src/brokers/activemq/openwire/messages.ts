@@ -1,0 +1,149 @@
+/**
+ * OpenWire's messages as JMS messages, and back.
+ *
+ *   text    i32 length | modified UTF-8, deflated as a whole if compressed
+ *   bytes   the bytes; if compressed, i32 length | deflated bytes
+ *
+ * Both are stored inflated, for other protocols to read. The other kinds stay as they came.
+ */
+import { randomUUID } from 'node:crypto';
+import { inflateSync } from 'node:zlib';
+import { MAX_BODY_BYTES } from '../../../queue/main.js';
+import type { Dispatch } from '../jms/consumer.js';
+import type { Destination } from '../jms/destinations.js';
+import { hasCode, JmsError } from '../jms/errors.js';
+import { type JmsMessage, MAX_PRIORITY, type MessageKind } from '../jms/message.js';
+import type { Draft, MessageName, Structure } from './commands.js';
+import { DataReader, malformed, modifiedToUtf8, utf8ToModified } from './data.js';
+import { decodeProperties, encodeProperties } from './properties.js';
+
+const NAMES = {
+  empty: 'Message',
+  text: 'TextMessage',
+  bytes: 'BytesMessage',
+  map: 'MapMessage',
+  stream: 'StreamMessage',
+  object: 'ObjectMessage',
+} as const satisfies Record<MessageKind, MessageName>;
+const KINDS = new Map<string, MessageKind>(Object.entries(NAMES).map(([kind, name]) => [name, kind as MessageKind]));
+/** Connection, session, producer and sequence. */
+const JAVA_ID = /^(.+):(0|-?[1-9]\d{0,14}):(0|-?[1-9]\d{0,14}):(0|[1-9]\d{0,14})$/s;
+/** Stands in as the producer of messages with other ids. */
+const BROKER = { type: 'ProducerId', connectionId: `ID:varve-${randomUUID()}`, sessionId: 0, value: 0 } as const;
+const FIRST_SEQUENCE = Date.now() * 1000;
+
+export type MessageId = Draft<'MessageId'>;
+
+/** @throws JmsError */
+export function toJms(wire: Structure<MessageName>): JmsMessage {
+  const kind = KINDS.get(wire.type);
+  if (kind === undefined) throw new JmsError('MessageFormat', 'blob messages are not supported');
+  try {
+    const { properties, encodings } = decodeProperties(wire.properties);
+    return {
+      kind,
+      body: wire.content && bodyOf(kind, wire.content, wire.compressed),
+      destination: destinationIn(wire.destination),
+      id: wire.messageId && textOf(wire.messageId),
+      isPersistent: wire.persistent,
+      priority: Math.min(Math.max(wire.priority, 0), MAX_PRIORITY),
+      timestamp: wire.timestamp,
+      expiration: Math.max(wire.expiration, 0),
+      properties,
+      correlationId: wire.correlationId,
+      replyTo: wire.replyTo && destinationIn(wire.replyTo),
+      type: wire.jmsType,
+      group: wire.groupId || undefined,
+      groupSequence: wire.groupSequence,
+      encodings,
+      isCompressed: wire.compressed && kind !== 'text' && kind !== 'bytes',
+    };
+  } catch (error) {
+    throw hasCode(error, 'PROTOCOL_ERROR') ? new JmsError('MessageFormat', error.message) : error;
+  }
+}
+
+export function toWire(dispatch: Dispatch): Draft<MessageName> {
+  const { message, redeliveries } = dispatch;
+  const { kind, body } = message;
+  const messageId = idOf(dispatch);
+  return {
+    type: NAMES[kind],
+    producerId: messageId.producerId,
+    destination: message.destination,
+    originalDestination: message.originalDestination,
+    messageId,
+    groupId: message.group,
+    groupSequence: message.groupSequence,
+    correlationId: message.correlationId,
+    persistent: message.isPersistent,
+    expiration: message.expiration,
+    priority: message.priority,
+    replyTo: message.replyTo,
+    timestamp: message.timestamp,
+    jmsType: message.type,
+    content: kind === 'text' && body !== undefined ? sized(utf8ToModified(body)) : body,
+    properties: encodeProperties(message),
+    compressed: message.isCompressed,
+    redeliveryCounter: redeliveries,
+  };
+}
+
+/** Whether a client means this dispatch. After a failover, its id may be from an earlier dispatch of the same message. */
+export function isNamedBy(dispatch: Dispatch, id: Structure<'MessageId'>): boolean {
+  if (id.producerId?.connectionId === BROKER.connectionId) return id.brokerSequenceId === dispatch.sequence;
+  return id.textView === undefined && textOf(id) === dispatch.message.id;
+}
+
+/** @throws JmsError InvalidDestination */
+export function destinationIn(wire: Structure<Destination['type']> | undefined): Destination {
+  if (wire?.name === undefined) throw new JmsError('InvalidDestination', 'the destination is missing');
+  return wire as Destination;
+}
+
+export function keyOf(id: Structure<'ProducerId' | 'ConsumerId'> | undefined): string {
+  return `${id?.connectionId}:${id?.sessionId}:${id?.value}`;
+}
+
+/** An id for a message of the broker's own, or one whose id is not in Java's form. */
+export function brokerMessageId(sequence: number, textView?: string): MessageId {
+  const producerSequenceId = Math.abs(sequence - FIRST_SEQUENCE);
+  return { type: 'MessageId', textView, producerId: BROKER, producerSequenceId, brokerSequenceId: sequence };
+}
+
+function textOf({ textView, producerId, producerSequenceId }: Structure<'MessageId'>): string {
+  return textView ?? `${keyOf(producerId)}:${producerSequenceId}`;
+}
+
+function idOf({ message: { id }, sequence }: Dispatch): MessageId {
+  const [, connectionId, sessionId, value, number] = JAVA_ID.exec(id ?? '') ?? [];
+  if (connectionId === undefined) return brokerMessageId(sequence, id);
+  return {
+    type: 'MessageId',
+    producerId: { type: 'ProducerId', connectionId, sessionId: Number(sessionId), value: Number(value) },
+    producerSequenceId: Number(number),
+    brokerSequenceId: sequence,
+  };
+}
+
+function bodyOf(kind: MessageKind, content: Buffer, isCompressed: boolean): Buffer | undefined {
+  if (kind === 'bytes' && isCompressed) return inflate(content.subarray(4));
+  if (kind !== 'text') return content;
+  const reader = new DataReader(isCompressed ? inflate(content) : content);
+  const length = reader.int();
+  return length === -1 ? undefined : modifiedToUtf8(reader.bytes(length));
+}
+
+function inflate(bytes: Buffer): Buffer {
+  try {
+    return inflateSync(bytes, { maxOutputLength: MAX_BODY_BYTES + 4 });
+  } catch {
+    throw malformed(`a compressed body is damaged, or inflates to more than ${MAX_BODY_BYTES} bytes`);
+  }
+}
+
+function sized(bytes: Buffer): Buffer {
+  const content = Buffer.allocUnsafe(4 + bytes.length);
+  content.set(bytes, content.writeInt32BE(bytes.length));
+  return content;
+}

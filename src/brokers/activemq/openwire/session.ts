@@ -1,0 +1,243 @@
+/**
+ * The commands of a connection that has logged in, translated into calls of its JMS client. JMS sessions and producers need no
+ * state here, but for a producer's window. A command that returns a promise is answered when that settles.
+ */
+import type { Client } from '../jms/client.js';
+import type { Consumer } from '../jms/consumer.js';
+import type { Destination } from '../jms/destinations.js';
+import { JmsError } from '../jms/errors.js';
+import type { Origin } from '../jms/message.js';
+import type { Transaction } from '../jms/transaction.js';
+import { applyAck } from './acks.js';
+import { AckType, DestinationOperation, type Draft, type MessageName, type Structure, TransactionOperation } from './commands.js';
+import { malformed } from './data.js';
+import { brokerMessageId, destinationIn, keyOf, toJms, toWire } from './messages.js';
+
+/** Every Java connection subscribes to these, to learn which temporary destinations exist. */
+const TEMPORARY_ADVISORIES = /^ActiveMQ\.Advisory\.Temp(?:Queue|Topic)(?:,ActiveMQ\.Advisory\.Temp(?:Queue|Topic))?$/;
+const MAX_WINDOWS = 10_000;
+const MAX_ADVISORY_CONSUMERS = 16;
+/** What the Java client adds to the size of each message. */
+const MESSAGE_OVERHEAD_BYTES = 1024;
+/** In `RemoveInfo`: the client does not know what the application has seen. */
+const UNKNOWN_SEQUENCE = -2;
+
+type TransactionId = Structure<'LocalTransactionId' | 'XATransactionId'>;
+
+let advisories = 0;
+
+export class Session {
+  readonly client: Client;
+  readonly #send: (command: Draft) => void;
+  /** Set for a `failover:` client, which may send a message again. Keeps its producers apart from other users'. */
+  readonly #producerPrefix: string | undefined;
+  /** All by the key of their id. */
+  readonly #consumers = new Map<string, Consumer>();
+  readonly #advisories = new Map<string, () => void>();
+  readonly #windows = new Set<string>();
+  readonly #transactions = new Map<number, Transaction>();
+  /** Sends that are not stored yet. Closing waits for them, also where the client does not. */
+  readonly #writes = new Set<Promise<unknown>>();
+
+  constructor(client: Client, send: (command: Draft) => void, producerPrefix: string | undefined) {
+    this.client = client;
+    this.#send = send;
+    this.#producerPrefix = producerPrefix;
+  }
+
+  /** Sends are waiting for the cluster, and the socket may not be read meanwhile. */
+  get isBusy(): boolean {
+    return this.#writes.size > 0;
+  }
+
+  /** @throws JmsError; VarveError PROTOCOL_ERROR */
+  handle(command: Structure): Promise<unknown> | undefined {
+    if ('groupId' in command) return this.#produce(command);
+    switch (command.type) {
+      case 'MessageAck':
+        return this.#acknowledge(command);
+      case 'MessagePull': {
+        const timeoutMs = command.timeout === 0 ? Infinity : Math.max(command.timeout, 0);
+        return void this.#consumers.get(keyOf(command.consumerId))?.pull(timeoutMs);
+      }
+      case 'TransactionInfo':
+        return this.#transact(command);
+      case 'SessionInfo':
+      case 'FlushCommand':
+        return undefined;
+      case 'ProducerInfo':
+        return this.#addProducer(command);
+      case 'ConsumerInfo':
+        return this.#addConsumer(command);
+      case 'ConsumerControl':
+        return void this.#consumers.get(keyOf(command.consumerId))?.setPrefetch(Math.max(command.prefetch, 0));
+      case 'DestinationInfo': {
+        const destination = destinationIn(command.destination);
+        return command.operation === DestinationOperation.Add
+          ? this.client.create(destination)
+          : this.client.remove(destination);
+      }
+      case 'RemoveSubscriptionInfo':
+        return this.client.unsubscribe(command.subscriptionName ?? '');
+      case 'RemoveInfo':
+        return this.#remove(command);
+      default:
+        throw malformed(`a client may not send ${command.type}`);
+    }
+  }
+
+  /** Never rejects. */
+  async close(lastSeen?: number): Promise<void> {
+    for (const unwatch of this.#advisories.values()) unwatch();
+    await Promise.allSettled([this.client.close(lastSeen), ...this.#writes]);
+  }
+
+  #produce(wire: Structure<MessageName>): Promise<void> {
+    const { producerId, messageId, responseRequired } = wire;
+    let sent: Promise<void>;
+    let transaction: Transaction | undefined;
+    try {
+      transaction = this.#transactionOf(wire.transactionId);
+      let origin: Origin | undefined;
+      if (this.#producerPrefix !== undefined && transaction === undefined && (messageId?.producerSequenceId ?? 0) > 0) {
+        // A client repeats the sends that it waits for after the others, whatever their order was.
+        const producer = `${this.#producerPrefix}${responseRequired ? '!' : ' '}${keyOf(messageId!.producerId)}`;
+        origin = { producer, sequence: messageId!.producerSequenceId };
+      }
+      sent = this.client.send(toJms(wire), transaction, origin);
+    } catch (error) {
+      transaction?.fail((error as Error).message);
+      sent = Promise.reject(error);
+    }
+    const size = MESSAGE_OVERHEAD_BYTES + (wire.content?.length ?? 0) + (wire.properties?.length ?? 0);
+    const done = (): void => {
+      this.#writes.delete(sent);
+      if (!responseRequired && this.#windows.size > 0 && this.#windows.has(keyOf(producerId))) {
+        this.#send({ type: 'ProducerAck', producerId, size });
+      }
+    };
+    this.#writes.add(sent);
+    sent.then(done, done);
+    return sent;
+  }
+
+  #acknowledge(ack: Structure<'MessageAck'>): Promise<void> | undefined {
+    const key = keyOf(ack.consumerId);
+    const consumer = this.#consumers.get(key);
+    if (consumer === undefined) return undefined;
+    // A report of deliveries may still name a transaction that has ended.
+    const isReport = ack.ackType !== AckType.Standard && ack.ackType !== AckType.Individual;
+    const settled = applyAck(ack, consumer, isReport ? undefined : this.#transactionOf(ack.transactionId));
+    if (!ack.responseRequired) return undefined;
+    return settled?.then((isCommitted) => {
+      if (!isCommitted) throw new JmsError('General', 'the acknowledgement failed: the messages may be delivered again');
+    });
+  }
+
+  #transact({ transactionId, operation }: Structure<'TransactionInfo'>): Promise<void> | undefined {
+    if (transactionId?.type !== 'LocalTransactionId') throw noXa();
+    const transaction = this.#transactions.get(transactionId.value);
+    if (operation === TransactionOperation.Begin) {
+      if (transaction === undefined) this.#transactions.set(transactionId.value, this.client.begin());
+      return undefined;
+    }
+    if (operation !== TransactionOperation.Commit && operation !== TransactionOperation.Rollback) throw noXa();
+    this.#transactions.delete(transactionId.value);
+    if (operation === TransactionOperation.Rollback) return transaction && void this.client.rollback(transaction);
+    if (transaction === undefined) throw new JmsError('TransactionRolledBack', 'the transaction has not been started');
+    return this.client.commit(transaction);
+  }
+
+  #transactionOf(id: TransactionId | undefined): Transaction | undefined {
+    if (id === undefined) return undefined;
+    if (id.type !== 'LocalTransactionId') throw noXa();
+    const transaction = this.#transactions.get(id.value);
+    if (transaction === undefined) throw new JmsError('IllegalState', 'the transaction has not been started');
+    return transaction;
+  }
+
+  #addProducer({ producerId, destination, windowSize }: Structure<'ProducerInfo'>): Promise<void> | undefined {
+    if (windowSize > 0) {
+      if (this.#windows.size >= MAX_WINDOWS) {
+        throw new JmsError('ResourceAllocation', `a connection may have ${MAX_WINDOWS} producers with a window`);
+      }
+      this.#windows.add(keyOf(producerId));
+    }
+    // A failover client restores producers whose temporary destinations may come back a moment later.
+    if (destination === undefined || destination.type.startsWith('temp-')) return undefined;
+    return this.client.prepare(destinationIn(destination));
+  }
+
+  async #addConsumer(info: Structure<'ConsumerInfo'>): Promise<void> {
+    const { consumerId } = info;
+    const key = keyOf(consumerId);
+    if (this.#consumers.has(key) || this.#advisories.has(key)) return;
+    const destination = destinationIn(info.destination);
+    if (destination.type === 'topic' && TEMPORARY_ADVISORIES.test(destination.name)) {
+      return this.#advise(consumerId, destination);
+    }
+    const consumer = await this.client.subscribe({
+      destination,
+      prefetch: Math.max(info.prefetchSize, 0),
+      selector: info.selector,
+      durableName: info.subscriptionName,
+      noLocal: info.noLocal,
+      isExclusive: info.exclusive,
+      isBrowser: info.browser,
+      priority: info.priority,
+      onMessage: (dispatch) =>
+        this.#send({
+          type: 'MessageDispatch',
+          consumerId,
+          destination: dispatch.message.destination,
+          message: toWire(dispatch),
+          redeliveryCounter: dispatch.redeliveries,
+        }),
+      onEnd: () => this.#send({ type: 'MessageDispatch', consumerId, destination }),
+    });
+    this.#consumers.set(key, consumer);
+  }
+
+  #advise(consumerId: Structure<'ConsumerId'> | undefined, topics: Destination): void {
+    if (this.#advisories.size >= MAX_ADVISORY_CONSUMERS) {
+      throw new JmsError('ResourceAllocation', `a connection may have ${MAX_ADVISORY_CONSUMERS} advisory consumers`);
+    }
+    const unwatch = this.client.watchTemporary((temporary, exists) => {
+      const name = `ActiveMQ.Advisory.Temp${temporary.type === 'temp-queue' ? 'Queue' : 'Topic'}`;
+      if (!topics.name.includes(name)) return;
+      const destination: Destination = { type: 'topic', name };
+      const messageId = brokerMessageId(++advisories);
+      const operation = exists ? DestinationOperation.Add : DestinationOperation.Remove;
+      const dataStructure = { type: 'DestinationInfo', destination: temporary, operation } as const;
+      const message = { type: 'Message', destination, messageId, jmsType: 'Advisory', dataStructure } as const;
+      this.#send({ type: 'MessageDispatch', consumerId, destination, message });
+    });
+    this.#advisories.set(keyOf(consumerId), unwatch);
+  }
+
+  #remove({ objectId, lastDeliveredSequenceId }: Structure<'RemoveInfo'>): Promise<unknown> | undefined {
+    if (objectId === undefined) throw malformed('RemoveInfo names nothing');
+    if (objectId.type === 'ProducerId') return void this.#windows.delete(keyOf(objectId));
+    const lastSeen = lastDeliveredSequenceId === UNKNOWN_SEQUENCE ? Infinity : lastDeliveredSequenceId;
+    if (objectId.type === 'ConnectionId') return this.client.inOrder(() => this.close(lastSeen));
+    let keys: string[];
+    if (objectId.type === 'ConsumerId') keys = [keyOf(objectId)];
+    else {
+      const prefix = `${objectId.connectionId}:${objectId.value}:`;
+      keys = [...this.#consumers.keys(), ...this.#windows].filter((key) => key.startsWith(prefix));
+      for (const key of keys) this.#windows.delete(key);
+    }
+    const closed = keys.flatMap((key) => {
+      const consumer = this.#consumers.get(key);
+      this.#advisories.get(key)?.();
+      this.#advisories.delete(key);
+      this.#consumers.delete(key);
+      return consumer?.close(lastSeen) ?? [];
+    });
+    return closed.length === 0 ? undefined : this.client.inOrder(() => Promise.all(closed));
+  }
+}
+
+function noXa(): JmsError {
+  return new JmsError('General', 'XA transactions are not supported: use a transacted session');
+}
