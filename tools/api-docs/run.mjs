@@ -16,6 +16,7 @@ const app = await Application.bootstrap({
   name: 'Varve',
   entryPoints: [
     path('../../src/main.ts'),
+    path('../../src/brokers/activemq/main.ts'),
     path('../../src/brokers/amqp/main.ts'),
     path('../../src/brokers/kafka/main.ts'),
     path('../../src/queue/main.ts'),

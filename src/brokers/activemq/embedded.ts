@@ -25,7 +25,10 @@ export interface EmbeddedActiveMq extends ActiveMqListener {
  * Starts a one-node OpenWire broker in this process, on a free port of 127.0.0.1 unless `listen` says otherwise.
  * @throws VarveError as `Node.start` and `listenOpenWire`
  */
-export async function startOpenWire({ dataDirectory, ...options }: EmbeddedActiveMqOptions = {}): Promise<EmbeddedActiveMq> {
+export async function startOpenWire({
+  dataDirectory,
+  ...options
+}: EmbeddedActiveMqOptions = {}): Promise<EmbeddedActiveMq> {
   const listen = (node: Node): Promise<ActiveMqListener> => listenOpenWire(node, options);
   const { hostAndPort, ...broker } = await startEmbedded(dataDirectory, activeMqMachines, listen, routerOf);
   return { ...broker, url: `${options.tls ? 'ssl' : 'tcp'}://${hostAndPort}` };

@@ -76,6 +76,16 @@ export const BROKERS: readonly BrokerRow[] = [
       return { machines: amqpMachines, check: resolveAmqpSettings, listen: listenAmqp };
     },
   },
+  {
+    name: 'openwire',
+    clients: 'ActiveMQ clients (OpenWire)',
+    settings: [],
+    devFlags: [],
+    load: async () => {
+      const { activeMqMachines, listenOpenWire } = await import('../../brokers/activemq/main.js');
+      return { machines: activeMqMachines, check: () => {}, listen: listenOpenWire };
+    },
+  },
 ];
 
 /** What every broker has, besides `listen`. */

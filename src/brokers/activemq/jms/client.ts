@@ -91,7 +91,9 @@ export class Client {
     this.#owner = router.engine.owner();
     const unwatch = this.#engine.topology.watch((change) => {
       if (change.type !== 'queue-removed' || !this.#claims.has(change.queue.id)) return;
-      this.#onLost(new JmsError('IllegalState', 'the connection was replaced, or its node was cut off from the cluster'));
+      this.#onLost(
+        new JmsError('IllegalState', 'the connection was replaced, or its node was cut off from the cluster'),
+      );
     });
     this.#unwatch.push(unwatch);
   }
@@ -180,7 +182,8 @@ export class Client {
       const except = options.noLocal ? this.clientId : '';
       const interest: Interest = { topics, selector: filter === undefined ? '' : options.selector!, except };
       const queues: Queue[] = [];
-      for (const part of parts) if (!isTopic(part) && !isPattern(part)) queues.push(await this.#queue(queueNameOf(part)));
+      for (const part of parts)
+        if (!isTopic(part) && !isPattern(part)) queues.push(await this.#queue(queueNameOf(part)));
       const own = topics.length === 0 || isBrowser ? undefined : await this.#subscription(interest, durableName);
       let unwatch = (): void => {};
       const consumer: Consumer = new Consumer({
@@ -218,7 +221,8 @@ export class Client {
         }
         if (patterns.length > 0) {
           unwatch = this.#engine.topology.watch((change) => {
-            if (change.type === 'queue-added' && isMatch(change.queue)) consumer.add(change.queue, true).catch(this.#onLost);
+            if (change.type === 'queue-added' && isMatch(change.queue))
+              consumer.add(change.queue, true).catch(this.#onLost);
           });
         }
         await Promise.all([
@@ -370,7 +374,10 @@ export class Client {
   #route([message, delayMs]: Send, origin: Origin | undefined): Publication {
     const { destination } = message;
     if (isTopic(destination) && delayMs === undefined) {
-      return { queues: this.#router.subscribers(message, this.clientId), message: toStored(message, undefined, origin) };
+      return {
+        queues: this.#router.subscribers(message, this.clientId),
+        message: toStored(message, undefined, origin),
+      };
     }
     const queue = this.#engine.topology.queue(isTopic(destination) ? SCHEDULE_QUEUE : queueNameOf(destination));
     if (queue !== undefined) return { queues: [queue], message: toStored(message, delayMs, origin) };
@@ -411,7 +418,8 @@ export class Client {
   /** A topic has the rights of the exchange of its name. Whoever has any right may use temporary destinations. */
   #allows(operation: 'produce' | 'consume' | 'admin', destination: Destination): boolean {
     const { access } = this.#transport;
-    if (destination.type === 'queue') return access.allows(operation, { type: 'queue', name: queueNameOf(destination) });
+    if (destination.type === 'queue')
+      return access.allows(operation, { type: 'queue', name: queueNameOf(destination) });
     if (destination.type === 'topic') return access.allows(operation, { type: 'exchange', name: destination.name });
     return (['produce', 'consume'] as const).some(
       (any) => access.allowsSome(any, 'queue') || access.allowsSome(any, 'exchange'),

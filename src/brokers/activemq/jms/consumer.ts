@@ -163,9 +163,7 @@ export class Consumer {
     }
     this.#unseen.clear();
     this.#sources.clear();
-    this.#closing = Promise.all(work)
-      .then(this.#setup.onClosed)
-      .then(ignore, ignore);
+    this.#closing = Promise.all(work).then(this.#setup.onClosed).then(ignore, ignore);
     this.#wakeBrowser?.();
     return this.#closing;
   }
@@ -259,10 +257,12 @@ export class Consumer {
     await transport.whenWritable();
     for (const source of [...this.#sources.values()]) {
       while (this.#pull === pull) {
-        const taken = await router.engine.get(source.queue, { filter: this.#filterFor(source.queue) }).catch((error) => {
-          if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;
-          this.#end(source, 'deleted');
-        });
+        const taken = await router.engine
+          .get(source.queue, { filter: this.#filterFor(source.queue) })
+          .catch((error) => {
+            if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;
+            this.#end(source, 'deleted');
+          });
         if (!taken) break;
         if (this.#pull === pull) this.#receive(taken.delivery);
         else void taken.delivery.requeue();

@@ -5,7 +5,14 @@
  * scheduled message for a topic waits in a hidden queue with a TTL of 0, and goes to the subscriptions that exist when it is due.
  */
 import type { Node } from '../../../main.js';
-import { type DeadLetterReason, type Message, openQueues, type Queue, type QueueEngine, type QueueSettings } from '../../../queue/main.js';
+import {
+  type DeadLetterReason,
+  type Message,
+  openQueues,
+  type Queue,
+  type QueueEngine,
+  type QueueSettings,
+} from '../../../queue/main.js';
 import { DEAD_LETTER_QUEUE, type Destination, isPattern, matches, uriOf } from './destinations.js';
 import { filterOf, fromStored, isJms, type JmsMessage, MAX_PRIORITY, type MessageFilter, toStored } from './message.js';
 
@@ -113,7 +120,10 @@ export class Router {
     const queue =
       this.engine.topology.queue(DEAD_LETTER_QUEUE) ??
       (await this.engine.declare(DEAD_LETTER_QUEUE, settingsOf(DEAD_LETTER_QUEUE))).queue;
-    return { queues: [queue], message: { ...message, properties, deadLetterQueue: from.name, deadLetterReason: reason } };
+    return {
+      queues: [queue],
+      message: { ...message, properties, deadLetterQueue: from.name, deadLetterReason: reason },
+    };
   }
 
   #index(queue: Queue, exists: boolean): void {

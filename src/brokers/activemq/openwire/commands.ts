@@ -143,7 +143,15 @@ const SINCE_10 = /Message\.groupFirstForConsumer$|^MessageId\.textView$|^Consume
 const ITEMS = ['BrokerId', 'ConsumerId'] as const;
 const MAGIC = Buffer.from('ActiveMQ');
 
-export const AckType = { Delivered: 0, Poison: 1, Standard: 2, Redelivered: 3, Individual: 4, Unmatched: 5, Expired: 6 };
+export const AckType = {
+  Delivered: 0,
+  Poison: 1,
+  Standard: 2,
+  Redelivered: 3,
+  Individual: 4,
+  Unmatched: 5,
+  Expired: 6,
+};
 export const TransactionOperation = { Begin: 0, Commit: 2, Rollback: 4 };
 export const DestinationOperation = { Add: 0, Remove: 1 };
 

@@ -128,7 +128,11 @@ export class OpenWireConnection implements FrameHandler {
       ProviderName: 'Varve',
     };
     this.#version = Math.min(version, VERSIONS.max);
-    this.#send({ type: 'WireFormatInfo', version: VERSIONS.max, properties: encodeProperties({ properties: options }) });
+    this.#send({
+      type: 'WireFormatInfo',
+      version: VERSIONS.max,
+      properties: encodeProperties({ properties: options }),
+    });
     const { clusterId, nodeId } = this.#node.options;
     const brokerId = { type: 'BrokerId', value: `ID:${clusterId}-${nodeId}` } as const;
     this.#send({ type: 'BrokerInfo', brokerId, brokerName: clusterId });
@@ -144,13 +148,17 @@ export class OpenWireConnection implements FrameHandler {
     this.#hasSent = false;
     if (this.#isLoggingIn || this.#session?.client.isPaused || this.#session?.isBusy) this.#silentTicks = 0;
     // As in ActiveMQ, whose check may pass once more, a client gets up to twice its time.
-    if (++this.#silentTicks > 2 * TICKS) this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
+    if (++this.#silentTicks > 2 * TICKS)
+      this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
   }
 
   async #connect(info: Structure<'ConnectionInfo'>): Promise<void> {
     if (this.#session !== undefined) throw new JmsError('IllegalState', 'a socket carries one connection');
     const transport = this.#transport;
-    const deadline = setTimeout(() => this.#close(new VarveError('TIMEOUT', 'this node has no quorum')), QUORUM_WAIT_MS);
+    const deadline = setTimeout(
+      () => this.#close(new VarveError('TIMEOUT', 'this node has no quorum')),
+      QUORUM_WAIT_MS,
+    );
     this.#isLoggingIn = true;
     transport.pause();
     let client: Client | undefined;
@@ -195,7 +203,10 @@ export class OpenWireConnection implements FrameHandler {
 
   /** @param commandId undefined if the client does not wait for an answer: its exception listener is told */
   #refuse(error: unknown, commandId: number | undefined): void {
-    if (!(error instanceof JmsError)) return this.#close(error);
+    if (!(error instanceof JmsError)) {
+      this.#close(error);
+      return;
+    }
     // Clients of ActiveMQ 6 read `javax` as `jakarta`.
     const className =
       error.kind === 'Security'

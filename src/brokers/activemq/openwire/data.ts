@@ -28,7 +28,8 @@ export class DataReader {
   /** @returns where the skipped bytes begin */
   skip(length: number): number {
     const start = this.offset;
-    if (length < 0 || start + length > this.buffer.length) throw malformed(`${length} bytes expected at offset ${start}`);
+    if (length < 0 || start + length > this.buffer.length)
+      throw malformed(`${length} bytes expected at offset ${start}`);
     this.offset = start + length;
     return start;
   }

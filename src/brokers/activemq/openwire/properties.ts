@@ -52,7 +52,8 @@ export function encodeProperties({ properties, encodings }: Properties): Buffer 
   const writer = new DataWriter(256).int(names.length);
   for (const name of names) {
     writer.utf(name);
-    if (encodings !== undefined && Object.hasOwn(encodings, name)) writer.bytes(Buffer.from(encodings[name]!, 'base64'));
+    if (encodings !== undefined && Object.hasOwn(encodings, name))
+      writer.bytes(Buffer.from(encodings[name]!, 'base64'));
     else writeValue(writer, properties[name]!);
   }
   const pieces = writer.take();
@@ -72,7 +73,8 @@ function writeValue(writer: DataWriter, value: PropertyValue): unknown {
   writer.byte(type);
   if (typeof value === 'boolean') return writer.boolean(value);
   if (typeof value === 'bigint') return writer.long(value);
-  if (typeof value === 'number') return writer[type === Type.Int ? 'int' : type === Type.Long ? 'long' : 'double'](value);
+  if (typeof value === 'number')
+    return writer[type === Type.Int ? 'int' : type === Type.Long ? 'long' : 'double'](value);
   return type === Type.String ? writer.utf(value) : writer.sized(() => writer.bytes(encodeModified(value)));
 }
 

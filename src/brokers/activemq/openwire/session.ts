@@ -9,7 +9,14 @@ import { JmsError } from '../jms/errors.js';
 import type { Origin } from '../jms/message.js';
 import type { Transaction } from '../jms/transaction.js';
 import { applyAck } from './acks.js';
-import { AckType, DestinationOperation, type Draft, type MessageName, type Structure, TransactionOperation } from './commands.js';
+import {
+  AckType,
+  DestinationOperation,
+  type Draft,
+  type MessageName,
+  type Structure,
+  TransactionOperation,
+} from './commands.js';
 import { malformed } from './data.js';
 import { brokerMessageId, destinationIn, keyOf, toJms, toWire } from './messages.js';
 
@@ -130,7 +137,8 @@ export class Session {
     const settled = applyAck(ack, consumer, isReport ? undefined : this.#transactionOf(ack.transactionId));
     if (!ack.responseRequired) return undefined;
     return settled?.then((isCommitted) => {
-      if (!isCommitted) throw new JmsError('General', 'the acknowledgement failed: the messages may be delivered again');
+      if (!isCommitted)
+        throw new JmsError('General', 'the acknowledgement failed: the messages may be delivered again');
     });
   }
 

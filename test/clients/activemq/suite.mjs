@@ -1,0 +1,45 @@
+/**
+ * ActiveMQ's clients. The address is the `host:port` of each node's OpenWire listener, separated by commas. Against Varve, each new
+ * connection of a Java scenario goes to the next node.
+ *
+ * `joram` is the JMS conformance suite of the JORAM project, with the last client for `javax.jms`.
+ */
+import { delimiter, join } from 'node:path';
+import { ACTIVEMQ_CLIENT, activemq, startActiveMq } from '../../../dist/bench/peers/activemq.js';
+import { install, mavenPackage, runTool } from '../../../dist/bench/peers/install.js';
+import { startDevCluster } from '../dev-cluster.mjs';
+
+/** These runs are too short for the optimizing compiler to pay off. */
+const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m'];
+
+const JORAM = mavenPackage('joram-jms-tests-1.0', [
+  'org.fusesource.joram-jms-tests:joram-jms-tests:1.0',
+  'org.apache.activemq:activemq-client:5.19.1',
+  'junit:junit:4.13.2',
+]);
+
+const jars = (folder) => join(folder, 'libs', '*');
+
+/** The suite loads its adapter by name, so that must be on the class path. */
+function joram(folder) {
+  runTool('javac', ['-cp', jars(folder), '-d', folder, 'joram/Joram.java'], import.meta.dirname);
+  return ['java', ...JVM_FLAGS, '-cp', [jars(folder), folder, 'joram'].join(delimiter), 'Joram'];
+}
+
+export default {
+  clients: [
+    {
+      name: 'java',
+      package: ACTIVEMQ_CLIENT,
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', jars(folder), 'Scenarios.java'],
+    },
+    { name: 'joram', package: JORAM, command: joram, isOptional: true },
+  ],
+
+  startVarve: async (context) => (await startDevCluster('--openwire', context)).join(','),
+
+  async startReference(context) {
+    const home = install(activemq.server, context.say);
+    return (await startActiveMq(home, context, [...JVM_FLAGS, '-DallFeatures=true'])).openwire;
+  },
+};
