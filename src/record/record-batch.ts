@@ -101,7 +101,7 @@ export function readBatchHeader(buf: Buffer, pos: number): BatchHeader {
   }
   const attributes = attributesAt(buf, pos);
   const baseOffset = baseOffsetAt(buf, pos);
-  const lastOffsetDelta = buf.readInt32BE(pos + LAST_OFFSET_DELTA_AT);
+  const lastOffsetDelta = int32At(buf, pos + LAST_OFFSET_DELTA_AT);
   return {
     baseOffset,
     lastOffset: baseOffset + lastOffsetDelta,
@@ -123,15 +123,21 @@ export function readBatchHeader(buf: Buffer, pos: number): BatchHeader {
   };
 }
 
+/** `readInt32BE`, for the fields that every walk over batches reads: its argument checks keep it from being inlined. */
+function int32At(buf: Buffer, at: number): number {
+  if (!(at >= 0 && at + 4 <= buf.length)) return buf.readInt32BE(at);
+  return (buf[at]! << 24) | (buf[at + 1]! << 16) | (buf[at + 2]! << 8) | buf[at + 3]!;
+}
+
 export function baseOffsetAt(buf: Buffer, pos: number): number {
-  const high = buf.readInt32BE(pos + BASE_OFFSET_AT);
+  const high = int32At(buf, pos + BASE_OFFSET_AT);
   if (high < 0 || high >= HIGH_LIMIT) throw unrepresentable(buf, pos + BASE_OFFSET_AT, 'base offset');
-  return high * TWO_32 + buf.readUInt32BE(pos + BASE_OFFSET_AT + 4);
+  return high * TWO_32 + (int32At(buf, pos + BASE_OFFSET_AT + 4) >>> 0);
 }
 
 /** Bytes of the whole batch as its length field says; nothing is checked (it may be negative or huge). */
 export function batchSizeAt(buf: Buffer, pos: number): number {
-  return LENGTH_OVERHEAD + buf.readInt32BE(pos + LENGTH_AT);
+  return LENGTH_OVERHEAD + int32At(buf, pos + LENGTH_AT);
 }
 
 export function epochAt(buf: Buffer, pos: number): number {
@@ -169,7 +175,7 @@ export function deleteHorizonAt(buf: Buffer, pos: number): number | undefined {
 }
 
 export function lastOffsetDeltaAt(buf: Buffer, pos: number): number {
-  return buf.readInt32BE(pos + LAST_OFFSET_DELTA_AT);
+  return int32At(buf, pos + LAST_OFFSET_DELTA_AT);
 }
 
 export function lastOffsetAt(buf: Buffer, pos: number): number {

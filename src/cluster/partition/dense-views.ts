@@ -13,7 +13,6 @@ import {
   batchSizeAt,
   LENGTH_AT,
   lastOffsetDeltaAt,
-  writeInt64,
 } from '../../record/record-batch.js';
 import { FrameMemory, SMALLEST_BYTES } from '../../rpc/frame-memory.js';
 import type { PartitionRead } from './types.js';
@@ -95,9 +94,12 @@ function runsOf(log: Log, views: readonly Buffer[], from: number): Run[] {
 
 function copyPatched({ view, start, end, hidden }: Run, copy: Buffer): void {
   if (end - start > LENGTH_AT) view.copy(copy, 0, start, end);
+  const fields = new DataView(copy.buffer, copy.byteOffset, copy.length);
   // The lower bound only matters if the page is lost between the two passes, and then reads as zeros.
   for (let at = start; at < end; at += Math.max(BATCH_HEADER_BYTES, batchSizeAt(view, at))) {
-    writeInt64(copy, at - start, baseOffsetAt(view, at) - hidden);
+    const base = baseOffsetAt(view, at) - hidden;
+    fields.setInt32(at - start, Math.floor(base / 2 ** 32));
+    fields.setUint32(at - start + 4, base >>> 0);
   }
 }
 
