@@ -27,6 +27,15 @@ export function processCost(pid: number): ProcessCost {
   };
 }
 
+/** How long the main thread has been ready to run without a CPU, in milliseconds; 0 where the system does not say. */
+export function runQueueMs(pid: number | undefined): number {
+  try {
+    return Number(readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ')[1]) / 1e6;
+  } catch {
+    return 0;
+  }
+}
+
 /** CPU time between two looks, of all threads, in percent of one core. */
 export function cpuPercent(before: ProcessCost, after: ProcessCost, elapsedMs: number): number {
   let ms = 0;

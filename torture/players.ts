@@ -5,6 +5,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { compiled } from '../harness/package-root.js';
+import { runQueueMs } from '../harness/process-cost.js';
 import { memoryFlags } from './memory-flags.js';
 import type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
 import type { FailureKind } from './outcome/outcome.js';
@@ -37,8 +38,8 @@ export class Players {
   readonly #waiting: ((player: Player) => void)[] = [];
   readonly #all: readonly Player[];
 
-  constructor(jobs: number) {
-    this.#all = Array.from({ length: jobs }, () => new Player());
+  constructor(jobs: number, waitedMs: typeof runQueueMs = runQueueMs) {
+    this.#all = Array.from({ length: jobs }, () => new Player(waitedMs));
     this.#idle = [...this.#all];
   }
 
@@ -68,7 +69,12 @@ export class Players {
 }
 
 class Player {
+  readonly #waitedMs: typeof runQueueMs;
   #process: ChildProcess | undefined;
+
+  constructor(waitedMs: typeof runQueueMs) {
+    this.#waitedMs = waitedMs;
+  }
 
   play(run: Run): Promise<Outcome> {
     const child = this.#process ?? this.#start();
@@ -94,10 +100,13 @@ class Player {
         fails(isKilled ? 'tool' : 'crash', `the process ended (${signal ?? `exit code ${code}`})\n${errors.trim()}`);
       };
       const onError = (error: Error): void => fails('tool', `cannot run a simulator process: ${error.message}`);
-      const deadline = setTimeout(
-        () => fails('liveness', `timed out after ${RUN_MAX_MS / 60_000} minutes`),
-        RUN_MAX_MS,
-      );
+      const waitedBeforeMs = this.#waitedMs(child.pid);
+      const deadline = setTimeout(() => {
+        const message = `timed out after ${RUN_MAX_MS / 60_000} minutes`;
+        const waitedMs = this.#waitedMs(child.pid) - waitedBeforeMs;
+        if (waitedMs < 0.75 * RUN_MAX_MS) fails('liveness', message);
+        else fails('tool', `${message}, most of them waiting for a CPU: run it on a less busy machine`);
+      }, RUN_MAX_MS);
       child.stderr!.on('data', listen);
       child.on('message', ends).on('close', onClose).on('error', onError);
       child.send(run);

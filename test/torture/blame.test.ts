@@ -155,3 +155,17 @@ test('a simulator process that cannot save its files is a tool error', async () 
   });
   expect(failure?.kind).toBe('tool');
 });
+
+test.each([
+  [1, 'liveness'],
+  [9, 'tool'],
+])('a simulation that times out after %i of 10 minutes without a CPU is a %s failure', async (minutes, kind) => {
+  const readings = [0, minutes * 60_000];
+  const players = new Players(1, () => readings.shift());
+  onTestFinished(() => players.close());
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const played = players.play({ seed: 1, options: resolveSimulation(1, {}), twice: false });
+  vi.advanceTimersByTime(10 * 60_000);
+  expect((await played).failure?.kind).toBe(kind);
+});
