@@ -29,6 +29,12 @@ export class IncomingContent {
     return this.#body;
   }
 
+  /** Copies what is a view of the socket's bytes, so that keeping a small message does not keep everything that came with it. */
+  detach(): void {
+    this.properties = Buffer.from(this.properties!);
+    if (this.heldBytes === 0) this.#body = Buffer.from(this.#body);
+  }
+
   /** @returns true if the message is complete @throws AmqpError UNEXPECTED_FRAME, FRAME_ERROR */
   add({ type, payload }: Frame): boolean {
     if (this.properties === undefined) {

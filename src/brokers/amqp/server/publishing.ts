@@ -17,6 +17,7 @@ export function publish(channel: Channel, content: IncomingContent): void {
   const exchange = host.exchange(name);
   if (exchange.internal)
     throw new AmqpError('ACCESS_REFUSED', `cannot publish to internal ${host.describe('exchange', name)}`);
+  if (transaction !== undefined) content.detach();
   const [envelope, properties] = accept(channel, content);
   const publications = host.router.route([exchange], envelope, properties);
   const isReturned = mandatory && publications.length === 0;
