@@ -87,9 +87,10 @@ export const HEAP_GROWING_PERCENT = 1000;
 /** Finds what the listeners would refuse, without a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
 async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
   for (const { row, options } of brokers) {
-    (await row.load()).check(options);
+    const broker = await row.load();
+    broker.check(options);
     const shared = Object.entries(options).filter(([name]) => !row.settings.some(([own]) => own === name));
-    const { listen } = resolveListenerOptions(node, row.name, Object.fromEntries(shared));
+    const { listen } = resolveListenerOptions(node, row.name, broker.shared?.(options) ?? Object.fromEntries(shared));
     advertisedAddress(node, row.name, options, listen);
   }
 }

@@ -22,6 +22,7 @@ export const BROKERS = {
   amqp: {
     about: 'RabbitMQ clients with confirms, dead letters and transactions, through the same faults (needs amqplib)',
     listener: 'amqp',
+    flags: ['--amqp-guest'],
     topics: [],
     loadClients: () => loadAmqplib().then((amqplib) => (options) => new AmqpWorkload(amqplib, options)),
   },

@@ -21,14 +21,17 @@ export interface EmbeddedAmqp extends AmqpListener {
 }
 
 /**
- * Starts a one-node broker in this process, on a free port of 127.0.0.1 unless `listen` says otherwise.
+ * Starts a one-node broker in this process, on a free port of 127.0.0.1 unless `listen` says otherwise. Without `users`,
+ * `tls.caFile` and `allowAnonymous` it admits `guest`, which is what clients log in as by default.
  * @throws VarveError as `Node.start` and `listenAmqp`
  */
 export async function startAmqp({ dataDirectory, ...options }: EmbeddedAmqpOptions = {}): Promise<EmbeddedAmqp> {
+  const guest =
+    options.guest ?? ((options.users ?? (options.tls || undefined)?.caFile) === undefined && !options.allowAnonymous);
   const { hostAndPort, ...broker } = await startEmbedded(
     dataDirectory,
     amqpMachines,
-    (node) => listenAmqp(node, options),
+    (node) => listenAmqp(node, { ...options, guest }),
     routerOf,
   );
   return { ...broker, url: `${options.tls ? 'amqps' : 'amqp'}://${hostAndPort}` };

@@ -7,7 +7,7 @@ import { OVERHEAD_BYTES } from './protocol/frames.js';
 import { Router } from './routing/router.js';
 import { type AmqpBroker, AmqpConnection } from './server/connection.js';
 import { TUNE } from './server/handshake.js';
-import { type AmqpOptions, resolveAmqpSettings } from './server/options.js';
+import { type AmqpOptions, listenerOptionsOf, resolveAmqpSettings } from './server/options.js';
 
 /** How long closing waits for deliveries to be requeued. Without a quorum, the end of the node's sessions does that later. */
 const FINISH_MS = 2000;
@@ -38,7 +38,8 @@ export async function routerOf(node: Node): Promise<Router> {
 
 /**
  * Serves AMQP 0-9-1 clients on a node that was started with `machines: amqpMachines`. Every node of the cluster needs a listener.
- * It listens at once; clients wait in their handshake until the cluster has a quorum.
+ * It needs users, a CA for client certificates, `guest` or `allowAnonymous`. It listens at once;
+ * clients wait in their handshake until the cluster has a quorum.
  * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
  */
 export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise<AmqpListener> {
@@ -60,7 +61,7 @@ export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise
       idleMs: 0,
       accept: (transport) => new AmqpConnection(broker, transport),
     },
-    Object.fromEntries(Object.entries(options).filter(([name]) => !Object.hasOwn(broker.settings, name))),
+    listenerOptionsOf(options),
   );
   // Dead letters and delayed messages are routed whether or not a client is connected.
   routerOf(node).catch(({ code, message }: VarveError) => {

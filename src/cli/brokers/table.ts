@@ -16,6 +16,8 @@ export interface LoadedBroker {
   readonly machines: NonNullable<NodeOptions['machines']>;
   /** Checks the broker's own `settings`. @throws VarveError INVALID_ARGUMENT */
   check(options: object): void;
+  /** The options that all listeners have, if the broker changes any. Default: all but its `settings`. */
+  shared?(options: object): ListenerOptions;
   listen(node: Node, options: ListenerOptions): Promise<RunningListener>;
 }
 
@@ -68,12 +70,13 @@ export const BROKERS: readonly BrokerRow[] = [
         'duration',
         'time for which a delivery may stay unacknowledged; 0: no limit (default: 30m)',
       ],
+      ['guest', 'switch', 'for development: admit the user guest with the password guest, on loopback'],
     ],
-    devFlags: [],
+    devFlags: ['--amqp-guest'],
     load: async () => {
       const { amqpMachines, listenAmqp } = await import('../../brokers/amqp/main.js');
-      const { resolveAmqpSettings } = await import('../../brokers/amqp/server/options.js');
-      return { machines: amqpMachines, check: resolveAmqpSettings, listen: listenAmqp };
+      const { listenerOptionsOf, resolveAmqpSettings } = await import('../../brokers/amqp/server/options.js');
+      return { machines: amqpMachines, check: resolveAmqpSettings, shared: listenerOptionsOf, listen: listenAmqp };
     },
   },
   {

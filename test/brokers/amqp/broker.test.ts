@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { listenAmqp, startAmqp } from '../../../src/brokers/amqp/main.js';
 import { Field, tableOf } from '../../../src/brokers/amqp/protocol/field-table.js';
 import { encodeProperties } from '../../../src/brokers/amqp/protocol/properties.js';
+import { resolveAmqpSettings } from '../../../src/brokers/amqp/server/options.js';
 import { Node } from '../../../src/main.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
 import { declare, drain, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
@@ -39,7 +40,7 @@ beforeAll(async () => {
 afterAll(() => node.close());
 
 async function serve(options = {}) {
-  const listener = await listenAmqp(node, options);
+  const listener = await listenAmqp(node, { allowAnonymous: options.users === undefined, ...options });
   const address = `127.0.0.1:${listener.port}`;
   const session = new Session([address], '');
   onTestFinished(() => listener.close());
@@ -138,6 +139,16 @@ test('a listener with users refuses guest and wrong passwords', async () => {
   await expect(session.connect()).rejects.toThrow('403');
   await expect(session.connect({ username: 'alice', password: 'wrong' })).rejects.toThrow('403');
   await session.connect({}, { credentials: amqp.credentials.amqplain('alice', 'secret') });
+});
+
+test('nobody is admitted by default, and guest only with its own password and on loopback', async () => {
+  await expect(listenAmqp(node)).rejects.toThrow('without authentication');
+  const exposed = { guest: true, listen: { host: 'broker.example', port: 0 }, allowPlaintext: true };
+  expect(() => resolveAmqpSettings(exposed)).toThrow('listen on 127.0.0.1');
+  const { session } = await serve({ guest: true, allowAnonymous: undefined });
+  await expect(session.connect({ username: 'guest', password: 'wrong' })).rejects.toThrow('403');
+  await expect(session.connect({ username: 'alice', password: 'guest' })).rejects.toThrow('403');
+  await session.connect();
 });
 
 test('a client certificate logs in with EXTERNAL, and is the only valid user-id', async () => {

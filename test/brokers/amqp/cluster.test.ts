@@ -9,7 +9,7 @@ import { startCluster, until } from '../../cluster/harness.js';
 test('any node serves any queue, and nothing is confirmed without a majority', async () => {
   const cluster = await startCluster(3, { topics: [], machines: queueMachines({ sessionTimeoutMs: 120_000 }) });
   const [{ topology }] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 1 })));
-  const listeners = await Promise.all(cluster.nodes.map((node) => listenAmqp(node)));
+  const listeners = await Promise.all(cluster.nodes.map((node) => listenAmqp(node, { guest: true })));
   const session = new Session(
     listeners.map(({ port }) => `127.0.0.1:${port}`),
     '',
@@ -39,7 +39,7 @@ test('any node serves any queue, and nothing is confirmed without a majority', a
   expect(await Promise.race([confirm, blocked])).toEqual(['the node has no quorum']);
 
   const unblocked = once(connection, 'unblocked');
-  await listenAmqp(await cluster.startNode(2));
+  await listenAmqp(await cluster.startNode(2), { guest: true });
   await unblocked;
   expect(await confirm).toBe('ack');
 });

@@ -42,7 +42,7 @@ export function greeting(node: Node, transport: BrokerConnection): Arguments<'co
 }
 
 /**
- * Every client sends a password, so a listener without users ignores it.
+ * Every client sends a password. A listener without users ignores it: the client has a certificate, or may be anonymous.
  * @returns the name that the client's messages may carry as `user-id`
  * @throws AmqpError ACCESS_REFUSED, COMMAND_INVALID
  */

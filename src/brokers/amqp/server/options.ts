@@ -1,6 +1,6 @@
 /** The options of an AMQP listener. */
 import { VarveError } from '../../../main.js';
-import type { ListenerOptions } from '../../shared/listener.js';
+import { isLoopback, type ListenerOptions } from '../../shared/options.js';
 import { SHORT_STRING_BYTES_MAX } from '../protocol/bytes.js';
 import { DEFAULT_VHOST } from '../routing/names.js';
 
@@ -14,15 +14,20 @@ export interface AmqpSettings {
   readonly maxMessageBytes?: number;
   /** A channel that leaves a delivery unacknowledged for this long is closed; 0: never. Default: 30 minutes. */
   readonly consumerTimeoutMs?: number;
+  /** For development: admit the user `guest` with the password `guest`. Only on loopback. Default: false. */
+  readonly guest?: boolean;
 }
 
 /** Options of `listenAmqp`. */
-export interface AmqpOptions extends ListenerOptions, AmqpSettings {}
+export interface AmqpOptions extends ListenerOptions, AmqpSettings {
+  /** Admit clients whatever their name and password, if there are no users. Default: false, also on loopback. */
+  readonly allowAnonymous?: boolean;
+}
 
 export type ResolvedAmqpSettings = Required<AmqpSettings>;
 
 /** @throws VarveError INVALID_CONFIG */
-export function resolveAmqpSettings(options: AmqpSettings): ResolvedAmqpSettings {
+export function resolveAmqpSettings(options: AmqpOptions): ResolvedAmqpSettings {
   const { vhosts = [DEFAULT_VHOST], maxMessageBytes = MESSAGE_BYTES_MAX, consumerTimeoutMs = 1_800_000 } = options;
   const invalid = (message: string): VarveError => new VarveError('INVALID_CONFIG', `amqp listener: ${message}`);
   const isName = (name: unknown): boolean =>
@@ -36,5 +41,18 @@ export function resolveAmqpSettings(options: AmqpSettings): ResolvedAmqpSettings
   if (!Number.isSafeInteger(consumerTimeoutMs) || consumerTimeoutMs < 0) {
     throw invalid(`consumerTimeoutMs is ${consumerTimeoutMs}; it must be 0 or a positive integer`);
   }
-  return { vhosts: [...vhosts], maxMessageBytes, consumerTimeoutMs };
+  const { guest = false, listen } = options;
+  if (typeof guest !== 'boolean') throw invalid(`guest is ${guest}; it must be true or false`);
+  if (guest && typeof listen?.host === 'string' && !isLoopback(listen.host)) {
+    throw invalid(
+      `guest has a password that everybody knows: listen on 127.0.0.1, not ${listen.host}, or configure users`,
+    );
+  }
+  return { vhosts: [...vhosts], maxMessageBytes, consumerTimeoutMs, guest };
+}
+
+/** The options that all listeners have. AMQP clients always send a password, so none is ignored unless that is asked for. */
+export function listenerOptionsOf(options: AmqpOptions): ListenerOptions {
+  const { vhosts, maxMessageBytes, consumerTimeoutMs, guest, allowAnonymous = false, ...rest } = options;
+  return { ...rest, allowAnonymous, ...(guest && { users: { guest: 'guest', ...rest.users } }) };
 }
