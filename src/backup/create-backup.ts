@@ -5,7 +5,8 @@
  *
  *   1. Internal topics, so that no committed offset points beyond the end of its partition.
  *   2. The other topics. All their end offsets are taken before the first is copied.
- *   3. The controller's log, so that it has allocated every producer id in the copied batches. A restored cluster that gave one
+ *   3. Kafka's transaction coordinators, so that they know every producer epoch in the copied batches, and can abort what is left open.
+ *   4. The controller's log, so that it has allocated every producer id in the copied batches. A restored cluster that gave one
  *      out again would drop the new producer's records as duplicates.
  */
 import { createHash } from 'node:crypto';
@@ -46,6 +47,10 @@ interface Source extends Pick<BackupLog, 'topic' | 'topicId' | 'partition'> {
 
 type Bounds = Pick<BackupLog, 'start' | 'end' | 'hiddenBelow'>;
 
+const LATE_STEPS: ReadonlyMap<string, number> = new Map([
+  ['__transaction_state', 3],
+  [CONTROLLER_TOPIC, 4],
+]);
 const PROBE_TIMEOUT_MS = 2000;
 const PARALLEL_BOUNDS = 64;
 const PARALLEL_COPIES = 4;
@@ -68,8 +73,8 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
     const sources = await listSources(cluster);
     await makeEmptyDirectory(directory);
     const logs: BackupLog[] = [];
-    const step = ({ topic }: Source): number => (topic === CONTROLLER_TOPIC ? 3 : topic.startsWith('__') ? 1 : 2);
-    for (const number of [1, 2, 3]) {
+    const step = ({ topic }: Source): number => LATE_STEPS.get(topic) ?? (topic.startsWith('__') ? 1 : 2);
+    for (const number of [1, 2, 3, 4]) {
       const ofStep = sources.filter((source) => step(source) === number);
       const bounds = new Map<Source, Bounds>();
       await inParallel(ofStep, PARALLEL_BOUNDS, (source) =>

@@ -4,6 +4,7 @@ import { GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import * as apis from '../protocol/apis/groups.js';
 import { TxnOffsetCommit } from '../protocol/apis/transactions.js';
 import type { Family } from '../server/contract.js';
+import { hangingTransactions } from '../transactions/hanging-transactions.js';
 import { heartbeat, joinGroup, leaveGroup, syncGroup } from './classic-protocol.js';
 import { ConsumerHeartbeats } from './consumer-protocol.js';
 import { consumerGroupDescribe, deleteGroups, describeGroups, listGroups, offsetDelete } from './group-admin.js';
@@ -11,6 +12,7 @@ import { KafkaGroupStore } from './group-store.js';
 import { GroupMachine } from './machine/group-machine.js';
 import { failedCommit, offsetCommit, txnOffsetCommit } from './offset-commit.js';
 import { offsetFetch } from './offset-fetch.js';
+import { ledCoordinators } from './pending-offsets.js';
 
 /** The store reads the machines, so it serves all listeners of a node, and outlives them. */
 const nodesWithStore = new WeakSet<Node>();
@@ -34,6 +36,7 @@ export const groups: Family = {
     broker.handle(apis.DeleteGroups, [0, 3], deleteGroups);
     if (!nodesWithStore.has(broker.node)) broker.node.addGroupStore(new KafkaGroupStore(broker.node));
     nodesWithStore.add(broker.node);
+    broker.service(hangingTransactions).watch(() => ledCoordinators(broker.node));
     broker.feature('group.version', 1);
   },
 };

@@ -5,6 +5,7 @@ import { serveAddToTxn } from './add-to-txn.js';
 import { serveDescribeProducers } from './describe-producers.js';
 import { serveDescribeTransactions } from './describe-transactions.js';
 import { serveEndTxn } from './end-txn.js';
+import { hangingTransactions } from './hanging-transactions.js';
 import { serveInitProducerId } from './init-producer-id.js';
 import { MarkerWriter } from './marker-writer.js';
 import { TransactionMachine } from './transaction-machine.js';
@@ -18,6 +19,7 @@ export const transactions: Family = {
     serveEndTxn(broker);
     serveDescribeTransactions(broker);
     serveDescribeProducers(broker);
+    broker.service(hangingTransactions);
     broker.hooks.verifyBatch = verifyBatch;
     broker.feature('transaction.version', 2);
   },

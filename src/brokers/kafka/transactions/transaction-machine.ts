@@ -16,6 +16,7 @@
  */
 import type { EndTransactionOptions, Entry, StateMachine, TransactionResult } from '../../../main.js';
 import type {
+  AbortHangingCommand,
   AddCommand,
   EndCommand,
   InitCommand,
@@ -45,6 +46,14 @@ export interface WriteCheck extends ProducerIdentity {
   readonly transactionalId: string;
   readonly participant: Participant;
 }
+
+/** Which of these producers are yours, and owe this participant no marker? */
+export interface OwnerCheck {
+  readonly participant: Participant;
+  readonly producerIds: readonly number[];
+}
+
+export type Disowned = Pick<Transaction, 'transactionalId' | 'producerId'>;
 
 export interface MarkerRound {
   readonly transactionalId: string;
@@ -105,10 +114,13 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
         return mismatch(transaction, command) ?? this.#end(transaction, command, entry);
       case 'marked':
         return this.#marked(transaction, command, entry);
+      case 'abort-hanging':
+        return this.#abortHanging(transaction, command, entry);
     }
   }
 
-  answer(check: WriteCheck): Outcome {
+  answer(check: WriteCheck | OwnerCheck): Outcome | Disowned[] {
+    if ('producerIds' in check) return this.#disowned(check);
     const transaction = this.#find(check.transactionalId);
     if (transaction === undefined) return UNKNOWN_PRODUCER;
     const isAdded = transaction.state === 'Ongoing' && transaction.participants.has(keyOf(check.participant));
@@ -256,6 +268,23 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     return accepted(transaction);
   }
 
+  #disowned({ participant, producerIds }: OwnerCheck): Disowned[] {
+    const asked = new Set(producerIds);
+    return [...this.#open.values(), ...this.#idle.values()]
+      .filter(({ producerId, participants }) => asked.has(producerId) && !participants.has(keyOf(participant)))
+      .map(({ transactionalId, producerId }) => ({ transactionalId, producerId }));
+  }
+
+  /** Like a timeout: the producer's current transaction, if it has one, is aborted as well. */
+  #abortHanging(transaction: LiveTransaction, { producerId, participant }: AbortHangingCommand, entry: Entry): Outcome {
+    if (producerId !== transaction.producerId) return UNKNOWN_PRODUCER;
+    if (isPrepared(transaction.state)) return CONCURRENT;
+    transaction.participants.set(keyOf(participant), participant);
+    if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) this.#prepare(transaction, 'abort', entry);
+    else this.#bump(transaction, transaction, 'abort', entry);
+    return accepted(transaction);
+  }
+
   /** Ends the transaction with a higher epoch, which the markers carry to the participants. */
   #bump(
     transaction: LiveTransaction,
@@ -326,7 +355,7 @@ function resultOf(state: TransactionState): TransactionResult | undefined {
   return state.endsWith('Abort') ? 'abort' : undefined;
 }
 
-function keyOf({ topicId, partition }: Participant): string {
+export function keyOf({ topicId, partition }: Participant): string {
   return `${topicId}-${partition}`;
 }
 

@@ -83,7 +83,15 @@ export interface MarkedCommand {
   readonly participants: readonly Participant[];
 }
 
-export type TransactionCommand = InitCommand | AddCommand | EndCommand | MarkedCommand;
+/** The participant has an open transaction of this producer that no marker is going to end. */
+export interface AbortHangingCommand {
+  readonly type: 'abort-hanging';
+  readonly transactionalId: string;
+  readonly producerId: number;
+  readonly participant: Participant;
+}
+
+export type TransactionCommand = InitCommand | AddCommand | EndCommand | MarkedCommand | AbortHangingCommand;
 
 export interface TransactionSnapshot {
   readonly transactions: readonly Transaction[];

@@ -41,7 +41,7 @@ async function askCoordinator(node: Node, { participant, ...producer }: WriteChe
     if (cluster.view.topic(TRANSACTION_TOPIC.name) === undefined) return { error: 'INVALID_PRODUCER_ID_MAPPING' };
     const machine = node.machine<TransactionMachine>(TRANSACTION_TOPIC.name, partitionOf(producer.transactionalId));
     if (adds) return machine.submit({ type: 'add', ...producer, participants: [participant] });
-    return machine.ask({ ...producer, participant });
+    return (await machine.ask({ ...producer, participant })) as Outcome;
   };
   let timer: NodeJS.Timeout | undefined;
   const unavailable = new KafkaError('COORDINATOR_NOT_AVAILABLE', 'the transaction coordinator is not available');

@@ -114,6 +114,11 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     return Array.from(offsets, ({ topic, topicId, partition, offset }) => [topic, topicId, partition, offset]);
   }
 
+  /** For each producer with pending offsets, the coordinator epoch of its last marker. */
+  openTransactions(): Map<number, number> {
+    return new Map(Array.from(this.#pendingIn.keys(), (id) => [id, this.#markers.get(id)?.[1] ?? -1]));
+  }
+
   wakeAt(): number | undefined {
     if (this.#wakeAt !== null) return this.#wakeAt;
     let first: number | undefined;

@@ -1,0 +1,118 @@
+/**
+ * Aborts transactions that are open at a participant although their coordinator has finished with them. The protocol never leaves
+ * one, but a restored backup does, since its partitions are of different moments, and so does a marker that a relaxed flush has lost.
+ *
+ * A coordinator releases a participant only after its marker is committed. So a transaction hangs if it is open both before and
+ * after the coordinator has disowned it, and nothing can change that. Producer ids that no coordinator knows are left alone: they
+ * belong to another user of the partition.
+ */
+import { type Node, VarveError } from '../../../main.js';
+import { COORDINATOR_PARTITIONS, CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
+import { KafkaError } from '../protocol/errors.js';
+import type { Broker } from '../server/contract.js';
+import { keyOf, type TransactionMachine } from './transaction-machine.js';
+import type { Participant } from './types.js';
+
+const SWEEP_MS = 10_000;
+
+/** A participant that this node leads. */
+export interface LedParticipant {
+  readonly participant: Participant;
+  /** By producer id, a number that differs between two transactions of that producer. */
+  openTransactions(): ReadonlyMap<number, number>;
+  /** Resolves once a majority has confirmed the leadership. */
+  confirm(): Promise<unknown>;
+}
+
+export class HangingTransactions {
+  readonly #broker: Broker;
+  readonly #coordinators: CoordinatorTopic<TransactionMachine>;
+  readonly #sources: (() => Iterable<LedParticipant>)[];
+  /** What the last sweep found, by participant. Younger transactions are not worth a question. */
+  #seen = new Map<string, ReadonlyMap<number, number>>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(broker: Broker) {
+    this.#broker = broker;
+    this.#coordinators = new CoordinatorTopic(broker.node, TRANSACTION_TOPIC);
+    this.#sources = [() => unstablePartitions(broker.node)];
+    broker.onClose(() => clearTimeout(this.#timer));
+    this.#sweepLater();
+  }
+
+  watch(source: () => Iterable<LedParticipant>): void {
+    this.#sources.push(source);
+  }
+
+  async sweep(): Promise<void> {
+    if (!this.#coordinators.exists) return;
+    const before = this.#seen;
+    this.#seen = new Map();
+    for (const led of this.#sources.flatMap((source) => [...source()])) {
+      const key = keyOf(led.participant);
+      const sweepOne = async (): Promise<void> => {
+        const open = led.openTransactions();
+        this.#seen.set(key, open);
+        const old = new Map([...open].filter(([producerId, number]) => before.get(key)?.get(producerId) === number));
+        if (old.size > 0) await this.#abortDisowned(led, old);
+      };
+      await sweepOne().catch(leaveToNextSweep);
+    }
+  }
+
+  async #abortDisowned(led: LedParticipant, old: ReadonlyMap<number, number>): Promise<void> {
+    const { participant } = led;
+    for (let index = 0; index < COORDINATOR_PARTITIONS; index++) {
+      const coordinator = this.#coordinators.handle(index);
+      const disowned = await coordinator.ask({ participant, producerIds: [...old.keys()] });
+      if (!Array.isArray(disowned) || disowned.length === 0) continue;
+      await led.confirm();
+      for (const { transactionalId, producerId } of disowned) {
+        if (led.openTransactions().get(producerId) !== old.get(producerId)) continue;
+        const outcome = await coordinator.submit({ type: 'abort-hanging', transactionalId, producerId, participant });
+        if ('error' in outcome) continue;
+        const partition = `${participant.topic}-${participant.partition}`;
+        this.#broker.event('warn', 'hanging-transaction-aborted', { transactionalId, partition });
+      }
+    }
+  }
+
+  #sweepLater(): void {
+    if (this.#broker.closing.aborted) return;
+    this.#timer = setTimeout(
+      () =>
+        void this.sweep()
+          .catch(leaveToNextSweep)
+          .then(() => this.#sweepLater()),
+      SWEEP_MS,
+    ).unref();
+  }
+}
+
+/** For `Broker.service`. */
+export function hangingTransactions(broker: Broker): HangingTransactions {
+  return new HangingTransactions(broker);
+}
+
+function* unstablePartitions(node: Node): Iterable<LedParticipant> {
+  for (const { name: topic, topicId, partitions } of node.cluster.view.topics) {
+    for (const [index, { leader }] of partitions.entries()) {
+      if (leader !== node.options.nodeId) continue;
+      const partition = node.partition(topic, index);
+      if (partition.lastStableOffset === partition.highWatermark) continue;
+      yield {
+        participant: { topic, topicId, partition: index },
+        openTransactions: () => {
+          const open = partition.producers().filter(({ transactionStart }) => transactionStart >= 0);
+          return new Map(open.map(({ producerId, transactionStart }) => [producerId, transactionStart]));
+        },
+        confirm: () => partition.offsetFor('end'),
+      };
+    }
+  }
+}
+
+/** A leadership has changed, or the node is closing. */
+function leaveToNextSweep(error: unknown): void {
+  if (!(error instanceof VarveError || error instanceof KafkaError)) throw error;
+}
