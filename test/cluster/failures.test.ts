@@ -123,15 +123,15 @@ describe('a node whose disk', () => {
     const cluster = await startCluster(1);
     await cluster.leader();
     await cluster.stopNode(1);
-    let mend = (): void => {};
+    let mend: (() => void) | undefined;
     const createCore: NodeGround['createCore'] = (options, log) => {
-      if (log.topic === 'events') mend = fail(log, 'appendControl', full);
+      if (log.topic === 'events') mend ??= fail(log, 'appendControl', full);
       return systemGround.createCore(options, log);
     };
     const node = await cluster.startNode(1, {}, { ...systemGround, createCore });
     await until('it could not store its first batch', () => cluster.events.some(({ event }) => event === 'disk-full'));
     expect(node.replica('events', 0).mayRead).toBe(false);
-    mend();
+    mend!();
     const client = await cluster.client(await cluster.leader());
     await client.produce(batchOf('works'));
   });
