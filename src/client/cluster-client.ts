@@ -14,6 +14,7 @@ import { isWildcard } from '../input/address.js';
 import type { Reply } from '../rpc/connection.js';
 import type { Handshake } from '../rpc/handshake.js';
 import { FrameType } from '../rpc/protocol.js';
+import { LeaderWatch } from './leader-watch.js';
 import { transportTo } from './local-transport.js';
 import { type ClusterMetadata, MetadataCache, parseMetadata, type TopicMetadata } from './metadata-cache.js';
 import { isRefusedDial, NodeLink, type NodeLinkOptions } from './node-link.js';
@@ -21,6 +22,10 @@ import type { BrokerAddress, ResolvedClientOptions } from './resolved-options.js
 
 /** After this long without an answer the next node is asked as well. */
 const HEDGE_MS = 500;
+/** The same for a node that could not be reached last time: it may be starting. */
+const DOUBTFUL_HEDGE_MS = 50;
+/** About three seconds. An outage that lasts longer is no election, and frequent requests would not shorten it. */
+const WATCHED_ATTEMPTS = 20;
 const METADATA_TIMEOUT_MS = 5000;
 /** Another node may be quicker. */
 const ANY_NODE_TIMEOUT_MS = 5000;
@@ -67,6 +72,12 @@ export class ClusterClient {
   readonly #closing = new AbortController();
   /** Refreshes that are running, by topic or for TOPICS_IN_USE. */
   readonly #refreshes = new Map<string, Promise<void>>();
+  readonly #leaders = new LeaderWatch({
+    epochOf: (topic, partition) => this.#metadata.epochOf(topic, partition),
+    refresh: () => this.#refresh(TOPICS_IN_USE),
+  });
+  /** The leader epoch that was known when a partition's last `recover` ended. */
+  readonly #recoveredEpochs = new Map<string, number>();
   #firstAsked = 0;
   #lastError: VarveError | undefined;
 
@@ -200,19 +211,23 @@ export class ClusterClient {
   }
 
   /**
-   * Makes another attempt at a partition worthwhile: waits, then asks for metadata. Resolves also when nobody answered;
+   * Makes another attempt at a partition worthwhile: waits for a new leader, or backs off and asks for metadata. Resolves also when nobody answered;
    * the next attempt will find out.
    * @throws VarveError what no further attempt will change: UNKNOWN_TOPIC, UNKNOWN_PARTITION, WRONG_CLUSTER, CLOSED …
    */
   async recover(topic: string, partition: number, attempt: number): Promise<void> {
-    await this.#pause(backoffMs(attempt));
+    const name = `${topic}-${partition}`;
+    const triedEpoch = this.#recoveredEpochs.get(name) ?? -1;
+    const hasNewLeader = await this.#backOff(topic, partition, triedEpoch, attempt, backoffMs(attempt));
     try {
-      await this.refresh(topic);
+      if (!hasNewLeader) await this.refresh(topic);
       this.#lastError = undefined;
     } catch (error) {
       if (!(error instanceof VarveError) || !TRIED_AGAIN.has(error.code)) throw error;
       this.#lastError = error;
       return;
+    } finally {
+      this.#recoveredEpochs.set(name, this.#metadata.epochOf(topic, partition));
     }
     this.requirePartition(topic, partition);
   }
@@ -266,9 +281,16 @@ export class ClusterClient {
     ask: (link: NodeLink, topicId: string, leftMs: number) => Promise<T>,
   ): Promise<T> {
     const deadlineMs = performance.now() + timeoutMs;
-    return this.#untilDeadline(`leader of ${topic}-${partition}`, timeoutMs, async (attempt) => {
-      if (this.leaderOf(topic, partition) === 0 || attempt > 0) await this.refresh(topic);
+    let triedEpoch = -1;
+    let hasNewLeader = false;
+    const backOff = async (waitMs: number, attempt: number): Promise<void> => {
+      hasNewLeader = await this.#backOff(topic, partition, triedEpoch, attempt, waitMs);
+    };
+    const askLeader = async (attempt: number): Promise<T> => {
+      triedEpoch = this.#metadata.epochOf(topic, partition);
+      if (triedEpoch < 0 || (attempt > 0 && !hasNewLeader)) await this.refresh(topic);
       await this.topic(topic, partition);
+      triedEpoch = this.#metadata.epochOf(topic, partition);
       const leader = this.leaderOf(topic, partition);
       if (leader === 0) {
         throw new VarveError('NOT_LEADER', this.whyNoLeader(topic, partition));
@@ -286,7 +308,8 @@ export class ClusterClient {
         if (!(error instanceof VarveError) || !NOT_HEARD_OF.has(error.code)) throw error;
         throw new VarveError('NOT_LEADER', error.message, { cause: error });
       }
-    });
+    };
+    return this.#untilDeadline(`leader of ${topic}-${partition}`, timeoutMs, askLeader, backOff);
   }
 
   /** An id that no other producer has; one that gets lost on its way is never used. @throws VarveError TIMEOUT, CLOSED */
@@ -333,6 +356,7 @@ export class ClusterClient {
 
   close(): void {
     this.#closing.abort();
+    this.#leaders.wakeAll();
     for (const link of this.#links.values()) link.close();
     for (const link of this.#bootstrapLinks) link.close();
   }
@@ -453,7 +477,7 @@ export class ClusterClient {
         const link = links[next++];
         if (link === undefined) return;
         running++;
-        timer = setTimeout(askNext, HEDGE_MS);
+        timer = setTimeout(askNext, link.dialError === undefined ? HEDGE_MS : DOUBTFUL_HEDGE_MS);
         link.request(FrameType.Metadata, [topics], METADATA_TIMEOUT_MS).then(
           ({ header }) => {
             clearTimeout(timer);
@@ -523,7 +547,12 @@ export class ClusterClient {
   }
 
   /** Repeats `attempt` with back-off until it succeeds, fails for good, or the time is over. */
-  async #untilDeadline<T>(what: string, timeoutMs: number, attempt: (number: number) => Promise<T>): Promise<T> {
+  async #untilDeadline<T>(
+    what: string,
+    timeoutMs: number,
+    attempt: (number: number) => Promise<T>,
+    pause = (waitMs: number, _number: number): Promise<void> => this.#pause(waitMs),
+  ): Promise<T> {
     const deadlineMs = performance.now() + timeoutMs;
     for (let number = 0; ; number++) {
       this.#requireOpen();
@@ -541,9 +570,24 @@ export class ClusterClient {
             cause: error,
           });
         }
-        await this.#pause(waitMs);
+        await pause(waitMs, number);
       }
     }
+  }
+
+  /** @returns true if it ended early, because the partition has a newer leader than the one that was tried */
+  async #backOff(
+    topic: string,
+    partition: number,
+    triedEpoch: number,
+    attempt: number,
+    waitMs: number,
+  ): Promise<boolean> {
+    this.#requireOpen();
+    if (attempt === 0 || attempt > WATCHED_ATTEMPTS) return this.#pause(waitMs).then(() => false);
+    const hasNewLeader = await this.#leaders.wait(topic, partition, triedEpoch, waitMs);
+    this.#requireOpen();
+    return hasNewLeader;
   }
 
   #requireOpen(): void {

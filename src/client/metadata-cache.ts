@@ -91,6 +91,12 @@ export class MetadataCache {
     return this.#topics.get(topic)?.partitions[partition]?.leader ?? 0;
   }
 
+  /** The leader's epoch; −1 when no leader is known. */
+  epochOf(topic: string, partition: number): number {
+    const known = this.#topics.get(topic)?.partitions[partition];
+    return known === undefined || known.leader === 0 ? -1 : known.epoch;
+  }
+
   /** The node may no longer lead what it led: who does has to be asked. */
   forgetLeader(node: number): void {
     for (const [name, topic] of this.#topics) {

@@ -1,0 +1,64 @@
+/**
+ * Ends back-offs early. While requests wait for their next attempt, one loop asks for metadata, and wakes those whose partition has a
+ * newer leader than the one that they tried. So a failover is noticed within one interval, however many partitions wait.
+ */
+
+const INTERVAL_MS = 15;
+
+export interface LeaderSource {
+  /** The leader epoch by what is known; −1 without a leader. */
+  epochOf(topic: string, partition: number): number;
+  /** Asks for the metadata of all topics in use. */
+  refresh(): Promise<void>;
+}
+
+interface Waiter {
+  readonly hasNewLeader: () => boolean;
+  readonly end: (hasNewLeader: boolean) => void;
+}
+
+export class LeaderWatch {
+  readonly #source: LeaderSource;
+  readonly #waiters = new Set<Waiter>();
+  /** Set from the start of an interval until its refresh has ended. */
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(source: LeaderSource) {
+    this.#source = source;
+  }
+
+  /** @returns true as soon as the partition's leader epoch is above `triedEpoch`; false after `waitMs`, or on `wakeAll` */
+  wait(topic: string, partition: number, triedEpoch: number, waitMs: number): Promise<boolean> {
+    const hasNewLeader = (): boolean => this.#source.epochOf(topic, partition) > triedEpoch;
+    if (hasNewLeader()) return Promise.resolve(true);
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => waiter.end(false), waitMs);
+      const waiter: Waiter = {
+        hasNewLeader,
+        end: (isNew) => {
+          clearTimeout(timer);
+          this.#waiters.delete(waiter);
+          resolve(isNew);
+        },
+      };
+      this.#waiters.add(waiter);
+      this.#schedule();
+    });
+  }
+
+  wakeAll(): void {
+    for (const { end } of this.#waiters) end(false);
+  }
+
+  #schedule(): void {
+    if (this.#waiters.size > 0) this.#timer ??= setTimeout(() => void this.#look(), INTERVAL_MS).unref();
+  }
+
+  async #look(): Promise<void> {
+    // The waiters' own attempts report what is wrong.
+    if (this.#waiters.size > 0) await this.#source.refresh().catch(() => {});
+    for (const { hasNewLeader, end } of this.#waiters) if (hasNewLeader()) end(true);
+    this.#timer = undefined;
+    this.#schedule();
+  }
+}

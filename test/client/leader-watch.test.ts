@@ -1,0 +1,51 @@
+/** Back-offs that end as soon as there is a new leader. */
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { LeaderWatch } from '../../src/client/leader-watch.js';
+
+const LONG_MS = 10_000;
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+/** The client knows the cluster's epochs only after a refresh. */
+function watching(epochs: number[]) {
+  let known = [...epochs];
+  const refresh = vi.fn(async () => {
+    known = [...epochs];
+  });
+  const watch = new LeaderWatch({ epochOf: (_, partition) => known[partition]!, refresh });
+  const ended = new Map<number, boolean>();
+  const wait = (partition: number, triedEpoch: number) =>
+    void watch.wait('t', partition, triedEpoch, LONG_MS).then((isNew) => ended.set(partition, isNew));
+  return { watch, refresh, ended, wait };
+}
+
+test('one refresh serves all partitions, and wakes those with a newer leader', async () => {
+  const epochs = [3, -1, 3];
+  const { refresh, ended, wait } = watching(epochs);
+  for (const [partition, epoch] of epochs.entries()) wait(partition, epoch);
+  await vi.advanceTimersToNextTimerAsync();
+  expect([refresh.mock.calls.length, ended.size]).toEqual([1, 0]);
+  epochs.splice(0, 2, 4, 3);
+  await vi.advanceTimersToNextTimerAsync();
+  expect(Object.fromEntries(ended)).toEqual({ 0: true, 1: true });
+  await vi.runAllTimersAsync();
+  expect(ended.get(2)).toBe(false);
+});
+
+test('a leader that is known already is not waited for', async () => {
+  const { watch, refresh } = watching([4]);
+  expect(await watch.wait('t', 0, 3, LONG_MS)).toBe(true);
+  expect([refresh.mock.calls.length, vi.getTimerCount()]).toEqual([0, 0]);
+});
+
+test('it goes on after a refresh that failed, and stops when nobody waits', async () => {
+  const { watch, refresh, ended, wait } = watching([3]);
+  refresh.mockRejectedValueOnce(new Error('no node responded'));
+  wait(0, 3);
+  await vi.advanceTimersToNextTimerAsync();
+  await vi.advanceTimersToNextTimerAsync();
+  watch.wakeAll();
+  await vi.runAllTimersAsync();
+  expect([refresh.mock.calls.length, ended.get(0)]).toEqual([2, false]);
+});
