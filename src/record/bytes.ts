@@ -2,3 +2,26 @@
 export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
+
+/** The class of a Buffer's own views. */
+const View = (Buffer as unknown as Record<symbol, new (memory: ArrayBufferLike, at: number, length: number) => Buffer>)[
+  Symbol.species
+]!;
+
+/** Makes many views of few buffers, in a third of the time of `subarray`, which looks up the buffer's memory on every call. */
+export class Views {
+  #bytes: Buffer | undefined;
+  #memory!: ArrayBufferLike;
+  #byteOffset = 0;
+
+  /** The range is not checked. @param length −1: null */
+  of(bytes: Buffer, start: number, length: number): Buffer | null {
+    if (length < 0) return null;
+    if (bytes !== this.#bytes) {
+      this.#bytes = bytes;
+      this.#memory = bytes.buffer;
+      this.#byteOffset = bytes.byteOffset;
+    }
+    return new View(this.#memory, this.#byteOffset + start, length);
+  }
+}

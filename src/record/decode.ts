@@ -14,12 +14,12 @@
 import { VarveError } from '../errors.js';
 import { checkOptionNames } from '../option-names.js';
 import { shown } from '../shown.js';
-import { asBuffer } from './bytes.js';
+import { asBuffer, Views } from './bytes.js';
 import { codecFor } from './codecs.js';
 import { type DecompressionLimits, limitsOf } from './limits.js';
 import { BATCH_HEADER_BYTES, codecAt, compressionOf } from './record-batch.js';
-import { type RecordVisitor, readHeaders, visitRecords } from './record-visitor.js';
-import type { Header, Record } from './types.js';
+import { NO_HEADERS, type RecordVisitor, readHeaders, visitRecords } from './record-visitor.js';
+import type { Record } from './types.js';
 import { checkExtent, checkFields, hasValidCrc } from './validate-batch.js';
 
 /** How record batches are decoded. */
@@ -36,7 +36,6 @@ const NAMES: readonly (keyof DecodeOptions)[] = ['checkCrc', 'copy', 'limits'];
 const NO_OPTIONS: DecodeOptions = Object.freeze({});
 /** No size limit of its own: the bytes are in memory already. */
 const ANY_SIZE = Number.MAX_SAFE_INTEGER;
-const NO_HEADERS: readonly Header[] = Object.freeze([]);
 
 /** Where the records of a batch lie once they are uncompressed. */
 interface Section {
@@ -109,6 +108,7 @@ function given(bytes: Uint8Array): Buffer {
 }
 
 function collector(records: Record[]): RecordVisitor {
+  const views = new Views();
   return (
     offset,
     timestamp,
@@ -124,8 +124,8 @@ function collector(records: Record[]): RecordVisitor {
     records.push({
       offset,
       timestamp,
-      key: keyLength < 0 ? null : bytes.subarray(keyStart, keyStart + keyLength),
-      value: valueLength < 0 ? null : bytes.subarray(valueStart, valueStart + valueLength),
+      key: views.of(bytes, keyStart, keyLength),
+      value: views.of(bytes, valueStart, valueLength),
       headers: headerCount === 0 ? NO_HEADERS : readHeaders(bytes, headerCount, headersStart, headersEnd),
     });
   };

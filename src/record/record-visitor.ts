@@ -26,6 +26,8 @@ import {
 import type { Header } from './types.js';
 import { VarintReader } from './varint.js';
 
+export const NO_HEADERS: readonly Header[] = Object.freeze([]);
+
 /** The smallest record: length, attributes, two deltas, two lengths, header count. */
 const MIN_RECORD_BYTES = 7;
 

@@ -16,6 +16,7 @@ import type {
   TopicPartition,
 } from '../options.js';
 import { type Fetched, PartitionReader } from './partition-reader.js';
+import { type DecodedAnswer, iterateRecords } from './record-iterator.js';
 import {
   checkAssignment,
   checkSeekTarget,
@@ -29,10 +30,6 @@ const LOOK_AGAIN_MS = 5000;
 interface Answer {
   readonly reader: PartitionReader;
   readonly fetched: Fetched;
-}
-
-interface DecodedAnswer extends Answer {
-  readonly records: ConsumerRecord[];
 }
 
 /**
@@ -173,24 +170,11 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
    * Records one by one, for as long as the consumer is open; errors are thrown as `poll` throws them. Whoever leaves the loop
    * and comes back later goes on behind the record that was given last.
    */
-  async *[Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void, undefined> {
-    while (!this.#isClosed) {
-      const answer = await this.#unlessClosed(() => this.#nextRecords());
-      if (answer === undefined) continue;
-      const { reader, fetched, records } = answer;
-      let isWhole = false;
-      try {
-        for (const record of records) {
-          if (!reader.isCurrent(fetched)) break;
-          isWhole = record === records.at(-1);
-          if (isWhole) reader.giveAll(fetched, records);
-          else reader.give(record.offset + 1, record.epoch);
-          yield record;
-        }
-      } finally {
-        if (!isWhole && reader.isCurrent(fetched)) reader.rewind();
-      }
-    }
+  [Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void, undefined> {
+    return iterateRecords(
+      () => !this.#isClosed,
+      () => this.#unlessClosed(() => this.#nextRecords()),
+    );
   }
 
   /**

@@ -8,8 +8,12 @@ import { type AbortedRange, AbortedRecords } from '../../record/aborted-records.
 import { baseOffsetAt, epochAt, isControlAt, lastOffsetAt } from '../../record/record-batch.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';
 import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
-import { decodeBatch } from '../../record/decode.js';
+import { Views } from '../../record/bytes.js';
+import { forEachRecord } from '../../record/decode.js';
+import { NO_HEADERS, type RecordVisitor, readHeaders } from '../../record/record-visitor.js';
+import type { Header } from '../../record/types.js';
 import type { ConsumerRecord, TopicPartition } from '../options.js';
+import { plainClass } from '../plain-class.js';
 import type { Fetched } from './partition-reader.js';
 
 /** One answer of a partition: whole record batches, as they are stored. */
@@ -101,6 +105,21 @@ function isOffset(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
+type Fields = [string, number, number, number, number, Buffer | null, Buffer | null, readonly Header[]];
+
+const Consumed = plainClass<ConsumerRecord, Fields>(
+  function (topic, partition, offset, epoch, timestamp, key, value, headers) {
+    this.topic = topic;
+    this.partition = partition;
+    this.offset = offset;
+    this.epoch = epoch;
+    this.timestamp = timestamp;
+    this.key = key;
+    this.value = value;
+    this.headers = headers;
+  },
+);
+
 /**
  * The records of an answer, as a consumer gives them: from the position on, without control batches and aborted transactions.
  *
@@ -112,13 +131,19 @@ export function recordsOf(
 ): ConsumerRecord[] {
   const records: ConsumerRecord[] = [];
   const aborted = abortedTransactions && new AbortedRecords(abortedTransactions);
+  const views = new Views();
+  let epoch = 0;
+  const visit: RecordVisitor = (offset, timestamp, bytes, keyAt, keyBytes, valueAt, valueBytes, count, start, end) => {
+    if (offset < from.offset) return;
+    const key = views.of(bytes, keyAt, keyBytes);
+    const value = views.of(bytes, valueAt, valueBytes);
+    const headers = count === 0 ? NO_HEADERS : readHeaders(bytes, count, start, end);
+    records.push(new Consumed(topic, partition, offset, epoch, timestamp, key, value, headers));
+  };
   for (const batch of batches) {
     if (aborted?.skips(batch, 0) || isControlBatch(batch)) continue;
-    const epoch = epochAt(batch, 0);
-    for (const record of decodeBatch(batch)) {
-      const { offset, timestamp, key, value, headers } = record;
-      if (offset >= from.offset) records.push({ topic, partition, offset, epoch, timestamp, key, value, headers });
-    }
+    epoch = epochAt(batch, 0);
+    forEachRecord(batch, 0, batch.length, visit);
   }
   return records;
 }

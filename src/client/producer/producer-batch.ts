@@ -6,10 +6,11 @@ import { invariant, VarveError } from '../../errors.js';
 import { stampProducer } from '../../record/batch-header.js';
 import type { BatchProducer } from '../../record/batch-producer.js';
 import { hasProducerAt } from '../../record/record-batch.js';
-import type { SendCallback } from '../options.js';
+import type { SendCallback, SendResult } from '../options.js';
 import type { BatchBuilder } from '../../record/batch-builder.js';
 import type { Compression, Record } from '../../record/types.js';
 import { recordBytesMax } from './record-size.js';
+import { SendGroup } from './send-group.js';
 
 export class ProducerBatch {
   readonly partition: number;
@@ -31,6 +32,7 @@ export class ProducerBatch {
   sealError: VarveError | undefined;
 
   readonly #callbacks: SendCallback[] = [];
+  #sends: SendGroup | undefined;
   #encoded: Buffer | undefined;
   #sealing: Promise<void> | undefined;
   #whenFinished: (() => void)[] | undefined;
@@ -86,6 +88,13 @@ export class ProducerBatch {
     this.#callbacks.push(callback);
   }
 
+  /** Replaces the callback of the last record by a promise. */
+  promiseLast(topic: string): Promise<SendResult> {
+    this.#sends ??= new SendGroup(topic, this.partition);
+    this.#callbacks[this.#callbacks.length - 1] = this.#sends.callback;
+    return this.#sends.add();
+  }
+
   /** Takes the bytes: a Buffer at once, or a promise of one while they are being compressed. */
   seal(bytes: Buffer | Promise<Buffer>): void {
     if (Buffer.isBuffer(bytes)) {
@@ -116,6 +125,7 @@ export class ProducerBatch {
 
   /** The pieces of it take its place: whoever waits for it waits for all of them. */
   divide(pieces: readonly BatchPiece[]): ProducerBatch[] {
+    const callbacks = this.#sends?.separate(this.#callbacks) ?? this.#callbacks;
     let first = 0;
     let recordBytes = this.recordBytes;
     let unfinished = pieces.length;
@@ -124,7 +134,7 @@ export class ProducerBatch {
       part.bytes = bytes;
       part.mayHaveLanded = this.mayHaveLanded;
       part.seal(encoded);
-      for (const callback of this.#callbacks.slice(first, first + records)) part.add(callback);
+      for (const callback of callbacks.slice(first, first + records)) part.add(callback);
       first += records;
       // The last one has the rest: all that was counted is given back.
       part.recordBytes = first === this.records ? recordBytes : Math.min(bytes, recordBytes);

@@ -19,6 +19,9 @@ import {
 /** How often a producer asks whether partitions were added to its topics. */
 const LOOK_AGAIN_MS = 5000;
 
+/** Stands in for the callback of a `send` until its record is in a batch. */
+const REPLACED: SendCallback = () => {};
+
 /** A record that is not in a batch yet; its time has begun. */
 interface WaitingRecord {
   readonly record: ProducerRecord;
@@ -94,8 +97,21 @@ export class Producer {
    *   OUTCOME_UNKNOWN, DISK_FULL … (see the class)
    */
   send(record: ProducerRecord): Promise<SendResult> {
-    return new Promise((resolve, reject) => {
+    try {
       this.#checkRecord(record);
+      const topic = this.#topics.get(record.topic);
+      if (topic === undefined || !this.#canPlace(topic, record) || !this.#writable || this.#interceptors.length > 0) {
+        return this.#sendWithCallback(record);
+      }
+      const { open, closed } = this.#place(topic, record, REPLACED);
+      return (open ?? closed.at(-1)!).promiseLast(record.topic);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #sendWithCallback(record: ProducerRecord): Promise<SendResult> {
+    return new Promise((resolve, reject) => {
       const sent = this.#intercepted(record);
       const { topic } = sent;
       const callback = this.#reporting(sent, (error, offset, partition) => {
@@ -141,6 +157,8 @@ export class Producer {
   async flush(): Promise<void> {
     await this.#allPlaced();
     await this.#accumulator.flush();
+    // The promises of `send` settle one microtask after their batch.
+    await undefined;
   }
 
   /** Flushes, then disconnects. Takes at most about deliveryTimeoutMs: what cannot be sent until then has failed. */
@@ -201,7 +219,7 @@ export class Producer {
   /** The record enters the buffer: the accumulator's, or the list of those whose topic is being asked for. */
   #take(record: ProducerRecord, callback: SendCallback, sinceMs?: number): void {
     const topic = this.#topics.get(record.topic) ?? this.#newTopic(record.topic);
-    if (topic.queues.length > 0 && !this.#mayBeNew(topic, record)) {
+    if (this.#canPlace(topic, record)) {
       this.#place(topic, record, callback, sinceMs);
       return;
     }
@@ -213,12 +231,16 @@ export class Producer {
     topic.loading ??= this.#load(record.topic, topic);
   }
 
+  #canPlace(topic: TopicState, record: ProducerRecord): boolean {
+    return topic.queues.length > 0 && !this.#mayBeNew(topic, record);
+  }
+
   /** It names a partition that nobody has told of, or that others wait for: it must not overtake them. */
   #mayBeNew({ queues, loading }: TopicState, { topic, partition = 0 }: ProducerRecord): boolean {
     return partition >= queues.length && (loading !== undefined || !this.#cluster.hasPartition(topic, partition));
   }
 
-  #place(topic: TopicState, record: ProducerRecord, callback: SendCallback, sinceMs?: number): void {
+  #place(topic: TopicState, record: ProducerRecord, callback: SendCallback, sinceMs?: number): PartitionQueue {
     const partition = this.#partitionFor(topic, record);
     let queue = topic.queues[partition];
     if (queue === undefined) {
@@ -228,6 +250,7 @@ export class Producer {
       queue = this.#accumulator.queue(record.topic, partition);
     }
     this.#accumulator.append(queue, record, callback, sinceMs);
+    return queue;
   }
 
   #partitionFor(topic: TopicState, record: ProducerRecord): number {

@@ -66,7 +66,7 @@ describe('poll', () => {
     const c = consumer(cluster);
     expect(c.position).toBeUndefined();
     const records = await c.poll();
-    expect(records).toEqual(
+    expect(records).toStrictEqual(
       ['a', 'b', 'c'].map((value, offset) => ({
         topic: 't',
         partition: 0,
@@ -283,6 +283,17 @@ describe('iteration', () => {
       if (seen.length === 2) break;
     }
     expect(seen).toEqual(['a', 'c']);
+  });
+
+  it('answers calls that were not awaited in order, and gives nothing after return', async () => {
+    const cluster = await start();
+    await append(cluster.partition(), ['a', 'b', 'c', 'd', 'e']);
+    const c = consumer(cluster);
+    const records = c[Symbol.asyncIterator]();
+    const first = await Promise.all([records.next(), records.next()]);
+    const later = await Promise.all([records.next(), records.return(), records.next()]);
+    expect([...first, ...later].map(({ value }) => value?.offset)).toEqual([0, 1, 2, undefined, undefined]);
+    expect(values(await c.poll())).toEqual(['d', 'e']);
   });
 
   it('yields records until the consumer is closed', async () => {

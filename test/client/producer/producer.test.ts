@@ -90,6 +90,16 @@ describe('send', () => {
     expect(decodeBatch(cluster.partition('t', 0).batches[0]!)[0]!.value).toBeNull();
   });
 
+  it('has settled when flush resolves', async () => {
+    const p = producer(await start());
+    await p.send({ topic: 't', value: 'a' });
+    const offsets: number[] = [];
+    const send = async () => (await p.send({ topic: 't', value: 'b' })).offset;
+    void send().then((offset) => offsets.push(offset));
+    await p.flush();
+    expect(offsets).toEqual([1]);
+  });
+
   it('places records by key as Kafka does, and others in turn if asked to', async () => {
     const cluster = await start(1, { t: 5 });
     const p = producer(cluster, { partitioner: 'round-robin' });

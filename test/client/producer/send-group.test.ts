@@ -1,0 +1,35 @@
+/** The promises of `send` that share a batch. */
+import { expect, test } from 'vitest';
+import { ProducerBatch } from '../../../src/client/producer/producer-batch.js';
+import { VarveError } from '../../../src/errors.js';
+
+/** Records 0, 2 and 3 are sends; record 1 has a callback. */
+function mixedBatch() {
+  const batch = new ProducerBatch(7, 0);
+  const called: number[] = [];
+  const sends = [0, 1, 2, 3].flatMap((record) => {
+    batch.add((_, offset) => called.push(offset));
+    return record === 1 ? [] : [batch.promiseLast('t')];
+  });
+  return { batch, called, outcomes: Promise.allSettled(sends) };
+}
+
+const at = (offset: number) => ({ status: 'fulfilled', value: { topic: 't', partition: 7, offset } });
+
+test('each send gets its own offset, as a plain object', async () => {
+  const { batch, called, outcomes } = mixedBatch();
+  batch.finish(undefined, 10);
+  expect(await outcomes).toStrictEqual([at(10), at(12), at(13)]);
+  expect(called).toEqual([11]);
+});
+
+test('the pieces of a divided batch keep their outcomes apart, in whatever order they finish', async () => {
+  const { batch, called, outcomes } = mixedBatch();
+  const pieces = batch.divide([2, 1, 1].map((records) => ({ records, bytes: 0, encoded: Buffer.alloc(0) })));
+  const reason = new VarveError('TIMEOUT', 'too late');
+  pieces[2]!.finish(reason, -1);
+  pieces[1]!.finish(undefined, 50);
+  pieces[0]!.finish(undefined, 10);
+  expect(await outcomes).toStrictEqual([at(10), at(50), { status: 'rejected', reason }]);
+  expect(called).toEqual([11]);
+});
