@@ -50,6 +50,7 @@ Examples:
       `
 Settings apply at once, except flush, segmentBytes and indexIntervalBytes: for those each node transfers its leaderships and
 reopens the topic's logs. Partitions can be added but not removed, and adding them changes the partition of some keys.
+properties.NAME=value sets a property that a broker reads.
 ${EXIT_CODES}
 Example:
   $ varve topic alter events:retentionBytes=1GiB,flush=default --broker 127.0.0.1:9101`,
@@ -121,7 +122,10 @@ function isRefusal(error: unknown): boolean {
 
 function settingsBefore(topic: TopicDescription, changes: TopicChanges): TopicChanges {
   const before = new Map(Object.entries(topic.settings));
-  return Object.fromEntries(Object.keys(changes).map((name) => [name, before.get(name) ?? null]));
+  const previous = (names: object, values: ReadonlyMap<string, unknown>): object =>
+    Object.fromEntries(Object.keys(names).map((name) => [name, values.get(name) ?? null]));
+  const properties = changes.properties && previous(changes.properties, new Map(Object.entries(topic.properties)));
+  return { ...previous(changes, before), ...(properties && { properties }) } as TopicChanges;
 }
 
 async function remove(name: string, flags: BrokerFlags): Promise<void> {

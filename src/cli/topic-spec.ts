@@ -39,6 +39,8 @@ const TOPIC_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   uncleanRecovery: (text) => parseChoice(text, UNCLEAN_RECOVERY_MODES),
 };
 
+const PROPERTY_PREFIX = 'properties.';
+
 export const TOPIC_SETTING_NAMES: readonly string[] = Object.keys(TOPIC_SETTINGS);
 
 /** Every setting: the topic's own value, or else the default. Null: it has neither. */
@@ -77,16 +79,23 @@ export interface TopicAlteration {
   readonly settings: TopicChanges;
 }
 
-/** As `topicSpec`; the value "default" resets a setting and becomes null. */
+/** As `topicSpec`; the value "default" resets a setting and becomes null. `properties.NAME` is a property for brokers. */
 export function topicChanges(spec: string): TopicAlteration {
   const { name, items } = splitSpec(spec);
   if (items.length === 0)
     throw invalidValue('change', spec, 'a topic and its new settings, as in events:retentionMs=1d');
-  const settings = items.map(([key, text]) => {
-    const isDefault = text === 'default' && key !== 'partitions' && Object.hasOwn(TOPIC_SETTINGS, key);
-    return [key, isDefault ? null : topicSetting(key, text)];
-  });
-  const { partitions, ...others } = Object.fromEntries(settings) as { partitions?: number };
+  const isProperty = ([key]: readonly [string, string]): boolean => key.startsWith(PROPERTY_PREFIX);
+  const properties = items
+    .filter(isProperty)
+    .map(([key, text]) => [key.slice(PROPERTY_PREFIX.length), text === 'default' ? null : text]);
+  const settings = items
+    .filter((item) => !isProperty(item))
+    .map(([key, text]) => {
+      const isDefault = text === 'default' && key !== 'partitions' && Object.hasOwn(TOPIC_SETTINGS, key);
+      return [key, isDefault ? null : topicSetting(key, text)];
+    });
+  const all = properties.length === 0 ? settings : [...settings, ['properties', Object.fromEntries(properties)]];
+  const { partitions, ...others } = Object.fromEntries(all) as { partitions?: number };
   return { name, settings: others, ...(partitions !== undefined && { partitions }) };
 }
 

@@ -11,12 +11,15 @@ export function renderTopics(topics: readonly TopicSummary[]): string {
 }
 
 export function renderTopic(
-  { name, topicId, settings, isConfigured, partitions }: TopicDescription,
+  { name, topicId, settings, properties, isConfigured, partitions }: TopicDescription,
   effective: Readonly<Record<string, string | number | null>>,
 ): string {
   const values = newTable(['setting', 'value', 'source'], ['left', 'left', 'left']);
   for (const [key, value] of Object.entries(effective)) {
     values.push([key, settingText(key, value), Object.hasOwn(settings, key) ? 'topic' : 'default']);
+  }
+  for (const [key, value] of Object.entries(properties)) {
+    values.push([printable(`properties.${key}`), printable(value), 'topic']);
   }
   const table = newTable(['partition', 'leader', 'replicas'], ['right', 'right', 'left']);
   for (const [partition, { leader, replicas }] of partitions.entries()) {
