@@ -7,6 +7,7 @@
  *       scram:
  *         - SCRAM-SHA-256$<iterations>:<salt>$<stored key>:<server key>     # RFC 5803, in base64
  *         - SCRAM-SHA-512$…
+ *       signingSecret: secret     # optional: for RocketMQ, whose signatures cannot be checked with a hash
  *     bob:
  *       password: secret
  */
@@ -32,6 +33,8 @@ export interface ScramCredential {
 export interface User {
   /** In plain text; undefined if the user has SCRAM credentials instead. */
   readonly password?: string;
+  /** In plain text, beside SCRAM credentials: what the user's RocketMQ clients sign their requests with. */
+  readonly signingSecret?: string;
   /** By mechanism. */
   readonly scram?: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
 }
@@ -82,14 +85,20 @@ function entriesOf(node: YamlNode | null): Entry[] {
 }
 
 function readUser({ name, at, value }: Entry, wrong: WrongYaml): User {
-  const [only, ...others] = entriesOf(value);
+  const entries = entriesOf(value);
+  const secret = entries.find((entry) => entry.name === 'signingSecret');
+  const [only, ...others] = entries.filter((entry) => entry !== secret);
+  const signingSecret = isScalar(secret?.value) && !isEmpty(secret.value) ? nameOf(secret.value) : '';
+  if (secret !== undefined && signingSecret === '') throw wrong(secret.at, 'the key "signingSecret" needs a value');
+  const signing = secret && { signingSecret };
   if (others.length === 0 && only?.name === 'password' && isScalar(only.value) && !isEmpty(only.value)) {
     const password = nameOf(only.value);
-    if (password !== '') return { password };
+    if (password !== '') return { password, ...signing };
   }
   if (others.length === 0 && only?.name === 'scram' && !isEmpty(only.value)) {
     const items = isSeq<YamlNode>(only.value) ? only.value.items : [only.value!];
-    if (items.length > 0) return { scram: Object.fromEntries(items.map((item) => readCredential(item, wrong))) };
+    if (items.length > 0)
+      return { scram: Object.fromEntries(items.map((item) => readCredential(item, wrong))), ...signing };
   }
   throw wrong(at, `user ${quoted(name)} needs either the key "password" or the key "scram", with a value`);
 }

@@ -136,6 +136,10 @@ test('varve user edits the file, keeps what else it holds, and stores no passwor
   const authenticator = new Authenticator({ users: parseUsers(text, path) } as unknown as BrokerSecurity, undefined);
   await authenticator.checkPassword('alice', 'päss word ');
   await authenticator.checkPassword('007', '0042');
+
+  expect(user(['set', 'carol', '--rocketmq'], '0042\n').status).toBe(0);
+  const carol = parseUsers(readFileSync(path, 'utf8'), path).get('carol');
+  expect(carol).toEqual({ scram: expect.any(Object), signingSecret: '0042' });
 });
 
 test.each([

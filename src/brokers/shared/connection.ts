@@ -42,6 +42,8 @@ export interface Protocol {
   /** The listener's name in advertised addresses, flags and metrics. */
   readonly name: string;
   readonly maxFrameBytes: number;
+  /** Frames carry their own credentials, so a client's first one may be of any size. */
+  readonly signsFrames?: boolean;
   /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
   readonly idleMs: number;
   accept(connection: BrokerConnection): FrameHandler;
@@ -181,6 +183,19 @@ export class BrokerConnection {
   async login(user: string, password: string): Promise<void> {
     await this.#reportFailure(this.#host.authenticator.checkPassword(user, password));
     this.#logIn(user);
+  }
+
+  /** Logs in with a proof that needs the user's secret itself. @throws VarveError AUTHENTICATION_FAILED */
+  loginWithSecret(user: string, isSignedWith: (secret: string) => boolean): void {
+    const { password, signingSecret = password } = this.#host.authenticator.user(user) ?? {};
+    // Checked for an unknown user too, so that the answer takes as long.
+    if (isSignedWith(signingSecret ?? '') && signingSecret !== undefined) {
+      if (user !== this.#user) this.#logIn(user);
+      return;
+    }
+    const error = new VarveError('AUTHENTICATION_FAILED', 'the access key or the signature is missing or wrong');
+    this.#host.onAuthenticationFailed(this, error);
+    throw error;
   }
 
   /** Sends the buffers without copying them: they must not change afterwards. */
@@ -341,7 +356,10 @@ export class BrokerConnection {
     if (bytes === 0 && unread.length <= SMALL_FRAME_BYTES) return false;
     if (!(bytes > 0)) throw new VarveError('PROTOCOL_ERROR', 'a frame has no valid length');
     const { protocol, input } = this.#host;
-    const limit = this.isAuthenticated ? protocol.maxFrameBytes : Math.min(protocol.maxFrameBytes, SMALL_FRAME_BYTES);
+    const limit =
+      this.isAuthenticated || protocol.signsFrames
+        ? protocol.maxFrameBytes
+        : Math.min(protocol.maxFrameBytes, SMALL_FRAME_BYTES);
     if (bytes > limit) {
       this.#handler.onOversized?.(bytes);
       throw new VarveError('FRAME_TOO_LARGE', `a frame of ${bytes} bytes exceeds the limit of ${limit}`);

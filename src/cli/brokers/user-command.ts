@@ -16,6 +16,7 @@ import { nameOf } from '../../input/yaml-file.js';
 
 interface UserFlags {
   readonly usersFile: string;
+  readonly rocketmq?: boolean;
 }
 
 export function userCommand(): Command {
@@ -26,6 +27,7 @@ export function userCommand(): Command {
     .addCommand(
       subcommand('set', 'add a user or change a password, which is read from standard input')
         .argument('<name>')
+        .option('--rocketmq', "also store the password in plain text, which RocketMQ's signatures need")
         .action(set),
     )
     .addCommand(subcommand('remove', 'remove a user').argument('<name>').action(remove))
@@ -36,7 +38,7 @@ export function userCommand(): Command {
     );
 }
 
-async function set(name: string, { usersFile }: UserFlags): Promise<void> {
+async function set(name: string, { usersFile, rocketmq }: UserFlags): Promise<void> {
   if (!isUserName(name)) {
     throw new VarveError(
       'INVALID_ARGUMENT',
@@ -48,7 +50,10 @@ async function set(name: string, { usersFile }: UserFlags): Promise<void> {
   const scram = await Promise.all(
     SCRAM_MECHANISMS.map(async (each) => formatCredential(each, await deriveCredential(each, password))),
   );
-  users.set(keyOf(users, name) ?? document.createNode(name), document.createNode({ scram }));
+  users.set(
+    keyOf(users, name) ?? document.createNode(name),
+    document.createNode({ scram, ...(rocketmq && { signingSecret: password }) }),
+  );
   await save(usersFile, document);
   process.stdout.write(`set the password of ${quoted(name)}\n`);
 }
