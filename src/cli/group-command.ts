@@ -38,7 +38,7 @@ export function groupCommand(): Command {
       'after',
       `
 Stop the group's consumers first: a native one that still runs fails at its next commit, with CONSUMER_FENCED.
-A Kafka group that has members is not changed.
+A broker's group that has members is not changed.
 
 Examples:
   $ varve group reset audit --to 2026-01-31T12:00Z --dry-run
@@ -53,7 +53,7 @@ Examples:
       'after',
       `
 Stop the group's consumers first: a native one that still runs creates the group again with its next commit.
-A Kafka group that has members is not deleted.
+A broker's group that has members is not deleted.
 
 Example:
   $ varve group delete audit`,

@@ -19,6 +19,7 @@ const app = await Application.bootstrap({
     path('../../src/brokers/activemq/main.ts'),
     path('../../src/brokers/amqp/main.ts'),
     path('../../src/brokers/kafka/main.ts'),
+    path('../../src/brokers/rocketmq/main.ts'),
     path('../../src/queue/main.ts'),
     path('../../torture/main.ts'),
   ],

@@ -89,6 +89,23 @@ export const BROKERS: readonly BrokerRow[] = [
       return { machines: activeMqMachines, check: () => {}, listen: listenOpenWire };
     },
   },
+  {
+    name: 'rocketmq',
+    clients: 'RocketMQ clients',
+    settings: [
+      ['autoCreateTopics', 'switch', 'create unknown topics that producers send to'],
+      ['delayLevels', 'names', "the delay of each level, such as 1s,5m,2h (default: RocketMQ's 18 levels)"],
+      ['transactionTimeoutMs', 'duration', 'time before an undecided half message is first checked (default: 6s)'],
+      ['transactionCheckIntervalMs', 'duration', 'time between checks (default: 30s)'],
+      ['transactionCheckMax', 'integer', 'checks without a decision before a rollback (default: 15)'],
+    ],
+    devFlags: ['--rocketmq-auto-create-topics'],
+    load: async () => {
+      const { listenRocketmq, rocketmqMachines } = await import('../../brokers/rocketmq/main.js');
+      const { resolveRocketmqOptions } = await import('../../brokers/rocketmq/server/options.js');
+      return { machines: rocketmqMachines, check: resolveRocketmqOptions, listen: listenRocketmq };
+    },
+  },
 ];
 
 /** What every broker has, besides `listen`. */

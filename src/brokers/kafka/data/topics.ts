@@ -6,7 +6,8 @@ import type { AclOperation, RequestContext } from '../server/contract.js';
 /** How long a request that only reads waits for the controller. */
 const CATCH_UP_MS = 3000;
 /** Kafka's own, and those that the coordinators and the queue engine create with their state machines. */
-const RESERVED = /^__(cluster_metadata|consumer_offsets|transaction_state|queue_shards|queue_topology)$/;
+const RESERVED =
+  /^__(cluster_metadata|consumer_offsets|transaction_state|queue_shards|queue_topology|rocketmq_groups)$/;
 
 export function isTopicName(name: string): boolean {
   return /^(?!\.+$)[a-zA-Z0-9._-]{1,249}$/.test(name);

@@ -2,7 +2,7 @@
 import type { RunningMachine } from '../../../main.js';
 import { groupConfigOf } from '../configs/broker-configs.js';
 import { CoordinatorTopic, coordinatorError, GROUP_TOPIC, partitionOf } from '../coordinator/coordinator-topic.js';
-import { type StoredTopic, storedTopic } from '../coordinator/stored-topic.js';
+import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
 import { GroupLeader, TIMER_MAX_MS } from './group-leader.js';

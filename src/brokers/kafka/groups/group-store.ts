@@ -6,7 +6,7 @@ import {
   GROUP_TOPIC,
   partitionOf,
 } from '../coordinator/coordinator-topic.js';
-import { storedTopic } from '../coordinator/stored-topic.js';
+import { storedTopic } from '../../shared/stored-topic.js';
 import { Errors } from '../protocol/errors.js';
 import type { GroupCommand } from './machine/commands.js';
 import type { GroupMachine, OffsetRow } from './machine/group-machine.js';

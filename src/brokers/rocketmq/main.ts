@@ -1,0 +1,9 @@
+/**
+ * RocketMQ's remoting protocol on Varve: docs/ROCKETMQ.md.
+ * @module varve/rocketmq
+ */
+
+export type { ListenerOptions } from '../shared/listener.js';
+export { type EmbeddedRocketmq, type EmbeddedRocketmqOptions, startRocketmq } from './embedded.js';
+export { listenRocketmq, type RocketmqListener, rocketmqMachines } from './listener.js';
+export type { RocketmqOptions, RocketmqSettings } from './server/options.js';

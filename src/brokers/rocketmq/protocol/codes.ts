@@ -1,0 +1,62 @@
+/** The numbers of RocketMQ's remoting protocol, and the error that carries one to a client. */
+
+export const Request = {
+  Send: 10,
+  Pull: 11,
+  QueryOffset: 14,
+  UpdateOffset: 15,
+  CreateTopic: 17,
+  SearchOffset: 29,
+  MaxOffset: 30,
+  MinOffset: 31,
+  EarliestStoreTime: 32,
+  ViewMessage: 33,
+  Heartbeat: 34,
+  Unregister: 35,
+  SendBack: 36,
+  EndTransaction: 37,
+  Members: 38,
+  CheckTransaction: 39,
+  MembersChanged: 40,
+  Lock: 41,
+  Unlock: 42,
+  CheckSubscription: 46,
+  Route: 105,
+  DeleteTopic: 215,
+  SendV2: 310,
+  SendBatch: 320,
+  LitePull: 361,
+} as const;
+
+export const Status = {
+  Success: 0,
+  SystemError: 1,
+  NotSupported: 3,
+  MessageIllegal: 13,
+  ServiceNotAvailable: 14,
+  NoPermission: 16,
+  TopicNotExist: 17,
+  PullNotFound: 19,
+  PullRetryImmediately: 20,
+  PullOffsetMoved: 21,
+  QueryNotFound: 22,
+  SubscriptionParseFailed: 23,
+  SubscriptionNotExist: 24,
+  SubscriptionNotLatest: 25,
+  InvalidParameter: 29,
+} as const;
+
+/** Answers a request with a status and a remark. The connection stays open. */
+export class Refusal extends Error {
+  readonly status: number;
+
+  constructor(status: number, remark: string) {
+    super(remark);
+    this.status = status;
+  }
+}
+
+/** A client's text, for a remark. */
+export function quote(text: string): string {
+  return JSON.stringify(text.length > 260 ? `${text.slice(0, 260)}…` : text);
+}

@@ -1,0 +1,84 @@
+/** What the connections of a listener share. */
+import type { Address, Metric, Node } from '../../../main.js';
+import { openQueues } from '../../../queue/main.js';
+import { Request } from '../protocol/codes.js';
+import type { Command, Content } from '../protocol/command.js';
+import { Groups } from '../storage/groups.js';
+import { HeldMessages } from '../storage/held-messages.js';
+import { Topics } from '../storage/topics.js';
+import { CheckBacks } from './check-backs.js';
+import type { Client } from './client.js';
+import type { ResolvedRocketmqSettings } from './options.js';
+
+export const ROCKETMQ_LISTENER = 'rocketmq';
+
+/** Answers one kind of request. @throws Refusal, VarveError */
+export type Handler = (broker: Broker, client: Client, request: Command) => Content | Promise<Content>;
+
+export class Broker {
+  readonly node: Node;
+  readonly settings: ResolvedRocketmqSettings;
+  /** Where clients reach this node. */
+  readonly address: Address;
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly held: HeldMessages;
+  readonly checkBacks: CheckBacks;
+  /** This node's clients, by consumer group. */
+  readonly consumers: Map<string, Set<Client>>;
+  readonly counts = { sent: 0, delayed: 0, half: 0, pulled: 0, retried: 0, dead_lettered: 0 };
+  readonly #removeMetrics: () => void;
+
+  private constructor(
+    node: Node,
+    settings: ResolvedRocketmqSettings,
+    parts: Pick<Broker, 'address' | 'groups' | 'held' | 'consumers'>,
+  ) {
+    this.node = node;
+    this.settings = settings;
+    this.address = parts.address;
+    this.topics = new Topics(node);
+    this.groups = parts.groups;
+    this.held = parts.held;
+    this.consumers = parts.consumers;
+    this.checkBacks = new CheckBacks(parts.held);
+    this.#removeMetrics = node.addMetrics(() => this.#metrics());
+  }
+
+  /** Waits for a majority of the nodes. */
+  static async open(node: Node, settings: ResolvedRocketmqSettings, address: Address): Promise<Broker> {
+    const onError = ({ message }: Error): void =>
+      node.options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message } });
+    const held = new HeldMessages(node, await openQueues(node, { onError }), settings);
+    const consumers = new Map<string, Set<Client>>();
+    const groups = await Groups.open(node, (consumerGroup) => {
+      for (const client of consumers.get(consumerGroup) ?? []) {
+        client.notify({ code: Request.MembersChanged, fields: { consumerGroup } });
+      }
+    });
+    return new Broker(node, settings, { address, groups, held, consumers });
+  }
+
+  close(): Promise<void> {
+    this.#removeMetrics();
+    this.checkBacks.close();
+    return this.groups.close();
+  }
+
+  #metrics(): Metric[] {
+    return [
+      {
+        name: 'varve_rocketmq_messages_total',
+        type: 'counter',
+        help: "Messages of this node's RocketMQ clients, by what happened to them",
+        samples: Object.entries(this.counts).map(([event, count]) => [count, { event }]),
+      },
+      {
+        name: 'varve_rocketmq_transaction_checks_total',
+        type: 'counter',
+        help: 'Questions to producers about undecided half messages',
+        samples: [[this.checkBacks.count]],
+      },
+    ];
+  }
+}

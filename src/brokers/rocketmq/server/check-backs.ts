@@ -1,0 +1,95 @@
+/**
+ * Asks producers about undecided half messages. A node consumes a producer group's half messages while one of its producers is
+ * connected to it, so checks are counted only when somebody can answer them.
+ */
+import type { Delivery, QueueConsumer } from '../../../queue/main.js';
+import { Request } from '../protocol/codes.js';
+import { encodeDelivered, messageId } from '../protocol/message.js';
+import { HALF_PREFIX, type HeldMessages, unpack } from '../storage/held-messages.js';
+import type { Client } from './client.js';
+import { BROKER_NAME } from './name-server.js';
+
+const PREFETCH = 64;
+
+interface ProducerGroup {
+  /** The one that was asked longest ago comes first. */
+  readonly clients: Set<Client>;
+  consumer: Promise<QueueConsumer | undefined> | undefined;
+}
+
+export class CheckBacks {
+  /** Checks sent. */
+  count = 0;
+  readonly close: () => void;
+  readonly #held: HeldMessages;
+  readonly #groups = new Map<string, ProducerGroup>();
+
+  constructor(held: HeldMessages) {
+    this.#held = held;
+    this.close = held.engine.topology.watch((change) => {
+      if (change.type !== 'queue-added' || !change.queue.name.startsWith(HALF_PREFIX)) return;
+      this.#consume(change.queue.name.slice(HALF_PREFIX.length));
+    });
+  }
+
+  /** Heartbeats repeat this, which also replaces a consumer that was lost. */
+  register(client: Client, name: string): void {
+    if (client.transport.closed) return;
+    const group = this.#groups.get(name) ?? { clients: new Set(), consumer: undefined };
+    this.#groups.set(name, group);
+    group.clients.add(client);
+    client.producerGroups.add(name);
+    this.#consume(name);
+  }
+
+  unregister(client: Client, name: string): void {
+    const group = this.#groups.get(name);
+    client.producerGroups.delete(name);
+    if (group === undefined || !group.clients.delete(client) || group.clients.size > 0) return;
+    this.#groups.delete(name);
+    void group.consumer?.then((consumer) => consumer?.cancel());
+  }
+
+  #consume(name: string): void {
+    const group = this.#groups.get(name);
+    const queue = this.#held.halfQueue(name);
+    if (group === undefined || group.consumer !== undefined || queue === undefined) return;
+    const onCancel = (): undefined => {
+      group.consumer = undefined;
+    };
+    const onDelivery = (delivery: Delivery): void => void this.#check(name, group, delivery);
+    group.consumer = this.#held.engine.consume(queue, { prefetch: PREFETCH, onDelivery, onCancel }).catch(onCancel);
+  }
+
+  async #check(name: string, { clients }: ProducerGroup, delivery: Delivery): Promise<void> {
+    const { queue, redeliveries, storedAt } = delivery;
+    const [client] = clients;
+    if (
+      client !== undefined &&
+      redeliveries + 1 < queue.settings.maxDeliveries! &&
+      delivery.message.protocol === 'rocketmq'
+    ) {
+      clients.delete(client);
+      clients.add(client);
+      await client.transport.whenWritable();
+      const { message, topic, partition } = unpack(delivery.message);
+      const { storeHost } = client;
+      const ticket = delivery.ticket!;
+      message.properties.set('PGROUP', name).set('TRANSACTION_CHECK_TIMES', String(redeliveries + 1));
+      const offsetMsgId = messageId(storeHost, 0, ticket);
+      const msgId = message.properties.get('UNIQ_KEY') ?? offsetMsgId;
+      const ids = { commitLogOffset: String(ticket), tranStateTableOffset: String(queue.id) };
+      if (client.transport.access.allows('produce', { type: 'transactionalId', name })) {
+        this.count++;
+        client.notify({
+          code: Request.CheckTransaction,
+          fields: { topic, bname: BROKER_NAME, msgId, offsetMsgId, transactionId: msgId, ...ids },
+          body: encodeDelivered({ topic, queueId: partition.index, number: 0, storeHost }, [
+            { message, offset: ticket, storedAt },
+          ]),
+        });
+      }
+    }
+    await delivery.release();
+  }
+}

@@ -1,0 +1,80 @@
+/** One connection as the request handlers see it: its rights, and the groups that it has registered. */
+import type { Operation, Resource } from '../../../main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import { quote, Refusal, Status } from '../protocol/codes.js';
+import { type Content, encodeHead, Flag } from '../protocol/command.js';
+import { encodeHost } from '../protocol/message.js';
+import { checkName, groupOf, varveName } from '../storage/names.js';
+import type { Subscription } from './filters.js';
+
+/** A consumer in one group. */
+export interface Membership {
+  readonly clientId: string;
+  /** By topic. */
+  readonly subscriptions: ReadonlyMap<string, Subscription>;
+}
+
+let connections = 0;
+
+export class Client {
+  readonly id = ++connections;
+  readonly transport: BrokerConnection;
+  readonly bornHost: Buffer;
+  readonly storeHost: Buffer;
+  /** By group. */
+  readonly memberships = new Map<string, Membership>();
+  readonly producerGroups = new Set<string>();
+  #requests = 0;
+
+  constructor(transport: BrokerConnection) {
+    this.transport = transport;
+    this.bornHost = encodeHost(transport.remote);
+    this.storeHost = encodeHost(transport.local);
+  }
+
+  /** Sends a request that has no response. */
+  notify(content: Content): void {
+    this.#requests = (this.#requests + 1) | 0;
+    this.write(content, this.#requests, Flag.OneWay, false);
+  }
+
+  write(content: Content, opaque: number, flag: number, isBinary: boolean): void {
+    this.transport.write(encodeHead(content, opaque, flag, isBinary));
+    if (content.body !== undefined) this.transport.write(content.body);
+  }
+
+  /**
+   * Checks a topic's name and the client's right. Who may consume as a group may also use its retry and dead-letter topics.
+   * @param operation undefined: any
+   * @throws Refusal
+   */
+  topic(operation: Operation | undefined, given: unknown): string {
+    const { access } = this.transport;
+    const topic = checkName('topic', given);
+    const group = groupOf(topic);
+    if (group !== undefined && operation !== 'admin' && access.allows('consume', { type: 'group', name: group }))
+      return topic;
+    const resource: Resource = { type: 'topic', name: varveName(topic) };
+    if (operation === undefined ? access.mayKnow(resource) : access.allows(operation, resource)) return topic;
+    throw denied(operation ?? 'any right', resource);
+  }
+
+  /** Checks a consumer group's name and the client's right. @throws Refusal */
+  group(given: unknown): string {
+    return this.#require('consume', { type: 'group', name: checkName('group', given) });
+  }
+
+  /** The same for a producer group that uses transactions. @throws Refusal */
+  producerGroup(given: unknown): string {
+    return this.#require('produce', { type: 'transactionalId', name: checkName('group', given) });
+  }
+
+  #require(operation: Operation, resource: Resource): string {
+    if (!this.transport.access.allows(operation, resource)) throw denied(operation, resource);
+    return resource.name;
+  }
+}
+
+function denied(right: string, { type, name }: Resource): Refusal {
+  return new Refusal(Status.NoPermission, `the ACLs do not give this client ${right} on ${type} ${quote(name)}`);
+}

@@ -1,0 +1,135 @@
+/** One connection: checks each request's signature, runs its handler, and answers in the order of completion. */
+import { createHmac, timingSafeEqual } from 'node:crypto';
+import { type ErrorCode, VarveError } from '../../../main.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { Refusal, Request, Status } from '../protocol/codes.js';
+import { type Command, type Content, decodeCommand, Flag, frameBytes } from '../protocol/command.js';
+import type { Broker, Handler } from './broker.js';
+import { Client } from './client.js';
+import {
+  checkSubscription,
+  heartbeat,
+  leave,
+  lock,
+  members,
+  queryOffset,
+  unlock,
+  unregister,
+  updateOffset,
+} from './membership.js';
+import { createTopic, deleteTopic, route } from './name-server.js';
+import { endTransaction, send, sendBack } from './producing.js';
+import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
+
+const HANDLERS: ReadonlyMap<number, Handler> = new Map([
+  [Request.Route, route],
+  [Request.CreateTopic, createTopic],
+  [Request.DeleteTopic, deleteTopic],
+  [Request.Send, send],
+  [Request.SendV2, send],
+  [Request.SendBatch, send],
+  [Request.SendBack, sendBack],
+  [Request.EndTransaction, endTransaction],
+  [Request.Pull, pull],
+  [Request.LitePull, pull],
+  [Request.SearchOffset, searchOffset],
+  [Request.MinOffset, bound('start')],
+  [Request.MaxOffset, bound('end')],
+  [Request.EarliestStoreTime, earliestStoreTime],
+  [Request.ViewMessage, viewMessage],
+  [Request.Heartbeat, heartbeat],
+  [Request.Unregister, unregister],
+  [Request.Members, members],
+  [Request.CheckSubscription, checkSubscription],
+  [Request.QueryOffset, queryOffset],
+  [Request.UpdateOffset, updateOffset],
+  [Request.Lock, lock],
+  [Request.Unlock, unlock],
+]);
+
+/** Others are "service not available", after which producers retry. */
+const STATUSES: Partial<Record<ErrorCode, number>> = {
+  AUTHENTICATION_FAILED: Status.NoPermission,
+  BATCH_TOO_LARGE: Status.MessageIllegal,
+  INVALID_BATCH: Status.MessageIllegal,
+  INVALID_ARGUMENT: Status.InvalidParameter,
+  INVALID_TOPIC: Status.InvalidParameter,
+  UNKNOWN_TOPIC: Status.TopicNotExist,
+  OUTCOME_UNKNOWN: Status.SystemError,
+};
+
+export class RocketmqConnection implements FrameHandler {
+  readonly frameBytes = frameBytes;
+  readonly #client: Client;
+  /** Set before the first frame. */
+  #broker!: Broker;
+
+  constructor(broker: Promise<Broker>, transport: BrokerConnection) {
+    this.#client = new Client(transport);
+    transport.pause();
+    broker.then(
+      (opened) => {
+        this.#broker = opened;
+        transport.resume();
+      },
+      (error: unknown) => transport.close(error),
+    );
+  }
+
+  onFrame(frame: Buffer): Promise<void> | undefined {
+    const request = decodeCommand(frame);
+    return request.flag & Flag.Response ? undefined : this.#answer(request);
+  }
+
+  onClose(): void {
+    const client = this.#client;
+    for (const group of client.producerGroups) this.#broker.checkBacks.unregister(client, group);
+    // If this fails, the node's session has ended, and with it all its members.
+    for (const group of client.memberships.keys()) leave(this.#broker, client, group).catch(() => {});
+  }
+
+  async #answer(request: Command): Promise<void> {
+    const client = this.#client;
+    let response: Content;
+    let isIntruder = false;
+    try {
+      authenticate(client.transport, request);
+      const handler = HANDLERS.get(request.code);
+      if (handler === undefined)
+        throw new Refusal(Status.NotSupported, `request type ${request.code} is not supported`);
+      response = await handler(this.#broker, client, request);
+    } catch (error) {
+      if (error instanceof Refusal) response = { code: error.status, remark: error.message };
+      else if (error instanceof VarveError && error.code !== 'INVARIANT_BROKEN') {
+        response = {
+          code: STATUSES[error.code] ?? Status.ServiceNotAvailable,
+          remark: `${error.code}: ${error.message}`,
+        };
+        isIntruder = error.code === 'AUTHENTICATION_FAILED';
+      } else throw error;
+    }
+    if ((request.flag & Flag.OneWay) === 0) client.write(response, request.opaque, Flag.Response, request.isBinary);
+    if (isIntruder) client.transport.close();
+  }
+}
+
+/**
+ * A signature is the HMAC-SHA1 of the other fields' values, in the order of their names, and the body. A connection that has
+ * logged in this way must sign every request.
+ * @throws VarveError AUTHENTICATION_FAILED
+ */
+function authenticate(transport: BrokerConnection, request: Command): void {
+  const user = request.optional('AccessKey');
+  const needsNone = user === undefined || transport.mechanisms.length === 0;
+  if (needsNone && transport.isAuthenticated && transport.user === undefined) return;
+  transport.loginWithSecret(user ?? '', (secret) => {
+    const names = Object.keys(request.fields).filter((name) => name !== 'Signature');
+    const text = names
+      .sort()
+      .map((name) => request.optional(name) ?? '')
+      .join('');
+    const expected = createHmac('sha1', secret).update(text).update(request.body).digest();
+    const given = Buffer.from(request.optional('Signature') ?? '', 'base64');
+    return given.length === expected.length && timingSafeEqual(given, expected);
+  });
+}

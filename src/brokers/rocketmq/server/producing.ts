@@ -1,0 +1,261 @@
+/** Sends (10, 310, 320), a consumer's send-back (36) and the end of a transaction (37). */
+import { inflateSync } from 'node:zlib';
+import type { TopicView } from '../../../main.js';
+import { quote, Refusal, Request, Status } from '../protocol/codes.js';
+import type { Content } from '../protocol/command.js';
+import {
+  decodeBatchBody,
+  formatProperties,
+  MAX_PROPERTIES_BYTES,
+  type Message,
+  messageId,
+  type Properties,
+  parseProperties,
+  SysFlag,
+} from '../protocol/message.js';
+import { type MessageQueue, storedBytes } from '../storage/message-queue.js';
+import { DLQ_PREFIX, groupOf, RETRY_PREFIX } from '../storage/names.js';
+import { overheadBytes } from '../storage/records.js';
+import { unknownTopic } from '../storage/topics.js';
+import type { Broker, Handler } from './broker.js';
+import type { Client } from './client.js';
+import { TEMPLATE_QUEUES, TEMPLATE_TOPIC } from './name-server.js';
+import { lookUp } from './pulling.js';
+
+const LONG_NAMES = {
+  group: 'producerGroup',
+  topic: 'topic',
+  queues: 'defaultTopicQueueNums',
+  queueId: 'queueId',
+  sysFlag: 'sysFlag',
+  bornAt: 'bornTimestamp',
+  flag: 'flag',
+  properties: 'properties',
+  reconsumeTimes: 'reconsumeTimes',
+  maxReconsumeTimes: 'maxReconsumeTimes',
+  isBatch: 'batch',
+};
+const SHORT_NAMES: typeof LONG_NAMES = {
+  group: 'a',
+  topic: 'b',
+  queues: 'd',
+  queueId: 'e',
+  sysFlag: 'f',
+  bornAt: 'g',
+  flag: 'h',
+  properties: 'i',
+  reconsumeTimes: 'j',
+  maxReconsumeTimes: 'l',
+  isBatch: 'm',
+};
+
+const DEFAULT_MAX_RETRIES = 16;
+const FIRST_RETRY_LEVEL = 3;
+const MAX_DELAY_MS = 3650 * 86_400_000;
+/** Left free in a message's properties and its batch for those that retries and checks add. */
+const RESERVED_BYTES = 512;
+const RELATIVE_DELAYS = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
+
+export const send: Handler = async (broker, client, request) => {
+  const { topics, settings, counts } = broker;
+  const names = request.code === Request.Send ? LONG_NAMES : SHORT_NAMES;
+  const name = client.topic('produce', request.text(names.topic));
+  const isBatch = request.optional(names.isBatch) === 'true';
+  const message: Message = {
+    body: request.body,
+    properties: parseProperties(request.optional(names.properties) ?? ''),
+    flag: request.int(names.flag),
+    sysFlag: request.int(names.sysFlag),
+    bornAt: request.long(names.bornAt),
+    bornHost: client.bornHost,
+    reconsumeTimes: request.int(names.reconsumeTimes, 0),
+  };
+  const isHalf = message.properties.get('TRAN_MSG') === 'true' && message.reconsumeTimes === 0;
+  const isRetry = name.startsWith(RETRY_PREFIX);
+  const delayMs = isHalf ? 0 : takeDelay(message.properties, settings.delayLevelsMs);
+  if (isBatch && (isHalf || isRetry || delayMs > 0))
+    throw illegal('a batch cannot be delayed, retried or transactional');
+
+  if (isRetry) {
+    // An orderly consumer, which holds locks, has done its retries itself.
+    const group = groupOf(name)!;
+    const isSpent = message.reconsumeTimes > request.int(names.maxReconsumeTimes, DEFAULT_MAX_RETRIES);
+    checkProperties(message.properties, 0);
+    const isDead = isSpent || (await broker.groups.hasLocks(group));
+    return retry(broker, client, group, message, isDead ? undefined : delayMs);
+  }
+
+  const wanted = request.int(names.queueId);
+  let topic = topics.known(name);
+  if (topic === undefined || wanted >= topic.partitions.length) {
+    topic = (await topics.find(name, wanted)) ?? (await autoCreate(broker, client, name, request.int(names.queues)));
+  }
+  const queue = topics.queue(topic, wanted < 0 ? Math.floor(Math.random() * topic.partitions.length) : wanted);
+  const messages = isBatch ? unbatch(message, topic) : [inflated(message, topic)];
+  for (const { properties } of messages) {
+    properties.delete('WAIT');
+    checkProperties(properties, RESERVED_BYTES);
+  }
+  const bytes = checkSize(topic, messages, RESERVED_BYTES);
+  const held = { message: messages[0]!, topic: name, partition: queue.partition };
+  const isHeld = isHalf || delayMs > 0;
+  slowDown(client, isHeld ? broker.held.engine : queue.partition);
+
+  if (isHalf) {
+    const group = client.producerGroup(message.properties.get('PGROUP') ?? request.text(names.group));
+    broker.checkBacks.register(client, group);
+    const seconds = Number(message.properties.get('CHECK_IMMUNITY_TIME_IN_SECONDS'));
+    const checkAfterMs = Number.isInteger(seconds) && seconds >= 0 ? Math.min(1000 * seconds, MAX_DELAY_MS) : undefined;
+    const half = await broker.held.prepare(group, held, checkAfterMs);
+    counts.half++;
+    // Clients return the physical offset and the queue offset when they end the transaction.
+    return receipt(message, queue, messageId(client.storeHost, 0, half.ticket), half.queue.id);
+  }
+  if (isHeld) {
+    await broker.held.delay(held, delayMs);
+    counts.delayed++;
+    return receipt(message, queue, messageId(client.storeHost, 0, 0), 0);
+  }
+  const offset = await queue.append(topic, messages, bytes);
+  const number = queue.number ?? (await broker.groups.numberOf(queue));
+  counts.sent += messages.length;
+  return receipt(
+    message,
+    queue,
+    messages.map((_, i) => messageId(client.storeHost, number, offset + i)).join(),
+    offset,
+  );
+};
+
+export const sendBack: Handler = async (broker, client, request) => {
+  const group = client.group(request.text('group'));
+  const { origin, stored } = await lookUp(broker, client, request.bigint('offset'));
+  const { properties, reconsumeTimes } = stored.message;
+  if (!properties.has('RETRY_TOPIC')) properties.set('RETRY_TOPIC', origin.topic);
+  if (!properties.has('ORIGIN_MESSAGE_ID')) {
+    properties.set('ORIGIN_MESSAGE_ID', messageId(origin.storeHost, origin.number, stored.offset));
+  }
+  checkProperties(properties, 0);
+  const level = request.int('delayLevel') || FIRST_RETRY_LEVEL + Math.max(reconsumeTimes, 0);
+  const isDead = level < 0 || reconsumeTimes >= request.int('maxReconsumeTimes', DEFAULT_MAX_RETRIES);
+  const message = { ...stored.message, reconsumeTimes: (reconsumeTimes + 1) | 0 };
+  await retry(broker, client, group, message, isDead ? undefined : delayOf(level, broker.settings.delayLevelsMs));
+  return {};
+};
+
+export const endTransaction: Handler = async ({ held }, client, request) => {
+  const queue = held.halfQueue(client.producerGroup(request.text('producerGroup')));
+  const [decision, ticket] = [request.int('commitOrRollback'), request.long('commitLogOffset')];
+  if (queue?.id !== request.long('tranStateTableOffset') || !Number.isSafeInteger(ticket) || ticket < 1) {
+    throw new Refusal(Status.InvalidParameter, 'this producer group has no such half message');
+  }
+  if (decision === SysFlag.Commit || decision === SysFlag.Rollback)
+    await held.decide(queue, ticket, decision === SysFlag.Commit);
+  return {};
+};
+
+/** Stores a message in a group's retry topic. @param delayMs undefined: in its dead-letter topic */
+async function retry(
+  broker: Broker,
+  client: Client,
+  group: string,
+  message: Message,
+  delayMs: number | undefined,
+): Promise<Content> {
+  const name = (delayMs === undefined ? DLQ_PREFIX : RETRY_PREFIX) + group;
+  const topic = await broker.topics.ensure(name, 1);
+  const queue = broker.topics.queue(topic, 0);
+  const stored = inflated(message, topic);
+  const bytes = checkSize(topic, [stored], 0);
+  let [number, offset] = [0, 0];
+  if (delayMs) await broker.held.delay({ message: stored, topic: name, partition: queue.partition }, delayMs);
+  else [offset, number] = await Promise.all([queue.append(topic, [stored], bytes), broker.groups.numberOf(queue)]);
+  broker.counts[delayMs === undefined ? 'dead_lettered' : 'retried']++;
+  return receipt(message, queue, messageId(client.storeHost, number, offset), offset);
+}
+
+function receipt({ properties }: Message, queue: MessageQueue, msgId: string, offset: number): Content {
+  const fields: Record<string, string> = { msgId, queueId: String(queue.partition.index), queueOffset: String(offset) };
+  const transactionId = properties.get('UNIQ_KEY');
+  if (transactionId !== undefined) fields['transactionId'] = transactionId;
+  return { fields };
+}
+
+function autoCreate({ topics, settings }: Broker, client: Client, name: string, queues: number): Promise<TopicView> {
+  if (!settings.autoCreateTopics || name === TEMPLATE_TOPIC) throw unknownTopic(name);
+  return topics.ensure(client.topic('admin', name), Math.max(1, Math.min(queues, TEMPLATE_QUEUES)));
+}
+
+/** Stops reading from a producer until the disk, or the way to the leader, has caught up. */
+function slowDown({ transport }: Client, target: { readonly throttled: boolean; whenWritable(): Promise<void> }): void {
+  if (!target.throttled) return;
+  const resume = (): void => transport.resume();
+  transport.pause();
+  target.whenWritable().then(resume, resume);
+}
+
+function unbatch(batch: Message, topic: TopicView): Message[] {
+  const { body, sysFlag } = inflated(batch, topic);
+  if ((sysFlag & SysFlag.Compressed) !== 0) throw illegal('a compressed batch must use zlib and fit the topic');
+  const messages = decodeBatchBody(body).map((each) => ({ ...batch, sysFlag, ...each }));
+  if (messages.length === 0) throw illegal('the batch is empty');
+  return messages;
+}
+
+/** Clients of other protocols should see the payload. A body that would not fit stays as it is, as do other codecs than zlib. */
+function inflated(message: Message, topic: TopicView): Message {
+  const { sysFlag } = message;
+  const codec = sysFlag & SysFlag.Codec;
+  if ((sysFlag & SysFlag.Compressed) === 0 || (codec !== 0 && codec !== SysFlag.Zlib)) return message;
+  const maxOutputLength = Math.max(1, topic.settings.maxBatchBytes - overheadBytes(message) - RESERVED_BYTES);
+  try {
+    const body = inflateSync(message.body, { maxOutputLength });
+    return { ...message, body, sysFlag: sysFlag & ~(SysFlag.Compressed | SysFlag.Codec) };
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ERR_BUFFER_TOO_LARGE') return message;
+    throw illegal(`the body is marked as compressed, but is not zlib data (${(error as Error).message})`);
+  }
+}
+
+function checkProperties(properties: Properties, reservedBytes: number): void {
+  let length = 0;
+  for (const [name, value] of properties) length += name.length + value.length + 2;
+  const limit = MAX_PROPERTIES_BYTES - RESERVED_BYTES / 4 - reservedBytes;
+  if (3 * length <= limit) return;
+  const bytes = Buffer.byteLength(formatProperties(properties));
+  if (bytes > limit) throw illegal(`the properties have ${bytes} bytes; the limit is ${limit}`);
+}
+
+/** @returns their size as records */
+function checkSize({ name, settings }: TopicView, messages: readonly Message[], reservedBytes: number): number {
+  const bytes = storedBytes(messages);
+  if (bytes + reservedBytes <= settings.maxBatchBytes) return bytes;
+  throw illegal(
+    `storing this takes ${bytes + reservedBytes} bytes; topic "${name}" has maxBatchBytes ${settings.maxBatchBytes}`,
+  );
+}
+
+/** The delay that the properties ask for. Relative ones are removed, so that a consumer can forward the message as it is. */
+function takeDelay(properties: Properties, levelsMs: readonly number[]): number {
+  const number = (name: string): number | undefined => {
+    const text = properties.get(name);
+    if (text !== undefined && !/^[-+]?\d{1,19}$/.test(text))
+      throw illegal(`${name} is ${quote(text)}; expected an integer`);
+    return text === undefined ? undefined : Number(text);
+  };
+  const [level = 0, seconds, ms] = RELATIVE_DELAYS.map(number);
+  const at = number('TIMER_DELIVER_MS');
+  for (const name of RELATIVE_DELAYS) properties.delete(name);
+  if (level > 0) return delayOf(level, levelsMs);
+  const delayMs = seconds === undefined ? (ms ?? (at === undefined ? 0 : at - Date.now())) : 1000 * seconds;
+  if (delayMs > MAX_DELAY_MS) throw illegal('a message can be delayed for up to 3,650 days');
+  return Math.max(delayMs, 0);
+}
+
+function delayOf(level: number, levelsMs: readonly number[]): number {
+  return levelsMs[Math.min(level, levelsMs.length) - 1]!;
+}
+
+function illegal(remark: string): Refusal {
+  return new Refusal(Status.MessageIllegal, remark);
+}

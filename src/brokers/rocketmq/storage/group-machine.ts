@@ -1,0 +1,225 @@
+/**
+ * What RocketMQ's brokers keep about consumer groups, as a state machine that all nodes share: members, committed offsets and queue
+ * locks. It also numbers the queues for physical offsets. Clients divide a group's queues among themselves.
+ */
+import type { Entry, SessionInfo, StateMachine } from '../../../main.js';
+import { QUEUE_NUMBERS } from '../protocol/message.js';
+
+/** As in RocketMQ. A client renews its locks every 20 s, and stops using one after 30 s without a renewal. */
+export const LOCK_MS = 60_000;
+
+/** A partition, by the name and id of its Varve topic. */
+export type QueueRef = readonly [topic: string, topicId: string, partition: number];
+export type Committed = readonly [queue: QueueRef, offset: number];
+
+export type GroupCommand =
+  /** Both answer with the nodes whose members must rebalance. A `leave` with a connection spares a client that has reconnected. */
+  | { readonly type: 'join'; readonly group: string; readonly client: string; readonly connection: number }
+  | { readonly type: 'leave'; readonly group: string; readonly client: string; readonly connection: number | null }
+  /** `lock` answers with the indexes of the queues that the client holds. */
+  | {
+      readonly type: 'lock' | 'unlock';
+      readonly group: string;
+      readonly client: string;
+      readonly queues: readonly QueueRef[];
+    }
+  /** `reset` and `delete` answer false, and do nothing, while the group has members. */
+  | { readonly type: 'commit' | 'reset'; readonly group: string; readonly offsets: readonly Committed[] }
+  | { readonly type: 'delete'; readonly group: string }
+  | { readonly type: 'number'; readonly queue: QueueRef }
+  | { readonly type: 'forget'; readonly topicIds: readonly string[] };
+
+export type GroupQuestion =
+  | { readonly type: 'names' }
+  | { readonly type: 'members' | 'offsets'; readonly group: string }
+  | { readonly type: 'offset'; readonly group: string; readonly queue: QueueRef; readonly formerIds: readonly string[] }
+  | { readonly type: 'has-locks'; readonly group: string; readonly now: number }
+  | { readonly type: 'queue'; readonly number: number };
+
+interface Member {
+  readonly node: number;
+  readonly session: number;
+  readonly connection: number;
+}
+
+interface Lock {
+  readonly queue: QueueRef;
+  readonly client: string;
+  readonly until: number;
+}
+
+interface Group {
+  /** By client id. */
+  readonly members: Map<string, Member>;
+  readonly offsets: Map<string, Committed>;
+  readonly locks: Map<string, Lock>;
+}
+
+interface Snapshot {
+  readonly groups: [name: string, members: [string, Member][], offsets: Committed[], locks: Lock[]][];
+  readonly queues: [number, QueueRef][];
+  readonly lastNumber: number;
+}
+
+export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapshot> {
+  #groups = new Map<string, Group>();
+  #queues = new Map<number, QueueRef>();
+  #numbers = new Map<string, number>();
+  #lastNumber = 0;
+
+  apply(command: GroupCommand, entry: Entry): unknown {
+    if (command.type === 'number') return this.#number(command.queue);
+    if (command.type === 'forget') return this.#forget(new Set(command.topicIds));
+    const group = this.#groups.get(command.group) ?? { members: new Map(), offsets: new Map(), locks: new Map() };
+    const answer = applyTo(group, command, entry);
+    this.#keep(command.group, group);
+    return answer;
+  }
+
+  sessionEnded({ id }: SessionInfo): void {
+    for (const [name, group] of this.#groups) {
+      for (const [client, { session }] of group.members) if (session === id) group.members.delete(client);
+      this.#keep(name, group);
+    }
+  }
+
+  answer(question: GroupQuestion): unknown {
+    if (question.type === 'names') return this.names();
+    if (question.type === 'queue') return this.#queues.get(question.number);
+    const group = this.#groups.get(question.group);
+    switch (question.type) {
+      case 'members':
+        return [...(group?.members.keys() ?? [])];
+      case 'offsets':
+        return this.offsets(question.group);
+      case 'offset': {
+        const [topic, topicId, partition] = question.queue;
+        const found = [topicId, ...question.formerIds].map((id) => group?.offsets.get(keyOf([topic, id, partition])));
+        return found.find((committed) => committed !== undefined)?.[1];
+      }
+      case 'has-locks':
+        return [...(group?.locks.values() ?? [])].some(({ until }) => until > question.now);
+    }
+  }
+
+  names(): string[] {
+    return [...this.#groups.keys()];
+  }
+
+  offsets(group: string): Committed[] {
+    return [...(this.#groups.get(group)?.offsets.values() ?? [])];
+  }
+
+  /** Every queue that the state refers to, some more than once. */
+  *queues(): Iterable<QueueRef> {
+    yield* this.#queues.values();
+    for (const { offsets, locks } of this.#groups.values()) {
+      for (const [queue] of offsets.values()) yield queue;
+      for (const { queue } of locks.values()) yield queue;
+    }
+  }
+
+  snapshot(): Snapshot {
+    return {
+      groups: Array.from(this.#groups, ([name, { members, offsets, locks }]) => [
+        name,
+        [...members],
+        [...offsets.values()],
+        [...locks.values()],
+      ]),
+      queues: [...this.#queues],
+      lastNumber: this.#lastNumber,
+    };
+  }
+
+  restore({ groups, queues, lastNumber }: Snapshot): void {
+    this.#groups = new Map();
+    for (const [name, members, offsets, locks] of groups) {
+      this.#groups.set(name, {
+        members: new Map(members),
+        offsets: new Map(offsets.map((committed) => [keyOf(committed[0]), committed])),
+        locks: new Map(locks.map((lock) => [keyOf(lock.queue), lock])),
+      });
+    }
+    this.#queues = new Map(queues);
+    this.#numbers = new Map(queues.map(([number, queue]) => [keyOf(queue), number]));
+    this.#lastNumber = lastNumber;
+  }
+
+  #keep(name: string, group: Group): void {
+    if (group.members.size + group.offsets.size + group.locks.size > 0) this.#groups.set(name, group);
+    else this.#groups.delete(name);
+  }
+
+  /** From 1 up, and then those of deleted topics again. */
+  #number(queue: QueueRef): number {
+    const known = this.#numbers.get(keyOf(queue));
+    if (known !== undefined) return known;
+    for (let tries = 0; tries < QUEUE_NUMBERS; tries++) {
+      this.#lastNumber = (this.#lastNumber % (QUEUE_NUMBERS - 1)) + 1;
+      if (!this.#queues.has(this.#lastNumber)) break;
+    }
+    this.#queues.set(this.#lastNumber, queue);
+    this.#numbers.set(keyOf(queue), this.#lastNumber);
+    return this.#lastNumber;
+  }
+
+  #forget(topicIds: ReadonlySet<string>): void {
+    for (const [number, queue] of this.#queues) {
+      if (!topicIds.has(queue[1])) continue;
+      this.#queues.delete(number);
+      this.#numbers.delete(keyOf(queue));
+    }
+    for (const [name, group] of this.#groups) {
+      for (const [key, [queue]] of group.offsets) if (topicIds.has(queue[1])) group.offsets.delete(key);
+      for (const [key, { queue }] of group.locks) if (topicIds.has(queue[1])) group.locks.delete(key);
+      this.#keep(name, group);
+    }
+  }
+}
+
+function applyTo(
+  { members, offsets, locks }: Group,
+  command: Extract<GroupCommand, { group: string }>,
+  entry: Entry,
+): unknown {
+  const nodes = (): number[] => [...new Set(Array.from(members.values(), ({ node }) => node))];
+  const { id: session = 0, node = 0 } = entry.session ?? {};
+  if ((command.type === 'reset' || command.type === 'delete') && members.size > 0) return false;
+  switch (command.type) {
+    case 'join': {
+      const { client, connection } = command;
+      const old = members.get(client);
+      members.set(client, { node, session, connection });
+      return old?.session === session && old.connection === connection ? [] : nodes();
+    }
+    case 'leave': {
+      const member = members.get(command.client);
+      const isSame =
+        command.connection === null || (member?.session === session && member.connection === command.connection);
+      return isSame && members.delete(command.client) ? nodes() : [];
+    }
+    case 'lock':
+      return command.queues.flatMap((queue, index) => {
+        const held = locks.get(keyOf(queue));
+        if (held !== undefined && held.client !== command.client && held.until > entry.time) return [];
+        locks.set(keyOf(queue), { queue, client: command.client, until: entry.time + LOCK_MS });
+        return [index];
+      });
+    case 'unlock':
+      for (const key of command.queues.map(keyOf)) if (locks.get(key)?.client === command.client) locks.delete(key);
+      return true;
+    case 'commit':
+    case 'reset':
+      for (const committed of command.offsets) offsets.set(keyOf(committed[0]), committed);
+      return true;
+    case 'delete':
+      offsets.clear();
+      locks.clear();
+      return true;
+  }
+}
+
+function keyOf([, topicId, partition]: QueueRef): string {
+  return `${topicId} ${partition}`;
+}

@@ -1,0 +1,216 @@
+/**
+ * A node's side of the group machine. Its commands take effect in call order, and its questions see its earlier commands: clients
+ * commit without waiting for an answer, and then unlock, leave or ask.
+ */
+import {
+  type Channel,
+  type GroupOffset,
+  type GroupStore,
+  type MachineHandle,
+  type MachineSession,
+  type Node,
+  type Partition,
+  type TopicView,
+  VarveError,
+} from '../../../main.js';
+import { storedTopic } from '../../shared/stored-topic.js';
+import type { Committed, GroupCommand, GroupMachine, GroupQuestion, QueueRef } from './group-machine.js';
+import type { MessageQueue } from './message-queue.js';
+import { unlessExists } from './topics.js';
+
+export const GROUP_MACHINE = 'rocketmq-groups';
+const GROUP_TOPIC = '__rocketmq_groups';
+const REPLICAS = 3;
+/** Every pull carries an offset. They are written this often, or before any other call. */
+const COMMIT_MS = 200;
+const PRUNE_MS = 60_000;
+const ignore = (): void => {};
+
+export class Groups implements GroupStore {
+  readonly protocol = 'rocketmq';
+  readonly #node: Node;
+  readonly #handle: MachineHandle<GroupMachine>;
+  readonly #changes: Channel<string, null>;
+  readonly #cleanups: (() => void)[];
+  #session: MachineSession<GroupMachine>;
+  #lastCommand: Promise<unknown> = Promise.resolve();
+  readonly #unwritten = new Map<string, Map<Partition, number>>();
+  #commitTimer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  private constructor(node: Node, onMembersChanged: (group: string) => void) {
+    this.#node = node;
+    this.#handle = node.machine<GroupMachine>(GROUP_TOPIC, 0);
+    this.#session = this.#handle.session();
+    this.#changes = node.channel('rocketmq-members');
+    const pruner = setInterval(() => this.#prune().catch(ignore), PRUNE_MS).unref();
+    const unserve = this.#changes.serve((group) => {
+      onMembersChanged(group);
+      return null;
+    });
+    this.#cleanups = [() => clearInterval(pruner), unserve, node.addGroupStore(this)];
+  }
+
+  /** Creates the machine's topic if this is the first node. */
+  static async open(node: Node, onMembersChanged: (group: string) => void): Promise<Groups> {
+    const { cluster } = node;
+    if (cluster.view.topic(GROUP_TOPIC) === undefined) {
+      await cluster.createTopic(GROUP_TOPIC, { machine: GROUP_MACHINE, targetReplicas: REPLICAS }).catch(unlessExists);
+      await cluster.sync();
+    }
+    if (cluster.view.topic(GROUP_TOPIC)?.settings.machine === GROUP_MACHINE) return new Groups(node, onMembersChanged);
+    throw new VarveError('INVALID_CONFIG', `an ordinary topic has the reserved name "${GROUP_TOPIC}": delete it`);
+  }
+
+  /** Removes this node's members. */
+  close(): Promise<void> {
+    this.#writeOffsets();
+    this.#isClosed = true;
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+    return this.#session.close();
+  }
+
+  async changeMembers(command: Extract<GroupCommand, { type: 'join' | 'leave' }>): Promise<void> {
+    // A client that misses this rebalances by itself within 20 s.
+    for (const node of await this.#submit<number[]>(command)) this.#changes.request(node, command.group).catch(ignore);
+  }
+
+  members(group: string): Promise<string[]> {
+    return this.#ask({ type: 'members', group });
+  }
+
+  /** @returns the indexes of the partitions that the client holds */
+  lock(group: string, client: string, partitions: readonly Partition[]): Promise<number[]> {
+    return this.#submit({ type: 'lock', group, client, queues: partitions.map(refOf) });
+  }
+
+  unlock(group: string, client: string, partitions: readonly Partition[]): Promise<unknown> {
+    return this.#submit({ type: 'unlock', group, client, queues: partitions.map(refOf) });
+  }
+
+  hasLocks(group: string): Promise<boolean> {
+    return this.#ask({ type: 'has-locks', group, now: Date.now() });
+  }
+
+  offset(group: string, topic: TopicView, partition: Partition): Promise<number | undefined> {
+    const formerIds = topic.properties['formerIds']?.split(' ') ?? [];
+    return this.#ask({ type: 'offset', group, queue: refOf(partition), formerIds });
+  }
+
+  commitNow(group: string, partition: Partition, offset: number): Promise<unknown> {
+    return this.#submit({ type: 'commit', group, offsets: [[refOf(partition), offset]] });
+  }
+
+  commitSoon(group: string, partition: Partition, offset: number): void {
+    const offsets = this.#unwritten.get(group) ?? new Map<Partition, number>();
+    this.#unwritten.set(group, offsets.set(partition, offset));
+    this.#commitTimer ??= setTimeout(() => this.#writeOffsets(), COMMIT_MS).unref();
+  }
+
+  async numberOf(queue: MessageQueue): Promise<number> {
+    queue.number ??= await this.#submit<number>({ type: 'number', queue: refOf(queue.partition) });
+    return queue.number;
+  }
+
+  /** Undefined if no queue has this number, or its topic is gone. */
+  async queueOf(number: number): Promise<{ readonly topic: TopicView; readonly queueId: number } | undefined> {
+    const queue = await this.#ask<QueueRef | undefined>({ type: 'queue', number });
+    if (queue === undefined) return undefined;
+    if (this.#topicOf(queue) === undefined) await this.#node.cluster.sync();
+    const topic = this.#topicOf(queue);
+    return topic && { topic, queueId: queue[2] };
+  }
+
+  names(): Promise<string[]> {
+    return this.#ask({ type: 'names' });
+  }
+
+  async offsets(group: string): Promise<GroupOffset[]> {
+    const offsets = await this.#ask<Committed[]>({ type: 'offsets', group });
+    await this.#node.cluster.sync();
+    return this.#named(offsets);
+  }
+
+  async commit(group: string, given: readonly GroupOffset[]): Promise<void> {
+    await this.#node.cluster.sync();
+    const offsets = given.map(
+      ({ topic, partition, offset }): Committed => [refOf(this.#node.partition(topic, partition)), offset],
+    );
+    if (!(await this.#submit({ type: 'reset', group, offsets }))) throw inUse(group);
+  }
+
+  async delete(group: string): Promise<void> {
+    if (!(await this.#submit({ type: 'delete', group }))) throw inUse(group);
+  }
+
+  *led(): Iterable<[string, GroupOffset[]]> {
+    const { local } = this.#handle;
+    if (local?.isLeading !== true) return;
+    for (const group of local.machine.names()) yield [group, this.#named(local.machine.offsets(group))];
+  }
+
+  /** After a restore, a partition can have an offset under a former topic id too. The later one counts. */
+  #named(offsets: readonly Committed[]): GroupOffset[] {
+    const current = offsets.filter(([queue]) => this.#topicOf(queue) !== undefined);
+    return [
+      ...new Map(
+        current.map(([[topic, , partition], offset]) => [`${topic} ${partition}`, { topic, partition, offset }]),
+      ).values(),
+    ];
+  }
+
+  #topicOf([topic, topicId]: QueueRef): TopicView | undefined {
+    return storedTopic(this.#node.cluster.view, { topic, topicId });
+  }
+
+  /** Drops what is kept about deleted topics. */
+  async #prune(): Promise<void> {
+    const { local } = this.#handle;
+    if (local?.isLeading !== true) return;
+    const isGone = (queue: QueueRef): boolean => this.#topicOf(queue) === undefined;
+    const suspects = [...local.machine.queues()].filter(isGone);
+    if (suspects.length === 0) return;
+    await this.#node.cluster.sync();
+    await this.#submit({
+      type: 'forget',
+      topicIds: [...new Set(suspects.filter(isGone).map(([, topicId]) => topicId))],
+    });
+  }
+
+  #writeOffsets(): void {
+    clearTimeout(this.#commitTimer);
+    this.#commitTimer = undefined;
+    for (const [group, unwritten] of this.#unwritten) {
+      const offsets = Array.from(unwritten, ([partition, offset]): Committed => [refOf(partition), offset]);
+      this.#send({ type: 'commit', group, offsets }).catch(ignore);
+    }
+    this.#unwritten.clear();
+  }
+
+  #submit<Answer>(command: GroupCommand): Promise<Answer> {
+    this.#writeOffsets();
+    return this.#send(command) as Promise<Answer>;
+  }
+
+  #send(command: GroupCommand): Promise<unknown> {
+    // The members of an expired session return with their next heartbeat.
+    if (this.#session.ended !== undefined && !this.#isClosed) this.#session = this.#handle.session();
+    const answer = this.#session.submit(command);
+    this.#lastCommand = answer.catch(ignore);
+    return answer;
+  }
+
+  async #ask<Answer>(question: GroupQuestion): Promise<Answer> {
+    this.#writeOffsets();
+    await this.#lastCommand;
+    return this.#handle.ask(question) as Promise<Answer>;
+  }
+}
+
+function refOf({ topic, topicId, index }: Partition): QueueRef {
+  return [topic, topicId, index];
+}
+
+function inUse(group: string): VarveError {
+  return new VarveError('GROUP_IN_USE', `RocketMQ group "${group}" has members: stop its consumers first`);
+}

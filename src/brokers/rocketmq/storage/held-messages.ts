@@ -1,0 +1,118 @@
+/**
+ * Messages that wait in the queue engine before they enter their partition, exactly once: delayed ones and retries in one queue,
+ * and half messages in one queue for each producer group.
+ */
+import type { Node, Partition, TopicView } from '../../../main.js';
+import type {
+  DeadLetter,
+  DeadLetterRouter,
+  Message as EngineMessage,
+  Queue,
+  QueueEngine,
+} from '../../../queue/main.js';
+import { storedTopic } from '../../shared/stored-topic.js';
+import { formatProperties, type Message, parseProperties, SysFlag } from '../protocol/message.js';
+import { encodeEnvelope, openEnvelope, toRecord } from './records.js';
+
+const ROUTER = 'rocketmq';
+const DELAYED = '@rocketmq:delayed';
+export const HALF_PREFIX = '@rocketmq:half:';
+
+/** A message and where it is to go. */
+export interface HeldMessage {
+  readonly message: Message;
+  /** As clients name it. */
+  readonly topic: string;
+  readonly partition: Pick<Partition, 'topic' | 'topicId' | 'index'>;
+}
+
+export interface CheckSettings {
+  readonly transactionTimeoutMs: number;
+  readonly transactionCheckIntervalMs: number;
+  readonly transactionCheckMax: number;
+}
+
+export class HeldMessages {
+  readonly engine: QueueEngine;
+  readonly #node: Node;
+  readonly #settings: CheckSettings;
+
+  constructor(node: Node, engine: QueueEngine, settings: CheckSettings) {
+    this.engine = engine;
+    this.#node = node;
+    this.#settings = settings;
+    engine.route(ROUTER, (letter) => this.#route(letter));
+  }
+
+  async delay(held: HeldMessage, delayMs: number): Promise<void> {
+    const { engine } = this;
+    const queue =
+      engine.topology.queue(DELAYED) ??
+      (await engine.declare(DELAYED, { ttlMs: 0, deadLetter: { router: ROUTER } })).queue;
+    await engine.publish([queue], pack(held, delayMs));
+  }
+
+  /** Stores a half message. Its first check is due after `checkAfterMs`, or else the transaction timeout. */
+  async prepare(group: string, held: HeldMessage, checkAfterMs?: number): Promise<{ queue: Queue; ticket: number }> {
+    const { transactionTimeoutMs, transactionCheckIntervalMs, transactionCheckMax } = this.#settings;
+    const settings = {
+      tickets: true,
+      deadLetter: { router: ROUTER },
+      backoffMs: [transactionCheckIntervalMs],
+      // The last delivery sends no check: it ends the wait for an answer to the one before.
+      maxDeliveries: transactionCheckMax + 1,
+    };
+    const queue = this.halfQueue(group) ?? (await this.engine.declare(HALF_PREFIX + group, settings)).queue;
+    return { queue, ticket: await this.engine.deposit(queue, pack(held, checkAfterMs ?? transactionTimeoutMs)) };
+  }
+
+  halfQueue(group: string): Queue | undefined {
+    return this.engine.topology.queue(HALF_PREFIX + group);
+  }
+
+  /** The first decision stands. */
+  async decide(queue: Queue, ticket: number, isCommit: boolean): Promise<void> {
+    await this.engine.settle(queue, ticket, isCommit ? 'reject' : 'ack');
+  }
+
+  async #route({ message: stored, reason }: DeadLetter): Promise<Awaited<ReturnType<DeadLetterRouter>>> {
+    const dropped = { queues: [], message: stored };
+    if (reason === 'delivery-limit' || stored.protocol !== ROUTER) return dropped;
+    const { message, partition } = unpack(stored);
+    const find = (): TopicView | undefined => storedTopic(this.#node.cluster.view, partition);
+    if (partition.index >= (find()?.partitions.length ?? 0)) await this.#node.cluster.sync();
+    const topic = find();
+    if (topic === undefined) return dropped;
+    const isCommit = reason === 'rejected';
+    const sysFlag = isCommit ? (message.sysFlag & ~SysFlag.Rollback) | SysFlag.Commit : message.sysFlag;
+    return {
+      partition: this.#node.partition(topic.name, partition.index, { forward: true }),
+      record: { timestamp: Date.now(), ...toRecord({ ...message, sysFlag }) },
+    };
+  }
+}
+
+function pack({ message, topic, partition }: HeldMessage, delayMs: number): EngineMessage {
+  return {
+    protocol: ROUTER,
+    body: message.body,
+    header: encodeEnvelope(message),
+    delayMs,
+    properties: {
+      topic,
+      varveTopic: partition.topic,
+      topicId: partition.topicId,
+      queueId: partition.index,
+      properties: formatProperties(message.properties),
+    },
+  };
+}
+
+export function unpack({ body, header, properties: stored }: EngineMessage): HeldMessage {
+  const { topic, varveTopic, topicId, queueId, properties } = stored!;
+  return {
+    message: openEnvelope(header!, parseProperties(properties as string), body),
+    topic: topic as string,
+    partition: { topic: varveTopic as string, topicId: topicId as string, index: queueId as number },
+  };
+}

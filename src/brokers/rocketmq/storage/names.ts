@@ -1,0 +1,37 @@
+/** RocketMQ's names, and the Varve topics that they stand for. RocketMQ allows "%" and "|", but no dot, so dots begin escapes. */
+import { quote, Refusal, Status } from '../protocol/codes.js';
+
+export const RETRY_PREFIX = '%RETRY%';
+export const DLQ_PREFIX = '%DLQ%';
+/** RocketMQ's limits. */
+const MAX_LENGTH = { topic: 127, group: 120 };
+
+/** @throws Refusal */
+export function checkName(kind: 'topic' | 'group', name: unknown): string {
+  if (typeof name === 'string' && name.length <= MAX_LENGTH[kind] && /^[\w%|-]+$/.test(name)) return name;
+  const rule = `use 1 to ${MAX_LENGTH[kind]} characters of a-z, A-Z, 0-9, "_", "-", "%" and "|"`;
+  throw new Refusal(
+    Status.InvalidParameter,
+    `invalid ${kind} name ${quote(typeof name === 'string' ? name : '')}: ${rule}`,
+  );
+}
+
+/** The consumer group whose retry or dead-letter topic this is. */
+export function groupOf(topic: string): string | undefined {
+  if (topic.startsWith(RETRY_PREFIX)) return topic.slice(RETRY_PREFIX.length);
+  return topic.startsWith(DLQ_PREFIX) ? topic.slice(DLQ_PREFIX.length) : undefined;
+}
+
+/** @param topic checked by `checkName` */
+export function varveName(topic: string): string {
+  if (!/[%|]/.test(topic)) return topic;
+  const group = groupOf(topic);
+  const prefix = group === undefined ? '' : `rocketmq.${topic.startsWith(RETRY_PREFIX) ? 'retry' : 'dlq'}.`;
+  return prefix + (group ?? topic).replaceAll('%', '.25').replaceAll('|', '.7c');
+}
+
+/** The inverse of `varveName`. */
+export function rocketmqName(topic: string): string {
+  const named = topic.replace(/^rocketmq\.retry\./, RETRY_PREFIX).replace(/^rocketmq\.dlq\./, DLQ_PREFIX);
+  return named.replaceAll('.25', '%').replaceAll('.7c', '|');
+}

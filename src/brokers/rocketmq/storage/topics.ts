@@ -1,0 +1,91 @@
+/** Finds and creates the topics that clients name. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Node, type Partition, type TopicView, VarveError } from '../../../main.js';
+import { quote, Refusal, Status } from '../protocol/codes.js';
+import { MessageQueue, ReadAhead } from './message-queue.js';
+import { varveName } from './names.js';
+
+const REPLICAS = 3;
+/** The most that a log accepts, and RocketMQ's limit for a body. */
+export const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
+const CATCH_UP_MS = 2500;
+const LEADER_POLL_MS = 10;
+
+export class Topics {
+  readonly #node: Node;
+  readonly #queues = new WeakMap<Partition, MessageQueue>();
+  readonly #readAhead = new ReadAhead();
+  readonly #creating = new Map<string, Promise<TopicView>>();
+
+  constructor(node: Node) {
+    this.#node = node;
+  }
+
+  /** As far as this node knows. The logs of state machines are hidden. */
+  known(name: string): TopicView | undefined {
+    const topic = this.#node.cluster.view.topic(varveName(name));
+    return topic?.settings.machine === undefined ? topic : undefined;
+  }
+
+  /** Catches up first if the topic, or this queue of it, is not known here. */
+  async find(name: string, queueId = 0): Promise<TopicView | undefined> {
+    if (queueId >= (this.known(name)?.partitions.length ?? 0))
+      await this.#node.cluster.sync({ timeoutMs: CATCH_UP_MS });
+    return this.known(name);
+  }
+
+  /** @throws Refusal */
+  async require(name: string, queueId = 0): Promise<TopicView> {
+    const topic = await this.find(name, queueId);
+    if (topic === undefined) throw unknownTopic(name);
+    return topic;
+  }
+
+  /** Creates the topic unless it exists. */
+  async ensure(name: string, partitions: number): Promise<TopicView> {
+    const known = this.known(name);
+    if (known !== undefined) return known;
+    let creating = this.#creating.get(name);
+    if (creating === undefined) {
+      creating = this.#create(name, partitions).finally(() => this.#creating.delete(name));
+      this.#creating.set(name, creating);
+    }
+    return creating;
+  }
+
+  /** @throws Refusal */
+  queue({ name, partitions }: TopicView, queueId: number): MessageQueue {
+    if (queueId < 0 || queueId >= partitions.length) {
+      const range = `topic "${name}" has queues 0 to ${partitions.length - 1}`;
+      throw new Refusal(Status.InvalidParameter, `there is no queue ${queueId}: ${range}`);
+    }
+    const partition = this.#node.partition(name, queueId, FORWARD);
+    let queue = this.#queues.get(partition);
+    if (queue === undefined) {
+      queue = new MessageQueue(partition, this.#readAhead);
+      this.#queues.set(partition, queue);
+    }
+    return queue;
+  }
+
+  async #create(name: string, partitions: number): Promise<TopicView> {
+    if (name.startsWith('__')) throw new Refusal(Status.NoPermission, 'topic names that begin with "__" are reserved');
+    const options = { partitions, targetReplicas: REPLICAS, maxBatchBytes: MAX_MESSAGE_BYTES };
+    await this.#node.cluster.createTopic(varveName(name), options).catch(unlessExists);
+    for (let waitedMs = 0; waitedMs < CATCH_UP_MS; waitedMs += LEADER_POLL_MS) {
+      if (this.known(name)?.partitions.some(({ leader }) => leader === 0) !== true) break;
+      await sleep(LEADER_POLL_MS);
+    }
+    return this.require(name);
+  }
+}
+
+const FORWARD = { forward: true };
+
+export function unknownTopic(name: string): Refusal {
+  return new Refusal(Status.TopicNotExist, `topic ${quote(name)} does not exist: create it with "varve topic create"`);
+}
+
+export function unlessExists(error: unknown): void {
+  if (!(error instanceof VarveError && error.code === 'TOPIC_EXISTS')) throw error;
+}

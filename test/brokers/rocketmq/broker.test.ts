@@ -1,0 +1,300 @@
+/** One node. What the real client sees is compared with RocketMQ in test/clients/rocketmq. */
+import { randomBytes } from 'node:crypto';
+import { deflateSync } from 'node:zlib';
+import fc from 'fast-check';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { listenRocketmq, type RocketmqListener, rocketmqMachines } from '../../../src/brokers/rocketmq/main.js';
+import { Admin, BatchBuilder, type CreateTopicOptions, decodeRead, type Node } from '../../../src/main.js';
+import { openQueues } from '../../../src/queue/main.js';
+import { TestCluster, until } from '../../cluster/harness.js';
+import { RUNS } from '../../fuzz/mutations.js';
+import { batchBody, jsonFrame, messagesIn, sendFields, TestClient } from './client.js';
+
+const [COMMIT, ROLLBACK] = [8, 12];
+let cluster: TestCluster;
+let node: Node;
+let listener: RocketmqListener;
+let topics = 0;
+
+beforeAll(async () => {
+  cluster = await TestCluster.start(1, { topics: [], machines: rocketmqMachines });
+  node = cluster.nodes[0]!;
+  const checks = { transactionTimeoutMs: 3_600_000, transactionCheckIntervalMs: 1, transactionCheckMax: 3 };
+  listener = await listenRocketmq(node, { ...checks, delayLevels: ['1s', '1h'] });
+  await listener.ready;
+});
+
+afterAll(async () => {
+  await listener.close();
+  await cluster.close();
+  expect(cluster.events.filter(({ details }) => 'stack' in details)).toEqual([]);
+});
+
+async function setUp(options: CreateTopicOptions = {}): Promise<{ client: TestClient; topic: string }> {
+  const topic = `topic-${++topics}`;
+  await node.cluster.createTopic(topic, options);
+  await cluster.leader(topic);
+  return { client: new TestClient(listener.port), topic };
+}
+
+const texts = (messages: readonly { text: string }[]): string[] => messages.map(({ text }) => text);
+
+async function waiting(queue: string): Promise<number> {
+  const engine = await openQueues(node);
+  const { ready, delayed, unacknowledged } = await engine.stats(engine.topology.queue(queue)!);
+  return ready + delayed + unacknowledged;
+}
+
+test('a route names this node, in the form that the Go client can cut apart', async () => {
+  const { client, topic } = await setUp({ partitions: 3 });
+  const { body } = await client.call(105, { topic });
+  expect(body.toString()).toContain(`"brokerAddrs":{0:"127.0.0.1:${listener.port}"}`);
+  expect(body.toString()).toContain('"writeQueueNums":3');
+  for (const hidden of ['absent', 'TBW102', '__rocketmq_groups']) {
+    expect((await client.call(105, { topic: hidden })).code).toBe(17);
+  }
+  expect((await client.send('absent', 'x')).code).toBe(17);
+});
+
+test('concurrent sends and batches get the offsets at which they are read', async () => {
+  const { client, topic } = await setUp();
+  const sends = Array.from({ length: 100 }, (_, i) =>
+    i % 10 === 0
+      ? client.call(320, sendFields(topic, {}, { m: true }), batchBody(`${i}`, 'second'))
+      : client.send(topic, `${i}`),
+  );
+  const receipts = (await Promise.all(sends)).map(({ extFields }) => extFields);
+  const messages = await client.read(topic, 110);
+  for (const [i, { queueOffset, msgId }] of receipts.entries()) {
+    const { text, physical } = messages[Number(queueOffset)]!;
+    expect([text, physical]).toEqual([`${i}`, BigInt(`0x${msgId!.slice(16, 32)}`)]);
+  }
+});
+
+test('other clients read the inflated body, the keys and the properties', async () => {
+  const { client, topic } = await setUp();
+  await client.send(topic, deflateSync('payload'), { KEYS: 'k', TAGS: 'grün' }, { f: 0x301 });
+  const [record] = await decodeRead(await node.partition(topic, 0).read(0));
+  expect([`${record!.key}`, `${record!.value}`]).toEqual(['k', 'payload']);
+  expect(record!.headers.slice(1)).toEqual([{ key: 'TAGS', value: Buffer.from('grün') }]);
+});
+
+test('a body that would inflate beyond the limit of its topic is delivered compressed', async () => {
+  const { client, topic } = await setUp({ maxBatchBytes: 65_536 });
+  const packed = deflateSync(Buffer.alloc(1_000_000));
+  await client.send(topic, packed, {}, { f: 0x301 });
+  expect(await client.read(topic, 1)).toMatchObject([{ body: packed, sysFlag: 0x301 }]);
+});
+
+test("other clients' records become messages, without aborted ones and without headers that are not text", async () => {
+  const { client, topic } = await setUp();
+  const partition = node.partition(topic, 0);
+  const builder = new BatchBuilder();
+  const producer = { producerId: 1, producerEpoch: 0 };
+  builder.append(1, null, 'aborted');
+  await partition.append(builder.finish({ ...producer, baseSequence: 0, transactional: true }));
+  await partition.endTransaction({ ...producer, coordinatorEpoch: 0, result: 'abort' });
+  const values = { text: 'a', binary: Buffer.of(0xff), separator: 'a\x02b', long: 'x'.repeat(40_000) };
+  const headers = Object.entries(values).map(([key, value]) => ({ key, value: Buffer.from(value) }));
+  for (let i = 0; i < 100; i++) builder.append(7, 'key', i === 0 ? null : `${i}`, i === 0 ? headers : []);
+  await partition.append(builder.finish());
+  const messages = await client.read(topic, 100);
+  expect(messages[0]).toMatchObject({ text: '', offset: 2, storedAt: 7 });
+  expect(messages[0]!.properties).toEqual({ KEYS: 'key', text: 'a', UNIQ_KEY: expect.stringMatching(/^[\dA-F]{32}$/) });
+  expect(texts(messages).slice(1)).toEqual(Array.from({ length: 99 }, (_, i) => `${i + 1}`));
+  expect(new Set(messages.map(({ properties }) => properties.UNIQ_KEY)).size).toBe(100);
+});
+
+test('a message that cannot be stored is refused, delayed or not, and its neighbours are kept', async () => {
+  const { client, topic } = await setUp({ maxBatchBytes: 65_536 });
+  const responses = await Promise.all([
+    client.send(topic, 'before'),
+    client.send(topic, randomBytes(65_536)),
+    client.send(topic, randomBytes(65_536), { DELAY: 1 }),
+    client.send(topic, 'not zlib', {}, { f: 0x301 }),
+    client.send(topic, 'x', { long: 'é'.repeat(17_000) }),
+    client.send(topic, 'x', { TIMER_DELAY_SEC: '1e3' }),
+    client.send(topic, 'x', { TIMER_DELAY_SEC: 10 ** 15 }),
+    client.call(320, sendFields(topic, {}, { m: true }), batchBody('a', 'b').subarray(0, -1)),
+    client.call(320, sendFields(topic, { DELAY: 1 }, { m: true }), batchBody('a')),
+    client.send(topic, 'after'),
+  ]);
+  expect(responses.map(({ code }) => code)).toEqual([0, 13, 13, 13, 13, 13, 13, 13, 13, 0]);
+  expect(texts(await client.read(topic, 2)).sort()).toEqual(['after', 'before']);
+});
+
+test('a pull outside the queue is told where to continue', async () => {
+  const { client, topic } = await setUp();
+  for (const text of 'abc') await client.send(topic, text);
+  await node.partition(topic, 0).deleteBefore(2);
+  for (const [offset, next] of [
+    [-1, '2'],
+    [0, '2'],
+    [9, '3'],
+  ] as const) {
+    expect(await client.pull(topic, offset)).toMatchObject({ code: 21, extFields: { nextBeginOffset: next } });
+  }
+  expect((await client.call(14, { consumerGroup: 'new', topic, queueId: 0 })).code).toBe(22);
+});
+
+test("a pull without a filter uses its heartbeat's, unless that is outdated", async () => {
+  const { client, topic } = await setUp();
+  for (const n of [1, 2]) await client.send(topic, `${n}`, { n });
+  const pull = (subVersion: number) => client.pull(topic, 0, { sysFlag: 0, expressionType: 'SQL92', subVersion });
+  expect((await pull(5)).code).toBe(24);
+  await client.heartbeat('c', 'readers', [{ topic, expressionType: 'SQL92', subString: 'n > 1', subVersion: 5 }]);
+  expect(texts(messagesIn((await pull(5)).body))).toEqual(['2']);
+  expect((await pull(6)).code).toBe(25);
+});
+
+test('a timer delivers once and not early, and nothing for a topic that was replaced', async () => {
+  const { client, topic } = await setUp();
+  const at = Date.now() + 100;
+  await client.send(topic, 'in an hour', { DELAY: 99 });
+  await client.send(topic, 'soon', { TIMER_DELIVER_MS: at });
+  const messages = await client.read(topic, 1);
+  expect(texts(messages)).toEqual(['soon']);
+  expect(messages[0]!.storedAt).toBeGreaterThanOrEqual(at);
+
+  const orphan = await client.prepare(topic, 'orphan', 'replaced');
+  await node.cluster.deleteTopic(topic);
+  await node.cluster.createTopic(topic);
+  await client.call(37, { ...orphan, commitOrRollback: COMMIT });
+  await client.call(37, { ...(await client.prepare(topic, 'new', 'replaced')), commitOrRollback: COMMIT });
+  expect(texts(await client.read(topic, 1))).toEqual(['new']);
+});
+
+test('a message that is sent back is retried, and then dead-lettered', async () => {
+  const { client, topic } = await setUp();
+  await client.send(topic, 'poison');
+  const sendBack = ({ physical }: { physical: bigint }) =>
+    client.call(36, { group: 'a|b', offset: `${physical}`, delayLevel: 1, maxReconsumeTimes: 1 });
+  await sendBack((await client.read(topic, 1))[0]!);
+  const [retried] = await client.read('%RETRY%a|b', 1);
+  expect(retried).toMatchObject({ text: 'poison', reconsumeTimes: 1, properties: { RETRY_TOPIC: topic } });
+  await sendBack(retried!);
+  expect(await client.read('%DLQ%a|b', 1)).toMatchObject([{ reconsumeTimes: 2, properties: { RETRY_TOPIC: topic } }]);
+  expect(node.cluster.view.topic('rocketmq.dlq.a.7cb')).toBeDefined();
+  expect((await sendBack({ physical: retried!.physical + 1n })).code).toBe(1);
+});
+
+test('the first decision about a half message stands, and only its own group can make it', async () => {
+  const { client, topic } = await setUp();
+  const [undone, done] = [await client.prepare(topic, 'undone', 'g1'), await client.prepare(topic, 'done', 'g1')];
+  const last = await client.prepare(topic, 'last', 'g2');
+  expect((await client.call(37, { ...undone, producerGroup: 'g2', commitOrRollback: ROLLBACK })).code).toBe(29);
+  for (const commitOrRollback of [0, ROLLBACK, COMMIT]) await client.call(37, { ...undone, commitOrRollback });
+  for (const commitOrRollback of [COMMIT, COMMIT, ROLLBACK]) await client.call(37, { ...done, commitOrRollback });
+  await client.read(topic, 1);
+  await client.call(37, { ...last, commitOrRollback: COMMIT });
+  expect(texts(await client.read(topic, 2))).toEqual(['done', 'last']);
+});
+
+test('an undecided half message is checked three times, and then rolled back', async () => {
+  const { client, topic } = await setUp();
+  const half = await client.prepare(topic, 'undecided', 'silent', { CHECK_IMMUNITY_TIME_IN_SECONDS: 0 });
+  await until('it is gone', async () => (await waiting('@rocketmq:half:silent')) === 0);
+  await client.call(37, { ...half, commitOrRollback: COMMIT });
+  expect(client.notices.map(({ code, body }) => [code, messagesIn(body)[0]!.text])).toEqual(
+    Array(3).fill([39, 'undecided']),
+  );
+  await client.call(37, { ...(await client.prepare(topic, 'next', 'silent')), commitOrRollback: COMMIT });
+  expect(texts(await client.read(topic, 1))).toEqual(['next']);
+});
+
+test('members are told of each other, and a reconnected one survives the end of its old connection', async () => {
+  const [a, b, again] = [1, 2, 3].map(() => new TestClient(listener.port)) as [TestClient, TestClient, TestClient];
+  await a.heartbeat('a', 'team');
+  await b.heartbeat('b', 'team');
+  await until('a is told', () => a.notices.length >= 2);
+  expect(a.notices[1]).toMatchObject({ code: 40, extFields: { consumerGroup: 'team' } });
+  await b.heartbeat('b', 'witness');
+  await again.heartbeat('b', 'team');
+  b.socket.destroy();
+  await until('its end is noticed', async () => (await a.members('witness')).length === 0);
+  expect(await a.members('team')).toEqual(['a', 'b']);
+  await again.call(35, { clientID: 'b', consumerGroup: 'team' });
+  expect(await a.members('team')).toEqual(['a']);
+});
+
+test('varve group shows the offset of a pull, and skips a backlog once the members have left', async () => {
+  const { client, topic } = await setUp();
+  const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });
+  onTestFinished(() => admin.close());
+  for (const text of 'abc') await client.send(topic, text);
+  await client.heartbeat('c', 'lagging');
+  await client.pull(topic, 1, { consumerGroup: 'lagging', sysFlag: 5, commitOffset: 1 });
+  expect(await admin.describeGroups(['lagging'])).toMatchObject([{ protocol: 'rocketmq', lag: 2 }]);
+  await expect(admin.resetGroup('lagging', { to: 'latest' })).rejects.toMatchObject({ code: 'GROUP_IN_USE' });
+  await client.call(35, { clientID: 'c', consumerGroup: 'lagging' });
+  await admin.resetGroup('lagging', { to: 'latest' });
+  expect((await client.call(14, { consumerGroup: 'lagging', topic, queueId: 0 })).extFields.offset).toBe('3');
+});
+
+test('an unsupported request is refused, and another protocol is disconnected', async () => {
+  expect((await new TestClient(listener.port).request(200_050)).code).toBe(3);
+  const oversized = jsonFrame({ code: 310 });
+  oversized.writeInt32BE(2 ** 30);
+  for (const bytes of ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', oversized, jsonFrame(['no code'])]) {
+    const client = new TestClient(listener.port);
+    client.socket.write(bytes);
+    await client.closed;
+  }
+});
+
+test('requests with odd fields are answered, and break nothing', async () => {
+  const { client, topic } = await setUp();
+  await client.send(topic, 'first');
+  const common = { topic, queueId: 0, consumerGroup: 'fuzz', group: 'fuzz', producerGroup: 'fuzz', clientID: 'c' };
+  const numbers = {
+    queueOffset: 0,
+    commitOffset: 0,
+    timestamp: 0,
+    offset: `${1n << 42n}`,
+    delayLevel: 2,
+    maxMsgNums: 1,
+  };
+  const ending = { commitLogOffset: 1, tranStateTableOffset: 1, commitOrRollback: COMMIT };
+  const valid = { ...sendFields(topic), ...common, ...numbers, ...ending, sysFlag: 5, subscription: '*', m: false };
+  const odd = fc.constantFrom(
+    '',
+    '-1',
+    '1',
+    'true',
+    'x',
+    '2147483647',
+    '-2147483648',
+    '9'.repeat(19),
+    `-${'9'.repeat(19)}`,
+    '\ud800',
+    '__proto__',
+  );
+  const json = fc.oneof(odd, fc.jsonValue({ maxDepth: 1 }), fc.constant(topic), fc.constant(0));
+  const item = fc.record(
+    { groupName: json, topic: json, queueId: json, brokerName: json, subscriptionDataSet: json },
+    { requiredKeys: [] },
+  );
+  const list = fc.oneof(json, fc.array(item, { maxLength: 2 }));
+  const body = fc.record({
+    clientID: odd,
+    clientId: odd,
+    consumerGroup: odd,
+    consumerDataSet: list,
+    producerDataSet: list,
+    mqSet: list,
+    subscriptionData: json,
+  });
+  const codes = fc.constantFrom(11, 14, 15, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 41, 42, 46, 105, 310, 320);
+  const changes = fc.dictionary(fc.constantFrom(...Object.keys(valid)), odd, { maxKeys: 6 });
+  const seen = new Set<number>();
+  const property = fc.asyncProperty(codes, changes, body, async (code, changed, content) => {
+    // Without the flag for a long poll.
+    const sysFlag = changed.sysFlag === undefined ? 5 : 1;
+    const response = await client.request(code, { ...valid, ...changed, sysFlag }, content);
+    seen.add(response.code);
+    return response.code !== -1;
+  });
+  await fc.assert(property, { numRuns: 2 * RUNS, seed: 1, endOnFailure: true });
+  expect([...seen]).toEqual(expect.arrayContaining([0, 17, 29]));
+  expect((await client.read(topic, 1))[0]!.text).toBe('first');
+});

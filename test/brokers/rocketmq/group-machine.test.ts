@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest';
+import {
+  type GroupCommand,
+  GroupMachine,
+  LOCK_MS,
+  type QueueRef,
+} from '../../../src/brokers/rocketmq/storage/group-machine.js';
+
+const queue: QueueRef = ['orders', 'id-1', 0];
+
+/** Every command goes through a snapshot. */
+function start() {
+  let machine = new GroupMachine();
+  const apply = (command: GroupCommand, time = 0, session = 1): unknown => {
+    const snapshot = structuredClone(machine.snapshot());
+    machine = new GroupMachine();
+    machine.restore(snapshot);
+    return machine.apply(command, {
+      offset: 0,
+      time,
+      version: 1,
+      session: { id: session, node: session },
+      effect() {},
+    });
+  };
+  return { apply, machine: () => machine };
+}
+
+test('a lock lasts a minute from its last renewal, and only its holder can release it', () => {
+  const { apply } = start();
+  const lock = (client: string, time: number, group = 'g') =>
+    apply({ type: 'lock', group, client, queues: [queue] }, time);
+  const unlock = (client: string) => apply({ type: 'unlock', group: 'g', client, queues: [queue] });
+  expect([lock('a', 0), lock('a', 1000), lock('b', 0, 'other')]).toEqual([[0], [0], [0]]);
+  unlock('b');
+  expect([lock('b', LOCK_MS + 999), lock('b', LOCK_MS + 1000), lock('a', LOCK_MS + 1000)]).toEqual([[], [0], []]);
+  unlock('b');
+  expect(lock('a', LOCK_MS + 1000)).toEqual([0]);
+});
+
+test("a lost node's members leave, and their locks stay", () => {
+  const { apply, machine } = start();
+  apply({ type: 'join', group: 'g', client: 'a', connection: 1 }, 0, 1);
+  expect(apply({ type: 'join', group: 'g', client: 'b', connection: 1 }, 0, 2)).toEqual([1, 2]);
+  expect(apply({ type: 'join', group: 'g', client: 'b', connection: 1 }, 0, 2)).toEqual([]);
+  apply({ type: 'lock', group: 'g', client: 'a', queues: [queue] });
+  machine().sessionEnded({ id: 1, node: 1 });
+  expect(machine().answer({ type: 'members', group: 'g' })).toEqual(['b']);
+  expect(apply({ type: 'lock', group: 'g', client: 'b', queues: [queue] })).toEqual([]);
+});
+
+test('offsets and numbers belong to a topic id, and go with it', () => {
+  const { apply, machine } = start();
+  const successor: QueueRef = ['orders', 'id-2', 0];
+  const offset = (formerIds: string[]) => machine().answer({ type: 'offset', group: 'g', queue: successor, formerIds });
+  apply({ type: 'commit', group: 'g', offsets: [[queue, 5]] });
+  expect([queue, successor, queue].map((each) => apply({ type: 'number', queue: each }))).toEqual([1, 2, 1]);
+  expect([offset([]), offset(['id-1'])]).toEqual([undefined, 5]);
+  apply({ type: 'forget', topicIds: ['id-1'] });
+  expect([machine().names(), [...machine().queues()]]).toEqual([[], [successor]]);
+});
