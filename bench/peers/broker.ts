@@ -24,6 +24,8 @@ export interface Deployment {
   readonly address: string;
   /** One per node. Empty if the user runs them. */
   readonly servers: readonly ServerProcess[];
+  /** Goes before the driver's command, for servers that can only be reached from their network namespace. */
+  readonly launcher?: readonly string[];
   /** For systems whose protocol does not report it. */
   readonly version?: string | undefined;
   /** @param info the driver's reply to `connect` */
@@ -147,7 +149,8 @@ export async function startSessions(broker: Broker, context: PeerContext): Promi
   return deployments.map((deployment, i) => {
     const folder = join(context.folder, `driver-${i + 1}`);
     mkdirSync(folder);
-    return new BrokerSession(deployment, new DriverProcess(command, join(folder, 'log'), context.cleanup), folder);
+    const launched = [...(deployment.launcher ?? []), ...command] as [string, ...string[]];
+    return new BrokerSession(deployment, new DriverProcess(launched, join(folder, 'log'), context.cleanup), folder);
   });
 }
 

@@ -7,8 +7,10 @@ import { kafka } from './kafka.js';
 import { nats } from './nats.js';
 import { rabbitmq } from './rabbitmq.js';
 import { redis } from './redis.js';
+import { rocketmq } from './rocketmq.js';
 import { varveKafka } from './varve-kafka.js';
+import { varveRocketmq } from './varve-rocketmq.js';
 
-export const BROKERS: readonly Broker[] = [nats, rabbitmq, redis, etcd, kafka, varveKafka];
+export const BROKERS: readonly Broker[] = [nats, rabbitmq, redis, etcd, kafka, varveKafka, rocketmq, varveRocketmq];
 
 export const PEERS: readonly Peer[] = [...BROKERS.map(brokerPeer), embedded];

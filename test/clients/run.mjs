@@ -91,13 +91,14 @@ function judge(name, { output, failure }, seconds) {
 const chosen = suite.clients.filter(({ name, isOptional }) => flags.only?.includes(name) ?? (flags.all || !isOptional));
 const runnable = chosen.map((client) => [client.name, prepare(client)]).filter(([, command]) => command !== undefined);
 const cleanup = new Cleanup();
+const launcher = [];
 let hasFailed = false;
 try {
   const start = flags.reference ? suite.startReference : suite.startVarve;
-  const address = flags.address ?? (await start({ folder: cleanup.folder(), cleanup, say: console.log }));
+  const address = flags.address ?? (await start({ folder: cleanup.folder(), cleanup, say: console.log, launcher }));
   await inParallel(runnable, CLIENTS_AT_ONCE, async ([name, command]) => {
     const started = performance.now();
-    const result = await execute(name, command, address, cleanup);
+    const result = await execute(name, [...launcher, ...command], address, cleanup);
     if (!judge(name, result, Math.round((performance.now() - started) / 1000))) hasFailed = true;
   });
 } finally {

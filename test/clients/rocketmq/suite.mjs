@@ -1,0 +1,61 @@
+/** RocketMQ's Java client, against three nodes. Both brokers check half messages every second, eight times. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { install } from '../../../dist/bench/peers/install.js';
+import { ROCKETMQ_CLIENT, rocketmq, startRocketmq } from '../../../dist/bench/peers/rocketmq.js';
+import { untilReady } from '../../../dist/bench/peers/server-process.js';
+import { startVarveNodes } from '../../../dist/bench/peers/varve-nodes.js';
+
+/** These runs are too short for the optimizing compiler to pay off. */
+const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx768m'];
+
+const REFERENCE_PROPERTIES = `enablePropertyFilter=true
+transactionTimeOut=1000
+transactionCheckInterval=1000
+transactionCheckMax=8
+mappedFileSizeCommitLog=67108864
+waitTimeMillsInSendQueue=60000
+`;
+
+const VARVE_FLAGS = [
+  '--rocketmq-auto-create-topics',
+  '--rocketmq-transaction-timeout-ms=1s',
+  '--rocketmq-transaction-check-interval-ms=1s',
+  '--rocketmq-transaction-check-max=8',
+];
+
+export default {
+  clients: [
+    {
+      name: 'java',
+      package: ROCKETMQ_CLIENT,
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Scenarios.java'],
+    },
+  ],
+
+  async startVarve(context) {
+    const { listeners, servers } = await startVarveNodes('rocketmq', 3, context, VARVE_FLAGS);
+    await untilReady('the nodes', servers, async () => {
+      for (const listener of listeners) {
+        const socket = connect(Number(listener.split(':')[1]), '127.0.0.1');
+        await once(socket, 'connect');
+        socket.destroy();
+      }
+    });
+    context.launcher.push(...homeIn(context));
+    return listeners.join(';');
+  },
+
+  async startReference(context) {
+    const home = install(rocketmq.server, context.say);
+    const { address, launcher } = await startRocketmq(home, context, JVM_FLAGS, REFERENCE_PROPERTIES);
+    context.launcher.push(...launcher, ...homeIn(context));
+    return address;
+  },
+};
+
+/** The client writes its log and its broadcast offsets into the user's home. */
+function homeIn({ folder }) {
+  return ['env', `JDK_JAVA_OPTIONS=-Duser.home=${folder}`];
+}
