@@ -4,6 +4,7 @@ import type { BrokerShape } from './cluster/process-cluster.js';
 import { KAFKA_TOPIC_NAMES } from './cluster/topics.js';
 import { KafkaWorkload, loadKafkajs } from './kafka/kafka-workload.js';
 import type { Load, LoadOptions } from './load/load.js';
+import { findJavaClient, ROCKETMQ_FLAGS, RocketmqWorkload } from './rocketmq/rocketmq-workload.js';
 
 export interface TorturedBroker extends BrokerShape {
   /** For the help text. */
@@ -25,6 +26,13 @@ export const BROKERS = {
     flags: ['--amqp-guest'],
     topics: [],
     loadClients: () => loadAmqplib().then((amqplib) => (options) => new AmqpWorkload(amqplib, options)),
+  },
+  rocketmq: {
+    about: 'RocketMQ clients with order, timers, retries and half messages, through the same faults (needs Java)',
+    listener: 'rocketmq',
+    topics: KAFKA_TOPIC_NAMES,
+    flags: ROCKETMQ_FLAGS,
+    loadClients: () => findJavaClient().then(() => (options) => new RocketmqWorkload(options)),
   },
 } satisfies Record<string, TorturedBroker>;
 

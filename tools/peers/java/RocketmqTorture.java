@@ -1,0 +1,206 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.rocketmq.client.ClientConfig;
+import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.PullResult;
+import org.apache.rocketmq.client.consumer.PullStatus;
+import org.apache.rocketmq.client.consumer.listener.*;
+import org.apache.rocketmq.client.producer.*;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.common.message.MessageQueue;
+
+/**
+ * The clients of {@code varve torture rocketmq}. Arguments: the name servers, and messages per second. It prints what it sees, one
+ * event a line, for torture/processes/rocketmq to judge, and obeys the lines "stop" and "audit".
+ */
+@SuppressWarnings("deprecation")
+public class RocketmqTorture {
+  static final String ORDERED = "orders";
+  static final String OTHERS = "payments";
+  static final int PRODUCERS = 4;
+  static volatile boolean isStopped;
+  static String nameServers;
+  static long pauseMs;
+
+  interface Step {
+    void send(String identity, int sequence) throws Exception;
+  }
+
+  public static void main(String[] args) throws Exception {
+    System.setProperty("rocketmq.log.level", "OFF");
+    nameServers = args[0];
+    pauseMs = Math.round(1000.0 * PRODUCERS / Double.parseDouble(args[1]));
+    for (int i = 1; i <= 2; i++) {
+      consume("orderly-" + i, ORDERED, (MessageListenerOrderly) (messages, context) -> {
+        for (MessageExt message : messages) delivered(message);
+        return ConsumeOrderlyStatus.SUCCESS;
+      });
+      consume("concurrent-" + i, OTHERS, (MessageListenerConcurrently) (messages, context) -> {
+        MessageExt message = messages.get(0);
+        context.setDelayLevelWhenNextConsume(1);
+        if (message.getReconsumeTimes() == 0 && text(message).endsWith("0")) return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+        delivered(message);
+        return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+      });
+    }
+    List<Thread> producers = List.of(ordered("ordered1"), ordered("ordered2"), delayed("delayed"), transactional("half"));
+    var commands = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    for (String command; (command = commands.readLine()) != null; say("done", command)) {
+      isStopped = true;
+      for (Thread producer : producers) producer.join();
+      if (command.equals("audit")) audit();
+    }
+    Runtime.getRuntime().halt(0);
+  }
+
+  /** Sends each message until it is acknowledged, always to the same queue. */
+  static Thread ordered(String name) throws Exception {
+    DefaultMQProducer producer = started(new DefaultMQProducer(name), name);
+    MessageQueueSelector selector = (queues, message, key) -> queues.get(name.charAt(name.length() - 1) % queues.size());
+    return repeat(name, (identity, sequence) -> {
+      persist(() -> isStopped ? null : acknowledged(identity, producer.send(new Message(ORDERED, identity.getBytes(UTF_8)), selector, null)));
+    });
+  }
+
+  /** Sends each message once. */
+  static Thread delayed(String name) throws Exception {
+    DefaultMQProducer producer = started(new DefaultMQProducer(name), name);
+    return repeat(name, (identity, sequence) -> {
+      var message = new Message(OTHERS, identity.getBytes(UTF_8));
+      message.setDeliverTimeMs(System.currentTimeMillis() + 100 * (1 + sequence % 37));
+      acknowledged(identity, producer.send(message));
+    });
+  }
+
+  /** Commits or rolls back, at once or only when it is asked. A message whose send failed is rolled back. */
+  static Thread transactional(String name) throws Exception {
+    Map<String, LocalTransactionState> outcomes = new ConcurrentHashMap<>();
+    var producer = new TransactionMQProducer(name);
+    producer.setTransactionListener(new TransactionListener() {
+      public LocalTransactionState executeLocalTransaction(Message message, Object argument) {
+        int sequence = (int) argument;
+        var outcome = sequence % 3 == 0 ? LocalTransactionState.ROLLBACK_MESSAGE : LocalTransactionState.COMMIT_MESSAGE;
+        say(sequence % 3 == 0 ? "rolled-back" : "acknowledged", text(message));
+        outcomes.put(text(message), outcome);
+        return sequence % 2 == 0 ? outcome : LocalTransactionState.UNKNOW;
+      }
+
+      public LocalTransactionState checkLocalTransaction(MessageExt message) {
+        say("checked", text(message));
+        return outcomes.getOrDefault(text(message), LocalTransactionState.UNKNOW);
+      }
+    });
+    started(producer, name);
+    return repeat(name, (identity, sequence) -> {
+      try {
+        producer.sendMessageInTransaction(new Message(OTHERS, identity.getBytes(UTF_8)), sequence);
+      } finally {
+        if (outcomes.putIfAbsent(identity, LocalTransactionState.ROLLBACK_MESSAGE) == null) say("rolled-back", identity);
+      }
+    });
+  }
+
+  /** Reads all queues from their start. */
+  static void audit() throws Exception {
+    var consumer = configured(new DefaultMQPullConsumer("audit"), "audit");
+    consumer.start();
+    List<MessageQueue> queues = new ArrayList<>();
+    for (String topic : List.of(ORDERED, OTHERS)) queues.addAll(persist(() -> consumer.fetchSubscribeMessageQueues(topic)));
+    for (MessageQueue queue : queues) {
+      for (long offset = 0; ; ) {
+        long from = offset;
+        PullResult result = persist(() -> consumer.pull(queue, "*", from, 32));
+        if (result.getPullStatus() == PullStatus.NO_NEW_MSG) break;
+        if (result.getMsgFoundList() != null) for (MessageExt message : result.getMsgFoundList()) say("stored", text(message));
+        offset = result.getNextBeginOffset();
+      }
+    }
+  }
+
+  static Thread repeat(String name, Step step) {
+    var thread = new Thread(() -> {
+      for (int sequence = 0; !isStopped; sequence++) {
+        say("sending", name + "-" + sequence);
+        try {
+          step.send(name + "-" + sequence, sequence);
+          pause(pauseMs);
+        } catch (Exception error) {
+          failed(error);
+        }
+      }
+    });
+    thread.start();
+    return thread;
+  }
+
+  static <T> T persist(Callable<T> attempt) {
+    for (;;) {
+      try {
+        return attempt.call();
+      } catch (Exception error) {
+        failed(error);
+      }
+    }
+  }
+
+  static void consume(String instance, String topic, MessageListener listener) throws Exception {
+    var consumer = configured(new DefaultMQPushConsumer(topic), instance);
+    consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+    consumer.setConsumeThreadMin(4);
+    consumer.setPersistConsumerOffsetInterval(1000);
+    consumer.subscribe(topic, "*");
+    consumer.registerMessageListener(listener);
+    consumer.start();
+  }
+
+  static <T extends ClientConfig> T configured(T client, String instance) {
+    client.setNamesrvAddr(nameServers);
+    client.setInstanceName(instance);
+    client.setPollNameServerInterval(1000);
+    client.setHeartbeatBrokerInterval(1000);
+    return client;
+  }
+
+  static DefaultMQProducer started(DefaultMQProducer producer, String instance) throws Exception {
+    configured(producer, instance).setRetryTimesWhenSendFailed(0);
+    producer.start();
+    return producer;
+  }
+
+  static SendResult acknowledged(String identity, SendResult result) {
+    if (result.getSendStatus() == SendStatus.SEND_OK) say("acknowledged", identity);
+    return result;
+  }
+
+  static void delivered(MessageExt message) {
+    long due = message.getProperty("TIMER_DELIVER_MS") == null ? 0 : message.getDeliverTimeMs();
+    say("delivered", text(message) + " " + Math.max(0, due - message.getStoreTimestamp()));
+  }
+
+  static void failed(Exception error) {
+    say("failed", error.toString().replaceAll("\\s+", " "));
+    pause(100);
+  }
+
+  static void pause(long ms) {
+    java.util.concurrent.locks.LockSupport.parkNanos(ms * 1_000_000);
+  }
+
+  static String text(Message message) {
+    return new String(message.getBody(), UTF_8);
+  }
+
+  static void say(String event, String details) {
+    System.out.println(event + " " + details);
+  }
+}

@@ -1,0 +1,123 @@
+/** The load of `varve torture rocketmq`: RocketMQ's Java client in a child process, which reports to the checker. */
+import { type ChildProcessByStdio, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
+import { packageRoot } from '../../../harness/package-root.js';
+import { VarveError } from '../../../src/errors.js';
+import { acknowledged, type Load, type LoadOptions } from '../load/load.js';
+import { RocketmqChecker } from './rocketmq-checker.js';
+
+const PRODUCERS = 4;
+const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m'];
+
+/** Checks never run out, since a half message that is rolled back for that reason would count as lost. */
+export const ROCKETMQ_FLAGS = [
+  '--rocketmq-transaction-timeout-ms=500ms',
+  '--rocketmq-transaction-check-interval-ms=1s',
+  '--rocketmq-transaction-check-max=1000000',
+];
+
+/** @throws VarveError UNSUPPORTED_PLATFORM */
+export async function findJavaClient(): Promise<void> {
+  if (spawnSync('javap', ['org.apache.rocketmq.client.producer.DefaultMQProducer']).status === 0) return;
+  const advice = `install JDK 17 or later, and set CLASSPATH to the client's jars, such as "$ROCKETMQ_HOME/lib/*"`;
+  throw new VarveError('UNSUPPORTED_PLATFORM', `varve torture rocketmq needs RocketMQ's Java client: ${advice}`);
+}
+
+export class RocketmqWorkload implements Load {
+  readonly tally = { acknowledged: 0, unknown: 0, failed: 0, read: 0 };
+  onBroken: (error: Error) => void = () => {};
+  readonly #options: LoadOptions;
+  readonly #checker = new RocketmqChecker();
+  readonly #child: ChildProcessByStdio<Writable, Readable, Readable>;
+  readonly #exited: Promise<unknown>;
+  readonly #progressed = new Set<string>();
+  readonly #done = new Set<string>();
+  #lastError = '';
+  #isClosed = false;
+
+  constructor(options: LoadOptions) {
+    const { cluster, history, recordsPerSecond } = options;
+    const source = join(packageRoot(), 'tools', 'peers', 'java', 'RocketmqTorture.java');
+    const args = [`-Duser.home=${dirname(history.path)}`, source, cluster.listeners.join(';'), `${recordsPerSecond}`];
+    this.#options = options;
+    // It ends when its standard input does, so it cannot outlive this process.
+    this.#child = spawn('java', [...JVM_FLAGS, ...args]);
+    this.#child.stdin.on('error', () => {});
+    let log = '';
+    this.#child.stderr.on('data', (chunk: Buffer) => (log = (log + chunk).slice(-4000)));
+    this.#exited = once(this.#child, 'close').then(() => {
+      if (!this.#isClosed) this.onBroken(new Error(`the Java clients have exited:\n${log}`));
+    });
+    createInterface({ input: this.#child.stdout }).on('line', (line) => this.#onLine(line));
+  }
+
+  /** The first call also waits for deliveries, so that no fault comes before there is something to break. */
+  async more(records: number): Promise<void> {
+    await this.#until('a first delivery', () => this.tally.read > 0);
+    await acknowledged(this.#options.cluster, this.tally, records);
+  }
+
+  async reachesAll(): Promise<void> {
+    this.#progressed.clear();
+    await this.#until('an acknowledgement for every producer', () => this.#progressed.size === PRODUCERS);
+  }
+
+  stop(): Promise<void> {
+    return this.#command('stop');
+  }
+
+  /** The audit tells a lost message from a stuck consumer, so it also runs when patience has run out. */
+  async readAll(): Promise<void> {
+    const checker = this.#checker;
+    const { cluster } = this.#options;
+    const delivery = cluster.until(
+      () => `the delivery of ${checker.owed.slice(0, 10).join(', ')}`,
+      async () => checker.owed.length === 0,
+    );
+    await delivery.catch(() => {});
+    await this.#command('audit');
+    checker.checkStored();
+    await delivery;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#child.kill('SIGKILL');
+    await this.#exited;
+  }
+
+  #onLine(line: string): void {
+    const [event = '', identity = '', earlyMs] = line.split(' ');
+    if (event === 'done') this.#done.add(identity);
+    else if (event === 'failed') {
+      this.tally.unknown++;
+      this.#lastError = `; last ${line.slice(0, 300)}`;
+    } else if (['sending', 'acknowledged', 'rolled-back', 'checked', 'delivered', 'stored'].includes(event)) {
+      if (event === 'acknowledged') this.#progressed.add(identity.split('-')[0]!);
+      if (event === 'acknowledged') this.tally.acknowledged++;
+      if (event === 'delivered') this.tally.read++;
+      if (event === 'checked') this.#options.count('half messages checked');
+      if (event === 'rolled-back') this.#options.count('half messages rolled back');
+      try {
+        this.#checker.observe(event, identity, Number(earlyMs ?? 0));
+      } catch (error) {
+        this.onBroken(error as Error);
+      }
+    }
+  }
+
+  #command(command: string): Promise<void> {
+    this.#child.stdin.write(`${command}\n`);
+    return this.#until(`the clients to ${command}`, () => this.#done.has(command));
+  }
+
+  #until(what: string, isDone: () => boolean): Promise<void> {
+    return this.#options.cluster.until(
+      () => what + this.#lastError,
+      async () => isDone(),
+    );
+  }
+}
