@@ -139,7 +139,10 @@ export class TestClient {
   /** Repeats a request while the broker says that it had no effect. */
   async call(...request: Parameters<TestClient['request']>): Promise<Frame> {
     let response!: Frame;
-    await until('the service is available', async () => (response = await this.request(...request)).code !== 14);
+    await until('the service is available', async () => {
+      response = await this.request(...request);
+      return response.code !== 14;
+    });
     return response;
   }
 
