@@ -29,7 +29,7 @@ const CAMPAIGNS = {
   queues: {
     about: 'the queue engine against its model: 1,000 command sequences and 200 simulated clusters',
     commands: [
-      `QUEUE_SEEDS=1000 ${vitest} test/queue/shard`,
+      `QUEUE_SEEDS=1000 ${vitest} test/queue/shard test/queue/selector`,
       `QUEUE_SEEDS=200 QUEUE_MS=60000 ${vitest} test/torture/queue/`,
     ],
   },

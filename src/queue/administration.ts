@@ -100,7 +100,7 @@ class Administration implements AdminRequests {
     return this.#engine.purge(this.#queue(name));
   }
 
-  /** It looks before it takes, since putting a message back counts as a failed delivery. */
+  /** It looks before it takes, so that consumers do not miss messages that are going to stay. */
   async redrive(name: string, to: string | null, limit: number): Promise<number> {
     check('limit', limit, integer(1));
     const engine = this.#engine;
@@ -119,8 +119,13 @@ class Administration implements AdminRequests {
       const { deadLetterQueue = name, delayMs, ...message } = delivery.message;
       return { queues: [targetOf(delivery)!], message: { ...message, deadLetterQueue } };
     });
-    await engine.commit({ publish, ack, release: deliveries.filter((each) => !ack.includes(each)) });
-    return ack.length;
+    try {
+      await engine.commit({ publish, ack });
+      return ack.length;
+    } finally {
+      // Those without a target, or all if one was too large to publish. For the settled ones it has no effect.
+      await Promise.all(deliveries.map((delivery) => delivery.requeue()));
+    }
   }
 
   #queue(name: string): Queue {

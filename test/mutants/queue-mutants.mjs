@@ -25,6 +25,20 @@ export const queueMutants = [
     killer: model,
   },
   {
+    name: 'queue-return-unchecked',
+    says: 'a filter is not shown a message that another consumer has given back',
+    file: 'src/queue/shard/queue-state.ts',
+    changes: [['for (const selection of this.selections) remember(selection, message, false);', '']],
+    killer: model,
+  },
+  {
+    name: 'queue-append-repeated',
+    says: 'a round of dead letters that is sent again is appended again',
+    file: 'src/queue/dead-letters.ts',
+    changes: [['builder.finish({ producerId, producerEpoch, baseSequence: 0 })', 'builder.finish()']],
+    killer: simulation,
+  },
+  {
     name: 'queue-held-body-trimmed',
     says: 'the log is trimmed beyond an unacknowledged message',
     file: 'src/queue/shard/log-space.ts',

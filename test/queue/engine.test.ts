@@ -166,13 +166,16 @@ test('dead letters reach a queue of another shard, for each reason', async () =>
   );
 });
 
-test('a message at the limit of metadata can still be dead-lettered', async () => {
+test('a message at the limit of metadata can still be dead-lettered, and stays ready if it cannot be redriven', async () => {
   const dead = await declare();
   const queue = await declare({ maxLength: 0, deadLetter: { queue: dead.name } });
   const withHeader = (bytes: number) => publish(queue, text('', { header: Buffer.alloc(bytes) }));
   await expect(withHeader((1 << 20) - 8)).rejects.toMatchObject(code('BATCH_TOO_LARGE'));
   await withHeader((1 << 20) - 9);
   await untilReady(dead, 1);
+  const redrive = cluster.node(1).channel('queue-admin').request(1, ['redrive', dead.name, null, 1]);
+  await expect(redrive).rejects.toMatchObject(code('BATCH_TOO_LARGE'));
+  expect(await engine.stats(dead)).toMatchObject({ ready: 1, unacknowledged: 0 });
   await engine.delete(dead);
 });
 

@@ -2,12 +2,21 @@
 import assert from 'node:assert/strict';
 import type { Prng } from '../../harness/prng.js';
 import { sleep } from '../../src/environment.js';
-import { type Node, VarveError } from '../../src/main.js';
-import { type Delivery, openQueues, type Queue, type QueueEngine, type QueueSettings } from '../../src/queue/main.js';
-import type { QueueLedger } from './queue-ledger.js';
+import { decodeRead, type Node, VarveError } from '../../src/main.js';
+import {
+  type Delivery,
+  type Message,
+  openQueues,
+  type Queue,
+  type QueueEngine,
+  type QueueSettings,
+} from '../../src/queue/main.js';
+import { isCommitted, type QueueLedger } from './queue-ledger.js';
 
 export const SHARDS = 2;
 export const DEAD = 'dead';
+/** The topic that committed half messages go to. */
+export const TOPIC = 'committed';
 const deadLetter = { queue: DEAD };
 /** `input` is consumed by transactions, which publish to both outputs. */
 const QUEUES = {
@@ -18,10 +27,13 @@ const QUEUES = {
   'output-a': {},
   'output-b': {},
   'output-c': {},
+  /** Its consumers have filters. */
+  filtered: { maxPriority: 1, stickyGroups: true },
+  half: { tickets: true, backoffMs: [300], deadLetter: { router: TOPIC } },
   [DEAD]: {},
 } as const satisfies Record<string, QueueSettings>;
 type Name = keyof typeof QUEUES;
-const TARGETS: readonly Name[] = ['ordered', 'work', 'limited', 'input'];
+const TARGETS: readonly Name[] = ['ordered', 'work', 'limited', 'input', 'filtered'];
 const OUTPUTS: readonly Name[] = ['output-a', 'output-b', 'output-c'];
 const EXPECTED: ReadonlySet<string> = new Set([
   'OUTCOME_UNKNOWN',
@@ -59,6 +71,26 @@ export class QueueClient {
     void this.#attempt(() => this.#start());
   }
 
+  /** All of the topic, once a leader answers. */
+  async readTopic(): Promise<string[]> {
+    const partition = this.#node.partition(TOPIC, 0, { forward: true });
+    for (;;) {
+      try {
+        const { offset: end } = (await partition.offsetFor('end'))!;
+        const texts: string[] = [];
+        for (let offset = 0; offset < end; ) {
+          const read = await partition.read(offset);
+          for (const { value } of await decodeRead(read)) texts.push(`${value}`);
+          offset = read.nextOffset;
+        }
+        return texts;
+      } catch (error) {
+        if (!(error as VarveError).retriable) throw error;
+        await this.#sleep(200);
+      }
+    }
+  }
+
   async #start(): Promise<void> {
     const onError = (error: Error): void => {
       if (!REPORTED.has((error as VarveError).code)) this.#world.fail(error);
@@ -69,6 +101,10 @@ export class QueueClient {
         this.engine = await openQueues(this.#node, { shards: SHARDS, onError });
       },
     );
+    this.engine!.route(TOPIC, ({ message }) => ({
+      partition: this.#node.partition(TOPIC, 0, { forward: true }),
+      record: { value: message.body },
+    }));
     const names = Object.keys(QUEUES) as Name[];
     const declare = async (name: Name) =>
       this.#queues.set(name, (await this.engine!.declare(name, QUEUES[name])).queue);
@@ -85,6 +121,7 @@ export class QueueClient {
     await Promise.all([
       this.#repeatUntil(isStopped, () => this.#publish()),
       this.#repeatUntil(isStopped, () => this.#bind()),
+      this.#repeatUntil(isStopped, () => Promise.all([this.#deposit(), this.#deposit(), this.#deposit()])),
     ]);
     this.isDone = true;
   }
@@ -116,6 +153,21 @@ export class QueueClient {
     await Promise.all(calls);
   }
 
+  /** One half message. Its number says whether it is to be committed; some are left to the check. */
+  async #deposit(): Promise<void> {
+    const { random, ledger } = this.#world;
+    const text = `${this.#world.newId()}`;
+    const message = { body: Buffer.from(text), delayMs: random.below(2000) };
+    const ticket = await this.engine!.deposit(this.#queues.get('half')!, message);
+    ledger.deposited(text);
+    await this.#sleep(500);
+    if (random.chance(0.7)) await this.#decide(ticket, text);
+  }
+
+  #decide(ticket: number, text: string): Promise<boolean> {
+    return this.engine!.settle(this.#queues.get('half')!, ticket, isCommitted(text) ? 'reject' : 'ack');
+  }
+
   /** One consumer, or one `get`. */
   async #consume(name: Name): Promise<void> {
     const { random } = this.#world;
@@ -125,13 +177,18 @@ export class QueueClient {
       if (got !== undefined) await this.#handle(name, got.delivery);
       return;
     }
+    const parity = random.below(2);
+    const filter = (message: Message): boolean =>
+      Number.parseInt(message.body.toString('latin1', 0, 20), 10) % 2 === parity;
     const last = new Map<string, number>();
     let isLost = false;
     const consumer = await this.engine!.consume(queue, {
       prefetch: random.pick([0, 1, 5]),
+      filter: name === 'filtered' ? filter : undefined,
       onCancel: () => (isLost = true),
       onDelivery: (delivery) => {
         void this.#attempt(() => this.#handle(name, delivery));
+        assert(name !== 'filtered' || filter(delivery.message), `${textOf(delivery)} has passed the wrong filter`);
         if (name !== 'ordered' || delivery.redeliveries > 0) return;
         const [stream, number] = textOf(delivery).split('.');
         assert(Number(number) > (last.get(stream!) ?? -1), `ordered ${stream}.${number} came after a later message`);
@@ -159,6 +216,8 @@ export class QueueClient {
     if (random.chance(0.3)) await this.#sleep(random.chance(0.1) ? 5000 : 300);
     if (!this.#world.isStopped && random.chance(0.15)) {
       await (name === 'work' && random.chance(0.3) ? delivery.reject() : delivery.release());
+    } else if (name === 'half') {
+      await this.#decide(delivery.ticket!, text);
     } else if (name === 'input') {
       await this.#transform(text, delivery);
     } else {

@@ -1,8 +1,14 @@
 /** What the clients of a queue simulation saw, and what must hold of it. A message is known by its queue and its text. */
 import assert from 'node:assert/strict';
 
+/** Of a half message, whose text is a number. */
+export function isCommitted(text: string): boolean {
+  return Number(text) % 4 > 0;
+}
+
 export class QueueLedger {
-  readonly counts = { confirmed: 0, deliveries: 0, redeliveries: 0, commits: 0, aborts: 0 };
+  readonly counts = { confirmed: 0, deliveries: 0, redeliveries: 0, commits: 0, aborts: 0, appended: 0 };
+  readonly #deposited: string[] = [];
   readonly #confirmed = new Set<string>();
   /** The `redeliveries` of each delivery. */
   readonly #deliveries = new Map<string, Set<number>>();
@@ -46,8 +52,19 @@ export class QueueLedger {
     this.#outputs.set(input, output);
   }
 
-  /** When all queues are empty. */
-  checkEnd(deadQueue: string): void {
+  deposited(text: string): void {
+    this.#deposited.push(text);
+  }
+
+  /** When all queues are empty. @param appended the half messages in their topic */
+  checkEnd(deadQueue: string, appended: readonly string[]): void {
+    const found = new Set<string>();
+    for (const text of appended) {
+      assert(isCommitted(text), `half message ${text} was rolled back, but appended`);
+      assert(!found.has(text), `half message ${text} was appended twice`);
+      this.counts.appended = found.add(text).size;
+    }
+    for (const text of this.#deposited.filter(isCommitted)) assert(found.has(text), `half message ${text} is lost`);
     for (const key of this.#confirmed) {
       assert(this.#settling.has(key) || this.#settling.has(`${deadQueue} ${key}`), `${key} was confirmed, and is lost`);
     }

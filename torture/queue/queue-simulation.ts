@@ -16,7 +16,7 @@ import { SimMachine } from '../sim/sim-machine.js';
 import { SimNetwork } from '../sim/sim-network.js';
 import { SimNode } from '../sim/sim-node.js';
 import { ModelledShard, ShardOracle } from './modelled-shard.js';
-import { DEAD, QueueClient, type QueueWorld, SHARDS } from './queue-client.js';
+import { DEAD, QueueClient, type QueueWorld, SHARDS, TOPIC } from './queue-client.js';
 import { QueueLedger } from './queue-ledger.js';
 
 const KIB = 1024;
@@ -55,6 +55,8 @@ export class QueueSimulation implements QueueWorld {
   #healedAt = 0;
   readonly #log: string[] = [];
   #lastId = 0;
+  /** The topic, which is read last. */
+  #appended: string[] | 'reading' | undefined;
   #failure: { readonly error: unknown } | undefined;
 
   constructor(seed: number, simulatedMs: number) {
@@ -77,7 +79,7 @@ export class QueueSimulation implements QueueWorld {
       const options = {
         ...{ nodeId: id, clusterId: 'sim', dataDirectory: `/${host}`, listen: { host, port }, peers, machines },
         ...{ heartbeatMs: ELECTION_MS / 5, electionMs: ELECTION_MS, formatIfMissing: true, allowPlaintext: true },
-        topics: [{ name: 'unused' }],
+        topics: [{ name: TOPIC }],
         store: { journalFileBytes: 1024 * KIB, journalMaxBytes: 8192 * KIB, reserveBytes: 64 * KIB },
       };
       return new SimNode(machine, network, options, {
@@ -114,7 +116,7 @@ export class QueueSimulation implements QueueWorld {
     this.#faults.begin();
     try {
       await runToEnd(() => this.#step());
-      this.ledger.checkEnd(DEAD);
+      this.ledger.checkEnd(DEAD, this.#appended as string[]);
     } catch (cause) {
       throw new Error(`${(cause as Error).stack}\n${this.#log.join('\n')}`, { cause });
     }
@@ -171,7 +173,17 @@ export class QueueSimulation implements QueueWorld {
         if ([...state.queues.values()].some(({ queue }) => queue.owner)) return `exclusive queues in shard ${index}`;
       }
     }
-    return undefined;
+    if (this.#appended === undefined) {
+      this.#appended = 'reading';
+      this.#clients
+        .get(this.#nodes[0]!.node!)!
+        .readTopic()
+        .then(
+          (texts) => (this.#appended = texts),
+          (error) => this.fail(error),
+        );
+    }
+    return this.#appended === 'reading' ? `topic ${TOPIC}` : undefined;
   }
 
   #note(line: string): void {
