@@ -6,6 +6,8 @@ import type { Protocol } from '../shared/connection.js';
 import { BrokerListener, type ListenerOptions } from '../shared/listener.js';
 import { routerOf } from './jms/router.js';
 import { MAX_FRAME_BYTES, OpenWireConnection } from './openwire/connection.js';
+import { StompConnection } from './stomp/connection.js';
+import { MAX_FRAME_BYTES as MAX_STOMP_FRAME_BYTES } from './stomp/frames.js';
 
 /** How long closing waits for messages to be given back. Without a quorum, the end of the node's sessions does that later. */
 const FINISH_MS = 2000;
@@ -34,6 +36,19 @@ export function listenOpenWire(node: Node, options: ListenerOptions = {}): Promi
     maxFrameBytes: MAX_FRAME_BYTES,
     idleMs: 0,
     accept: (transport) => new OpenWireConnection(node, transport, onFinishing),
+  }));
+}
+
+/**
+ * As `listenOpenWire`, for STOMP 1.0 to 1.2. Both reach the same queues and topics.
+ * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
+ */
+export function listenStomp(node: Node, options: ListenerOptions = {}): Promise<ActiveMqListener> {
+  return listenJms(node, options, (onFinishing) => ({
+    name: 'stomp',
+    maxFrameBytes: MAX_STOMP_FRAME_BYTES,
+    idleMs: 0,
+    accept: (transport) => new StompConnection(node, transport, onFinishing),
   }));
 }
 

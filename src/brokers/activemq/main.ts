@@ -4,5 +4,5 @@
  */
 
 export type { ListenerOptions } from '../shared/listener.js';
-export { type EmbeddedActiveMq, type EmbeddedActiveMqOptions, startOpenWire } from './embedded.js';
-export { type ActiveMqListener, activeMqMachines, listenOpenWire } from './listener.js';
+export { type EmbeddedActiveMq, type EmbeddedActiveMqOptions, startOpenWire, startStomp } from './embedded.js';
+export { type ActiveMqListener, activeMqMachines, listenOpenWire, listenStomp } from './listener.js';

@@ -18,9 +18,12 @@ import type { Budget } from './budget.js';
 import type { ResolvedListenerOptions } from './options.js';
 import { Output } from './output.js';
 
+/** The length of a frame that ends with the first NUL after what has arrived. Until then it takes the memory of the largest frame. */
+export const UNTIL_NUL = Number.POSITIVE_INFINITY;
+
 /** A protocol's side of one connection. An exception or a rejection closes the connection. */
 export interface FrameHandler {
-  /** The whole length of the frame that starts at `head[0]`, or 0 if more bytes are needed to tell. */
+  /** The whole length of the frame that starts at `head[0]`, or 0 if more bytes are needed to tell, or `UNTIL_NUL`. */
   frameBytes(head: Buffer): number;
   /** The handler may keep the frame. If it returns a promise, the frame counts against the limits until that settles. */
   onFrame(frame: Buffer): unknown;
@@ -96,6 +99,8 @@ export class BrokerConnection {
   #borrowed: Buffer | undefined;
   #filledBytes = 0;
   #awaitedBytes = 0;
+  /** Where the NUL may be that ends the partial frame; -1 if its length is known. */
+  #nulFrom = -1;
   #unansweredBytes = 0;
   #pauses = 0;
   #isDelivering = false;
@@ -344,6 +349,7 @@ export class BrokerConnection {
       const copied = unread.buffer === partial.buffer ? unread.length : unread.copy(partial, this.#filledBytes);
       this.#filledBytes += copied;
       this.#unread = copied === unread.length ? EMPTY : unread.subarray(copied);
+      if (this.#nulFrom >= 0) return this.#endAtNul(partial);
       if (this.#filledBytes < partial.length) return true;
       const borrowed = this.#borrowed;
       this.#partial = undefined;
@@ -352,7 +358,7 @@ export class BrokerConnection {
       return true;
     }
 
-    const bytes = this.#handler.frameBytes(unread);
+    let bytes = this.#handler.frameBytes(unread);
     if (bytes === 0 && unread.length <= SMALL_FRAME_BYTES) return false;
     if (!(bytes > 0)) throw new VarveError('PROTOCOL_ERROR', 'a frame has no valid length');
     const { protocol, input } = this.#host;
@@ -360,10 +366,9 @@ export class BrokerConnection {
       this.isAuthenticated || protocol.signsFrames
         ? protocol.maxFrameBytes
         : Math.min(protocol.maxFrameBytes, SMALL_FRAME_BYTES);
-    if (bytes > limit) {
-      this.#handler.onOversized?.(bytes);
-      throw new VarveError('FRAME_TOO_LARGE', `a frame of ${bytes} bytes exceeds the limit of ${limit}`);
-    }
+    this.#nulFrom = bytes === UNTIL_NUL ? unread.length : -1;
+    if (bytes === UNTIL_NUL) bytes = Math.max(limit, unread.length + 1);
+    if (bytes > limit) throw this.#oversized(bytes, limit);
     if (bytes <= unread.length) {
       this.#unread = bytes === unread.length ? EMPTY : unread.subarray(bytes);
       this.#dispatch(unread.subarray(0, bytes), 0);
@@ -373,6 +378,23 @@ export class BrokerConnection {
     } else if (input.take(bytes, this.#onRoom)) this.#beginFrame(bytes);
     else this.#awaitedBytes = bytes;
     return true;
+  }
+
+  #endAtNul(partial: Buffer): true {
+    const filled = partial.subarray(0, this.#filledBytes);
+    const end = filled.indexOf(0, this.#nulFrom) + 1;
+    this.#nulFrom = filled.length;
+    if (end === 0 && filled.length === partial.length) throw this.#oversized(partial.length + 1, partial.length);
+    if (end === 0) return true;
+    this.#unread = Buffer.concat([filled.subarray(end), this.#unread]);
+    this.#partial = undefined;
+    this.#dispatch(partial.subarray(0, end), partial.length);
+    return true;
+  }
+
+  #oversized(bytes: number, limit: number): VarveError {
+    this.#handler.onOversized?.(bytes);
+    return new VarveError('FRAME_TOO_LARGE', `a frame of ${bytes} bytes exceeds the limit of ${limit}`);
   }
 
   readonly #onRoom = (): void => {

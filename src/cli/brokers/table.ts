@@ -90,6 +90,16 @@ export const BROKERS: readonly BrokerRow[] = [
     },
   },
   {
+    name: 'stomp',
+    clients: 'STOMP clients',
+    settings: [],
+    devFlags: [],
+    load: async () => {
+      const { activeMqMachines, listenStomp } = await import('../../brokers/activemq/main.js');
+      return { machines: activeMqMachines, check: () => {}, listen: listenStomp };
+    },
+  },
+  {
     name: 'rocketmq',
     clients: 'RocketMQ clients',
     settings: [

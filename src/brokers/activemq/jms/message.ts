@@ -2,6 +2,7 @@
  * A JMS message, and its form in the queue engine, which OpenWire and STOMP share. The body of a text message is plain UTF-8, so
  * other protocols read it as it is. The engine's `header` is a `Header` in JSON; it is stored, so it must stay readable.
  */
+import { isUtf8 } from 'node:buffer';
 import { type Message, type PropertyValue, parseSelector } from '../../../queue/main.js';
 import type { Destination } from './destinations.js';
 import { hasCode, JmsError } from './errors.js';
@@ -95,7 +96,7 @@ export function toStored(message: JmsMessage, delayMs?: number, origin?: Origin)
 }
 
 /**
- * A message of another protocol becomes a text message if its content type is `text/*`, and else a bytes message.
+ * A message of another protocol becomes a text message if its content type is `text/*` and it is UTF-8, and else a bytes message.
  * @param queue the queue that it is in; undefined in a subscription, where it keeps its topic
  */
 export function fromStored(stored: Message, queue: Destination | undefined, storedAt = 0): JmsMessage {
@@ -103,7 +104,7 @@ export function fromStored(stored: Message, queue: Destination | undefined, stor
   const header: Header = isJms(stored)
     ? JSON.parse(stored.header!.toString())
     : {
-        kind: contentType?.startsWith('text/') ? 'text' : 'bytes',
+        kind: contentType?.startsWith('text/') && isUtf8(body) ? 'text' : 'bytes',
         destination: { type: 'queue', name: stored.deadLetterQueue ?? '' },
         isPersistent: true,
         timestamp: storedAt,

@@ -7,8 +7,8 @@
 import { type Node, VarveError } from '../../../main.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import { Client } from '../jms/client.js';
-import { hasCode, JmsError } from '../jms/errors.js';
-import { routerOf } from '../jms/router.js';
+import { JmsError } from '../jms/errors.js';
+import { logIn, QUORUM_WAIT_MS } from '../jms/login.js';
 import {
   type Draft,
   decodeFrame,
@@ -29,8 +29,6 @@ const MAX_INACTIVITY_MS = 30_000;
 const MIN_TICK_MS = 50;
 const TICKS = 3;
 const FLUSH_BYTES = 48 * 1024;
-/** How long a new connection waits for a node that is cut off, before its client is made to try another. */
-const QUORUM_WAIT_MS = 10_000;
 /** The type of `WireFormatInfo`. */
 const HANDSHAKE = 1;
 
@@ -163,9 +161,7 @@ export class OpenWireConnection implements FrameHandler {
     transport.pause();
     let client: Client | undefined;
     try {
-      await this.#logIn(info.userName, info.password);
-      const router = await routerOf(this.#node);
-      await router.engine.topology.whenCurrent();
+      const router = await logIn(this.#node, transport, info.userName, info.password);
       const { connectionId, clientId, faultTolerant } = info;
       client = new Client(router, transport, {
         connectionId: connectionId?.value,
@@ -187,18 +183,6 @@ export class OpenWireConnection implements FrameHandler {
       this.#isLoggingIn = false;
       setImmediate(() => transport.resume());
     }
-  }
-
-  /** A listener without users ignores the credentials, as ActiveMQ does. */
-  async #logIn(user: string | undefined, password: string | undefined): Promise<void> {
-    const transport = this.#transport;
-    const refusal = (): JmsError => new JmsError('Security', `User name [${user ?? null}] or password is invalid.`);
-    if (user && transport.mechanisms.length > 0) {
-      await transport.login(user, password ?? '').catch((error: unknown) => {
-        throw hasCode(error, 'AUTHENTICATION_FAILED') ? refusal() : error;
-      });
-    }
-    if (!transport.isAuthenticated) throw refusal();
   }
 
   /** @param commandId undefined if the client does not wait for an answer: its exception listener is told */

@@ -1,0 +1,30 @@
+/** What comes before a JMS connection, in any protocol. */
+import type { Node } from '../../../main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import { hasCode, JmsError } from './errors.js';
+import { type Router, routerOf } from './router.js';
+
+/** How long a new connection waits for a node that is cut off, before its client is made to try another. */
+export const QUORUM_WAIT_MS = 10_000;
+
+/**
+ * Authenticates the client, and waits until this node can route. A listener without users ignores the credentials, as ActiveMQ does.
+ * @throws JmsError Security
+ */
+export async function logIn(
+  node: Node,
+  transport: BrokerConnection,
+  user: string | undefined,
+  password: string | undefined,
+): Promise<Router> {
+  const refusal = (): JmsError => new JmsError('Security', `User name [${user ?? null}] or password is invalid.`);
+  if (user && transport.mechanisms.length > 0) {
+    await transport.login(user, password ?? '').catch((error: unknown) => {
+      throw hasCode(error, 'AUTHENTICATION_FAILED') ? refusal() : error;
+    });
+  }
+  if (!transport.isAuthenticated) throw refusal();
+  const router = await routerOf(node);
+  await router.engine.topology.whenCurrent();
+  return router;
+}

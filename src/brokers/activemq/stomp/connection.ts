@@ -1,0 +1,205 @@
+/**
+ * One STOMP socket: the handshake, heart-beats, and the answers to frames, which are sent in the order of the frames.
+ *
+ * As in ActiveMQ, a frame that is refused gets an ERROR, and the connection goes on. It is closed after a malformed frame, a failed
+ * login, and a frame whose outcome is unknown.
+ */
+import { type Node, VarveError } from '../../../main.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import { Client } from '../jms/client.js';
+import { JmsError } from '../jms/errors.js';
+import { logIn, QUORUM_WAIT_MS } from '../jms/login.js';
+import {
+  encodeFrame,
+  type Frame,
+  FrameDecoder,
+  HEART_BEAT,
+  type Headers,
+  MAX_FRAME_BYTES,
+  VERSIONS,
+} from './frames.js';
+import { type AfterReceipt, Session } from './session.js';
+
+const CONNECT_MS = 30_000;
+/** Heart-beats that a client asks for are kept within this range. */
+const BEAT_MS = { min: 100, max: 2 ** 30 };
+/** The client's silence is measured in halves of its interval. It is closed after more than two intervals. */
+const SILENT_TICKS = 4;
+
+export class StompConnection implements FrameHandler {
+  readonly #node: Node;
+  readonly #transport: BrokerConnection;
+  readonly #onFinishing: (work: Promise<void>) => void;
+  readonly #decoder = new FrameDecoder();
+  readonly #timers: NodeJS.Timeout[] = [];
+  #session: Session | undefined;
+  /** Settles when all frames so far have been answered. Never rejects. */
+  #answered: Promise<unknown> = Promise.resolve();
+  #unanswered = 0;
+  #silentTicks = 0;
+  /** No further frame is handled. */
+  #isEnding = false;
+
+  /** @param onFinishing given the work that goes on after the socket has closed */
+  constructor(node: Node, transport: BrokerConnection, onFinishing: (work: Promise<void>) => void) {
+    this.#node = node;
+    this.#transport = transport;
+    this.#onFinishing = onFinishing;
+    this.#awaitSession(CONNECT_MS, 'no CONNECT frame in time');
+  }
+
+  frameBytes(head: Buffer): number {
+    try {
+      const bytes = this.#decoder.frameBytes(head);
+      // A frame that is arriving slowly is a sign of life, and has a deadline of its own.
+      this.#silentTicks = bytes > head.length ? -Infinity : 0;
+      return bytes;
+    } catch (error) {
+      this.#giveUp(error);
+      // It is dropped.
+      return 1;
+    }
+  }
+
+  onFrame(bytes: Buffer): unknown {
+    if (this.#isEnding) return undefined;
+    this.#silentTicks = 0;
+    try {
+      const frame = this.#decoder.decode(bytes);
+      return frame && this.#answer(frame, this.#handle(frame));
+    } catch (error) {
+      return this.#giveUp(error);
+    }
+  }
+
+  onOversized(): void {
+    const limit = this.#transport.isAuthenticated ? `${MAX_FRAME_BYTES} bytes` : '64 KiB before the login';
+    this.#writeError(new Error(`the frame is too large: the limit is ${limit}`));
+  }
+
+  onClose(): void {
+    for (const timer of this.#timers) clearTimeout(timer);
+    if (this.#session !== undefined) this.#onFinishing(this.#session.client.close());
+  }
+
+  async #handle(frame: Frame): Promise<AfterReceipt | undefined> {
+    const { command, headers } = frame;
+    if (command === 'DISCONNECT') {
+      this.#stopReading();
+      // Acknowledgements come first, and so do the temporary destinations that earlier frames are sent to.
+      await this.#answered;
+      await this.#session?.disconnect();
+      return () => this.#transport.close();
+    }
+    if (this.#session !== undefined) {
+      if (isConnect(command)) throw new VarveError('PROTOCOL_ERROR', 'Already connected.');
+      return this.#session.handle(frame);
+    }
+    if (!isConnect(command)) throw new JmsError('IllegalState', 'Not connected.');
+    return this.#connect(headers);
+  }
+
+  #answer({ command, headers }: Frame, work: Promise<AfterReceipt | undefined>): Promise<unknown> {
+    const receipt = isConnect(command) ? undefined : headers.get('receipt');
+    // It is looked at in its turn.
+    work.catch((error) => error instanceof JmsError || this.#stopReading());
+    this.#unanswered++;
+    this.#answered = this.#answered
+      .then(() => work)
+      .then((after) => {
+        if (receipt !== undefined) this.#write('RECEIPT', [['receipt-id', receipt]]);
+        after?.();
+      })
+      .catch((error: unknown) => {
+        if (error instanceof JmsError && this.#session !== undefined) this.#writeError(error, receipt);
+        else this.#close(error, receipt);
+      })
+      .then(() => this.#unanswered--);
+    return this.#answered;
+  }
+
+  async #connect(headers: Headers): Promise<undefined> {
+    const transport = this.#transport;
+    const accepted = (headers.get('accept-version') ?? '1.0').split(',').map((each) => each.trim());
+    const version = VERSIONS.findLast((each) => accepted.includes(each));
+    if (version === undefined) throw new VarveError('PROTOCOL_ERROR', `supported versions are ${VERSIONS.join()}`);
+    const beats = /^(\d+) *, *(\d+)$/.exec(headers.get('heart-beat') ?? '0,0');
+    if (beats === null) throw new VarveError('PROTOCOL_ERROR', 'invalid heart-beat: expected two integers');
+    const [receiveMs, sendMs] = [beatOf(beats[1]!), beatOf(beats[2]!)];
+    this.#awaitSession(QUORUM_WAIT_MS, 'this node has no quorum');
+    transport.pause();
+    const router = await logIn(this.#node, transport, headers.get('login'), headers.get('passcode'));
+    const clientId = headers.get('client-id');
+    const client = new Client(router, transport, { clientId, onLost: (error) => this.#close(error) });
+    try {
+      if (clientId !== undefined) await client.claimId();
+      if (transport.closed) throw new VarveError('CLOSED', 'the client has gone');
+    } catch (error) {
+      this.#onFinishing(client.close());
+      throw error;
+    }
+    const connected = { server: 'Varve', session: client.clientId, version, 'heart-beat': `${sendMs},${receiveMs}` };
+    this.#write('CONNECTED', Object.entries(connected));
+    this.#decoder.version = version;
+    this.#session = new Session(client, transport, version);
+    for (const timer of this.#timers.splice(0)) clearTimeout(timer);
+    if (sendMs > 0) this.#every(sendMs / 2, () => transport.writable && transport.write(HEART_BEAT));
+    // After a blocked event loop, what the client has sent meanwhile is read first.
+    if (receiveMs > 0) this.#every(receiveMs / 2, () => setImmediate(() => this.#checkSilence()));
+    setImmediate(() => transport.resume());
+    return undefined;
+  }
+
+  #awaitSession(ms: number, why: string): void {
+    this.#timers.push(setTimeout(() => this.#close(new VarveError('TIMEOUT', why)), ms).unref());
+  }
+
+  #every(ms: number, tick: () => void): void {
+    this.#timers.push(setInterval(tick, ms).unref());
+  }
+
+  /** While the broker has frames to answer or too much to send, it may not be reading. */
+  #checkSilence(): void {
+    if (this.#unanswered > 0 || this.#session!.client.isPaused || !this.#transport.writable) {
+      this.#silentTicks = Math.min(this.#silentTicks, 0);
+    } else if (++this.#silentTicks > SILENT_TICKS) {
+      this.#close(new VarveError('TIMEOUT', 'the client has sent no heart-beat in time'));
+    }
+  }
+
+  #stopReading(): void {
+    if (!this.#isEnding) this.#transport.pause();
+    this.#isEnding = true;
+  }
+
+  /** Closes the connection once the earlier frames have been answered. */
+  #giveUp(error: unknown): void {
+    this.#stopReading();
+    void this.#answered.then(() => this.#close(error));
+  }
+
+  #close(error: unknown, receipt?: string): void {
+    this.#writeError(error, receipt);
+    this.#transport.close(error instanceof JmsError ? error.message : error);
+  }
+
+  #writeError(error: unknown, receipt?: string): void {
+    const { message } = error as Error;
+    const headers: Headers = new Map([['message', message.slice(0, 1000)]]);
+    if (receipt !== undefined) headers.set('receipt-id', receipt);
+    if (this.#session === undefined) headers.set('version', VERSIONS.join());
+    this.#write('ERROR', headers);
+  }
+
+  #write(command: string, headers: Iterable<readonly [string, string]>): void {
+    this.#transport.write(encodeFrame(command, headers, this.#decoder.version ?? '1.0'));
+  }
+}
+
+function isConnect(command: string): boolean {
+  return command === 'CONNECT' || command === 'STOMP';
+}
+
+function beatOf(text: string): number {
+  return Number(text) && Math.max(BEAT_MS.min, Math.min(Number(text), BEAT_MS.max));
+}

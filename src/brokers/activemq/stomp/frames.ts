@@ -1,0 +1,144 @@
+/**
+ * STOMP's frames, versions 1.0 to 1.2. Lines end with LF or CR LF; empty lines between frames are heart-beats.
+ *
+ *   COMMAND | (name:value)* | an empty line | body | NUL
+ *
+ * The body of a SEND has `content-length` bytes if that header is there. Any other body ends at the first NUL.
+ */
+import { VarveError } from '../../../main.js';
+import { MAX_BODY_BYTES } from '../../../queue/main.js';
+import { UNTIL_NUL } from '../../shared/connection.js';
+
+/** In ascending order. */
+export const VERSIONS = ['1.0', '1.1', '1.2'] as const;
+export type Version = (typeof VERSIONS)[number];
+
+/** The command and all headers. It is also how far a connection looks for the end of a frame before it takes memory for it. */
+const MAX_HEAD_BYTES = 64 * 1024;
+export const MAX_FRAME_BYTES = MAX_HEAD_BYTES + MAX_BODY_BYTES + 1;
+/** Both as in ActiveMQ. So every header fits into a string of OpenWire. */
+const MAX_HEADERS = 1000;
+const MAX_LINE_BYTES = 10 * 1024;
+const [NUL, LF, CR] = [0, 10, 13];
+/** From this size, a body is sent without being copied. */
+const COPY_BYTES = 8 * 1024;
+/** Like ActiveMQ, a frame is followed by an empty line, which clients that read lines rely on. */
+const END = Buffer.of(NUL, LF);
+export const HEART_BEAT = Buffer.of(LF);
+const NO_BODY = Buffer.alloc(0);
+const UNESCAPED: Readonly<Record<string, string>> = { '\\n': '\n', '\\r': '\r', '\\c': ':', '\\\\': '\\' };
+const ESCAPED: Readonly<Record<string, string>> = {
+  '\n': '\\n',
+  '\r': '\\r',
+  ':': '\\c',
+  '\\': '\\\\',
+  '\0': '\ufffd',
+};
+/** 1.0 has no escapes, but a line break or a NUL from another protocol must not begin a header or a frame. */
+const SPECIAL: Readonly<Record<Version, RegExp>> = { '1.0': /[\n\0]/g, '1.1': /[\n:\\\0]/g, '1.2': /[\n\r:\\\0]/g };
+
+export type Headers = Map<string, string>;
+
+export interface Frame {
+  readonly command: string;
+  /** Of a repeated header, the first value. */
+  readonly headers: Headers;
+  readonly body: Buffer;
+}
+
+/** Call `frameBytes` with more and more of a frame until it knows the length, and then `decode`. Each line is read once. */
+export class FrameDecoder {
+  /** Undefined until the handshake, whose headers have no escapes. */
+  version: Version | undefined;
+  #command: string | undefined;
+  #headers: Headers = new Map();
+  #lines = 0;
+  /** The start of the next line, or of the body once that is reached. */
+  #at = 0;
+  #isInBody = false;
+
+  /** As `FrameHandler.frameBytes`. @throws VarveError PROTOCOL_ERROR */
+  frameBytes(head: Buffer): number {
+    if (head[0] === LF || head[0] === CR) {
+      const end = head.findIndex((byte) => byte !== LF && byte !== CR);
+      return end < 0 ? head.length : end;
+    }
+    while (!this.#isInBody) {
+      const end = head.indexOf(LF, this.#at);
+      if ((end < 0 ? head.length : end) >= MAX_HEAD_BYTES)
+        throw malformed(`the headers exceed ${MAX_HEAD_BYTES} bytes`);
+      if (end < 0 ? head.includes(NUL, this.#at) : head.subarray(this.#at, end).includes(NUL)) {
+        throw malformed('it ends before the empty line after its headers');
+      }
+      if ((end < 0 ? head.length : end) - this.#at > MAX_LINE_BYTES)
+        throw malformed(`a header exceeds ${MAX_LINE_BYTES} bytes`);
+      if (end < 0) return 0;
+      const hasCr = head[end - 1] === CR && this.version !== '1.1';
+      this.#addLine(head.toString('utf8', this.#at, hasCr ? end - 1 : end));
+      this.#at = end + 1;
+    }
+    const length = this.#command === 'SEND' ? this.#headers.get('content-length')?.trim() : undefined;
+    if (length !== undefined) {
+      if (/^\d{1,15}$/.test(length)) return this.#at + Number(length) + 1;
+      throw malformed(`invalid content-length ${JSON.stringify(length.slice(0, 40))}`);
+    }
+    return head.indexOf(NUL, this.#at) + 1 || (head.length > MAX_HEAD_BYTES ? UNTIL_NUL : 0);
+  }
+
+  /** @returns undefined for heart-beats; @throws VarveError PROTOCOL_ERROR */
+  decode(bytes: Buffer): Frame | undefined {
+    if (this.#command === undefined) return undefined;
+    if (bytes.at(-1) !== NUL) throw malformed('there is no NUL after content-length bytes');
+    const frame = { command: this.#command, headers: this.#headers, body: bytes.subarray(this.#at, -1) };
+    this.#command = undefined;
+    this.#headers = new Map();
+    this.#lines = 0;
+    this.#at = 0;
+    this.#isInBody = false;
+    return frame;
+  }
+
+  #addLine(line: string): void {
+    if (this.#command === undefined) {
+      this.#command = line.trim();
+      if (!/^[A-Z]{1,16}$/.test(this.#command)) throw malformed(`${JSON.stringify(line.slice(0, 40))} is no command`);
+    } else if (line === '' || line === '\r') {
+      this.#isInBody = true;
+    } else {
+      if (++this.#lines > MAX_HEADERS) throw malformed(`it has more than ${MAX_HEADERS} headers`);
+      const colon = line.indexOf(':');
+      const name = this.#unescape(colon < 0 ? line : line.slice(0, colon));
+      const value = colon < 0 ? '' : this.#unescape(line.slice(colon + 1));
+      if (!this.#headers.has(name)) this.#headers.set(name, (this.version ?? '1.0') === '1.0' ? value.trim() : value);
+    }
+  }
+
+  /** As in ActiveMQ, a backslash before any other character stands for itself. */
+  #unescape(text: string): string {
+    if ((this.version ?? '1.0') === '1.0' || !text.includes('\\')) return text;
+    return text.replace(/\\[nrc\\]/g, (pair) => UNESCAPED[pair]!);
+  }
+}
+
+export function encodeFrame(
+  command: string,
+  headers: Iterable<readonly [name: string, value: string]>,
+  version: Version,
+  body: Buffer = NO_BODY,
+): Buffer | Buffer[] {
+  const special = SPECIAL[version];
+  let text = `${command}\n`;
+  for (const [name, value] of headers) {
+    text += `${name.replace(special, escaped).replaceAll(':', '\\c')}:${value.replace(special, escaped)}\n`;
+  }
+  const parts = [Buffer.from(`${text}\n`), body, END];
+  return body.length < COPY_BYTES ? Buffer.concat(parts) : parts;
+}
+
+function escaped(character: string): string {
+  return ESCAPED[character]!;
+}
+
+function malformed(problem: string): VarveError {
+  return new VarveError('PROTOCOL_ERROR', `malformed STOMP frame: ${problem}`);
+}

@@ -1,0 +1,167 @@
+/** Between STOMP's SEND and MESSAGE frames and JMS messages, with ActiveMQ's names of headers and destinations. */
+import { isUtf8 } from 'node:buffer';
+import type { Dispatch } from '../jms/consumer.js';
+import { type Destination, type DestinationType, uriOf } from '../jms/destinations.js';
+import { JmsError } from '../jms/errors.js';
+import { type JmsMessage, MAX_PRIORITY } from '../jms/message.js';
+import type { Frame, Headers } from './frames.js';
+
+/** Headers that never become properties, and that no property may stand in for. */
+const RESERVED: ReadonlySet<string> = new Set([
+  ...['destination', 'correlation-id', 'expires', 'timestamp', 'priority', 'type', 'persistent', 'content-length'],
+  ...[
+    'receipt',
+    'transaction',
+    'message-id',
+    'redelivered',
+    'subscription',
+    'ack',
+    'JMSXUserID',
+    'JMSXGroupID',
+    'JMSXGroupSeq',
+  ],
+]);
+const PREFIXED = /^\/(queue|topic|(?:remote-)?temp-(?:queue|topic))\/(.*)$/s;
+const URI = /^((?:temp-)?(?:queue|topic)):\/\/(.*)$/s;
+/** One more than a list may have, so that a longer one is refused. */
+const MAX_PARTS = 101;
+/** Of a header that names destinations. A connection keeps the names of its temporary ones. */
+const MAX_NAMES_LENGTH = 4096;
+
+/** A connection's names for destinations. Its own temporary ones are created when it first names them. */
+export class Names {
+  readonly #connectionId: string;
+  readonly #own = new Map<string, Destination>();
+  /** By the name of the destination. */
+  readonly #aliases = new Map<string, string>();
+  #uncreated: Destination[] = [];
+  #count = 0;
+
+  constructor(connectionId: string) {
+    this.#connectionId = connectionId;
+  }
+
+  /** A name without a prefix is a queue. */
+  destinationOf(text: string): Destination {
+    if (text.length > MAX_NAMES_LENGTH) {
+      for (const destination of this.takeUncreated()) this.forget(destination);
+      throw new JmsError('InvalidDestination', `a destination header may have ${MAX_NAMES_LENGTH} characters`);
+    }
+    const parts = text.split(',', MAX_PARTS).map((part) => this.#partOf(part.trim()));
+    return parts.length === 1 ? parts[0]! : { type: parts[0]!.type, name: parts.map(uriOf).join() };
+  }
+
+  textOf({ type, name }: Destination): string {
+    const isTemporary = type.startsWith('temp-');
+    return (isTemporary && this.#aliases.get(name)) || `/${isTemporary ? 'remote-' : ''}${type}/${name}`;
+  }
+
+  /** Those that were named since the last call. */
+  takeUncreated(): Destination[] {
+    const uncreated = this.#uncreated;
+    if (uncreated.length > 0) this.#uncreated = [];
+    return uncreated;
+  }
+
+  /** It could not be created. */
+  forget({ name }: Destination): void {
+    this.#own.delete(this.#aliases.get(name)!);
+    this.#aliases.delete(name);
+  }
+
+  #partOf(text: string): Destination {
+    const [, prefix, name] = PREFIXED.exec(text) ?? [];
+    if (prefix === undefined) {
+      const [, type = 'queue', rest = text] = URI.exec(text) ?? [];
+      return { type: type as DestinationType, name: rest };
+    }
+    const type = prefix.replace('remote-', '') as DestinationType;
+    if (!prefix.startsWith('temp-')) return { type, name: name! };
+    let destination = this.#own.get(text);
+    if (destination === undefined) {
+      destination = { type, name: `${this.#connectionId}:${++this.#count}` };
+      this.#own.set(text, destination);
+      this.#aliases.set(destination.name, text);
+      this.#uncreated.push(destination);
+    }
+    return destination;
+  }
+}
+
+/** With `content-length` it is a bytes message, and else a text message, unless `amq-msg-type` says. @throws JmsError */
+export function messageOf({ headers, body }: Frame, id: string, names: Names): JmsMessage {
+  const kind = headers.get('amq-msg-type')?.toLowerCase() ?? (headers.has('content-length') ? 'bytes' : 'text');
+  if (kind !== 'text' && kind !== 'bytes') throw new JmsError('MessageFormat', `Unsupported message type '${kind}'`);
+  const replyTo = headers.get('reply-to');
+  // Any other value is passed on as a property.
+  const isReplyable = replyTo !== undefined && PREFIXED.test(replyTo.trim());
+  const properties = [...headers].filter(([name]) => !RESERVED.has(name) && !(isReplyable && name === 'reply-to'));
+  return {
+    // Other protocols would change bytes that are not text.
+    kind: kind === 'text' && isUtf8(body) ? 'text' : 'bytes',
+    body,
+    id,
+    isPersistent: headers.get('persistent') === 'true',
+    priority: Math.max(0, Math.min(integerOf(headers, 'priority') ?? 4, MAX_PRIORITY)),
+    timestamp: integerOf(headers, 'timestamp') ?? Date.now(),
+    expiration: integerOf(headers, 'expires') ?? 0,
+    properties: Object.fromEntries(properties),
+    correlationId: headers.get('correlation-id'),
+    type: headers.get('type'),
+    group: headers.get('JMSXGroupID') || undefined,
+    groupSequence: integerOf(headers, 'JMSXGroupSeq', 2 ** 31 - 1),
+    contentType: headers.get('content-type'),
+    destination: names.destinationOf(required(headers, 'destination')),
+    replyTo: isReplyable ? names.destinationOf(replyTo) : undefined,
+  };
+}
+
+/** As in ActiveMQ, map, stream and object messages have no body. */
+export function contentOf(
+  dispatch: Dispatch,
+  names: Names,
+): { readonly headers: Headers; readonly body: Buffer | undefined } {
+  const { message, redeliveries } = dispatch;
+  const { kind, properties, contentType, replyTo, originalDestination } = message;
+  const body = kind === 'text' || kind === 'bytes' ? message.body : undefined;
+  const headers: Headers = new Map();
+  const set = (name: string, value: unknown): void => {
+    if (value !== undefined && value !== false && !headers.has(name)) headers.set(name, String(value));
+  };
+  set('destination', names.textOf(message.destination));
+  set('message-id', messageIdOf(dispatch));
+  set('expires', message.expiration);
+  set('priority', message.priority);
+  set('timestamp', message.timestamp);
+  set('persistent', message.isPersistent);
+  set('redelivered', redeliveries > 0);
+  set('correlation-id', message.correlationId);
+  set('reply-to', replyTo && names.textOf(replyTo));
+  set('type', message.type);
+  set('original-destination', originalDestination && names.textOf(originalDestination));
+  if (kind === 'bytes' || body?.includes(0)) set('content-length', body?.length ?? 0);
+  for (const [name, value] of Object.entries(properties)) if (!RESERVED.has(name)) set(name, String(value));
+  // A text message has this type by default.
+  if (kind !== 'text' || contentType !== 'text/plain') set('content-type', contentType);
+  return { headers, body };
+}
+
+export function messageIdOf({ message, sequence }: Dispatch): string {
+  return message.id ?? `ID:varve:${sequence}`;
+}
+
+/** @throws JmsError */
+export function required(headers: Headers, name: string): string {
+  const value = headers.get(name);
+  if (value === undefined) throw new JmsError('General', `the header "${name}" is missing`);
+  return value;
+}
+
+/** @throws JmsError */
+export function integerOf(headers: Headers, name: string, max = Number.MAX_SAFE_INTEGER): number | undefined {
+  const text = headers.get(name)?.trim();
+  if (text === undefined) return undefined;
+  // Clients say "never" with the largest long.
+  if (/^[+-]?\d{1,19}$/.test(text)) return Math.max(-max, Math.min(Number(text), max));
+  throw new JmsError('MessageFormat', `invalid ${name} ${JSON.stringify(text.slice(0, 40))}: expected an integer`);
+}

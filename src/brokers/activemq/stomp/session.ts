@@ -1,0 +1,238 @@
+/** What a STOMP client does after its login: sends, subscriptions, acknowledgements and transactions, on one JMS connection. */
+import { VarveError } from '../../../main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import type { Client } from '../jms/client.js';
+import type { Consumer, Dispatch } from '../jms/consumer.js';
+import { isTopic } from '../jms/destinations.js';
+import { JmsError } from '../jms/errors.js';
+import type { Transaction } from '../jms/transaction.js';
+import { encodeFrame, type Frame, type Headers, type Version } from './frames.js';
+import { contentOf, integerOf, messageIdOf, messageOf, Names, required } from './messages.js';
+
+/** ActiveMQ's defaults. */
+const PREFETCH = { queue: 1000, topic: 32_767, durable: 100 };
+const DURABLE_NAME = 'activemq.subscriptionName';
+const MAX_ID_LENGTH = 1024;
+
+/** Called when the frame has been answered. */
+export type AfterReceipt = () => void;
+
+interface Subscription {
+  /** Optional in 1.0. */
+  readonly id: string | undefined;
+  readonly destination: string;
+  readonly mode: 'auto' | 'client' | 'client-individual';
+  consumer: Consumer | undefined;
+  /** The frames that wait until the SUBSCRIBE has been answered. */
+  early: (() => void)[] | undefined;
+}
+
+export class Session {
+  readonly client: Client;
+  readonly #transport: BrokerConnection;
+  readonly #version: Version;
+  readonly #names: Names;
+  /** By a number, which begins the `ack` header of their messages. */
+  readonly #subscriptions = new Map<number, Subscription>();
+  readonly #byId = new Map<string, number>();
+  readonly #transactions = new Map<string, Transaction>();
+  #lastSubscription = 0;
+  #lastMessage = 0;
+
+  constructor(client: Client, transport: BrokerConnection, version: Version) {
+    this.client = client;
+    this.#transport = transport;
+    this.#version = version;
+    this.#names = new Names(client.connectionId);
+  }
+
+  /** Resolves when the frame has had its effect. @throws JmsError; anything else ends the connection */
+  async handle(frame: Frame): Promise<AfterReceipt | undefined> {
+    const { command, headers } = frame;
+    if (command === 'SUBSCRIBE') return this.#subscribe(headers);
+    if (command === 'SEND') await this.#send(frame);
+    else if (command === 'ACK' || command === 'NACK') await this.#settle(command, headers);
+    else if (command === 'UNSUBSCRIBE') await this.#unsubscribe(headers);
+    else if (command === 'BEGIN') this.#begin(headers);
+    else if (command === 'COMMIT' || command === 'ABORT') await this.#end(command, headers);
+    else throw new VarveError('PROTOCOL_ERROR', `Unknown STOMP action: ${command}`);
+    return undefined;
+  }
+
+  /** For a client that is going to read all that was written. */
+  disconnect(): Promise<void> {
+    for (const subscription of this.#subscriptions.values()) this.#ackWritten(subscription);
+    return this.client.close();
+  }
+
+  async #send(frame: Frame): Promise<void> {
+    const transaction = this.#transactionOf(frame.headers);
+    try {
+      const message = messageOf(frame, `${this.client.connectionId}:-1:1:${++this.#lastMessage}`, this.#names);
+      const creation = this.#createTemporary();
+      if (creation !== undefined) await creation;
+      await this.client.send(message, transaction);
+    } catch (error) {
+      transaction?.fail((error as Error).message);
+      throw error;
+    }
+  }
+
+  async #subscribe(headers: Headers): Promise<AfterReceipt> {
+    const id = this.#version === '1.0' ? headers.get('id') : required(headers, 'id');
+    if (id !== undefined) checkNew('subscription', id, this.#byId);
+    const transformation = headers.get('transformation') ?? 'jms-byte';
+    if (transformation !== 'jms-byte') throw new JmsError('General', 'transformations are not supported');
+    const asked = integerOf(headers, 'activemq.prefetchSize', 2 ** 31);
+    if (asked !== undefined && asked < 1) throw new JmsError('General', 'activemq.prefetchSize must be at least 1');
+    const priority = integerOf(headers, 'activemq.priority', 127);
+    const [ack, selector, durableName] = [headers.get('ack'), headers.get('selector'), headers.get(DURABLE_NAME)];
+    const mode = ack === 'client' || ack === 'client-individual' ? ack : 'auto';
+    const text = required(headers, 'destination');
+    const destination = this.#names.destinationOf(text);
+    const subscription: Subscription = { id, destination: text, mode, consumer: undefined, early: [] };
+    const number = ++this.#lastSubscription;
+    const write = (frame: () => void): void => void (subscription.early?.push(frame) ?? frame());
+    const creation = this.#createTemporary();
+    if (creation !== undefined) await creation;
+    subscription.consumer = await this.client.subscribe({
+      destination,
+      prefetch: asked ?? PREFETCH[durableName !== undefined ? 'durable' : isTopic(destination) ? 'topic' : 'queue'],
+      // All headers are strings.
+      selector: selector?.trim() ? `convert_string_expressions:${selector}` : undefined,
+      durableName,
+      priority,
+      noLocal: headers.get('activemq.noLocal') === 'true',
+      isExclusive: headers.get('activemq.exclusive') === 'true',
+      isBrowser: headers.get('browser') === 'true',
+      onMessage: (dispatch) => write(() => this.#deliver(subscription, number, dispatch)),
+      onEnd: () => write(() => this.#endBrowsing(subscription)),
+    });
+    this.#subscriptions.set(number, subscription);
+    if (id !== undefined) this.#byId.set(id, number);
+    return () => {
+      const early = subscription.early!;
+      subscription.early = undefined;
+      if (!subscription.consumer!.isClosed) for (const frame of early) frame();
+    };
+  }
+
+  #deliver({ id, mode, consumer }: Subscription, number: number, dispatch: Dispatch): void {
+    const { headers, body } = contentOf(dispatch, this.#names);
+    if (id !== undefined) headers.set('subscription', id);
+    if (mode !== 'auto' && this.#version === '1.2') headers.set('ack', `${number}-${dispatch.sequence}`);
+    this.#transport.write(encodeFrame('MESSAGE', headers, this.#version, body));
+    if (mode === 'auto') this.#transport.afterSent(() => void consumer!.ack([dispatch]));
+  }
+
+  #endBrowsing({ id = '', destination }: Subscription): void {
+    const headers = { subscription: id, browser: 'end', destination, 'message-id': '0' };
+    this.#transport.write(encodeFrame('MESSAGE', Object.entries(headers), this.#version));
+  }
+
+  /** As in ActiveMQ, naming a durable subscription deletes it, and that fails while it has a consumer. */
+  #unsubscribe(headers: Headers): Promise<void> {
+    const durableName = headers.get(DURABLE_NAME);
+    if (durableName !== undefined) return this.client.unsubscribe(durableName);
+    const number =
+      this.#version === '1.0' && !headers.has('id')
+        ? [...this.#subscriptions].find(([, { destination }]) => destination === required(headers, 'destination'))?.[0]
+        : this.#byId.get(required(headers, 'id'));
+    const subscription = this.#subscriptions.get(number ?? 0);
+    if (subscription === undefined) throw new JmsError('General', 'No subscription matched.');
+    this.#subscriptions.delete(number!);
+    if (subscription.id !== undefined) this.#byId.delete(subscription.id);
+    this.#ackWritten(subscription);
+    const closed = subscription.consumer!.close();
+    return this.client.inOrder(() => closed);
+  }
+
+  /** Otherwise a consumer that closes would give back the messages that are on their way to the socket. */
+  #ackWritten({ mode, consumer, early }: Subscription): void {
+    if (mode === 'auto' && early === undefined) void consumer!.ack([...consumer!.pending()]);
+  }
+
+  /** As in ActiveMQ, a NACK dead-letters that one message. */
+  async #settle(command: 'ACK' | 'NACK', headers: Headers): Promise<void> {
+    const transaction = this.#transactionOf(headers);
+    if (command === 'NACK' && (this.#version === '1.0' || transaction !== undefined)) {
+      throw new JmsError('General', 'a NACK needs STOMP 1.1 or later, and cannot be part of a transaction');
+    }
+    const [subscription, named] = this.#named(headers) ?? [];
+    if (subscription === undefined || named === undefined || named.isEnlisted) {
+      throw new JmsError('General', `Unexpected ${command} received: no such message is unacknowledged`);
+    }
+    const consumer = subscription.consumer!;
+    const dispatches = [named];
+    if (command === 'ACK' && subscription.mode === 'client') {
+      for (const dispatch of consumer.pending()) {
+        if (dispatch === named) break;
+        if (!dispatch.isEnlisted) dispatches.push(dispatch);
+      }
+      dispatches.push(dispatches.shift()!);
+    }
+    if (transaction !== undefined) return transaction.ack(consumer, dispatches);
+    if (await (command === 'ACK' ? consumer.ack(dispatches) : consumer.deadLetter(dispatches, 'rejected'))) return;
+    throw new VarveError('OUTCOME_UNKNOWN', `the ${command} may not have been stored`);
+  }
+
+  #named(headers: Headers): readonly [Subscription, Dispatch | undefined] | undefined {
+    if (this.#version === '1.2') {
+      const [number, sequence] = required(headers, 'id').split('-', 2).map(Number);
+      const subscription = this.#subscriptions.get(number!);
+      return subscription?.mode === 'auto'
+        ? undefined
+        : subscription && [subscription, subscription.consumer!.find(sequence!)];
+    }
+    const messageId = required(headers, 'message-id');
+    const id = this.#version === '1.1' ? required(headers, 'subscription') : headers.get('subscription');
+    for (const number of id === undefined ? this.#subscriptions.keys() : [this.#byId.get(id) ?? 0]) {
+      const subscription = this.#subscriptions.get(number);
+      if (subscription === undefined || subscription.mode === 'auto') continue;
+      for (const dispatch of subscription.consumer!.pending()) {
+        if (!dispatch.isEnlisted && messageIdOf(dispatch) === messageId) return [subscription, dispatch];
+      }
+    }
+    return undefined;
+  }
+
+  #begin(headers: Headers): void {
+    const id = required(headers, 'transaction');
+    checkNew('transaction', id, this.#transactions);
+    this.#transactions.set(id, this.client.begin());
+  }
+
+  /** After an ABORT the client still holds the messages, and may acknowledge them again. */
+  async #end(command: 'COMMIT' | 'ABORT', headers: Headers): Promise<void> {
+    const id = required(headers, 'transaction');
+    const transaction = this.#transactionOf(headers)!;
+    this.#transactions.delete(id);
+    if (command === 'ABORT') this.client.rollback(transaction);
+    else await this.client.inOrder(() => this.client.commit(transaction));
+  }
+
+  #transactionOf(headers: Headers): Transaction | undefined {
+    const id = headers.get('transaction');
+    if (id === undefined || this.#transactions.has(id)) return id === undefined ? id : this.#transactions.get(id);
+    throw new JmsError('IllegalState', `Invalid transaction id: ${id}`);
+  }
+
+  /** Creates the temporary destinations that a frame has named for the first time. No later frame is read meanwhile. */
+  #createTemporary(): Promise<unknown> | undefined {
+    const destinations = this.#names.takeUncreated();
+    if (destinations.length === 0) return undefined;
+    return this.client.inOrder(async () => {
+      for (const [i, destination] of destinations.entries()) {
+        await this.client.create(destination).catch((error: unknown) => {
+          for (const each of destinations.slice(i)) this.#names.forget(each);
+          throw error;
+        });
+      }
+    });
+  }
+}
+
+function checkNew(what: string, id: string, used: ReadonlyMap<string, unknown>): void {
+  if (id.length > MAX_ID_LENGTH) throw new JmsError('General', `a ${what} id may have ${MAX_ID_LENGTH} characters`);
+  if (used.has(id)) throw new JmsError('IllegalState', `the ${what} id ${JSON.stringify(id)} is in use`);
+}
