@@ -17,14 +17,16 @@ test('a message', () => {
       deadLetterReason: 'expired' as const,
     },
     ...{ priority: 1, ttlMs: 2, delayMs: 0, header: Buffer.of(7), body: Buffer.from('b') },
+    ...{ correlationId: 'k', replyTo: 'r' },
     properties: { s: 'é', n: 1, l: -1n, f: true },
   };
   const stored = hex(
-    '01 00000089',
+    '01 00000093',
     '01000001 70  02000001 69  03000001 67  04000001 63  05000001 71  06000007 65787069726564',
     '07000008 3ff0000000000000  08000008 4000000000000000  09000008 0000000000000000  0a000001 07',
     '0b000001 73 0c000002 c3a9  0b000001 6e 0d000008 3ff0000000000000',
     '0b000001 6c 0e000008 ffffffffffffffff  0b000001 66 0f000001 01',
+    '10000001 6b  11000001 72',
     '62',
   );
   expect(encodeMessage(message).toString('hex')).toBe(stored.toString('hex'));

@@ -81,6 +81,8 @@ const MESSAGE: Rules<Message> = {
   sequence: integer(0),
   group: STRING,
   contentType: STRING,
+  correlationId: STRING,
+  replyTo: STRING,
   priority: integer(0, 255),
   ttlMs: DURATION,
   delayMs: DURATION,

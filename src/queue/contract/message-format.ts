@@ -12,6 +12,7 @@
  *   7 priority   8 time to live, ms   9 delay, ms                                                 f64
  *   10 the protocol's header                                                                      bytes
  *   11 the name of a property (text), followed by its value: 12 text, 13 f64, 14 i64 or 15 u8 boolean
+ *   16 correlation id   17 reply-to                                                               text
  *
  * Readers skip unknown tags, so fields can be added without a new version.
  */
@@ -41,13 +42,23 @@ const FIELDS = [
   'delayMs',
   'header',
 ] as const;
-const Tag = { FirstNumber: 7, Header: 10, Name: 11, string: 12, number: 13, bigint: 14, boolean: 15 } as const;
+const Tag = {
+  FirstNumber: 7,
+  Header: 10,
+  Name: 11,
+  string: 12,
+  number: 13,
+  bigint: 14,
+  boolean: 15,
+  CorrelationId: 16,
+  ReplyTo: 17,
+} as const;
 
 type Value = PropertyValue | Uint8Array;
 
 /** @param message checked by `checkMessage`; @throws VarveError BATCH_TOO_LARGE */
 export function encodeMessage(message: Message, maxHeadBytes = MAX_HEAD_BYTES): Buffer {
-  const { body, properties } = message;
+  const { body, properties, correlationId, replyTo } = message;
   const tags: number[] = [];
   const values: Value[] = [];
   for (let i = 0; i < FIELDS.length; i++) {
@@ -59,6 +70,14 @@ export function encodeMessage(message: Message, maxHeadBytes = MAX_HEAD_BYTES): 
   for (const [name, value] of properties === undefined ? [] : Object.entries(properties)) {
     tags.push(Tag.Name, Tag[typeof value as 'string' | 'number' | 'bigint' | 'boolean']);
     values.push(name, value);
+  }
+  if (correlationId !== undefined) {
+    tags.push(Tag.CorrelationId);
+    values.push(correlationId);
+  }
+  if (replyTo !== undefined) {
+    tags.push(Tag.ReplyTo);
+    values.push(replyTo);
   }
   const bodyAt = values.reduce<number>((sum, value) => sum + FIELD_BYTES + lengthOf(value), PREFIX_BYTES);
   if (body.length > MAX_BODY_BYTES) throw tooLarge('body', body.length, MAX_BODY_BYTES);
@@ -95,6 +114,8 @@ export function decodeMessage(bytes: Buffer): Message {
     else if (tag === Tag.number) properties.push([name, bytes.readDoubleBE(start)]);
     else if (tag === Tag.bigint) properties.push([name, bytes.readBigInt64BE(start)]);
     else if (tag === Tag.boolean) properties.push([name, bytes[start] === 1]);
+    else if (tag === Tag.CorrelationId) message.correlationId = bytes.toString('utf8', start, at);
+    else if (tag === Tag.ReplyTo) message.replyTo = bytes.toString('utf8', start, at);
   }
   if (properties.length > 0) message.properties = Object.fromEntries(properties);
   return message as Message;

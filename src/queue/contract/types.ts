@@ -37,6 +37,10 @@ export interface Message {
   readonly group?: string | undefined;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
+  /** Ties a reply to its request. */
+  readonly correlationId?: string | undefined;
+  /** The name of the queue for replies, as clients know it. */
+  readonly replyTo?: string | undefined;
   /** 0 (default) to 255; higher ones are delivered first, up to the queue's `maxPriority`. */
   readonly priority?: number | undefined;
   /** It expires this long after it became ready. With 0, it is delivered only if a consumer can take it at once. */

@@ -87,6 +87,8 @@ export function toStored(message: JmsMessage, delayMs?: number, origin?: Origin)
     id: message.id,
     group: message.group,
     contentType: message.contentType ?? (kind === 'text' ? 'text/plain' : undefined),
+    correlationId: message.correlationId,
+    replyTo: message.replyTo?.type === 'queue' ? message.replyTo.name : undefined,
     priority: message.priority,
     ttlMs: expiration > 0 ? Math.min(Math.max(expiration - Date.now() - (delayMs ?? 0), 0), MAX_MS) : undefined,
     delayMs,
@@ -109,6 +111,8 @@ export function fromStored(stored: Message, queue: Destination | undefined, stor
         isPersistent: true,
         timestamp: storedAt,
         expiration: 0,
+        correlationId: stored.correlationId,
+        replyTo: stored.replyTo ? { type: 'queue', name: stored.replyTo } : undefined,
       };
   return {
     kind: header.kind,

@@ -34,13 +34,15 @@ export interface Envelope {
 export function toMessage(envelope: Envelope, properties: Properties, delayMs?: number): Message {
   const { exchange, routingKey, annotations, body } = envelope;
   const writer = new Writer().shortString(exchange).shortString(routingKey, 'latin1');
-  const { messageId, contentType, priority, headers } = properties;
+  const { messageId, correlationId, replyTo, contentType, priority, headers } = properties;
   return {
     body,
     protocol: PROTOCOL,
     header: writeTable(writer, annotations).raw(envelope.properties).take(),
     id: messageId ? textOf(messageId) : undefined,
     contentType: contentType ? textOf(contentType) : undefined,
+    correlationId: correlationId ? textOf(correlationId) : undefined,
+    replyTo: replyTo ? textOf(replyTo) : undefined,
     priority,
     ttlMs: ttlOf(properties),
     delayMs,
@@ -104,7 +106,7 @@ function scalarsOf(headers: Table): Record<string, PropertyValue> {
   return Object.fromEntries(scalars);
 }
 
-function foreignProperties({ id, contentType, priority, properties }: Message): Properties {
+function foreignProperties({ id, contentType, correlationId, replyTo, priority, properties }: Message): Properties {
   const fits = (text: string): boolean => Buffer.byteLength(text) <= SHORT_STRING_BYTES_MAX;
   const short = (text: string | undefined): string | undefined => (text && fits(text) ? keyOf(text) : undefined);
   const headers = Object.entries(properties ?? {}).filter(([name]) => fits(name));
@@ -113,6 +115,8 @@ function foreignProperties({ id, contentType, priority, properties }: Message): 
     headers: new Map(headers.map(([name, value]) => [keyOf(name), fieldOf(value)])),
     deliveryMode: 2,
     priority: priority || undefined,
+    correlationId: short(correlationId),
+    replyTo: short(replyTo),
     messageId: short(id),
   };
 }

@@ -1,0 +1,300 @@
+/** STOMP on one embedded node, and messages between protocols. What ActiveMQ can answer too is in test/clients/activemq. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import amqp from 'amqplib';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { listenOpenWire, listenStomp, startStomp } from '../../../src/brokers/activemq/main.js';
+import { type Draft, decodeFrame, encodeFrame } from '../../../src/brokers/activemq/openwire/commands.js';
+import { DataWriter } from '../../../src/brokers/activemq/openwire/data.js';
+import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { listenAmqp } from '../../../src/brokers/amqp/main.js';
+import { Node } from '../../../src/main.js';
+import { MAX_BODY_BYTES, openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
+import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
+import { sharedDirectory } from '../../temporary-directory.js';
+
+const dataDirectory = sharedDirectory();
+let node: Node;
+let engine: QueueEngine;
+
+beforeAll(async () => {
+  node = await Node.start({
+    ...{ nodeId: 1, clusterId: 'test', dataDirectory, listen: { host: '127.0.0.1', port: 0 }, formatIfMissing: true },
+    machines: queueMachines({ sessionTimeoutMs: 120_000 }),
+    // Anonymous clients have all rights.
+    authorize: ({ names, resource }) => names.length === 0 || resource?.name === 'permitted',
+  });
+  engine = await openQueues(node, { shards: 1 });
+});
+afterAll(() => node.close());
+
+async function serve(listen: typeof listenStomp, options = {}): Promise<number> {
+  const listener = await listen(node, { authenticationTimeoutMs: 120_000, frameTimeoutMs: 120_000, ...options });
+  onTestFinished(() => listener.close());
+  return listener.port;
+}
+
+async function open(port: number, headers = {}): Promise<RawStomp> {
+  const client = await RawStomp.open(`127.0.0.1:${port}`, headers);
+  onTestFinished(() => void client.socket.destroy());
+  return client;
+}
+
+const statsOf = (name: string) => engine.stats(engine.topology.queue(name)!);
+
+test('one call starts a broker', async () => {
+  const broker = await startStomp();
+  onTestFinished(() => broker.close());
+  expect((await open(broker.port)).connected.headers).toMatchObject({ version: '1.2', server: 'Varve' });
+});
+
+test('users log in, and have only their rights', async () => {
+  const port = await serve(listenStomp, { users: { ann: 'a:\\c' } });
+  for (const headers of [{}, { login: 'ann', passcode: 'wrong' }]) {
+    const client = await open(port, headers);
+    expect([client.connected.headers.message, (await client.next()).command]).toEqual([
+      expect.stringContaining('is invalid'),
+      'closed',
+    ]);
+  }
+  const ann = await open(port, { login: 'ann', passcode: 'a:\\c' });
+  expect((await ann.ask('SEND', { destination: 'secret' })).headers.message).toContain('not authorized');
+  expect((await ann.ask('SUBSCRIBE', { id: 1, destination: 'secret' })).headers.message).toContain('not authorized');
+  expect((await ann.ask('SEND', { destination: 'permitted' })).command).toBe('RECEIPT');
+
+  const stranger = new RawStomp(`127.0.0.1:${port}`);
+  stranger.write(`CONNECT\n\n${'x'.repeat(70_000)}`);
+  expect((await stranger.next()).headers.message).toContain('too large');
+});
+
+test('frames that do not wait for answers are stored and answered in order, up to the DISCONNECT', async () => {
+  const client = await open(await serve(listenStomp));
+  const destination = 'pipelined';
+  // Text frames have no length, and those above 64 KiB take another path.
+  const texts = ['a', 'b'.repeat(65_480), 'c'.repeat(300_000), 'd', 'e'.repeat(70_000), 'f'.repeat(70_000)];
+  client.socket.cork();
+  for (const [receipt, text] of texts.entries()) client.send('SEND', { destination, receipt }, text);
+  client.send('SEND', { receipt: 'refused' });
+  client.send('BEGIN', { transaction: 't', receipt: 'begun' });
+  client.send('SEND', { destination, transaction: 't', 'reply-to': '/temp-queue/x' }, 'g');
+  client.send('COMMIT', { transaction: 't' });
+  client.send('SEND', { destination }, 'h');
+  client.send('DISCONNECT', { receipt: 'bye' });
+  client.send('SEND', { destination }, 'late');
+  client.socket.uncork();
+  const answers: string[] = [];
+  for (let frame = await client.next(); frame.command !== 'closed'; frame = await client.next()) {
+    answers.push(`${frame.command[0]}${frame.headers['receipt-id']}`);
+  }
+  expect(answers.join(' ')).toBe('R0 R1 R2 R3 R4 R5 Erefused Rbegun Rbye');
+  const stored = await engine.peek(engine.topology.queue(destination)!, 100);
+  expect(stored.map(({ message }) => `${message.body}`).join() === [...texts, 'g', 'h'].join()).toBe(true);
+});
+
+test('a text frame without an end is cut off at the limit, and gives its memory back', async () => {
+  const port = await serve(listenStomp, { maxTotalBytes: 20 * 2 ** 20 });
+  const client = await open(port);
+  client.write('SEND\ndestination:endless\n\n');
+  client.socket.write(Buffer.alloc(MAX_BODY_BYTES + 70_000, 'x'));
+  expect((await client.next()).headers.message).toContain('too large');
+  expect((await (await open(port)).ask('SEND', { destination: 'endless' }, 'x'.repeat(100_000))).command).toBe(
+    'RECEIPT',
+  );
+  expect((await statsOf('endless')).ready).toBe(1);
+});
+
+test('a transaction with a refused frame cannot commit', async () => {
+  const client = await open(await serve(listenStomp));
+  await client.ask('BEGIN', { transaction: 't' });
+  await client.ask('SEND', { destination: 'spoiled', transaction: 't' });
+  expect((await client.ask('SEND', { destination: 'spoiled', transaction: 't', priority: 'high' })).command).toBe(
+    'ERROR',
+  );
+  expect((await client.ask('COMMIT', { transaction: 't' })).headers.message).toContain('rolled back');
+  expect((await statsOf('spoiled')).ready).toBe(0);
+});
+
+test('with automatic acknowledgement, a client that unsubscribes has each message or leaves it', async () => {
+  const client = await open(await serve(listenStomp));
+  for (let i = 0; i < 200; i++) client.send('SEND', { destination: 'auto' }, `${i}`);
+  expect((await client.ask('SUBSCRIBE', { id: 1, destination: 'auto', 'activemq.prefetchSize': 7 })).command).toBe(
+    'RECEIPT',
+  );
+  const bodies = [(await client.next()).body];
+  for (
+    let frame = await client.ask('UNSUBSCRIBE', { id: 1 });
+    frame.command === 'MESSAGE';
+    frame = await client.next()
+  ) {
+    bodies.push(frame.body);
+  }
+  for (const { message } of await engine.peek(engine.topology.queue('auto')!, 200)) bodies.push(`${message.body}`);
+  expect(bodies).toEqual(Array.from({ length: 200 }, (_, i) => `${i}`));
+});
+
+/** What all three protocols can say. */
+interface Letter {
+  readonly isText: boolean;
+  readonly body: Buffer;
+  readonly colour: unknown;
+  readonly correlationId: string;
+  readonly replyTo: string;
+}
+
+interface Peer {
+  send(queue: string, letter: Letter): Promise<unknown>;
+  receive(queue: string): Promise<Letter>;
+}
+
+async function stompPeer(): Promise<Peer> {
+  const client = await open(await serve(listenStomp));
+  return {
+    send(queue, { isText, body, colour, correlationId, replyTo }) {
+      const headers = {
+        destination: `/queue/${queue}`,
+        colour,
+        'correlation-id': correlationId,
+        'reply-to': `/queue/${replyTo}`,
+      };
+      return client.ask(
+        'SEND',
+        isText ? headers : { ...headers, 'content-length': body.length },
+        body.toString('latin1'),
+      );
+    },
+    async receive(queue) {
+      await client.ask('SUBSCRIBE', { id: queue, destination: `/queue/${queue}` });
+      const { headers, body } = await client.next();
+      return {
+        ...{ isText: !('content-length' in headers), body: Buffer.from(body, 'latin1'), colour: headers.colour },
+        ...{ correlationId: headers['correlation-id'], replyTo: headers['reply-to']?.replace('/queue/', '') },
+      };
+    },
+  };
+}
+
+async function amqpPeer(): Promise<Peer> {
+  const connection = await amqp.connect(`amqp://127.0.0.1:${await serve(listenAmqp, { allowAnonymous: true })}`);
+  onTestFinished(() => connection.close());
+  const channel = await connection.createConfirmChannel();
+  return {
+    async send(queue, { isText, body, colour, correlationId, replyTo }) {
+      await channel.assertQueue(queue);
+      channel.sendToQueue(queue, body, {
+        contentType: isText ? 'text/plain' : undefined,
+        headers: { colour },
+        correlationId,
+        replyTo,
+      });
+      await channel.waitForConfirms();
+    },
+    async receive(queue) {
+      // As applications do, also where another protocol has created it.
+      await channel.assertQueue(queue);
+      const { content, properties } = await channel.get(queue, { noAck: true });
+      const { contentType, headers, correlationId, replyTo } = properties;
+      return { isText: contentType === 'text/plain', body: content, colour: headers.colour, correlationId, replyTo };
+    },
+  };
+}
+
+async function openWirePeer(): Promise<Peer> {
+  const socket = connect(await serve(listenOpenWire), '127.0.0.1').on('error', () => {});
+  onTestFinished(() => void socket.destroy());
+  const received = [];
+  let unread = Buffer.alloc(0);
+  socket.on('data', (chunk) => {
+    for (unread = Buffer.concat([unread, chunk]); unread.length >= 4 && unread.length >= 4 + unread.readInt32BE(); ) {
+      const end = 4 + unread.readInt32BE();
+      received.push(decodeFrame(unread.subarray(0, end), 12));
+      unread = unread.subarray(end);
+    }
+  });
+  let commandId = 0;
+  const write = (command: Draft) => {
+    const writer = new DataWriter();
+    encodeFrame(writer, command, 12);
+    socket.write(Buffer.concat(writer.take()));
+  };
+  const find = async (isIt: (command) => boolean) => {
+    while (!received.some(isIt)) await once(socket, 'data');
+    return received.find(isIt);
+  };
+  const ask = async (command) => {
+    write({ ...command, commandId: ++commandId, responseRequired: true });
+    expect(await find(({ correlationId }) => correlationId === commandId)).toMatchObject({ type: 'Response' });
+  };
+  write({ type: 'WireFormatInfo', version: 12 });
+  await ask({ type: 'ConnectionInfo', connectionId: { type: 'ConnectionId', value: 'ID:test' } });
+  // Java's UTF-8 writes a character beyond 16 bits as its two surrogates.
+  const [standard, java] = ['f09f9880', 'eda0bdedb880'];
+  const swap = (bytes: Buffer, from: string, to: string) => Buffer.from(bytes.toString('hex').replace(from, to), 'hex');
+  return {
+    send(name, { isText, body, colour, correlationId, replyTo }) {
+      const text = swap(body, standard, java);
+      const producerId = { type: 'ProducerId', connectionId: 'ID:test' };
+      return ask({
+        ...{
+          type: isText ? 'TextMessage' : 'BytesMessage',
+          destination: { type: 'queue', name },
+          persistent: true,
+          producerId,
+        },
+        ...{ messageId: { type: 'MessageId', producerId, producerSequenceId: commandId }, correlationId },
+        replyTo: { type: 'queue', name: replyTo },
+        content: isText ? Buffer.concat([Buffer.of(0, 0, 0, text.length), text]) : body,
+        properties: encodeProperties({ properties: { colour: `${colour}` } }),
+      });
+    },
+    async receive(name) {
+      const consumerId = { type: 'ConsumerId', connectionId: 'ID:test', value: commandId };
+      await ask({ type: 'ConsumerInfo', consumerId, destination: { type: 'queue', name }, prefetchSize: 1 });
+      const { type, content, properties, correlationId, replyTo } = (
+        await find(({ destination }) => destination?.name === name)
+      ).message;
+      const isText = type === 'TextMessage';
+      if (isText) expect(content.toString('hex')).toContain(java);
+      const { colour } = decodeProperties(properties).properties;
+      return {
+        isText,
+        body: isText ? swap(content.subarray(4), java, standard) : content,
+        colour,
+        correlationId,
+        replyTo: replyTo?.name,
+      };
+    },
+  };
+}
+
+test('text and bytes messages pass between STOMP, OpenWire and AMQP in every direction', async () => {
+  const peers = Object.entries({ stomp: await stompPeer(), openwire: await openWirePeer(), amqp: await amqpPeer() });
+  const fields = { colour: 'red', correlationId: 'request 7', replyTo: 'replies' };
+  const letters = [
+    { isText: true, body: Buffer.from('grüße 😀'), ...fields },
+    { isText: false, body: Buffer.of(0, 255, 10, 0xc0, 0x80), ...fields },
+  ];
+  for (const [from, sender] of peers) {
+    for (const [to, receiver] of peers) {
+      for (const letter of letters) {
+        const queue = `${from}.${to}.${letter.isText}`;
+        await sender.send(queue, letter);
+        expect(await receiver.receive(queue), queue).toEqual(letter);
+      }
+    }
+  }
+});
+
+test('text that is not UTF-8 arrives unchanged, as bytes', async () => {
+  const [stomp, rabbit, java] = [await stompPeer(), await amqpPeer(), await openWirePeer()];
+  const letter = {
+    isText: true,
+    body: Buffer.from('grüße', 'latin1'),
+    colour: 'red',
+    correlationId: 'c',
+    replyTo: 'r',
+  };
+  for (const [i, sender] of [stomp, rabbit].entries()) {
+    await sender.send(`latin${i}`, letter);
+    expect(await java.receive(`latin${i}`)).toEqual({ ...letter, isText: false });
+  }
+});
