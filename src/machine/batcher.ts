@@ -43,6 +43,7 @@ export class Batcher {
   /** Of the open batch. */
   #maxBytes = 0;
   #isScheduled = false;
+  #isHeld = false;
 
   /** @param firstRecord the value of a record that begins every batch */
   constructor(
@@ -72,6 +73,12 @@ export class Batcher {
     return new Promise((resolve, reject) => this.#add(value, undefined, { resolve, reject }));
   }
 
+  /** While it is held, a batch stays open beyond its turn, until it is full or flushed. */
+  hold(isHeld: boolean): void {
+    this.#isHeld = isHeld;
+    this.#schedule();
+  }
+
   /** Closes the open batch, if it has anything. */
   flush(): void {
     const waiters = this.#waiters;
@@ -96,11 +103,15 @@ export class Batcher {
       );
     }
     this.#waiters.push(waiter);
-    if (this.#isScheduled) return;
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#isHeld || this.#waiters.length === 0) return;
     this.#isScheduled = true;
     this.#environment.nextTurn(() => {
       this.#isScheduled = false;
-      this.flush();
+      if (!this.#isHeld) this.flush();
     });
   }
 

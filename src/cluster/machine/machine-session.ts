@@ -1,6 +1,8 @@
 /**
  * The client side of a session (machine/session-table.ts). Batches are numbered and kept until they are answered. After any failure,
  * all unanswered ones are sent again in order; the machine applies only the next number, and repeats its answers for earlier ones.
+ *
+ * While a batch is unanswered, only full ones follow it: a Raft round costs as much for one command as for hundreds.
  */
 import { VarveError } from '../../errors.js';
 import { Batcher, type CommandBatch, rejectAll } from '../../machine/batcher.js';
@@ -84,6 +86,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
       return;
     }
     this.#queue.push(batch);
+    this.#batcher.hold(true);
     // Otherwise the pump is about to send, or is waiting to retry.
     if (this.#inFlight.length > 0) this.#send();
     this.#pumping ??= this.#pump();
@@ -123,6 +126,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
         this.#queue.shift();
         void this.#inFlight.shift();
         this.#answered++;
+        this.#batcher.hold(this.#queue.length > 0);
         return;
       }
       if (result === 'ended') throw this.#expired('the leader has ended it');
