@@ -26,7 +26,7 @@
  */
 import { invariant } from '../errors.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, recordCountAt, writeInt64 } from '../record/record-batch.js';
-import { pack, unpack } from './values.js';
+import { pack, unpackCopy } from './values.js';
 
 export const MachineRecord = { Command: 1, Time: 2, Version: 3, Snapshot: 4, Request: 5, Open: 6, End: 7 } as const;
 
@@ -66,9 +66,7 @@ export function encodeRecord(kind: number, content: unknown): Buffer {
 
 /** Copies what it needs of the value. */
 export function decodeRecord(value: Buffer): unknown {
-  const copy = Buffer.allocUnsafe(value.length - 1);
-  value.copy(copy, 0, 1);
-  return unpack(copy);
+  return unpackCopy(value, 1);
 }
 
 /** Fills in the first record of a batch that begins with `BLANK_REQUEST`. The batch needs a new CRC afterwards. */

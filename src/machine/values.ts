@@ -38,10 +38,21 @@ const EXTENSION_TYPES: ReadonlySet<unknown> = new Set([
 // Each value stands by itself: what was written years ago needs no shared definitions.
 const extensions = new Packr({ useRecords: false, moreTypes: true });
 const unpackr = new Unpackr({ useRecords: false });
+const copyingUnpackr = new Unpackr({ useRecords: false, copyBuffers: true });
+/** For short values, a new buffer and msgpackr's DataView of it cost more than the decoding. */
+const scratch = Buffer.alloc(128);
 
 /** The value may hold views of the bytes: give it bytes of its own. */
 export function unpack(bytes: Buffer): unknown {
   return unpackr.unpack(bytes);
+}
+
+/** Decodes the bytes from `start` on, and keeps no view of them. */
+export function unpackCopy(bytes: Buffer, start: number): unknown {
+  const length = bytes.length - start;
+  if (length > scratch.length) return unpack(Buffer.from(bytes.subarray(start)));
+  for (let i = 0; i < length; i++) scratch[i] = bytes[start + i]!;
+  return copyingUnpackr.unpack(scratch, length);
 }
 
 /** @param name what the value is, for messages; @throws VarveError INVALID_ARGUMENT */

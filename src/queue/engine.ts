@@ -119,18 +119,13 @@ export class Engine implements QueueEngine {
     return new Owner(this.#lifetime.environment.randomBytes(12).toString('base64url'), this);
   }
 
-  async publish(queues: readonly Queue[], message: Message): Promise<boolean> {
-    checkMessage(message);
-    const targets = this.shards.group(queues);
-    const encoded = encode(message);
-    const answers = targets.map(([{ session }, ids]) =>
-      session.submit<'publish'>(['publish', ids, encoded.envelope], session.sendChunks(encoded)),
-    );
-    const bytes = targets.length * (encoded.bytes.length + PUBLISH_BYTES);
-    return this.#confirm(
-      bytes,
-      answers.length === 1 ? answers[0]! : Promise.all(answers).then((all) => all.every(Boolean)),
-    );
+  /** Not async: each further promise would live as long as the message is in flight. */
+  publish(queues: readonly Queue[], message: Message): Promise<boolean> {
+    try {
+      return this.#publish(queues, message);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   get throttled(): boolean {
@@ -220,15 +215,29 @@ export class Engine implements QueueEngine {
     });
   }
 
+  #publish(queues: readonly Queue[], message: Message): Promise<boolean> {
+    checkMessage(message);
+    const targets = this.shards.group(queues);
+    const encoded = encode(message);
+    const answers = targets.map(([{ session }, ids]) =>
+      session.submit<'publish'>(['publish', ids, encoded.envelope], session.sendChunks(encoded)),
+    );
+    const bytes = targets.length * (encoded.bytes.length + PUBLISH_BYTES);
+    return this.#confirm(
+      bytes,
+      answers.length === 1 ? answers[0]! : Promise.all(answers).then((all) => all.every(Boolean)),
+    );
+  }
+
   /** Counts the bytes as unconfirmed until the answer has come. */
-  async #confirm<T>(bytes: number, answer: Promise<T>): Promise<T> {
+  #confirm<T>(bytes: number, answer: Promise<T>): Promise<T> {
     this.#unconfirmedBytes += bytes;
-    try {
-      return await answer;
-    } finally {
+    const onAnswer = (): void => {
       this.#unconfirmedBytes -= bytes;
       if (!this.throttled) this.#drained.fire();
-    }
+    };
+    answer.then(onAnswer, onAnswer);
+    return answer;
   }
 
   async #get(queue: Queue, place?: Place): Promise<Taken | undefined> {

@@ -227,7 +227,8 @@ export class ShardSession {
     if (page === 'ended') return false;
     const rows = page.rows.filter(([, id]) => this.receivers.has(id));
     const messages = rows.length === 0 ? [] : await this.#reader.read(rows.map((row) => row[3]));
-    for (const [i, row] of rows.entries()) {
+    for (let i = 0; i < rows.length; i++) {
+      const row = rows[i]!;
       const receiver = this.receivers.get(row[1]);
       receiver?.receive(new HeldDelivery(this, receiver.queue, row, messages[i]!));
       this.#after = row[0];

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Packr } from 'msgpackr';
 import { expect, test } from 'vitest';
-import { ItemReader, pack, unpack, ValueWriter } from '../../src/machine/values.js';
+import { ItemReader, pack, unpack, unpackCopy, ValueWriter } from '../../src/machine/values.js';
 
 const boundaries = [0, 15, 16, 31, 32, 255, 256, 65_535, 65_536];
 const keyed = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, i]));
@@ -32,6 +32,17 @@ test.each([
   ['a large bigint', [2n ** 70n, -(2n ** 70n), 2n ** 64n - 1n]],
 ])('%s decodes equal', (_, value) => {
   expect(isDeepStrictEqual(unpack(pack(value)), value)).toBe(true);
+});
+
+test('a copy keeps no view of its bytes, nor of those of the next value', () => {
+  const values = [...Object.values(released).flat(), Float64Array.of(1.5), 2n ** 70n, [Buffer.of(1), Buffer.of(2)]];
+  const copies = values.map((value) => {
+    const bytes = Buffer.concat([Buffer.of(0), pack(value)]);
+    const copy = unpackCopy(bytes, 1);
+    bytes.fill(0);
+    return copy;
+  });
+  expect(isDeepStrictEqual(copies, values)).toBe(true);
 });
 
 const circular: unknown[] = [];

@@ -143,7 +143,8 @@ export class MachineRoute implements BatchTarget {
 export function deliver(waiters: readonly Waiter[], encoded: Buffer): void {
   // The leader keeps these bytes in its session table, and buffers in the answers are views.
   const answers = unpack(Buffer.from(encoded)) as unknown[];
-  for (const [i, { resolve, reject }] of waiters.entries()) {
+  for (let i = 0; i < waiters.length; i++) {
+    const { resolve, reject } = waiters[i]!;
     const answer = answers[i];
     if (answer instanceof Error)
       reject(new VarveError('OUTCOME_UNKNOWN', `the command was applied, but ${answer.message}`));

@@ -54,6 +54,10 @@ const Tag = {
   ReplyTo: 17,
 } as const;
 
+const NO_PROPERTIES: readonly [string, PropertyValue][] = [];
+/** Shorter ASCII text is handled faster in JavaScript than by a native call. */
+const SHORT_TEXT_LENGTH = 12;
+
 type Value = PropertyValue | Uint8Array;
 
 /** @param message checked by `checkMessage`; @throws VarveError BATCH_TOO_LARGE */
@@ -67,7 +71,7 @@ export function encodeMessage(message: Message, maxHeadBytes = MAX_HEAD_BYTES): 
     tags.push(i + 1);
     values.push(value);
   }
-  for (const [name, value] of properties === undefined ? [] : Object.entries(properties)) {
+  for (const [name, value] of properties === undefined ? NO_PROPERTIES : Object.entries(properties)) {
     tags.push(Tag.Name, Tag[typeof value as 'string' | 'number' | 'bigint' | 'boolean']);
     values.push(name, value);
   }
@@ -106,11 +110,11 @@ export function decodeMessage(bytes: Buffer): Message {
     const tag = bytes[at]!;
     const start = at + FIELD_BYTES;
     at = start + bytes.readUIntBE(at + 1, 3);
-    if (tag < Tag.FirstNumber) message[FIELDS[tag - 1]!] = bytes.toString('utf8', start, at);
+    if (tag < Tag.FirstNumber) message[FIELDS[tag - 1]!] = readText(bytes, start, at);
     else if (tag < Tag.Header) message[FIELDS[tag - 1]!] = bytes.readDoubleBE(start);
     else if (tag === Tag.Header) message.header = bytes.subarray(start, at);
-    else if (tag === Tag.Name) name = bytes.toString('utf8', start, at);
-    else if (tag === Tag.string) properties.push([name, bytes.toString('utf8', start, at)]);
+    else if (tag === Tag.Name) name = readText(bytes, start, at);
+    else if (tag === Tag.string) properties.push([name, readText(bytes, start, at)]);
     else if (tag === Tag.number) properties.push([name, bytes.readDoubleBE(start)]);
     else if (tag === Tag.bigint) properties.push([name, bytes.readBigInt64BE(start)]);
     else if (tag === Tag.boolean) properties.push([name, bytes[start] === 1]);
@@ -122,19 +126,39 @@ export function decodeMessage(bytes: Buffer): Message {
 }
 
 function lengthOf(value: Value): number {
-  if (typeof value === 'string') return Buffer.byteLength(value);
+  if (typeof value === 'string') return isShortAscii(value) ? value.length : Buffer.byteLength(value);
   if (typeof value === 'object') return value.length;
   return typeof value === 'boolean' ? 1 : 8;
 }
 
 /** @returns its length */
 function write(bytes: Buffer, at: number, value: Value): number {
-  if (typeof value === 'string') return bytes.write(value, at);
+  if (typeof value === 'string') return writeText(bytes, at, value);
   if (typeof value === 'object') bytes.set(value, at);
   else if (typeof value === 'number') bytes.writeDoubleBE(value, at);
   else if (typeof value === 'bigint') bytes.writeBigInt64BE(value, at);
   else bytes[at] = Number(value);
   return lengthOf(value);
+}
+
+function isShortAscii(text: string): boolean {
+  if (text.length > SHORT_TEXT_LENGTH) return false;
+  for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) >= 0x80) return false;
+  return true;
+}
+
+function writeText(bytes: Buffer, at: number, text: string): number {
+  if (!isShortAscii(text)) return bytes.write(text, at);
+  for (let i = 0; i < text.length; i++) bytes[at + i] = text.charCodeAt(i);
+  return text.length;
+}
+
+function readText(bytes: Buffer, start: number, end: number): string {
+  let text = '';
+  if (end - start <= SHORT_TEXT_LENGTH) {
+    for (let at = start; at < end && bytes[at]! < 0x80; at++) text += String.fromCharCode(bytes[at]!);
+  }
+  return text.length === end - start ? text : bytes.toString('utf8', start, end);
 }
 
 function tooLarge(part: string, bytes: number, limit: number): VarveError {

@@ -106,6 +106,21 @@ test('virtual hosts share nothing, whatever the names', async () => {
   expect(received).toEqual([[], ['in the root'], ['in a']]);
 });
 
+test('a routing key that was used before follows new bindings and queues, and each message its own headers', async () => {
+  const channel = await (await serve()).session.channel();
+  const send = (exchange, content, headers = {}) => publish(channel, exchange, 'routed', content, { headers });
+  for (const exchange of ['', 'amq.direct']) await send(exchange, 'too early');
+  await declare(channel, 'routed');
+  await send('', 'declared');
+  await channel.bindQueue('routed', 'amq.direct', 'routed');
+  await send('amq.direct', 'bound');
+  await channel.unbindQueue('routed', 'amq.direct', 'routed');
+  await channel.bindExchange('amq.headers', 'amq.direct', 'routed');
+  await channel.bindQueue('routed', 'amq.headers', '', { kind: 'b' });
+  for (const kind of ['a', 'b', 'c']) await send('amq.direct', kind, { kind });
+  expect((await drain(channel, 'routed')).map(text)).toEqual(['declared', 'bound', 'b']);
+});
+
 test('messages cross between AMQP and the queue engine', async () => {
   const { session } = await serve();
   const engine = await openQueues(node);

@@ -80,6 +80,25 @@ test('a long reply text is cut between characters', () => {
   expect(new Reader(new Writer().shortString('é'.repeat(200)).take()).shortString()).toBe('é'.repeat(127));
 });
 
+test('short strings are written and read as Buffer does it, whatever was read before', () => {
+  const text = fc.string({ unit: fc.constantFrom('a', 'b', 'é', 'Ã', '©'), maxLength: 3 });
+  const encoding = fc.constantFrom('utf8', 'latin1');
+  const property = fc.property(text, encoding, encoding, (value, written, read) => {
+    const bytes = new Writer().shortString(value, written).take();
+    expect(bytes.subarray(1)).toEqual(Buffer.from(value, written));
+    expect(new Reader(bytes).shortString(read)).toBe(bytes.toString(read, 1));
+  });
+  fc.assert(property, { seed: 1, numRuns: 2000 });
+});
+
+test('every method frame carries what the schema table encodes', () => {
+  for (const { name, values } of samples) {
+    const writer = new FrameWriter(4096);
+    writer.method(7, name, values);
+    expect(decodeFrame(writer.take()), name).toEqual({ type: 1, channel: 7, payload: encode({ name, values }) });
+  }
+});
+
 test.each([
   [0, []],
   [4088, [4088]],

@@ -4,6 +4,9 @@ import { AmqpError } from './errors.js';
 export const EMPTY: Buffer = Buffer.alloc(0);
 export const SHORT_STRING_BYTES_MAX = 255;
 
+/** Recently read strings, by length and last byte. Names repeat, and comparing an ASCII one is cheaper than decoding and hashing it. */
+const recent: string[] = Array<string>(256).fill('');
+
 /** Throws FRAME_ERROR when a value runs past the end. Returned buffers are views. */
 export class Reader {
   readonly bytes: Buffer;
@@ -32,11 +35,12 @@ export class Reader {
   }
 
   short(): number {
-    return this.bytes.readUInt16BE(this.skip(2));
+    const at = this.skip(2);
+    return (this.bytes[at]! << 8) | this.bytes[at + 1]!;
   }
 
   long(): number {
-    return this.bytes.readUInt32BE(this.skip(4));
+    return this.short() * 0x10000 + this.short();
   }
 
   /** Rounds above 2^53, which no valid size or delivery tag reaches. */
@@ -49,8 +53,16 @@ export class Reader {
   }
 
   shortString(encoding: 'utf8' | 'latin1' = 'utf8'): string {
-    const start = this.skip(this.octet());
-    return this.bytes.toString(encoding, start, this.offset);
+    const { bytes } = this;
+    const length = this.octet();
+    const start = this.skip(length);
+    if (length === 0) return '';
+    const slot = (31 * length + bytes[this.offset - 1]!) & 0xff;
+    const known = recent[slot]!;
+    let same = known.length === length ? 0 : length + 1;
+    while (same < length && bytes[start + same] === known.charCodeAt(same) && bytes[start + same]! < 0x80) same++;
+    if (same !== length) recent[slot] = bytes.toString(encoding, start, this.offset);
+    return recent[slot]!;
   }
 }
 
@@ -87,13 +99,13 @@ export class Writer {
 
   short(value: number): this {
     const at = this.#reserve(2);
-    this.#bytes.writeUInt16BE(value, at);
+    this.#bytes[at] = value >>> 8;
+    this.#bytes[at + 1] = value;
     return this;
   }
 
   long(value: number): this {
-    const at = this.#reserve(4);
-    this.#bytes.writeUInt32BE(value, at);
+    this.#setLong(this.#reserve(4), value);
     return this;
   }
 
@@ -111,8 +123,14 @@ export class Writer {
   shortString(text: string, encoding: 'utf8' | 'latin1' = 'utf8'): this {
     const room = Math.min(SHORT_STRING_BYTES_MAX, text.length * 3);
     const at = this.#reserve(1 + room);
-    const length = this.#bytes.write(text, at + 1, room, encoding);
-    this.#bytes[at] = length;
+    const bytes = this.#bytes;
+    let length = 0;
+    // For ASCII, a loop is faster than the native call.
+    for (const end = Math.min(room, text.length); length < end && text.charCodeAt(length) < 0x80; length++) {
+      bytes[at + 1 + length] = text.charCodeAt(length);
+    }
+    if (length < text.length) length = bytes.write(text, at + 1, room, encoding);
+    bytes[at] = length;
     this.#end -= room - length;
     return this;
   }
@@ -127,8 +145,16 @@ export class Writer {
   }
 
   endSize(mark: number): this {
-    this.#bytes.writeUInt32BE(this.length - mark, this.#start + mark - 4);
+    this.#setLong(this.#start + mark - 4, this.length - mark);
     return this;
+  }
+
+  #setLong(at: number, value: number): void {
+    const bytes = this.#bytes;
+    bytes[at] = value >>> 24;
+    bytes[at + 1] = value >>> 16;
+    bytes[at + 2] = value >>> 8;
+    bytes[at + 3] = value;
   }
 
   #reserve(length: number): number {

@@ -17,6 +17,7 @@ const PREFIX_BYTES = 7;
 export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
 const FRAME_END = 0xce;
 const BASIC_CLASS = 60;
+const DELIVER_ID = (BASIC_CLASS << 16) | 60;
 
 export interface Frame {
   readonly type: number;
@@ -66,7 +67,9 @@ export class FrameWriter {
 
   method<N extends MethodName>(channel: number, name: N, values: Partial<Arguments<N>>): void {
     const mark = this.#writer.octet(FrameType.METHOD).short(channel).beginSize();
-    writeMethod(this.#writer, name, values).endSize(mark).octet(FRAME_END);
+    if (name === 'basic.deliver') this.#deliver(values as Arguments<'basic.deliver'>);
+    else writeMethod(this.#writer, name, values);
+    this.#writer.endSize(mark).octet(FRAME_END);
   }
 
   /** The header cannot be split, so it may exceed `frameMax`, as in RabbitMQ. An empty body has no frame. */
@@ -82,6 +85,12 @@ export class FrameWriter {
 
   heartbeat(): void {
     this.#frame(FrameType.HEARTBEAT, 0, EMPTY);
+  }
+
+  /** Needs all arguments. It does without the schema table, whose lookups cost more than the writing. */
+  #deliver({ consumerTag, deliveryTag, redelivered, exchange, routingKey }: Arguments<'basic.deliver'>): void {
+    this.#writer.long(DELIVER_ID).shortString(consumerTag).longLong(deliveryTag).octet(Number(redelivered));
+    this.#writer.shortString(exchange).shortString(routingKey, 'latin1');
   }
 
   #frame(type: number, channel: number, payload: Uint8Array): void {

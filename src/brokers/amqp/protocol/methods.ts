@@ -137,6 +137,7 @@ const LAYOUTS: readonly Layout[] = Object.entries<Schema>(METHODS).map(([name, [
 }));
 const BY_ID = new Map(LAYOUTS.map((layout) => [layout.id, layout]));
 const BY_NAME = new Map(LAYOUTS.map((layout) => [layout.name, layout]));
+const PUBLISH_ID = BY_NAME.get('basic.publish')!.id;
 
 /** The class and method ids by which a close names its cause. */
 export function idsOf(name: MethodName | undefined): { classId: number; methodId: number } {
@@ -148,6 +149,7 @@ export function idsOf(name: MethodName | undefined): { classId: number; methodId
 export function decodeMethod(payload: Buffer): Method {
   const reader = new Reader(payload);
   const id = reader.long();
+  if (id === PUBLISH_ID) return whole(reader, readPublish(reader));
   const layout = BY_ID.get(id);
   if (layout === undefined) throw new AmqpError('COMMAND_INVALID', `unknown method ${id >>> 16}.${id & 0xffff}`);
   const method: Record<string, unknown> = { name: layout.name };
@@ -162,8 +164,28 @@ export function decodeMethod(payload: Buffer): Method {
       method[field] = readValue(reader, type);
     }
   }
-  if (!reader.isAtEnd) throw new AmqpError('FRAME_ERROR', `bytes left over after the arguments of ${layout.name}`);
-  return method as Method;
+  return whole(reader, method as Method);
+}
+
+/** Without the schema table, whose lookups cost more than the reading. */
+function readPublish(reader: Reader): Method<'basic.publish'> {
+  const ticket = reader.short();
+  const exchange = readValue(reader, 'text') as string;
+  const routingKey = reader.shortString('latin1');
+  const bits = reader.octet();
+  return {
+    name: 'basic.publish',
+    ticket,
+    exchange,
+    routingKey,
+    mandatory: (bits & 1) !== 0,
+    immediate: (bits & 2) !== 0,
+  };
+}
+
+function whole(reader: Reader, method: Method): Method {
+  if (reader.isAtEnd) return method;
+  throw new AmqpError('FRAME_ERROR', `bytes left over after the arguments of ${method.name}`);
 }
 
 function readValue(reader: Reader, type: Exclude<keyof ValueTypes, 'bit'>): unknown {

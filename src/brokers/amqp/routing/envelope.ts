@@ -17,6 +17,9 @@ const PROTOCOL = 'amqp';
 /** RabbitMQ's limit: ten years. */
 export const TTL_MS_MAX = 315_360_000_000;
 
+/** Shared, since headers are small. */
+const headerWriter = new Writer(8192);
+
 export interface Envelope {
   readonly exchange: string;
   readonly routingKey: string;
@@ -33,8 +36,8 @@ export interface Envelope {
 /** @param properties those of the envelope, decoded */
 export function toMessage(envelope: Envelope, properties: Properties, delayMs?: number): Message {
   const { exchange, routingKey, annotations, body } = envelope;
-  const writer = new Writer().shortString(exchange).shortString(routingKey, 'latin1');
   const { messageId, correlationId, replyTo, contentType, priority, headers } = properties;
+  const writer = headerWriter.shortString(exchange).shortString(routingKey, 'latin1');
   return {
     body,
     protocol: PROTOCOL,

@@ -13,6 +13,8 @@ export const DELAYED_TYPE = 'x-delayed-message';
 
 const EXCHANGE_PREFIX = 'amqp/exchange/';
 const BINDING_PREFIX = 'amqp/binding/';
+/** Routes and their queues. */
+const ROUTE_CACHE_SIZE = 20_000;
 const PREDECLARED: ReadonlyMap<string, MatcherType> = new Map([
   ['', 'direct'],
   ['amq.direct', 'direct'],
@@ -60,20 +62,24 @@ interface StoredBinding {
 }
 
 export interface Route {
-  readonly queues: Queue[];
+  readonly queues: readonly Queue[];
   /** Delayed-message exchanges that the message has reached, and that route it later. */
-  readonly delayedBy: Exchange[];
+  readonly delayedBy: readonly Exchange[];
 }
 
 export class Exchanges {
   readonly #topology: Topology;
   readonly #exchanges = new Map<string, Exchange>();
   readonly #bindings = new Map<string, Binding>();
+  /** By exchange and routing key, for messages whose route depends on nothing else. Any change of the topology clears it. */
+  readonly #routes = new Map<Exchange, Map<string, Route>>();
+  #routeSize = 0;
 
   constructor(topology: Topology) {
     this.#topology = topology;
     for (const entry of topology.entries()) this.#onAdded(entry);
     topology.watch((change) => {
+      this.#forgetRoutes();
       if (change.type === 'entry-added') this.#onAdded(change.entry);
       else if (change.type === 'entry-removed') this.#onRemoved(change.entry);
     });
@@ -123,11 +129,30 @@ export class Exchanges {
     await this.#topology.remove(bindingKey(binding));
   }
 
-  /** Visits each exchange once, so cycles end, and names each queue once. */
   route(from: readonly Exchange[], routingKeys: readonly string[], headers: Table, isDelayed: boolean): Route {
+    const [exchange, key] = [from[0]!, routingKeys[0]!];
+    const isPlain = from.length === 1 && routingKeys.length === 1 && !isDelayed;
+    const known = isPlain ? this.#routes.get(exchange)?.get(key) : undefined;
+    if (known !== undefined) return known;
+    const visited = new Set(from);
+    const route = this.#search(visited, routingKeys, headers, isDelayed);
+    if (!isPlain) return route;
+    for (const each of visited) if (matcherTypeOf(each) === 'headers') return route;
+    if (this.#routeSize >= ROUTE_CACHE_SIZE) this.#forgetRoutes();
+    this.#routeSize += 1 + route.queues.length;
+    this.#routes.set(exchange, (this.#routes.get(exchange) ?? new Map<string, Route>()).set(key, route));
+    return route;
+  }
+
+  #forgetRoutes(): void {
+    this.#routes.clear();
+    this.#routeSize = 0;
+  }
+
+  /** Visits each exchange once, so cycles end, and names each queue once. @param exchanges grows by those that are reached */
+  #search(exchanges: Set<Exchange>, routingKeys: readonly string[], headers: Table, isDelayed: boolean): Route {
     const queues = new Set<Queue>();
     const delayedBy: Exchange[] = [];
-    const exchanges = new Set(from);
     for (const exchange of exchanges) {
       if (exchange.name === '') {
         for (const key of routingKeys) {

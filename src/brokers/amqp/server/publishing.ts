@@ -9,6 +9,8 @@ import type { Publication } from '../routing/router.js';
 import type { Channel } from './channel.js';
 import type { IncomingContent } from './content.js';
 
+const KEY_HEADERS = ['CC', 'BCC'];
+
 export function publish(channel: Channel, content: IncomingContent): void {
   const { host, transaction } = channel;
   const { exchange: name, mandatory, immediate } = content.method;
@@ -58,7 +60,7 @@ function accept(channel: Channel, content: IncomingContent): [Envelope, Properti
     throw refuse(`user_id property set to '${textOf(userId)}' but authenticated user was '${channel.host.user}'`);
   }
   let annotations = NO_FIELDS;
-  for (const name of ['CC', 'BCC']) {
+  for (const name of KEY_HEADERS) {
     const keys = headers?.get(name);
     if (keys === undefined) continue;
     if (keys.letter !== 'A') throw refuse(`invalid message: header ${name} must be an array, not ${keys.typeName}`);
