@@ -41,6 +41,18 @@ export const MUTANTS = {
     right: '? read.abortedTransactions',
     wrong: '? []',
   },
+  'amqp-hides-redelivery': {
+    about: 'the AMQP listener does not flag redeliveries',
+    file: 'src/brokers/amqp/server/consumers.js',
+    right: 'const redelivered = delivery.redeliveries > 0;',
+    wrong: 'const redelivered = false;',
+  },
+  'amqp-confirms-early': {
+    about: 'the AMQP listener confirms a message before it is stored',
+    file: 'src/brokers/amqp/server/publishing.js',
+    right: 'channel.begin();',
+    wrong: 'channel.begin(); confirms?.settle(tag, true);',
+  },
   'slow-append': {
     about: 'no bug, but every append keeps the event loop 0.4 ms longer: for the comparison of two builds to find',
     file: 'src/log/partition/log-appender.js',

@@ -15,6 +15,7 @@ import { availableParallelism, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
+import { amqpMutants } from '../test/mutants/amqp-mutants.mjs';
 import { brokerMutants } from '../test/mutants/broker-mutants.mjs';
 import { clusterMutants } from '../test/mutants/cluster-mutants.mjs';
 import { queueMutants } from '../test/mutants/queue-mutants.mjs';
@@ -175,7 +176,14 @@ const command = new Command('npm run test:long -- mutants')
   )
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2));
 const values = command.parse().opts();
-const allMutants = [...storeMutants, ...clusterMutants, ...raftMutants, ...brokerMutants, ...queueMutants];
+const allMutants = [
+  ...storeMutants,
+  ...clusterMutants,
+  ...raftMutants,
+  ...brokerMutants,
+  ...amqpMutants,
+  ...queueMutants,
+];
 const names = values.only?.split(',');
 const unknown = names?.find((name) => !allMutants.some((mutant) => mutant.name === name));
 if (unknown !== undefined)

@@ -62,6 +62,12 @@ test.skipIf(notAsked)(
   TEN_RUNS_MS,
 );
 
+test.skipIf(notAsked).each(['amqp-hides-redelivery', 'amqp-confirms-early'])(
+  'RabbitMQ clients find %s',
+  (mutant) => finds(mutant, 'amqp', 'kill-leader'),
+  TEN_RUNS_MS,
+);
+
 test.skipIf(notAsked)(
   'kill -9 finds one node that comes back with less than it had, though its peers give it all back',
   async () => {
