@@ -36,7 +36,7 @@ export const queueMutants = [
     says: 'a round of dead letters that is sent again is appended again',
     file: 'src/queue/dead-letters.ts',
     changes: [['builder.finish({ producerId, producerEpoch, baseSequence: 0 })', 'builder.finish()']],
-    killer: simulation,
+    killer: { files: ['test/queue/engine.test.ts'], test: 'into a partition' },
   },
   {
     name: 'queue-held-body-trimmed',

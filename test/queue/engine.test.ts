@@ -1,6 +1,6 @@
 /** The engine through its public API. Of four nodes, one has no replica of a given shard. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { decodeRead } from '../../src/main.js';
+import { decodeRead, type Partition, VarveError } from '../../src/main.js';
 import {
   type ConsumeOptions,
   type Delivery,
@@ -320,15 +320,21 @@ test("a producer's repeated sequence is dropped; groups stay with their consumer
   expect([a, b, first, second].map(({ got }) => bodies(got))).toEqual([['1', '3', '4'], [], ['x', 'y'], ['z']]);
 });
 
-test('messages go into a partition by ticket or after a delay; one that it refuses is set aside', async () => {
+test('messages go into a partition by ticket or after a delay, once each; one that it refuses is set aside', async () => {
   await cluster.node(1).cluster.createTopic('target', { maxBatchBytes: 1024 });
   const target = (id: number) => cluster.node(id).partition('target', 0, { forward: true });
   for (const [i, on] of engines.entries()) {
     await cluster.node(i + 1).cluster.sync();
+    // The answer to every other append is lost.
+    let appends = 0;
+    const append: Partition['append'] = async (batch) => {
+      const result = await target(i + 1).append(batch);
+      if (++appends % 2 === 1) throw new VarveError('OUTCOME_UNKNOWN', 'no answer');
+      return result;
+    };
+    const partition = { topic: 'target', append } as Partition;
     on.route('append', ({ reason, message }) =>
-      reason === 'delivery-limit'
-        ? { queues: [], message }
-        : { partition: target(i + 1), record: { value: message.body } },
+      reason === 'delivery-limit' ? { queues: [], message } : { partition, record: { value: message.body } },
     );
   }
   const deadLetter = { router: 'append' };

@@ -4,6 +4,7 @@ import { Prng } from '../../harness/prng.js';
 import { type PropertyValue, parseSelector, type SelectorDialect } from '../../src/queue/main.js';
 
 const { QUEUE_SEEDS = 5 } = process.env;
+const RANDOM = { timeout: 24_000 * +QUEUE_SEEDS };
 const TYPED = {
   n: 5,
   x: 2.5,
@@ -100,7 +101,7 @@ test('long lists need no depth, and the work of a pattern is bounded', () => {
   expect(truth(`s LIKE '%${'a'.repeat(5000)}b'`, { s })).toBe(null);
 });
 
-test('LIKE agrees with a regular expression', () => {
+test('LIKE agrees with a regular expression', RANDOM, () => {
   const random = new Prng(1);
   const word = (letters: string[]) => Array.from({ length: random.below(7) }, () => random.pick(letters)).join('');
   for (let i = 0; i < 1000 * +QUEUE_SEEDS; i++) {
@@ -110,7 +111,7 @@ test('LIKE agrees with a regular expression', () => {
   }
 });
 
-test('random text is refused as an invalid argument, or gives a selector that never throws', () => {
+test('random text is refused as an invalid argument, or gives a selector that never throws', RANDOM, () => {
   const random = new Prng(2);
   const values = [...Object.keys(TYPED), 'no', '0', '09', '1e999', '.5', '0xffffffffffffffff', "'a%'", 'NULL', 'TRUE'];
   const joints = [

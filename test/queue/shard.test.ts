@@ -268,6 +268,22 @@ test.each([25_000, 45_000])('the expiry of %i messages is spread over entries, a
   expect(Array.from(machine.state.holds.values(), ({ message }) => message.expiresAt)).toEqual([0]);
 });
 
+test('a match is delivered when the unchecked message before it is dropped', () => {
+  const machine = new ShardMachine(0, 1 << 30);
+  const driver = new Driver([machine]);
+  const { id } = driver.apply(['declare', 'q', { maxLength: 2 }, undefined]).queue;
+  const publish = () => driver.apply(['publish', [id], [0, 1]], 1, Buffer.of(1));
+  publish();
+  publish();
+  const { delivery } = driver.apply(['get', id, 1]);
+  driver.apply(['consume', id, 2, { prefetch: 0, priority: 0, isExclusive: false, isFiltered: true, limit: 9 }]);
+  driver.apply(['settle', [['release', [delivery]]]]);
+  driver.apply(['select', 2, 0, [2], [2]]);
+  expect(machine.state.holds.size).toBe(0);
+  publish();
+  expect(machine.state.holds.size).toBe(1);
+});
+
 test('a round is sealed once, for exactly its letters, and outlives a snapshot', async () => {
   const machine = new ShardMachine(0, 1 << 30);
   const driver = new Driver([machine]);

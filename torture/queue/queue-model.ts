@@ -171,8 +171,9 @@ export class ModelQueue {
   deliver(now: number): void {
     while (this.#deliverOne(now));
     this.#expire(now);
-    if ((this.settings.overflow ?? 'drop-head') !== 'drop-head') return;
-    while (this.#exceeds(0, 0)) this.#remove(this.ready[0]!, 'overflow');
+    const dropsHead = (this.settings.overflow ?? 'drop-head') === 'drop-head';
+    while (dropsHead && this.#exceeds(0, 0)) this.#remove(this.ready[0]!, 'overflow');
+    while (this.#deliverOne(now));
   }
 
   #deliverOne(now: number): boolean {

@@ -308,15 +308,16 @@ export class QueueState implements HeapItem {
   settle(now: number): void {
     this.#expire(now - 1, TIMER_MESSAGES);
     // Otherwise expired messages are still in the lanes, and their timer brings the queue back here.
-    if (this.#expiry >= now) {
-      while (this.#deliverOne(now));
-      this.#expire(now, TIMER_MESSAGES);
-    }
-    if ((this.#settings.overflow ?? 'drop-head') !== 'drop-head') return;
-    while (this.#exceeds(0, 0)) {
+    const mayDeliver = this.#expiry >= now;
+    if (mayDeliver) while (this.#deliverOne(now));
+    const { ready } = this;
+    if (mayDeliver) this.#expire(now, TIMER_MESSAGES);
+    while ((this.#settings.overflow ?? 'drop-head') === 'drop-head' && this.#exceeds(0, 0)) {
       const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
       this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
+    // What was dropped may have held up others: it was unchecked, or filled the lookahead.
+    if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
   }
 
   get #readyBytes(): number {
