@@ -44,7 +44,7 @@ import org.apache.activemq.command.XATransactionId;
  * that a message is absent by receiving a later one, never by waiting.
  */
 public class Scenarios {
-  static final int PATIENCE_MS = 120_000;
+  static final int PATIENCE_MS = Integer.getInteger("patienceMs", 120_000);
   static final int AT_ONCE = 8;
   static final String QUICK_REDELIVERY = "jms.redeliveryPolicy.initialRedeliveryDelay=0&jms.redeliveryPolicy.redeliveryDelay=0";
   static String[] addresses;
@@ -65,14 +65,15 @@ public class Scenarios {
 
   public static void main(String[] args) throws Exception {
     System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "error");
-    addresses = args[0].split(",");
+    addresses = args[0].split(";")[0].split(",");
     prefix = args[1];
     var pool = Executors.newFixedThreadPool(AT_ONCE);
     var results = new ArrayList<Future<List<String>>>();
     Method[] methods = Scenarios.class.getDeclaredMethods();
     Arrays.sort(methods, Comparator.comparing(Method::getName));
     for (Method method : methods) {
-      if (method.getModifiers() == Modifier.PUBLIC) results.add(pool.submit(() -> new Scenarios(method.getName()).run(method)));
+      if (method.getModifiers() != Modifier.PUBLIC || !method.getName().matches(System.getProperty("only", ".*"))) continue;
+      results.add(pool.submit(() -> new Scenarios(method.getName()).run(method)));
     }
     var out = new PrintStream(System.out, true, StandardCharsets.UTF_8);
     for (var result : results) result.get().forEach(out::println);
@@ -112,7 +113,8 @@ public class Scenarios {
     say(how + " texts", same);
     BytesMessage bytes = session.createBytesMessage();
     bytes.writeBytes(new byte[] {0, 1, -1});
-    say(how + " bytes", Arrays.toString(echo(session, bytes).getBody(byte[].class)));
+    byte[] read = new byte[4];
+    say(how + " bytes", ((BytesMessage) echo(session, bytes)).readBytes(read) + " of " + Arrays.toString(read));
     say(how + " no bytes", ((BytesMessage) echo(session, session.createBytesMessage())).getBodyLength());
     MapMessage map = session.createMapMessage();
     map.setLong("n", 7);
@@ -543,10 +545,12 @@ public class Scenarios {
     MessageConsumer durable = plain.createDurableSubscriber(topic, "s");
     MessageConsumer outputs = plain.createConsumer(queue);
     send(transacted, queue, "before");
-    send(plain, queue(".once"), "first");
+    MessageProducer producer = plain.createProducer(queue(".once"));
+    producer.send(plain.createTextMessage("first"));
     proxy.breakAtNextAnswer();
-    send(plain, queue(".once"), "sent twice");
-    send(plain, queue(".once"), "last");
+    producer.send(plain.createTextMessage("sent twice"));
+    proxy.breakAtNextAnswer();
+    plain.createProducer(queue(".once")).send(plain.createTextMessage("last"));
     say("a repeated send is stored once", texts(consumer(AUTO_ACKNOWLEDGE, "", queue(".once")), 3));
     send(transacted, queue, "after");
     transacted.commit();

@@ -502,7 +502,7 @@ function unlessDeleted(error: unknown): void {
 }
 
 function missingTemporary(destination: Destination): JmsError {
-  return new JmsError('InvalidDestination', `The destination ${uriOf(destination)} does not exist.`);
+  return new JmsError('DestinationDoesNotExist', `The destination ${uriOf(destination)} does not exist.`);
 }
 
 function limit(what: string, count: number): void {

@@ -2,6 +2,7 @@
 
 /** Named after the exceptions of JMS. */
 export type JmsErrorKind =
+  | 'DestinationDoesNotExist'
   | 'General'
   | 'IllegalState'
   | 'InvalidClientID'

@@ -102,6 +102,10 @@ const STRUCTURES = {
     ...COMMAND, destination: DESTINATION, close: 'boolean', consumerId: ['ConsumerId'], prefetch: 'int',
     flush: 'boolean', start: 'boolean', stop: 'boolean',
   }],
+  ConnectionControl: [18, {
+    ...COMMAND, close: 'boolean', exit: 'boolean', faultTolerant: 'boolean', resume: 'boolean', suspend: 'boolean',
+    connectedBrokers: 'string', reconnectTo: 'string', rebalance: 'boolean', token: 'bytes',
+  }],
   ProducerAck: [19, { ...COMMAND, producerId: ['ProducerId'], size: 'int' }],
   MessagePull: [20, {
     ...COMMAND, consumerId: ['ConsumerId'], destination: DESTINATION, timeout: 'long', correlationId: 'string',

@@ -100,6 +100,10 @@ export class OpenWireConnection implements FrameHandler {
     switch (command.type) {
       case 'KeepAliveInfo':
         return void (command.responseRequired && this.#send({ type: 'KeepAliveInfo' }));
+      // A failover client sends both when it reconnects.
+      case 'ConnectionControl':
+      case 'Response':
+        return undefined;
       case 'ShutdownInfo':
         return void this.#close();
       case 'ConnectionInfo':
@@ -191,12 +195,7 @@ export class OpenWireConnection implements FrameHandler {
       this.#close(error);
       return;
     }
-    // Clients of ActiveMQ 6 read `javax` as `jakarta`.
-    const className =
-      error.kind === 'Security'
-        ? 'java.lang.SecurityException'
-        : `javax.jms.${error.kind === 'General' ? 'JMS' : error.kind}Exception`;
-    const exception: JavaException = { className, message: error.message };
+    const exception = exceptionOf(error);
     if (commandId === undefined) this.#send({ type: 'ConnectionError', exception });
     else this.#send({ type: 'ExceptionResponse', correlationId: commandId, exception });
   }
@@ -222,4 +221,15 @@ export class OpenWireConnection implements FrameHandler {
     this.#hasSent = true;
     this.#transport.write(this.#writer.take());
   };
+}
+
+/** Clients of ActiveMQ 6 read `javax` as `jakarta`. */
+function exceptionOf({ kind, message }: JmsError): JavaException {
+  if (kind === 'Security') return { className: 'java.lang.SecurityException', message };
+  if (kind === 'DestinationDoesNotExist') {
+    // Its constructor takes the destination, and makes the sentence.
+    const destination = message.replace(/^The destination | does not exist\.$/g, '');
+    return { className: 'org.apache.activemq.DestinationDoesNotExistException', message: destination };
+  }
+  return { className: `javax.jms.${kind === 'General' ? 'JMS' : kind}Exception`, message };
 }

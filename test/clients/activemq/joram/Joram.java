@@ -26,7 +26,7 @@ public class Joram implements Admin {
 
   public static void main(String[] args) throws Exception {
     // Otherwise the client accepts a property that JMS forbids, and one test fails on any broker.
-    url = "tcp://" + args[0].split(",")[0] + "?jms.nestedMapAndListEnabled=false";
+    url = "tcp://" + args[0].split("[,;]")[0] + "?jms.nestedMapAndListEnabled=false";
     PrintStream out = System.out;
     System.setOut(System.err);
     int run = 0;
