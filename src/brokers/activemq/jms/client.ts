@@ -23,6 +23,7 @@ import {
   uriOf,
 } from './destinations.js';
 import { hasCode, JmsError } from './errors.js';
+import { noQuorum, QUORUM_WAIT_MS } from './login.js';
 import { filterOf, type JmsMessage, type Origin, toStored } from './message.js';
 import { type Interest, interestOf, type Publication, type Router, SCHEDULE_QUEUE, settingsOf } from './router.js';
 import { scheduleOf, sizeOf } from './schedule.js';
@@ -32,6 +33,7 @@ import { Transaction } from './transaction.js';
 const MAX_OBJECTS = 10_000;
 const MAX_TRANSACTION_BYTES = 128 * 2 ** 20;
 const MAX_ID_LENGTH = 255;
+const QUORUM_CHECK_MS = 1000;
 
 export interface ClientOptions {
   /** A connection with the id and user of an earlier one replaces it. Default: a new one. */
@@ -95,7 +97,12 @@ export class Client {
         new JmsError('IllegalState', 'the connection was replaced, or its node was cut off from the cluster'),
       );
     });
-    this.#unwatch.push(unwatch);
+    let cutOffMs = 0;
+    const timer = setInterval(() => {
+      cutOffMs = this.#engine.topology.isCurrent ? 0 : cutOffMs + QUORUM_CHECK_MS;
+      if (cutOffMs >= QUORUM_WAIT_MS) this.#onLost(noQuorum());
+    }, QUORUM_CHECK_MS).unref();
+    this.#unwatch.push(unwatch, () => clearInterval(timer));
   }
 
   /** The broker is not reading, so the client's silence means nothing. */
@@ -108,7 +115,10 @@ export class Client {
     this.#pauses++;
     this.#transport.pause();
     try {
-      if (!this.#engine.topology.isCurrent) await this.#engine.topology.whenCurrent();
+      if (!this.#engine.topology.isCurrent) {
+        await this.#engine.topology.whenCurrent();
+        if (this.#closing !== undefined) throw new JmsError('IllegalState', 'the connection is closed');
+      }
       return await work();
     } catch (error) {
       throw refusal(error);
@@ -191,8 +201,12 @@ export class Client {
         transport: this.#transport,
         prefetch,
         filter,
-        // The rights on a pattern do not cover every name that it matches.
-        mayRead: topics.some(isPattern) ? ({ destination }) => this.#allows('consume', destination) : undefined,
+        mayRead: ({ destination }) => {
+          if (this.#allows('consume', destination)) return true;
+          // The rights on a pattern do not cover every topic that it matches.
+          for (const part of isTopic(destination) ? topics : [destination]) this.#authorize('consume', part);
+          return false;
+        },
         // A durable subscription keeps its order while a lost node still holds some of its messages.
         options: { priority, single: options.isExclusive === true || durableName !== undefined },
         onMessage,

@@ -37,8 +37,8 @@ export interface ConsumerSetup extends ConsumerEvents {
   readonly transport: BrokerConnection;
   readonly prefetch: number;
   readonly filter: MessageFilter | undefined;
-  /** A message of a subscription that fails this is dropped. */
-  readonly mayRead: MessageFilter | undefined;
+  /** False drops a message of a subscription. @throws JmsError Security if the client has lost its right to consume */
+  mayRead(message: JmsMessage): boolean;
   readonly options: Pick<ConsumeOptions, 'priority' | 'single'>;
   /** It cannot go on, and the connection must close. */
   onLost(error: unknown): void;
@@ -269,10 +269,11 @@ export class Consumer {
       }
     }
     if (this.#pull !== pull) return;
-    const giveUp = (): void => {
+    const giveUp = async (): Promise<void> => {
       this.#endPull();
-      this.#relink();
-      onEnd?.();
+      // Once the client is told, no message may be assigned to it.
+      await Promise.all(Array.from(this.#sources.values(), (source) => this.#detach(source)));
+      if (!this.isClosed && this.#pull === undefined) onEnd?.();
     };
     if (timeoutMs === 0) return giveUp();
     if (timeoutMs <= MAX_TIMER_MS) pull.timer = setTimeout(giveUp, timeoutMs);
@@ -288,7 +289,12 @@ export class Consumer {
   #receive(delivery: Delivery): void {
     const message = messageOf(delivery.queue, delivery);
     if (hasExpired(message)) return void this.#deadLetter(delivery, 'expired');
-    if (this.#setup.mayRead?.(message) === false) return void delivery.ack();
+    try {
+      if (!this.#setup.mayRead(message)) return void delivery.ack();
+    } catch (error) {
+      this.#setup.onLost(error);
+      return void delivery.requeue();
+    }
     if (this.#pull !== undefined) {
       this.#endPull();
       this.#relink();

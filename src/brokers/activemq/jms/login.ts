@@ -1,11 +1,15 @@
 /** What comes before a JMS connection, in any protocol. */
-import type { Node } from '../../../main.js';
+import { type Node, VarveError } from '../../../main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { hasCode, JmsError } from './errors.js';
 import { type Router, routerOf } from './router.js';
 
-/** How long a new connection waits for a node that is cut off, before its client is made to try another. */
+/** How long a connection waits for a node that is cut off, before its client is made to try another. */
 export const QUORUM_WAIT_MS = 10_000;
+
+export function noQuorum(): VarveError {
+  return new VarveError('TIMEOUT', `this node has had no quorum for ${QUORUM_WAIT_MS} ms`);
+}
 
 /**
  * Authenticates the client, and waits until this node can route. A listener without users ignores the credentials, as ActiveMQ does.

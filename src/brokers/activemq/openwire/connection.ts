@@ -8,7 +8,7 @@ import { type Node, VarveError } from '../../../main.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import { Client } from '../jms/client.js';
 import { JmsError } from '../jms/errors.js';
-import { logIn, QUORUM_WAIT_MS } from '../jms/login.js';
+import { logIn, noQuorum, QUORUM_WAIT_MS } from '../jms/login.js';
 import {
   type Draft,
   decodeFrame,
@@ -157,10 +157,7 @@ export class OpenWireConnection implements FrameHandler {
   async #connect(info: Structure<'ConnectionInfo'>): Promise<void> {
     if (this.#session !== undefined) throw new JmsError('IllegalState', 'a socket carries one connection');
     const transport = this.#transport;
-    const deadline = setTimeout(
-      () => this.#close(new VarveError('TIMEOUT', 'this node has no quorum')),
-      QUORUM_WAIT_MS,
-    );
+    const deadline = setTimeout(() => this.#close(noQuorum()), QUORUM_WAIT_MS);
     this.#isLoggingIn = true;
     transport.pause();
     let client: Client | undefined;

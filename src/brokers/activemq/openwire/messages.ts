@@ -127,16 +127,20 @@ function idOf({ message: { id }, sequence }: Dispatch): MessageId {
 }
 
 function bodyOf(kind: MessageKind, content: Buffer, isCompressed: boolean): Buffer | undefined {
-  if (kind === 'bytes' && isCompressed) return inflate(content.subarray(4));
+  if (kind === 'bytes' && isCompressed) {
+    const length = new DataReader(content).int();
+    return new DataReader(inflate(content.subarray(4))).bytes(length);
+  }
   if (kind !== 'text') return content;
   const reader = new DataReader(isCompressed ? inflate(content) : content);
   const length = reader.int();
   return length === -1 ? undefined : modifiedToUtf8(reader.bytes(length));
 }
 
+/** The Java client deflates its whole buffer, which may be twice as long as the body. */
 function inflate(bytes: Buffer): Buffer {
   try {
-    return inflateSync(bytes, { maxOutputLength: MAX_BODY_BYTES + 4 });
+    return inflateSync(bytes, { maxOutputLength: 2 * MAX_BODY_BYTES });
   } catch {
     throw malformed(`a compressed body is damaged, or inflates to more than ${MAX_BODY_BYTES} bytes`);
   }

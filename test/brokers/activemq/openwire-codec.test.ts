@@ -1,0 +1,163 @@
+import { deflateSync } from 'node:zlib';
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { destinationOf, matches, partsOf, queueNameOf } from '../../../src/brokers/activemq/jms/destinations.js';
+import { JmsError } from '../../../src/brokers/activemq/jms/errors.js';
+import { fromStored, toStored } from '../../../src/brokers/activemq/jms/message.js';
+import { decodeFrame } from '../../../src/brokers/activemq/openwire/commands.js';
+import {
+  DataReader,
+  DataWriter,
+  encodeModified,
+  modifiedToUtf8,
+  utf8ToModified,
+} from '../../../src/brokers/activemq/openwire/data.js';
+import { toJms, toWire } from '../../../src/brokers/activemq/openwire/messages.js';
+import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { decodeMessage, encodeMessage } from '../../../src/queue/contract/message-format.js';
+import { frameOf, queue } from './openwire-client.js';
+
+const runs = { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.FUZZ_RUNS ?? 1000) };
+const hex = (text) => Buffer.from(text.replaceAll(' ', ''), 'hex');
+/** Any UTF-16 code units, lone surrogates too. */
+const javaString = fc
+  .array(fc.oneof(fc.nat(127), fc.nat(0xffff), fc.constantFrom(0, 0xd83d, 0xde00, 0xfffd)))
+  .map((units) => String.fromCharCode(...units));
+/** {a: (short) 2, b: 2.0, c: null, d: [[1 byte], {e: 'f'}], g: 1L} */
+const PROPERTIES = hex(
+  '00000005 000161 04 0002  000162 07 4000000000000000  000163 00' +
+    '000164 0c 00000002 0a 00000001 ff 0b 00000001 000165 03 0066  000167 06 0000000000000001',
+);
+const producerId = { type: 'ProducerId', connectionId: 'ID:host-1:1', sessionId: 2, value: 3 };
+const MESSAGE = {
+  type: 'TextMessage',
+  destination: queue('q'),
+  messageId: { type: 'MessageId', producerId, producerSequenceId: 4 },
+  replyTo: { type: 'temp-topic', name: 't' },
+  correlationId: 'c',
+  timestamp: 1_700_000_000_000,
+  priority: 9,
+  persistent: true,
+  content: hex('00000008 eda0bd edb880 c080'),
+  properties: PROPERTIES,
+};
+
+/** As a consumer gets it. */
+function throughTheEngine(wire) {
+  const stored = decodeMessage(encodeMessage(toStored(toJms(wire))));
+  const dispatch = { sequence: 1, redeliveries: 0, message: fromStored(stored, undefined) };
+  return [stored, decodeFrame(frameOf(toWire(dispatch)), 12)];
+}
+
+test('a message is stored in a form that other protocols read, and comes back as it was', () => {
+  const [stored, wire] = throughTheEngine(decodeFrame(frameOf(MESSAGE), 12));
+  expect(stored).toMatchObject({
+    body: Buffer.from('😀\0'),
+    id: 'ID:host-1:1:2:3:4',
+    contentType: 'text/plain',
+    properties: { a: 2, b: 2, g: 1n },
+  });
+  const { properties, ...rest } = MESSAGE;
+  expect(wire).toMatchObject(rest);
+  expect(decodeProperties(wire.properties)).toEqual(decodeProperties(properties));
+  expect(wire.properties).toHaveLength(properties.length);
+});
+
+test('any Java string survives as a field, a property and a body', () => {
+  fc.assert(
+    fc.property(javaString, (text) => {
+      expect(new DataReader(Buffer.concat(new DataWriter().utf(text).take())).utf()).toBe(text);
+      const properties = encodeProperties({ properties: { text } });
+      const [, wire] = throughTheEngine({ ...MESSAGE, properties });
+      expect(wire.properties).toEqual(properties);
+      const body = utf8ToModified(modifiedToUtf8(encodeModified(text)));
+      expect(new DataReader(body).utf(body.length)).toBe(text);
+    }),
+    { ...runs, numRuns: runs.numRuns / 4 },
+  );
+});
+
+test('Java can read any bytes that another protocol calls text', () => {
+  expect(utf8ToModified(hex('61 ff 62'))).toEqual(Buffer.from('a\ufffdb'));
+  const long = new DataReader(Buffer.concat(new DataWriter().utf('é'.repeat(40_000)).take()));
+  expect(long.utf()).toBe('é'.repeat(32_767));
+});
+
+test.each([0, -1, 2 ** 31, -(2 ** 40) - 1, Number.MAX_SAFE_INTEGER])('the long %d survives', (value) => {
+  expect(new DataReader(Buffer.concat(new DataWriter().long(value).take())).long()).toBe(value);
+});
+
+test('a compressed body ends at its stated length, and cannot inflate without limit', () => {
+  const compressed = (length, bytes) => ({
+    ...MESSAGE,
+    type: 'BytesMessage',
+    compressed: true,
+    content: Buffer.concat([...new DataWriter().int(length).take(), deflateSync(bytes)]),
+  });
+  expect(toJms(compressed(2, Buffer.from('abcd'))).body).toEqual(Buffer.from('ab'));
+  expect(() => toJms(compressed(5, Buffer.from('abcd')))).toThrow('5 bytes expected');
+  expect(() => toJms(compressed(1, Buffer.alloc(33 * 2 ** 20)))).toThrow('inflates to more than');
+});
+
+test('deep nesting and huge counts are refused', () => {
+  expect(() => decodeProperties(hex(`00000001 0000 ${'0c 00000001'.repeat(10_000)} 00`))).toThrow('nested more than');
+  expect(() => decodeProperties(hex('7fffffff 0000 0c 7fffffff'))).toThrow('1 bytes expected');
+});
+
+test('a damaged frame is refused with a known error, or is a message that can be delivered', () => {
+  const consumerId = { type: 'ConsumerId', connectionId: 'c' };
+  const frames = [
+    MESSAGE,
+    { ...MESSAGE, compressed: true, content: deflateSync(MESSAGE.content) },
+    { type: 'WireFormatInfo', version: 12, properties: PROPERTIES },
+    { type: 'ConsumerInfo', consumerId, destination: queue('q'), selector: 'a = 1' },
+    { type: 'MessageAck', consumerId, lastMessageId: MESSAGE.messageId, poisonCause: { className: 'E', message: 'm' } },
+  ].map((command) => frameOf(command));
+  const edits = fc.array(fc.tuple(fc.nat(), fc.oneof(fc.nat(2), fc.nat(255))), { minLength: 1, maxLength: 3 });
+  let delivered = 0;
+  fc.assert(
+    fc.property(fc.constantFrom(...frames), edits, fc.option(fc.nat(), { freq: 2 }), (original, changes, cut) => {
+      const frame = Buffer.from(original);
+      for (const [at, byte] of changes) frame[at % frame.length] = byte;
+      let command;
+      try {
+        command = decodeFrame(frame.subarray(0, cut === null ? undefined : cut % (4 * frame.length)), 12);
+        if (!('groupId' in command)) return;
+        toJms(command);
+      } catch (error) {
+        if (error instanceof JmsError || error.code === 'PROTOCOL_ERROR') return;
+        throw error;
+      }
+      expect(toJms(throughTheEngine(command)[1]).body).toEqual(toJms(command).body);
+      delivered++;
+    }),
+    { ...runs, numRuns: 2 * runs.numRuns },
+  );
+  expect(delivered).toBeGreaterThan(0);
+});
+
+test.each([
+  ['a.*', 'a.b', true],
+  ['a.*', 'a', false],
+  ['a.*', 'a.b.c', false],
+  ['*.b', 'a.b', true],
+  ['a.>', 'a', true],
+  ['a.>', 'a.b.c', true],
+  ['a.>', 'ab.c', false],
+  ['a*.>', 'ab.c', false],
+])('%s matches %s: %s', (pattern, name, expected) => {
+  expect(matches(pattern, name)).toBe(expected);
+});
+
+test("no name of a queue reaches the broker's own queues", () => {
+  for (const name of ['@jms:scheduled', '@jms:temp-queue/t', '@%2F/x', '@vhost/q', 'plain']) {
+    expect(destinationOf(queueNameOf(queue(name)))).toEqual(queue(name));
+  }
+  expect(['@jms:scheduled', '@jms:durable/a/b', '@vhost/q'].map(destinationOf)).toEqual([
+    undefined,
+    undefined,
+    undefined,
+  ]);
+  expect(partsOf(queue('a, topic://b,a'))).toEqual([queue('a'), { type: 'topic', name: 'b' }]);
+  for (const name of ['', ',', 'x'.repeat(513), 'a,'.repeat(101)]) expect(() => partsOf(queue(name))).toThrow(JmsError);
+});

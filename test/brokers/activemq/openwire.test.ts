@@ -1,0 +1,325 @@
+/** One node. What ActiveMQ can answer too is in test/clients/activemq. */
+import fc from 'fast-check';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { listenOpenWire, startOpenWire } from '../../../src/brokers/activemq/main.js';
+import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
+import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { Node } from '../../../src/main.js';
+import { openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
+import { until } from '../../cluster/harness.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
+import { frameOf, OpenWireClient, queue, textOf, topic } from './openwire-client.js';
+
+const dataDirectory = sharedDirectory();
+const events = [];
+/** Users have only these rights, as `operation type name`. Anonymous clients have all. */
+const rights = new Set();
+let node: Node;
+let engine: QueueEngine;
+
+beforeAll(async () => {
+  node = await Node.start({
+    nodeId: 1,
+    clusterId: 'test',
+    dataDirectory,
+    listen: { host: '127.0.0.1', port: 0 },
+    formatIfMissing: true,
+    machines: queueMachines({ sessionTimeoutMs: 120_000 }),
+    authorize: ({ names, operation, resource }) =>
+      names.length === 0 || rights.has(`${operation} ${resource?.type} ${resource?.name}`),
+    onEvent: (event) => events.push(event),
+  });
+  engine = await openQueues(node, { shards: 2 });
+});
+afterAll(() => node.close());
+
+async function serve(options = {}) {
+  const { port, close } = await listenOpenWire(node, options);
+  onTestFinished(close);
+  return { port, connect: (info?) => OpenWireClient.connect(port, info) };
+}
+
+const stats = (name: string) => engine.stats(engine.topology.queue(name));
+const contents = async (name: string) =>
+  (await engine.peek(engine.topology.queue(name), 100)).map(({ message }) => message.body.toString());
+
+async function fill(client: OpenWireClient, name: string, texts: string): Promise<void> {
+  await Promise.all([...texts].map((text) => client.send(queue(name), text)));
+}
+
+test('queues, durable subscriptions and scheduled messages survive a restart; temporary queues do not', async () => {
+  const directory = temporaryDirectory();
+  const start = async () => {
+    const broker = await startOpenWire({ dataDirectory: directory });
+    onTestFinished(() => broker.close());
+    return broker;
+  };
+  const first = await start();
+  let client = await OpenWireClient.connect(first.port, { id: 'ID:same', clientId: 'app', faultTolerant: true });
+  await client.request({ type: 'DestinationInfo', destination: { type: 'temp-queue', name: 't' } });
+  await client.consume(topic('news.>'), { subscriptionName: 's', selector: 'n > 1', prefetchSize: 0 });
+  await client.send(queue('jobs'), 'held');
+  await (await client.consume(queue('jobs'))).take(1);
+  const dueAt = Date.now() + 1000;
+  await client.send(topic('news.a'), 'filtered', { properties: { n: 1 } });
+  await client.send(topic('news.a'), 'later', { properties: { n: 2, AMQ_SCHEDULED_DELAY: 1000n } });
+  await first.close();
+
+  const second = await start();
+  client = await OpenWireClient.connect(second.port, { id: 'ID:same', clientId: 'app', faultTolerant: true });
+  const [later] = await (await client.consume(topic('news.>'), { subscriptionName: 's', selector: 'n > 1' })).take(1);
+  expect(Date.now()).toBeGreaterThanOrEqual(dueAt);
+  expect([textOf(later), later.destination]).toEqual(['later', topic('news.a')]);
+  const [held] = await (await client.consume(queue('jobs'))).take(1);
+  expect([textOf(held), held.redeliveryCounter]).toEqual(['held', 1]);
+  const { topology } = await openQueues(second.node);
+  await until('the temporary queue is gone', () => topology.queue('@jms:temp-queue/t') === undefined);
+});
+
+test('sends keep their order while their queue is being created', async () => {
+  const client = await (await serve()).connect();
+  await fill(client, 'fresh', 'abcdef');
+  expect(await contents('fresh')).toEqual([...'abcdef']);
+});
+
+test('a consumer gets its prefetch, and more for each message that it has seen, once', async () => {
+  const client = await (await serve()).connect();
+  await fill(client, 'window', 'abcdefgh');
+  const consumer = await client.consume(queue('window'), { prefetchSize: 2 });
+  const seen = await consumer.take(2);
+  expect(await stats('window')).toMatchObject({ unacknowledged: 2 });
+  await consumer.ack(seen, { ackType: AckType.Delivered });
+  await consumer.take(2);
+  await consumer.ack(seen);
+  expect(await stats('window')).toMatchObject({ unacknowledged: 2, ready: 4 });
+});
+
+test('a range whose count is wrong settles no message between its ends, and fails its transaction', async () => {
+  const client = await (await serve()).connect();
+  await fill(client, 'range', 'abcde');
+  const consumer = await client.consume(queue('range'));
+  const [a, , c, , e] = await consumer.take(5);
+  const { transactionId, commit } = await client.begin();
+  await client.send(queue('range-out'), 'result', { transactionId });
+  await consumer.ack([c, e], { transactionId });
+  await expect(commit()).rejects.toThrow('TransactionRolledBackException');
+  await consumer.ack([a, c]);
+  await client.close();
+  expect([await contents('range'), await contents('range-out')]).toEqual([[...'bde'], []]);
+});
+
+test('a failover client displaces its old socket, repeats sends once, and acknowledges with its old ids', async () => {
+  const { connect } = await serve();
+  const info = { id: 'ID:roaming', faultTolerant: true };
+  const old = await connect(info);
+  await old.send(queue('roaming'), 'a', { sequence: 1 });
+  await old.send(queue('roaming'), 'b', { sequence: 2 });
+  const held = await (await old.consume(queue('roaming'))).take(2);
+
+  const client = await connect({ ...info, failoverReconnect: true });
+  await old.closed;
+  await client.send(queue('roaming'), 'b', { sequence: 2 });
+  await client.send(queue('roaming'), 'c', { sequence: 3 });
+  await until('the old socket has given all back', async () => (await stats('roaming')).ready === 3);
+  const consumer = await client.consume(queue('roaming'), { prefetchSize: 0 });
+  await client.request({ type: 'ConsumerControl', consumerId: consumer.consumerId, prefetch: 10 });
+  expect((await consumer.take(3)).map(textOf)).toEqual([...'abc']);
+  await consumer.ack(held);
+  await client.close();
+  expect(await contents('roaming')).toEqual(['c']);
+});
+
+test('a refused send fails its transaction, although nobody waited for the refusal', async () => {
+  const client = await (await serve()).connect();
+  const { transactionId, commit } = await client.begin();
+  client.write(client.message(queue('atomic'), 'good', { transactionId }));
+  client.write(client.message(queue('atomic'), 'bad', { transactionId, properties: { AMQ_SCHEDULED_DELAY: -1 } }));
+  await expect(commit()).rejects.toThrow(/TransactionRolledBackException.*invalid AMQ_SCHEDULED_DELAY -1/);
+  expect(client.received.at(-1)).toMatchObject({ type: 'ConnectionError' });
+  expect(await contents('atomic')).toEqual([]);
+});
+
+test("a dead letter says why and from where, unless another protocol's settings send it elsewhere", async () => {
+  const client = await (await serve()).connect();
+  await engine.declare('own-rules', { deadLetter: { queue: 'own-dead' } });
+  for (const name of ['poisoned', 'own-rules']) {
+    await client.send(queue(name), name);
+    const consumer = await client.consume(queue(name));
+    const poisonCause = { className: 'Error', message: 'no' };
+    await consumer.ack(await consumer.take(1), { ackType: AckType.Poison, poisonCause });
+  }
+  expect(await engine.peek(engine.topology.queue('ActiveMQ.DLQ'), 9)).toMatchObject([
+    { message: { deadLetterQueue: 'poisoned', properties: { dlqDeliveryFailureCause: 'Error: no' } } },
+  ]);
+  const [letter] = await (await client.consume(queue('own-dead'))).take(1);
+  expect(letter.message).toMatchObject({ destination: queue('own-dead'), originalDestination: queue('own-rules') });
+});
+
+test('a message from the queue engine is delivered with its id, and can be acknowledged', async () => {
+  const client = await (await serve()).connect();
+  const declared = (await engine.declare('foreign', { maxLength: 2, overflow: 'reject' })).queue;
+  await engine.publish([declared], {
+    body: Buffer.from('é'),
+    id: 'order-7',
+    contentType: 'text/csv',
+    properties: { n: 2 ** 40 },
+  });
+  await engine.publish([declared], { body: Buffer.from('raw') });
+  await expect(client.send(queue('foreign'), 'third')).rejects.toThrow(
+    'ResourceAllocationException: queue://foreign is full',
+  );
+  const consumer = await client.consume(queue('foreign'));
+  const [text, bytes] = await consumer.take(2);
+  expect(text.message).toMatchObject({ type: 'TextMessage', messageId: { textView: 'order-7' } });
+  expect(decodeProperties(text.message.properties).properties).toEqual({ n: 2n ** 40n });
+  expect([bytes.message.type, textOf(bytes)]).toEqual(['BytesMessage', 'raw']);
+  await consumer.ack([text, bytes]);
+  expect(await stats('foreign')).toMatchObject({ ready: 0, unacknowledged: 0 });
+});
+
+test('users must log in, and have only their rights', async () => {
+  const { connect } = await serve({ users: { ann: 'secret', bob: 'secret' } });
+  await expect(connect()).rejects.toThrow('SecurityException: User name [null] or password is invalid');
+  await expect(connect({ userName: 'ann', password: 'wrong' })).rejects.toThrow('SecurityException');
+  const root = await (await serve()).connect();
+  await fill(root, 'acl.open', 'a');
+  await fill(root, 'acl.secret', 's');
+  const granted = ['produce queue acl.new', 'consume queue acl.*', 'consume queue acl.open', 'produce exchange acl.t'];
+  for (const right of [...granted, 'consume exchange acl.>', 'consume exchange acl.t']) rights.add(right);
+  const ann = await connect({ id: 'ID:ann', clientId: 'ann', userName: 'ann', password: 'secret' });
+
+  await expect(ann.send(queue('acl.open'), 'x')).rejects.toThrow(
+    'User ann is not authorized to write to: queue://acl.open',
+  );
+  await expect(ann.send(queue('acl.new'), 'x')).rejects.toThrow('not authorized to create or remove: queue://acl.new');
+  await expect(ann.send(topic('acl.t,queue://acl.secret'), 'x')).rejects.toThrow('write to: queue://acl.secret');
+  await expect(ann.consume(queue('acl.secret'), { browser: true })).rejects.toThrow('read from: queue://acl.secret');
+  const removal = { type: 'DestinationInfo', destination: queue('acl.secret'), operation: 1 };
+  await expect(ann.request(removal)).rejects.toThrow('SecurityException');
+  const impostor = { id: 'ID:ann', clientId: 'ann', userName: 'bob', password: 'secret' };
+  await expect(connect(impostor)).rejects.toThrow('InvalidClientIDException');
+
+  expect((await (await ann.consume(queue('acl.*'))).take(1)).map(textOf)).toEqual(['a']);
+  expect(await stats('acl.secret')).toMatchObject({ ready: 1, consumers: 0 });
+  const subscriber = await ann.consume(topic('acl.>'));
+  await root.send(topic('acl.hidden'), 'hidden');
+  await ann.send(topic('acl.t'), 'shown');
+  expect((await subscriber.take(1)).map(textOf)).toEqual(['shown']);
+});
+
+test("a temporary queue is its connection's alone to consume and delete", async () => {
+  const { connect } = await serve();
+  const [owner, other] = [await connect(), await connect()];
+  const destination = { type: 'temp-queue', name: 'mine' };
+  await owner.request({ type: 'DestinationInfo', destination });
+  await other.send(destination, 'reply');
+  await expect(other.consume(destination)).rejects.toThrow('belongs to another connection');
+  for (const operation of [0, 1]) {
+    await expect(other.request({ type: 'DestinationInfo', destination, operation })).rejects.toThrow(
+      'another connection',
+    );
+  }
+  await owner.consume(topic('passing'));
+  const ownerId = engine.topology.queue('@jms:temp-queue/mine').owner;
+  const owned = () => [...engine.topology.queues()].filter((each) => each.owner === ownerId);
+  expect(owned()).toHaveLength(2);
+  await owner.close();
+  expect(owned()).toEqual([]);
+});
+
+test('what is too large or not supported is refused, and the connection goes on', async () => {
+  const client = await (await serve()).connect();
+  const to = queue('limits');
+  const xa = { type: 'XATransactionId', formatId: 1 };
+  const repeated = { AMQ_SCHEDULED_DELAY: 1, AMQ_SCHEDULED_REPEAT: 1000 };
+  for (const [command, reason] of [
+    [client.message(to, 'x'.repeat(16 * 2 ** 20 + 1)), 'the limit is 16777216'],
+    [client.message(to, '', { properties: { p: 'x'.repeat(2 ** 20) } }), 'the limit is 1048576'],
+    [client.message(to, 'x'.repeat(2 ** 17), { properties: repeated }), 'the repetitions of a message'],
+    [client.message(to, '', { transactionId: xa }), 'XA transactions are not supported'],
+    [client.message(to, '', { type: 'BlobMessage' }), 'blob messages are not supported'],
+    [client.message(to, 'x', { type: 'TextMessage' }), 'MessageFormatException'],
+    [client.message(undefined, ''), 'the destination is missing'],
+    [{ type: 'ConsumerInfo', destination: topic('ActiveMQ.Advisory.Queue') }, 'advisory messages are not supported'],
+  ]) {
+    await expect(client.request(command)).rejects.toThrow(reason);
+  }
+  await client.send(to, 'fine');
+  expect(await contents('limits')).toEqual(['fine']);
+});
+
+test.each([
+  ['AMQP 1.0', Buffer.from('AMQP\0\x01\0\0', 'latin1')],
+  ['MQTT', Buffer.from('100c00044d5154540402003c0000', 'hex')],
+  ['STOMP', Buffer.from('CONNECT\n\n\0')],
+  ['OpenWire 8', frameOf({ type: 'WireFormatInfo', version: 8 })],
+  ['a huge frame', Buffer.from('7fffffff01', 'hex')],
+])('%s closes the connection at once', async (_, bytes) => {
+  const client = new OpenWireClient((await serve({ frameTimeoutMs: 600_000 })).port);
+  client.socket.write(bytes);
+  await client.closed;
+  expect(client.received).toEqual([]);
+});
+
+test('a silent client is sent keep-alives, and then closed', async () => {
+  const client = new OpenWireClient((await serve()).port);
+  const properties = encodeProperties({ properties: { MaxInactivityDuration: 1n } });
+  client.write({ type: 'WireFormatInfo', version: 12, properties });
+  await client.closed;
+  expect([...new Set(client.received.map(({ type }) => type))]).toEqual([
+    'WireFormatInfo',
+    'BrokerInfo',
+    'KeepAliveInfo',
+  ]);
+});
+
+test('no sequence of commands breaks the broker or loses a message that was not acknowledged', async () => {
+  const { connect } = await serve();
+  await fill(await connect(), 'fuzz.kept', 'abc');
+  const maybe = (arbitrary) => fc.option(arbitrary, { nil: undefined, freq: 8 });
+  const small = fc.integer({ min: -1, max: 2 });
+  const id = (type) => maybe(fc.record({ type: fc.constant(type), connectionId: fc.constant('c'), value: fc.nat(1) }));
+  const name = fc.constantFrom('fuzz.kept', 'fuzz.*', 'fuzz.kept,topic://t', 't', '', '\ud800');
+  const destination = maybe(fc.record({ type: fc.constantFrom('queue', 'topic', 'temp-queue', 'temp-topic'), name }));
+  const transactionId = fc.option(fc.record({ type: fc.constant('LocalTransactionId'), value: fc.nat(1) }), {
+    nil: undefined,
+  });
+  const consumerId = id('ConsumerId');
+  const command = fc.oneof(
+    ...Object.entries({
+      ConsumerInfo: {
+        ...{ consumerId, destination, prefetchSize: small, browser: fc.boolean(), exclusive: fc.boolean() },
+        ...{
+          selector: fc.constantFrom(undefined, 'a = 1', '('),
+          subscriptionName: fc.constantFrom(undefined, undefined, 's'),
+        },
+      },
+      ConsumerControl: { consumerId, prefetch: small },
+      MessagePull: { consumerId, timeout: small },
+      MessageAck: { consumerId, transactionId, ackType: fc.nat(7), messageCount: small },
+      ProducerInfo: { producerId: id('ProducerId'), destination, windowSize: small },
+      MapMessage: { destination, transactionId, expiration: fc.constantFrom(0, -1, 2 ** 63), priority: fc.nat(255) },
+      TransactionInfo: { transactionId, operation: fc.constantFrom(0, 0, 1, 2, 4) },
+      DestinationInfo: { destination },
+      RemoveSubscriptionInfo: { subscriptionName: maybe(fc.constant('s')) },
+      RemoveInfo: { objectId: fc.oneof(consumerId, consumerId, id('ProducerId'), id('SessionId')) },
+    }).map(([type, fields]) => fc.record({ type: fc.constant(type), ...fields })),
+  );
+  events.length = 0;
+  await fc.assert(
+    fc.asyncProperty(fc.array(command, { minLength: 20, maxLength: 40 }), async (commands) => {
+      const client = await connect();
+      await Promise.allSettled(commands.map((each) => client.request(each)));
+      client.socket.destroy();
+    }),
+    { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.FUZZ_RUNS ?? 1000) / 50 },
+  );
+  await until('all is given back', async () => {
+    const { consumers, unacknowledged } = await stats('fuzz.kept');
+    return consumers + unacknowledged === 0;
+  });
+  let kept = '';
+  for await (const { message } of engine.browse(engine.topology.queue('fuzz.kept'))) kept += message.body;
+  expect(kept).toBe('abc');
+  expect(events.filter(({ level }) => level === 'error')).toEqual([]);
+});
