@@ -58,7 +58,7 @@ const CAMPAIGNS = {
   fuzz: {
     about: 'the JavaScript decoders, then 10 minutes of libFuzzer for each native one',
     commands: [
-      `PROPERTY_SEED=${randomSeed} VARVE_FUZZ_RUNS=100000 ${vitest} test/fuzz/`,
+      `PROPERTY_SEED=${randomSeed} VARVE_FUZZ_RUNS=100000 ${vitest} test/fuzz/ test/brokers/activemq/openwire-codec`,
       'node scripts/fuzz.mjs --seconds 600',
     ],
   },

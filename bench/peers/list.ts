@@ -1,4 +1,5 @@
 /** The systems that Varve is compared with. */
+import { activemq, varveOpenWire } from './activemq.js';
 import { type Broker, brokerPeer } from './broker.js';
 import { embedded } from './embedded.js';
 import type { Peer } from './peer.js';
@@ -11,6 +12,17 @@ import { rocketmq } from './rocketmq.js';
 import { varveKafka } from './varve-kafka.js';
 import { varveRocketmq } from './varve-rocketmq.js';
 
-export const BROKERS: readonly Broker[] = [nats, rabbitmq, redis, etcd, kafka, varveKafka, rocketmq, varveRocketmq];
+export const BROKERS: readonly Broker[] = [
+  nats,
+  rabbitmq,
+  redis,
+  etcd,
+  kafka,
+  varveKafka,
+  rocketmq,
+  varveRocketmq,
+  activemq,
+  varveOpenWire,
+];
 
 export const PEERS: readonly Peer[] = [...BROKERS.map(brokerPeer), embedded];

@@ -1,4 +1,5 @@
 /** The brokers that `varve torture NAME` runs real clients against. */
+import { ActiveMqWorkload, findJmsClient } from './activemq/activemq-workload.js';
 import { AmqpWorkload, loadAmqplib } from './amqp/amqp-workload.js';
 import type { BrokerShape } from './cluster/process-cluster.js';
 import { KAFKA_TOPIC_NAMES } from './cluster/topics.js';
@@ -33,6 +34,13 @@ export const BROKERS = {
     topics: KAFKA_TOPIC_NAMES,
     flags: ROCKETMQ_FLAGS,
     loadClients: () => findJavaClient().then(() => (options) => new RocketmqWorkload(options)),
+  },
+  activemq: {
+    about:
+      'ActiveMQ clients with failover, durable subscriptions and transactions, through the same faults (needs Java)',
+    listener: 'openwire',
+    topics: [],
+    loadClients: () => findJmsClient().then(() => (options) => new ActiveMqWorkload(options)),
   },
 } satisfies Record<string, TorturedBroker>;
 

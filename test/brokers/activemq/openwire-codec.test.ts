@@ -17,7 +17,7 @@ import { decodeProperties, encodeProperties } from '../../../src/brokers/activem
 import { decodeMessage, encodeMessage } from '../../../src/queue/contract/message-format.js';
 import { frameOf, queue } from './openwire-client.js';
 
-const runs = { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.FUZZ_RUNS ?? 1000) };
+const runs = { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 1000) };
 const hex = (text) => Buffer.from(text.replaceAll(' ', ''), 'hex');
 /** Any UTF-16 code units, lone surrogates too. */
 const javaString = fc

@@ -312,7 +312,7 @@ test('no sequence of commands breaks the broker or loses a message that was not 
       await Promise.allSettled(commands.map((each) => client.request(each)));
       client.socket.destroy();
     }),
-    { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.FUZZ_RUNS ?? 1000) / 50 },
+    { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 1000) / 50 },
   );
   await until('all is given back', async () => {
     const { consumers, unacknowledged } = await stats('fuzz.kept');

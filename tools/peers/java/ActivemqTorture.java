@@ -1,0 +1,214 @@
+import jakarta.jms.*;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import org.apache.activemq.ActiveMQConnection;
+import org.apache.activemq.ActiveMQConnectionFactory;
+import org.apache.activemq.command.ActiveMQQueue;
+import org.apache.activemq.command.ActiveMQTopic;
+import org.apache.activemq.transport.DefaultTransportListener;
+
+/**
+ * The clients of {@code varve torture activemq}. Arguments: the listeners, the number of producers, and messages per second. Each
+ * client has one {@code failover:} connection for the whole run, so any exception but a rolled-back commit is a failure. It prints
+ * what it sees for torture/processes/activemq to judge, and obeys the lines "stop" and "depth".
+ *
+ * <pre>
+ * producers -+-> ordered                          exclusive consumers
+ *            +-> work, at once or scheduled       competing consumers; one of them pulls
+ *            +-> the topic news -> durable        a durable subscription
+ *            +-> poison -> ActiveMQ.DLQ           rolled back until the client gives up
+ *            +-> input -> transaction -> output
+ * </pre>
+ */
+public class ActivemqTorture {
+  static final String DLQ = "ActiveMQ.DLQ";
+  static final List<String> ROUTES = List.of("ordered", "ordered", "work", "work", "scheduled", "durable", "poison", "input", "input");
+  static final int[] SIZES = {0, 100, 1000, 10_000};
+  static final int BATCH = 10;
+  /** Otherwise the client hides a message that it has had before. */
+  static final String SHOW_REPEATS = "&jms.checkForDuplicates=false";
+  static final String ENDLESS = "&jms.redeliveryPolicy.maximumRedeliveries=-1";
+  static String url;
+  static volatile boolean isStopped;
+
+  interface Work {
+    void run() throws Exception;
+  }
+
+  public static void main(String[] args) throws Exception {
+    // Shorter than the longer faults, so that clients give up on connections that the broker still holds.
+    url = "failover:(tcp://" + args[0].replace(",", ",tcp://") + ")?maxReconnectDelay=500&nested.connectionTimeout=3000"
+        + "&nested.wireFormat.maxInactivityDuration=3000&nested.wireFormat.maxInactivityDurationInitalDelay=3000"
+        + "&jms.prefetchPolicy.all=50&jms.redeliveryPolicy.initialRedeliveryDelay=0&jms.redeliveryPolicy.redeliveryDelay=0";
+    int count = Integer.parseInt(args[1]);
+    long pauseMs = Math.round(1000.0 * count / Double.parseDouble(args[2]));
+    Session subscription = session(Session.CLIENT_ACKNOWLEDGE, "&jms.clientID=subscriber" + ENDLESS);
+    MessageConsumer subscriber = subscription.createDurableSubscriber(new ActiveMQTopic("news"), "durable");
+    start(() -> consume("durable", "subscriber", subscriber));
+    consumer("ordered?consumer.exclusive=true", "ordered1", SHOW_REPEATS);
+    consumer("ordered?consumer.exclusive=true", "ordered2", SHOW_REPEATS);
+    consumer("work", "worker1", "");
+    consumer("work?consumer.prefetchSize=0", "worker2", SHOW_REPEATS);
+    consumer("output", "reader", SHOW_REPEATS);
+    consumer(DLQ, "undertaker", SHOW_REPEATS);
+    start(() -> move("mover1"));
+    start(() -> move("mover2"));
+    start(ActivemqTorture::poison);
+    var producers = new ArrayList<Thread>();
+    for (int i = 1; i <= count; i++) {
+      String name = "p" + i;
+      producers.add(start(() -> produce(name, pauseMs)));
+    }
+    var commands = new BufferedReader(new InputStreamReader(System.in));
+    for (String command; (command = commands.readLine()) != null; ) {
+      String given = command;
+      isStopped = true;
+      start(() -> {
+        for (Thread producer : producers) producer.join();
+        if (given.equals("depth")) say("depth", depth());
+        say("done", given);
+      });
+    }
+    Runtime.getRuntime().halt(0);
+  }
+
+  static void produce(String name, long pauseMs) throws Exception {
+    Session session = session(Session.AUTO_ACKNOWLEDGE, "");
+    MessageProducer producer = session.createProducer(null);
+    for (int sequence = 0; !isStopped; sequence++, Thread.sleep(pauseMs)) {
+      String route = ROUTES.get(sequence % ROUTES.size());
+      String identity = name + "-" + sequence;
+      Message message = session.createTextMessage(valueOf(identity));
+      if (route.equals("scheduled")) {
+        long delayMs = 100 * (1 + sequence % 23);
+        message.setLongProperty("AMQ_SCHEDULED_DELAY", delayMs);
+        message.setLongProperty("dueAt", System.currentTimeMillis() + delayMs);
+        route = "work";
+      }
+      say("sending", route, identity);
+      producer.send(route.equals("durable") ? new ActiveMQTopic("news") : new ActiveMQQueue(route), message);
+      say("confirmed", route.equals("poison") ? DLQ : route, identity);
+    }
+  }
+
+  static void consumer(String queue, String name, String options) {
+    start(() -> {
+      Session session = session(Session.CLIENT_ACKNOWLEDGE, options + ENDLESS);
+      consume(queue.split("\\?")[0], name, session.createConsumer(new ActiveMQQueue(queue)));
+    });
+  }
+
+  /** Acknowledges in batches, so that every fault meets unacknowledged messages. */
+  static void consume(String queue, String name, MessageConsumer consumer) throws Exception {
+    for (; ; ) {
+      List<Message> batch = batch(queue, name, consumer);
+      for (Message message : batch) say("settling", queue, identityOf(message));
+      batch.get(0).acknowledge();
+    }
+  }
+
+  /** An input that is acknowledged without its output shows as lost, and one that is moved twice as an unflagged repeat. */
+  static void move(String name) throws Exception {
+    Session session = session(Session.SESSION_TRANSACTED, ENDLESS);
+    MessageConsumer inputs = session.createConsumer(new ActiveMQQueue("input"));
+    MessageProducer outputs = session.createProducer(new ActiveMQQueue("output"));
+    for (int round = 0; ; round++) {
+      List<Message> batch = batch("input", name, inputs);
+      if (round % 5 == 4) {
+        say("sending", "output", name + "-" + round);
+        say("refused", "output", name + "-" + round);
+        outputs.send(session.createTextMessage(valueOf(name + "-" + round)));
+        session.rollback();
+        continue;
+      }
+      for (Message message : batch) {
+        outputs.send(session.createTextMessage(valueOf(identityOf(message))));
+        // If this transaction does not commit, a later one must.
+        say("settling", "input", identityOf(message));
+        say("owed", "output", identityOf(message));
+      }
+      try {
+        session.commit();
+        say("count", "transactions");
+      } catch (TransactionRolledBackException error) {
+        say("count", "commits that a failover rolled back or left in doubt");
+      }
+    }
+  }
+
+  static void poison() throws Exception {
+    Session session = session(Session.SESSION_TRANSACTED, "&jms.redeliveryPolicy.maximumRedeliveries=1");
+    MessageConsumer consumer = session.createConsumer(new ActiveMQQueue("poison"));
+    for (; ; session.rollback()) consumer.receive(1000);
+  }
+
+  /** At least one message. */
+  static List<Message> batch(String queue, String name, MessageConsumer consumer) throws Exception {
+    var batch = new ArrayList<Message>();
+    while (batch.size() < BATCH) {
+      Message message = consumer.receive(batch.isEmpty() ? 1000 : 50);
+      if (message == null && !batch.isEmpty()) break;
+      if (message == null) continue;
+      batch.add(message);
+      String identity = identityOf(message);
+      if (message.propertyExists("dueAt") && System.currentTimeMillis() < message.getLongProperty("dueAt")) say("early:", identity);
+      // The client also dead-letters the repeats that it hides.
+      if (queue.equals(DLQ) && message.getStringProperty("dlqDeliveryFailureCause").contains("duplicate")) say("count", "repeats hidden by the client");
+      else say("delivered", queue, identity, name, message.getJMSRedelivered() ? "again" : "first");
+    }
+    return batch;
+  }
+
+  static int depth() throws Exception {
+    Session session = session(Session.AUTO_ACKNOWLEDGE, "");
+    return Collections.list(session.createBrowser(new ActiveMQQueue(">")).getEnumeration()).size();
+  }
+
+  static Session session(int mode, String options) throws JMSException {
+    var connection = (ActiveMQConnection) new ActiveMQConnectionFactory(url + options).createConnection();
+    connection.setExceptionListener(error -> say("unexplained:", error));
+    connection.addTransportListener(new DefaultTransportListener() {
+      @Override
+      public void transportInterupted() {
+        say("count", "failovers");
+      }
+
+      @Override
+      public void onException(IOException error) {
+        say("unexplained:", error);
+      }
+    });
+    connection.start();
+    return connection.createSession(mode == Session.SESSION_TRANSACTED, mode);
+  }
+
+  static String valueOf(String identity) {
+    return identity + " " + ".".repeat(SIZES[Math.floorMod(identity.hashCode(), SIZES.length)]);
+  }
+
+  static String identityOf(Message message) throws JMSException {
+    String text = ((TextMessage) message).getText();
+    String identity = text.split(" ", 2)[0];
+    return text.equals(valueOf(identity)) ? identity : "damaged:" + identity;
+  }
+
+  static Thread start(Work work) {
+    var thread = new Thread(() -> {
+      try {
+        work.run();
+      } catch (Exception error) {
+        say("unexplained:", error, "at", List.of(error.getStackTrace()));
+      }
+    });
+    thread.start();
+    return thread;
+  }
+
+  static void say(Object... words) {
+    System.out.println(String.join(" ", List.of(words).stream().map(String::valueOf).toList()).replace('\n', ' '));
+  }
+}
