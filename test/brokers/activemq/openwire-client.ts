@@ -37,7 +37,8 @@ export class OpenWireClient {
     let unread = Buffer.alloc(0);
     this.socket.on('data', (chunk) => {
       unread = Buffer.concat([unread, chunk]);
-      for (let end: number; unread.length >= 4 && (end = 4 + unread.readInt32BE()) <= unread.length; ) {
+      while (unread.length >= 4 && 4 + unread.readInt32BE() <= unread.length) {
+        const end = 4 + unread.readInt32BE();
         const command = decodeFrame(unread.subarray(0, end), 12);
         unread = unread.subarray(end);
         if (command.type.endsWith('Response')) this.#answers.get(command.correlationId)?.(command.exception);

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { destinationOf, matches, partsOf, queueNameOf } from '../../../src/brokers/activemq/jms/destinations.js';
 import { JmsError } from '../../../src/brokers/activemq/jms/errors.js';
 import { fromStored, toStored } from '../../../src/brokers/activemq/jms/message.js';
-import { decodeFrame } from '../../../src/brokers/activemq/openwire/commands.js';
+import { decodeFrame, type Structure } from '../../../src/brokers/activemq/openwire/commands.js';
 import {
   DataReader,
   DataWriter,
@@ -119,7 +119,7 @@ test('a damaged frame is refused with a known error, or is a message that can be
     fc.property(fc.constantFrom(...frames), edits, fc.option(fc.nat(), { freq: 2 }), (original, changes, cut) => {
       const frame = Buffer.from(original);
       for (const [at, byte] of changes) frame[at % frame.length] = byte;
-      let command;
+      let command: Structure;
       try {
         command = decodeFrame(frame.subarray(0, cut === null ? undefined : cut % (4 * frame.length)), 12);
         if (!('groupId' in command)) return;
