@@ -5,6 +5,9 @@
  * Nothing is passed over. Offsets alone cannot show that: a log that was cut and has grown again holds other records at the same
  * offsets. So the epoch of the last record that was given is kept, and when the next one has another epoch, the leader is asked
  * where the old one ended (KIP-320). After a change of leader that costs one request.
+ *
+ * The bytes of an answer are taken out of the objects that its promises hold. With many partitions those promises wait long enough
+ * to reach V8's old generation, where they would keep the bytes until a full collection.
  */
 import { VarveError } from '../../errors.js';
 import { epochAt } from '../../record/record-batch.js';
@@ -124,7 +127,7 @@ export class PartitionReader {
     const ready = this.#ready!;
     this.#ready = undefined;
     if ('error' in ready) throw ready.error;
-    const { fetched } = ready;
+    const fetched = { ...ready.fetched, batches: (ready.fetched.batches as Buffer[]).splice(0) };
     const { nextOffset, highWatermark, lastStableOffset = highWatermark } = fetched;
     this.#next = { offset: nextOffset, epoch: epochBehind(fetched) };
     if (nextOffset < (this.#options.isolation === 'read_committed' ? lastStableOffset : highWatermark)) this.read();
@@ -275,7 +278,9 @@ export class PartitionReader {
       if (others++ < this.#cluster.nodes.size) throw new VarveError('NOT_LEADER', message);
       throw new VarveError('UNKNOWN_TOPIC', message);
     });
-    return checkFetched(this.name, offset, reply.header, reply.body);
+    const { header, body } = reply;
+    Object.assign(reply, { body: undefined });
+    return checkFetched(this.name, offset, header, body);
   }
 
   /**
