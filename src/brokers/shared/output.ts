@@ -101,11 +101,16 @@ export class Output {
     this.#sentBytes += bytes;
     while (this.#marks.length > 0 && this.#marks[0]!.atBytes <= this.#sentBytes) this.#marks.shift()!.done();
     this.#budget.release(bytes);
-    this.#isSending = this.#bytes > 0;
-    if (this.#isSending) this.#send();
+    // What the rest of this turn of the event loop adds goes out together, and a large response does not hold the loop.
+    setImmediate(this.#sendRest);
     if (this.#bytes < HIGH_WATER_BYTES) this.#wake();
     this.#onSent();
   }
+
+  readonly #sendRest = (): void => {
+    this.#isSending = this.#bytes > 0;
+    if (this.#isSending) this.#send();
+  };
 
   /** The byte that was taken only showed that there is room. */
   readonly #onRoom = (): void => {
