@@ -52,6 +52,14 @@ export interface Broker {
   external(address: string): Deployment;
 }
 
+/** A topic of a system with a load driver. */
+export interface DriverLog extends EmptyLog {
+  /** @param shape fields of the driver's `start` */
+  start(shape: Fields, source: RecordSource): Promise<RunningLoad>;
+  /** Reads all that it holds, again and again. @param fields of the driver's `consume` */
+  consume(fields: Fields): Promise<RunningLoad>;
+}
+
 /** A deployment and the driver that is connected to it. */
 export class BrokerSession {
   readonly deployment: Deployment;
@@ -82,14 +90,18 @@ export class BrokerSession {
     return untilReady('the servers', servers, attempt, servers.length === 0 ? EXTERNAL_READY_MS : undefined);
   }
 
-  async open({ options }: Row): Promise<EmptyLog> {
+  async open({ options }: Pick<Row, 'options'>): Promise<DriverLog> {
     this.#topics += 1;
     const topic = `varve-bench-${process.pid}-${this.#topics}`;
     const request = (name: string, fields?: Fields) => this.#driver.request(name, { topic, ...fields });
     await request('create', options);
     return {
-      start: async ({ producers, window }, source) => {
-        await request('start', { producers, window, ...this.#records(source) });
+      start: async (shape, source) => {
+        await request('start', { ...shape, ...this.#records(source) });
+        return runningLoad(this.#driver);
+      },
+      consume: async (fields) => {
+        await request('consume', fields);
         return runningLoad(this.#driver);
       },
       probe: async (count, source) => {
@@ -154,7 +166,7 @@ export async function startSessions(broker: Broker, context: PeerContext): Promi
   });
 }
 
-function missingPart(broker: Broker, isExternal: boolean): MissingPeer | undefined {
+export function missingPart(broker: Broker, isExternal: boolean): MissingPeer | undefined {
   if (!isExternal && broker.server !== undefined && broker.find() === undefined) {
     const { toolchain } = broker.server;
     const first = missingProgram(toolchain) === undefined ? '' : `${toolchain.install}, then `;

@@ -1,5 +1,5 @@
 /** `varve bench peers`: Varve beside other systems, where an acknowledgement means the same. */
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { VarveError } from '../../src/errors.js';
 import { named, parseList, parsePath } from '../../src/input/values.js';
 import { Cleanup } from '../../harness/cleanup.js';
@@ -12,7 +12,10 @@ import { duration } from '../../harness/report/format.js';
 import { PEERS } from './list.js';
 import { bulletList, listenerSentences, peersMarkdown, peersSentences, peersTables } from './report.js';
 import type { LoadShape, PeersPlan, PeersResult } from './result.js';
-import { runPeers } from './run.js';
+import { type PeersRunOptions, runPeers } from './run.js';
+import { tableMarkdown, tableText } from './table-report.js';
+import { ROWS, rowsNamed, type TableRow } from './table-rows.js';
+import { runTable } from './table-run.js';
 
 interface PeersFlags {
   readonly size: string;
@@ -25,6 +28,7 @@ interface PeersFlags {
   readonly payload?: string;
   readonly dir?: string;
   readonly install?: boolean;
+  readonly table?: string;
   readonly keep?: boolean;
   readonly json?: string;
   readonly markdown?: string;
@@ -40,6 +44,12 @@ export function peersCommand(): Command {
     .description('compare Varve with other systems at the same durability')
     .argument('[names...]', `some of ${PEERS.map(({ name }) => name).join(', ')}; default: all that are installed`)
     .option('--install', 'download or build the servers and clients, and exit')
+    .addOption(
+      new Option(
+        '--table <rows>',
+        `compare with Kafka alone, over partitions, consumers and calls: all, main, or some of ${ROWS.map(({ id }) => id).join(', ')}`,
+      ).conflicts(['install', 'size', 'producers', 'window', ...PEERS.map(({ name }) => name)]),
+    )
     .option('--size <list>', 'bytes of a record', '100,1k')
     .option('--rounds <n>', 'times each row is measured', '5')
     .option('--seconds <s>', 'length of one measurement', '1')
@@ -67,13 +77,19 @@ Servers and clients are kept in $VARVE_PEERS_DIR (default: ~/.cache/varve/peers)
   $ varve bench peers --install                 install all; needs JDK 17, Maven, Go and micromamba
   $ varve bench peers                           all that are installed; about 20 minutes
   $ varve bench peers nats redis --size 1k      two of them
+  $ varve bench peers --table main              Varve ÷ Kafka, producing and consuming
 
 Exit code: 0 done; 1 a system broke its guarantee, or the run or an installation failed;
 2 a flag is invalid.`,
     )
     .action((names: string[], flags: PeersFlags) => {
       const plan = planFrom(names, flags);
-      return flags.install ? installPeers(plan.peers) : comparePeers(plan, flags);
+      if (flags.install) return installPeers(plan.peers);
+      if (flags.table === undefined) return compare(plan, flags, comparePeers);
+      if (names.length > 0)
+        throw new VarveError('INVALID_CONFIG', '--table compares with Kafka alone: name no systems');
+      const rows = rowsNamed(items('--table', flags.table));
+      return compare(plan, flags, (options) => compareWithKafka(options, rows));
     });
 }
 
@@ -122,7 +138,24 @@ function planFrom(names: readonly string[], flags: PeersFlags): PeersPlan {
   };
 }
 
-async function comparePeers(plan: PeersPlan, flags: PeersFlags): Promise<void> {
+/** Measures and prints. @returns the result, and the same as Markdown */
+type Comparison = (options: PeersRunOptions) => Promise<[result: unknown, markdown: string]>;
+
+async function comparePeers(options: PeersRunOptions): ReturnType<Comparison> {
+  const result = await runPeers(options);
+  process.stdout.write(`${peersTables(result)}\n`);
+  writeSentences(result);
+  if (result.failures.length > 0) process.exitCode = EXIT_FAILED;
+  return [result, peersMarkdown(result)];
+}
+
+async function compareWithKafka(options: PeersRunOptions, rows: readonly TableRow[]): ReturnType<Comparison> {
+  const result = await runTable(options, rows);
+  process.stdout.write(`${tableText(result, rows)}\nTook ${duration(result.seconds)}.\n`);
+  return [result, tableMarkdown(result, rows)];
+}
+
+async function compare(plan: PeersPlan, flags: PeersFlags, comparison: Comparison): Promise<void> {
   const json = flags.json === undefined ? undefined : outputPath('--json', flags.json);
   const markdown = flags.markdown === undefined ? undefined : outputPath('--markdown', flags.markdown);
   checkDistinct({ '--json': json, '--markdown': markdown, '--payload': plan.payloadFile });
@@ -134,15 +167,12 @@ async function comparePeers(plan: PeersPlan, flags: PeersFlags): Promise<void> {
     folder = cleanup.folder(flags.dir === undefined ? undefined : existingFolder(flags.dir));
     const command = ['varve', 'bench', ...process.argv.slice(process.argv.indexOf('bench') + 1)].join(' ');
     const say = (line: string) => output.write(`${line}\n`);
-    const result = await runPeers({
+    const [result, page] = await comparison({
       ...{ plan, command, folder, cleanup, say },
       progress: (kinds) => new Progress(output, kinds),
     });
-    process.stdout.write(`${peersTables(result)}\n`);
-    writeSentences(result);
     write('JSON', json, `${JSON.stringify(result, null, 1)}\n`);
-    write('Markdown', markdown, peersMarkdown(result));
-    if (result.failures.length > 0) process.exitCode = EXIT_FAILED;
+    write('Markdown', markdown, page);
   } finally {
     if (flags.keep && folder !== undefined) output.write(`data and logs of the servers are kept in ${folder}\n`);
     await cleanup.finish();

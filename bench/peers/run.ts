@@ -258,7 +258,7 @@ class PeersRun {
     warmUpSeconds: number,
     seconds: number,
   ): Promise<PeerRound> {
-    await this.#settleDisk();
+    await settleDisk(this.#options.cleanup);
     const yardstickMs = this.#yardstick.read().medianMs;
     const log = await contender.open();
     try {
@@ -318,12 +318,12 @@ class PeersRun {
     const templates = this.#templates.get(recordBytes) as RecordTemplates;
     return new RecordSource(templates, runIdentity(this.#plan.seed, this.#sources));
   }
+}
 
-  /** What one row left in the page cache is written out before the next one is measured. */
-  async #settleDisk(): Promise<void> {
-    const child = this.#options.cleanup.spawn('sync', [], { stdio: 'ignore' });
-    await Promise.race([once(child, 'exit'), once(child, 'error')]);
-  }
+/** What one row left in the page cache is written out before the next one is measured. */
+export async function settleDisk(cleanup: Cleanup): Promise<void> {
+  const child = cleanup.spawn('sync', [], { stdio: 'ignore' });
+  await Promise.race([once(child, 'exit'), once(child, 'error')]);
 }
 
 async function inTime(work: Promise<void>, ms: number): Promise<void> {

@@ -12,7 +12,7 @@ export async function startVarveNodes(
   count: number,
   { folder, cleanup }: Pick<PeerContext, 'folder' | 'cleanup'>,
   flags: readonly string[] = [],
-): Promise<{ readonly listeners: string[]; readonly servers: ServerProcess[] }> {
+): Promise<{ readonly listeners: string[]; readonly peers: string[]; readonly servers: ServerProcess[] }> {
   const addresses = (await freePorts(2 * count)).map((port) => `127.0.0.1:${port}`);
   const [listeners, peers] = [addresses.slice(0, count), addresses.slice(count)];
   const servers = listeners.map((address, i) => {
@@ -26,5 +26,5 @@ export async function startVarveNodes(
     ];
     return new ServerProcess({ name, command: process.execPath, args, folder: home }, cleanup);
   });
-  return { listeners, servers };
+  return { listeners, peers, servers };
 }

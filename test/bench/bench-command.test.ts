@@ -201,6 +201,7 @@ describe('a bad flag', () => {
     [['--json', '.'], /^varve: INVALID_CONFIG: --json: cannot write ".": it is a folder; give a file name\n$/],
     [['knee', '--p99', '5', '--json', '.'], /--json: cannot write/],
     [['peers', 'mysql'], /there is no driver for "mysql"; there are nats,/],
+    [['peers', '--table', '1k,2k'], /--table: there is no row "2k"; there are all, main, 100b,/],
     [['peers', '--window', '0'], /--window: invalid value "0": expected an integer, 1/],
     [['--frobnicate'], /unknown option '--frobnicate'/],
   ])('%j is refused with a sentence, exit code 2, and nothing left behind', async (args, message) => {

@@ -10,6 +10,11 @@ interface Client {
   /** Opens a connection of its own, which will have at most {@code window} records in flight. */
   Producer producer(String topic, int window) throws Exception;
 
+  /** Opens a consumer of all partitions. Only the clients of the Kafka table need one. */
+  default Consumer consumer(String topic) throws Exception {
+    throw new UnsupportedOperationException("this driver does not consume");
+  }
+
   long count(String topic) throws Exception;
 
   void delete(String topic) throws Exception;
@@ -17,6 +22,15 @@ interface Client {
   interface Producer extends AutoCloseable {
     /** Called from one thread. Does not wait for the acknowledgement. */
     void send(byte[] record, Completion completion) throws Exception;
+  }
+
+  /** Used from one thread at a time. */
+  interface Consumer extends AutoCloseable {
+    /** Looks at the value of each record that has arrived, and returns their number. */
+    int poll() throws Exception;
+
+    /** Goes back to the first record. */
+    void rewind() throws Exception;
   }
 
   interface Completion {

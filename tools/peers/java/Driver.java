@@ -53,7 +53,11 @@ final class Driver {
         client.create(topic, fields);
         return Map.of();
       case "start":
-        load = new Load(client, topic, records(fields), integer(fields, "producers"), integer(fields, "window"));
+        double rate = Double.parseDouble(fields.getOrDefault("rate", "0"));
+        load = new Load(client, topic, records(fields), integer(fields, "producers"), integer(fields, "window"), rate);
+        return Map.of();
+      case "consume":
+        load = new Load(client.consumer(topic), client.count(topic));
         return Map.of();
       case "measure":
         return load.measure(integer(fields, "ms"));

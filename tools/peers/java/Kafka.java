@@ -2,19 +2,25 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.DescribeClusterOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's Java client. Options: {@code replicas}; all others are topic configs. */
+/** Kafka's Java client. Options: {@code replicas} and {@code partitions}; all others are topic configs. */
 final class Kafka implements Client {
   private static final int CONNECT_TIMEOUT_MS = 5000;
+
+  /** Of the topics that this driver has created. */
+  private final Map<String, Integer> partitionCounts = new HashMap<>();
 
   private String bootstrapServers;
   private Admin admin;
@@ -33,28 +39,46 @@ final class Kafka implements Client {
   @Override
   public void create(String topic, Map<String, String> options) throws Exception {
     int replicas = Integer.parseInt(options.remove("replicas"));
-    // The same broker leads every topic, so each JVM keeps the role for which it has compiled its code.
+    int partitions = Integer.parseInt(options.getOrDefault("partitions", "1"));
+    options.remove("partitions");
+    partitionCounts.put(topic, partitions);
+    // The same broker leads every single partition, so each JVM keeps the role for which it has compiled its code.
     var assignment = Map.of(0, brokerIds.subList(0, replicas));
-    admin.createTopics(List.of(new NewTopic(topic, assignment).configs(options))).all().get();
+    var newTopic = partitions == 1 ? new NewTopic(topic, assignment) : new NewTopic(topic, partitions, (short) replicas);
+    admin.createTopics(List.of(newTopic.configs(options))).all().get();
   }
 
   @Override
-  public Producer producer(String topic, int window) {
+  public Producer producer(String topic, int window) throws Exception {
+    int partitions = partitionCounts.getOrDefault(topic, 1);
     var config = new HashMap<String, Object>();
     config.put("bootstrap.servers", bootstrapServers);
     config.put("acks", "all");
     // The fastest settings found for a closed loop: one request at a time, with everything that is waiting in it.
     // Five small requests in flight (the default) cost the broker more, and the default linger leaves it idle.
     config.put("max.in.flight.requests.per.connection", 1);
-    config.put("batch.size", 1_000_000);
+    // Every open batch takes its full size from the buffer, so batches shrink to their share of the window.
+    config.put("batch.size", Math.max(16_384, Math.min(1_000_000, 12_800_000 / partitions)));
+    if (partitions > 1) {
+      config.put("buffer.memory", 128 << 20);
+      config.put("max.request.size", 8 << 20);
+    }
     config.put("linger.ms", 0);
     // A new topic has no leader for a moment.
     config.put("retry.backoff.ms", 10);
     var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
+    // Returns when the topic is known and every partition has a leader.
+    if (partitions > 1) {
+      for (int i = 0; i < partitions; i++) producer.send(new ProducerRecord<>(topic, i, null, new byte[1]));
+      producer.flush();
+    }
     return new Producer() {
+      private int partition;
+
       @Override
       public void send(byte[] record, Completion completion) {
-        producer.send(new ProducerRecord<>(topic, 0, null, record), (metadata, error) -> completion.complete(error));
+        producer.send(new ProducerRecord<>(topic, partition, null, record), (metadata, error) -> completion.complete(error));
+        partition = (partition + 1) % partitions;
       }
 
       @Override
@@ -65,8 +89,45 @@ final class Kafka implements Client {
   }
 
   @Override
+  public Consumer consumer(String topic) {
+    var config = new HashMap<String, Object>();
+    config.put("bootstrap.servers", bootstrapServers);
+    config.put("max.poll.records", 10_000);
+    // The default of 64 KiB turns off the kernel's tuning.
+    config.put("receive.buffer.bytes", -1);
+    // A fetch that waits at the end of the topic delays the first one after a rewind.
+    config.put("fetch.max.wait.ms", 1);
+    var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    var partitions = partitionsOf(topic);
+    consumer.assign(partitions);
+    var reader =
+        new Consumer() {
+          @Override
+          public int poll() {
+            var records = consumer.poll(Duration.ofMillis(100));
+            for (var record : records) {
+              if (record.value().length == 0) throw new IllegalStateException("an empty record");
+            }
+            return records.count();
+          }
+
+          @Override
+          public void rewind() {
+            for (var partition : partitions) consumer.seek(partition, 0);
+          }
+
+          @Override
+          public void close() {
+            consumer.close();
+          }
+        };
+    reader.rewind();
+    return reader;
+  }
+
+  @Override
   public long count(String topic) throws Exception {
-    return offset(topic, OffsetSpec.latest()) - offset(topic, OffsetSpec.earliest());
+    return sumOfOffsets(topic, OffsetSpec.latest()) - sumOfOffsets(topic, OffsetSpec.earliest());
   }
 
   @Override
@@ -74,8 +135,13 @@ final class Kafka implements Client {
     admin.deleteTopics(List.of(topic)).all().get();
   }
 
-  private long offset(String topic, OffsetSpec which) throws Exception {
-    var partition = new TopicPartition(topic, 0);
-    return admin.listOffsets(Map.of(partition, which)).partitionResult(partition).get().offset();
+  private List<TopicPartition> partitionsOf(String topic) {
+    return IntStream.range(0, partitionCounts.getOrDefault(topic, 1)).mapToObj(i -> new TopicPartition(topic, i)).toList();
+  }
+
+  private long sumOfOffsets(String topic, OffsetSpec which) throws Exception {
+    var wanted = new HashMap<TopicPartition, OffsetSpec>();
+    for (var partition : partitionsOf(topic)) wanted.put(partition, which);
+    return admin.listOffsets(wanted).all().get().values().stream().mapToLong(found -> found.offset()).sum();
   }
 }

@@ -4,11 +4,15 @@ import java.util.Map;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
 import org.HdrHistogram.Histogram;
 
-/** A closed loop: one thread per producer sends a record whenever a slot of its window is free. */
+/**
+ * One thread per producer sends a record whenever a slot of its window is free, or, with a rate, when the record is also
+ * due. Or one thread reads a topic again and again.
+ */
 final class Load {
-  private final List<Client.Producer> producers = new ArrayList<>();
+  private final List<AutoCloseable> connections = new ArrayList<>();
   private final List<Thread> threads = new ArrayList<>();
   private volatile boolean running = true;
 
@@ -20,14 +24,24 @@ final class Load {
   private long measuredUntilNanos = Long.MIN_VALUE;
   private Throwable firstError;
 
-  Load(Client client, String topic, byte[][] records, int producerCount, int window) throws Exception {
+  /** @param rate records per second of all producers; 0 for a closed loop */
+  Load(Client client, String topic, byte[][] records, int producerCount, int window, double rate) throws Exception {
+    double intervalNanos = rate == 0 ? 0 : 1e9 * producerCount / rate;
     for (int i = 0; i < producerCount; i++) {
       var producer = client.producer(topic, window);
-      producers.add(producer);
+      connections.add(producer);
       sendAndWait(producer, records[0]);
       acknowledged++;
-      threads.add(new Thread(() -> produce(producer, records, window)));
+      threads.add(new Thread(() -> produce(producer, records, window, intervalNanos)));
     }
+    threads.forEach(Thread::start);
+  }
+
+  /** @param stored records in the topic */
+  Load(Client.Consumer consumer, long stored) throws Exception {
+    connections.add(consumer);
+    while (consumer.poll() == 0) {}
+    threads.add(new Thread(() -> consume(consumer, stored)));
     threads.forEach(Thread::start);
   }
 
@@ -57,7 +71,7 @@ final class Load {
   Map<String, Object> stop() throws Exception {
     running = false;
     for (var thread : threads) thread.join();
-    for (var producer : producers) producer.close();
+    for (var connection : connections) connection.close();
     synchronized (this) {
       if (firstError != null) throw new Exception(firstError);
       return Map.of(
@@ -70,12 +84,37 @@ final class Load {
   }
 
   /** Returns once the load has stopped and every record is answered, or when the client throws. */
-  private void produce(Client.Producer producer, byte[][] records, int window) {
+  private void produce(Client.Producer producer, byte[][] records, int window, double intervalNanos) {
     BlockingQueue<Slot> free = new ArrayBlockingQueue<>(window);
     for (int i = 0; i < window; i++) free.add(new Slot(free));
     try {
-      for (int next = 0; running; next = (next + 1) % records.length) producer.send(records[next], free.take());
+      long startNanos = System.nanoTime();
+      for (long sent = 0; running; sent++) {
+        var slot = free.take();
+        if (intervalNanos > 0) {
+          slot.dueNanos = startNanos + (long) (sent * intervalNanos);
+          for (long wait; (wait = slot.dueNanos - System.nanoTime()) > 0; ) LockSupport.parkNanos(wait);
+        }
+        producer.send(records[(int) (sent % records.length)], slot);
+      }
       for (int i = 0; i < window; i++) free.take();
+    } catch (Exception error) {
+      fail(error);
+    }
+  }
+
+  private void consume(Client.Consumer consumer, long stored) {
+    try {
+      while (running) {
+        consumer.rewind();
+        for (long left = stored; running && left > 0; ) {
+          int records = consumer.poll();
+          left -= records;
+          synchronized (this) {
+            acknowledged += records;
+          }
+        }
+      }
     } catch (Exception error) {
       fail(error);
     }

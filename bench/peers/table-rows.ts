@@ -1,0 +1,131 @@
+/** The rows and columns of `varve bench peers --table`, and what each of them needs measured. */
+import { VarveError } from '../../src/errors.js';
+import type { Fields } from './driver-process.js';
+
+export type SystemName = 'kafka' | 'varve' | 'listener';
+
+/** A system with the settings of its topics. */
+export interface Setup {
+  readonly name: string;
+  readonly system: SystemName;
+  readonly options: Fields;
+}
+
+const KAFKA_TOPIC = { replicas: 3, 'min.insync.replicas': 2 };
+const KAFKA_SYNC: Setup = { name: 'Kafka, fsync', system: 'kafka', options: { ...KAFKA_TOPIC, 'flush.messages': 1 } };
+const KAFKA: Setup = { name: 'Kafka', system: 'kafka', options: KAFKA_TOPIC };
+const VARVE_SYNC: Setup = { name: 'Varve, fsync', system: 'varve', options: { flush: 'sync' } };
+const VARVE: Setup = { name: 'Varve', system: 'varve', options: { flush: 'async' } };
+const LISTENER: Setup = { name: 'Varve, fsync, Java client', system: 'listener', options: KAFKA_TOPIC };
+
+export interface Column {
+  readonly title: string;
+  readonly varve: Setup;
+  readonly kafka: Setup;
+}
+
+export const COLUMNS: readonly Column[] = [
+  { title: 'both fsync', varve: VARVE_SYNC, kafka: KAFKA_SYNC },
+  { title: 'neither fsyncs', varve: VARVE, kafka: KAFKA },
+  { title: 'Java: both fsync', varve: LISTENER, kafka: KAFKA_SYNC },
+  { title: 'Java: only Varve fsyncs', varve: LISTENER, kafka: KAFKA },
+];
+
+export interface Work {
+  readonly name: string;
+  readonly consumes: boolean;
+  readonly recordBytes: number;
+  readonly partitions: number;
+  readonly window: number;
+  /** Records per second; 'half': half of what the slowest setup takes. Default: a closed loop. */
+  readonly rate?: number | 'half';
+  /** What a ratio compares. */
+  readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms';
+}
+
+export interface TableRow {
+  /** As `--table` names it. */
+  readonly id: string;
+  readonly title: string;
+  /** Rows with the same work share their measurements of Kafka. */
+  readonly work: Work;
+  /** Of Varve's own client, instead of `enqueue` or `poll`. */
+  readonly call?: 'send' | 'iterate';
+}
+
+function row(id: string, name: string, work: Partial<Work>): TableRow {
+  const usual = {
+    consumes: false,
+    recordBytes: 1024,
+    partitions: 1,
+    window: 10_000,
+    figure: 'recordsPerSecond',
+  } as const;
+  return { id, title: name, work: { name, ...usual, ...work } };
+}
+
+const SMALL = row('100b', 'produce 100 B', { recordBytes: 100 });
+const POLL = row('poll', 'consume 100 B', { consumes: true, recordBytes: 100 });
+
+const MAIN: readonly TableRow[] = [
+  SMALL,
+  { id: 'send', title: 'produce 100 B with await send()', work: SMALL.work, call: 'send' },
+  row('1k', 'produce 1 KiB', {}),
+  row('1k-100', 'produce 1 KiB, 100 partitions', { partitions: 100 }),
+  POLL,
+  { id: 'iterate', title: 'consume 100 B with for await', work: POLL.work, call: 'iterate' },
+  row('poll-1k', 'consume 1 KiB', { consumes: true }),
+  row('poll-1k-100', 'consume 1 KiB, 100 partitions', { consumes: true, partitions: 100 }),
+];
+
+export const ROWS: readonly TableRow[] = [
+  ...MAIN,
+  row('1k-1000', 'produce 1 KiB, 1,000 partitions', { partitions: 1000 }),
+  row('one', 'produce 1 KiB, one at a time: p50', { window: 1, figure: 'p50Ms' }),
+  row('half', 'produce 1 KiB at half load: p99', { rate: 'half', figure: 'p99Ms' }),
+  row('steady', 'produce 1 KiB, 20,000 a second: p99', { rate: 20_000, figure: 'p99Ms' }),
+];
+
+/** @param names ids, `main` or `all` @throws VarveError INVALID_CONFIG */
+export function rowsNamed(names: readonly string[]): TableRow[] {
+  const chosen = names.flatMap((name) => {
+    const rows = name === 'all' ? ROWS : name === 'main' ? MAIN : ROWS.filter(({ id }) => id === name);
+    if (rows.length > 0) return rows;
+    const known = ['all', 'main', ...ROWS.map(({ id }) => id)].join(', ');
+    throw new VarveError('INVALID_CONFIG', `--table: there is no row "${name}"; there are ${known}`);
+  });
+  return ROWS.filter((one) => chosen.includes(one));
+}
+
+/** The columns in which a row has a figure. An fsync does not concern consumers, and the calls are those of Varve's client. */
+export function columnsOf({ work, call }: TableRow): Column[] {
+  return COLUMNS.filter(
+    ({ varve, kafka }) => !(work.consumes && kafka === KAFKA_SYNC) && (call === undefined || varve.system === 'varve'),
+  );
+}
+
+/** One thing to measure in each round. */
+export interface Entry {
+  readonly name: string;
+  readonly setup: Setup;
+  readonly call?: TableRow['call'];
+}
+
+/** The two sides of a cell. */
+export function entriesOf({ call }: TableRow, { varve, kafka }: Column): [varve: Entry, kafka: Entry] {
+  const name = call === undefined ? varve.name : `${varve.name}, ${call === 'send' ? 'await send()' : 'for await'}`;
+  return [
+    { name, setup: varve, call },
+    { name: kafka.name, setup: kafka },
+  ];
+}
+
+/** What the rows need measured, each once. */
+export function entriesByWork(rows: readonly TableRow[]): Map<Work, Entry[]> {
+  const byWork = new Map<Work, Entry[]>();
+  for (const one of rows) {
+    const all = [...(byWork.get(one.work) ?? []), ...columnsOf(one).flatMap((column) => entriesOf(one, column))];
+    byWork.set(one.work, [...new Map(all.map((entry) => [entry.name, entry])).values()]);
+  }
+  return byWork;
+}

@@ -1,0 +1,77 @@
+/** The Kafka table: what its rows need measured, its ratios, and the driver of Varve's client against one node. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { DriverProcess, type Fields } from '../../../bench/peers/driver-process.js';
+import { tableMarkdown } from '../../../bench/peers/table-report.js';
+import { entriesByWork, rowsNamed } from '../../../bench/peers/table-rows.js';
+import type { TableResult, TableRound } from '../../../bench/peers/table-run.js';
+import { Cleanup } from '../../../harness/cleanup.js';
+import { compiled } from '../../../harness/package-root.js';
+import { startCluster } from '../../cluster/harness.js';
+
+test('rows with the same work measure Kafka once, and consumers are not measured against its fsync', () => {
+  const works = entriesByWork(rowsNamed(['iterate', 'send', 'poll']));
+  expect([...works.values()].map((entries) => entries.map(({ name }) => name))).toEqual([
+    ['Varve, fsync, await send()', 'Kafka, fsync', 'Varve, await send()', 'Kafka'],
+    ['Varve', 'Kafka', 'Varve, fsync, Java client', 'Varve, for await'],
+  ]);
+});
+
+test('ratios pair the rounds, and are above 1 where Varve has more records or less latency', () => {
+  const rounds = (field: keyof TableRound, ...values: number[]) =>
+    values.map((value) => ({ recordsPerSecond: 1, nodeBytes: 0, [field]: value }));
+  const works = {
+    'consume 1 KiB': {
+      Varve: rounds('recordsPerSecond', 10, 40, 90),
+      Kafka: rounds('recordsPerSecond', 10, 20, 30),
+      'Varve, fsync, Java client': rounds('recordsPerSecond', 0, 0, 0),
+    },
+    'produce 1 KiB, one at a time: p50': {
+      'Varve, fsync': rounds('p50Ms', 2),
+      'Kafka, fsync': rounds('p50Ms', 8),
+      Varve: rounds('p50Ms', 0.5),
+      Kafka: rounds('p50Ms', 1),
+      'Varve, fsync, Java client': rounds('p50Ms', 4),
+    },
+  };
+  const result = { works, environment: { loadAverage: 0, cores: 2 }, versions: {} } as unknown as TableResult;
+  expect(
+    tableMarkdown(result, rowsNamed(['one', 'poll-1k']))
+      .split('\n')
+      .slice(2, 4),
+  ).toEqual([
+    '| consume 1 KiB |  | 2.00 (1.00–3.00) |  | – |',
+    '| produce 1 KiB, one at a time: p50 | 4.00 (4.00–4.00) | 2.00 (2.00–2.00) | 2.00 (2.00–2.00) | 0.25 (0.25–0.25) |',
+  ]);
+});
+
+test("the driver of Varve's client stores what it counts, and reads it more than once", async () => {
+  const { host, port } = (await startCluster(1)).peers[0]!;
+  const cleanup = new Cleanup();
+  onTestFinished(() => cleanup.finish());
+  const folder = cleanup.folder();
+  const records = join(folder, 'records');
+  writeFileSync(records, Buffer.alloc(100, 'x'));
+  const program = compiled('bench/peers/varve-driver.js');
+  const driver = new DriverProcess([process.execPath, program], join(folder, 'log'), cleanup);
+  const ask = (name: string, fields?: Fields) => driver.request(name, { topic: 'load', ...fields });
+  const runUntil = async (wanted: number): Promise<number> => {
+    for (let seen = 0; seen < wanted; ) seen += Number((await ask('measure', { ms: 1 }))['records']);
+    return Number((await ask('stop'))['acknowledged']);
+  };
+  await ask('connect', { address: `${host}:${port}` });
+  await ask('create', { partitions: 2, flush: 'none' });
+
+  let stored = 0;
+  for (const mode of [{ call: 'enqueue' }, { call: 'send' }, { rate: 1000 }] as Fields[]) {
+    await ask('start', { records, recordBytes: 10, window: 5, ...mode });
+    // Each partition gets one record before the load.
+    stored += 2 + (await runUntil(10));
+  }
+  expect(await ask('count')).toEqual({ records: `${stored}` });
+  for (const call of ['poll', 'iterate']) {
+    await ask('consume', { call });
+    expect(await runUntil(2 * stored)).toBeGreaterThanOrEqual(2 * stored);
+  }
+});
