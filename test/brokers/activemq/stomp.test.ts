@@ -1,17 +1,14 @@
 /** STOMP on one embedded node, and messages between protocols. What ActiveMQ can answer too is in test/clients/activemq. */
-import { once } from 'node:events';
-import { connect } from 'node:net';
 import amqp from 'amqplib';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { listenOpenWire, listenStomp, startStomp } from '../../../src/brokers/activemq/main.js';
-import { type Draft, decodeFrame, encodeFrame } from '../../../src/brokers/activemq/openwire/commands.js';
-import { DataWriter } from '../../../src/brokers/activemq/openwire/data.js';
-import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
+import { decodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenAmqp } from '../../../src/brokers/amqp/main.js';
 import { Node } from '../../../src/main.js';
 import { MAX_BODY_BYTES, openQueues, type QueueEngine, queueMachines } from '../../../src/queue/main.js';
 import { RawStomp } from '../../clients/activemq/raw-stomp.mjs';
 import { sharedDirectory } from '../../temporary-directory.js';
+import { OpenWireClient, queue as queueOf } from './openwire-client.js';
 
 const dataDirectory = sharedDirectory();
 let node: Node;
@@ -199,69 +196,31 @@ async function amqpPeer(): Promise<Peer> {
 }
 
 async function openWirePeer(): Promise<Peer> {
-  const socket = connect(await serve(listenOpenWire), '127.0.0.1').on('error', () => {});
-  onTestFinished(() => void socket.destroy());
-  const received = [];
-  let unread = Buffer.alloc(0);
-  socket.on('data', (chunk) => {
-    for (unread = Buffer.concat([unread, chunk]); unread.length >= 4 && unread.length >= 4 + unread.readInt32BE(); ) {
-      const end = 4 + unread.readInt32BE();
-      received.push(decodeFrame(unread.subarray(0, end), 12));
-      unread = unread.subarray(end);
-    }
-  });
-  let commandId = 0;
-  const write = (command: Draft) => {
-    const writer = new DataWriter();
-    encodeFrame(writer, command, 12);
-    socket.write(Buffer.concat(writer.take()));
-  };
-  const find = async (isIt: (command) => boolean) => {
-    while (!received.some(isIt)) await once(socket, 'data');
-    return received.find(isIt);
-  };
-  const ask = async (command) => {
-    write({ ...command, commandId: ++commandId, responseRequired: true });
-    expect(await find(({ correlationId }) => correlationId === commandId)).toMatchObject({ type: 'Response' });
-  };
-  write({ type: 'WireFormatInfo', version: 12 });
-  await ask({ type: 'ConnectionInfo', connectionId: { type: 'ConnectionId', value: 'ID:test' } });
+  const client = await OpenWireClient.connect(await serve(listenOpenWire));
   // Java's UTF-8 writes a character beyond 16 bits as its two surrogates.
   const [standard, java] = ['f09f9880', 'eda0bdedb880'];
   const swap = (bytes: Buffer, from: string, to: string) => Buffer.from(bytes.toString('hex').replace(from, to), 'hex');
   return {
     send(name, { isText, body, colour, correlationId, replyTo }) {
       const text = swap(body, standard, java);
-      const producerId = { type: 'ProducerId', connectionId: 'ID:test' };
-      return ask({
-        ...{
-          type: isText ? 'TextMessage' : 'BytesMessage',
-          destination: { type: 'queue', name },
-          persistent: true,
-          producerId,
-        },
-        ...{ messageId: { type: 'MessageId', producerId, producerSequenceId: commandId }, correlationId },
-        replyTo: { type: 'queue', name: replyTo },
-        content: isText ? Buffer.concat([Buffer.of(0, 0, 0, text.length), text]) : body,
-        properties: encodeProperties({ properties: { colour: `${colour}` } }),
+      const content = isText ? Buffer.concat([Buffer.of(0, 0, 0, text.length), text]) : body;
+      const type = isText ? 'TextMessage' : 'BytesMessage';
+      return client.send(queueOf(name), '', {
+        type,
+        content,
+        correlationId,
+        replyTo: queueOf(replyTo),
+        properties: { colour },
       });
     },
     async receive(name) {
-      const consumerId = { type: 'ConsumerId', connectionId: 'ID:test', value: commandId };
-      await ask({ type: 'ConsumerInfo', consumerId, destination: { type: 'queue', name }, prefetchSize: 1 });
-      const { type, content, properties, correlationId, replyTo } = (
-        await find(({ destination }) => destination?.name === name)
-      ).message;
+      const [{ message }] = await (await client.consume(queueOf(name))).take(1);
+      const { type, content, properties, correlationId, replyTo } = message;
       const isText = type === 'TextMessage';
       if (isText) expect(content.toString('hex')).toContain(java);
       const { colour } = decodeProperties(properties).properties;
-      return {
-        isText,
-        body: isText ? swap(content.subarray(4), java, standard) : content,
-        colour,
-        correlationId,
-        replyTo: replyTo?.name,
-      };
+      const body = isText ? swap(content.subarray(4), java, standard) : content;
+      return { isText, body, colour, correlationId, replyTo: replyTo?.name };
     },
   };
 }

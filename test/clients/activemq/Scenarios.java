@@ -48,6 +48,7 @@ public class Scenarios {
   static final int AT_ONCE = 8;
   static final String QUICK_REDELIVERY = "jms.redeliveryPolicy.initialRedeliveryDelay=0&jms.redeliveryPolicy.redeliveryDelay=0";
   static String[] addresses;
+  static String[] stompAddress;
   static String prefix;
 
   final String name;
@@ -66,6 +67,7 @@ public class Scenarios {
   public static void main(String[] args) throws Exception {
     System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "error");
     addresses = args[0].split(";")[0].split(",");
+    stompAddress = args[0].split(";")[1].split("[:,]");
     prefix = args[1];
     var pool = Executors.newFixedThreadPool(AT_ONCE);
     var results = new ArrayList<Future<List<String>>>();
@@ -154,6 +156,34 @@ public class Scenarios {
       properties.put(key, value == null ? "null" : value.getClass().getSimpleName() + " " + value);
     }
     say("properties", properties);
+  }
+
+  /** A STOMP client asks, and gets its replies on a temporary queue. */
+  public void stomp() throws Exception {
+    Socket socket = new Socket(stompAddress[0], Integer.parseInt(stompAddress[1]));
+    opened.add(socket);
+    socket.setSoTimeout(PATIENCE_MS);
+    String send = "SEND\ndestination:/queue/" + queue.getQueueName() + "\npersistent:true\nreply-to:/temp-queue/r\ncorrelation-id:c\ncolour:red\n";
+    String frames = "CONNECT\naccept-version:1.2\n\n\0";
+    socket.getOutputStream().write(frames.getBytes(StandardCharsets.UTF_8));
+    var answers = new java.util.Scanner(socket.getInputStream(), StandardCharsets.UTF_8).useDelimiter("\0");
+    answers.next();
+    frames = "SUBSCRIBE\nid:1\ndestination:/temp-queue/r\n\n\0" + send + "\ngr\u00fc\u00df\0" + send + "content-length:2\n\nab\0";
+    socket.getOutputStream().write(frames.getBytes(StandardCharsets.UTF_8));
+    Session session = session(AUTO_ACKNOWLEDGE, "jms.watchTopicAdvisories=false");
+    MessageConsumer consumer = session.createConsumer(queue);
+    Message text = take(consumer);
+    Message bytes = take(consumer);
+    say("requests", List.of(text(text), Arrays.toString(bytes.getBody(byte[].class)), text.getJMSCorrelationID(), text.getStringProperty("colour")));
+    BytesMessage reply = session.createBytesMessage();
+    reply.writeBytes(new byte[] {'x', 'y'});
+    for (Message each : List.of(session.createTextMessage("\u4e16\u754c"), reply)) {
+      each.setIntProperty("n", 7);
+      session.createProducer(text.getJMSReplyTo()).send(each);
+      String[] parts = answers.next().split("\n\n", 2);
+      var headers = Arrays.stream(parts[0].split("\n")).filter(line -> line.matches("(n|content-length|destination):.*")).sorted().toList();
+      say(each == reply ? "bytes reply" : "text reply", headers + " " + parts[1]);
+    }
   }
 
   // Acknowledgement
