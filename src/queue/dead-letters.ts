@@ -14,8 +14,11 @@ import type { ShardMachine } from './shard/shard-machine.js';
 import { encode } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
 import type { DeadLetter, DeadLetterRoute, DeadLetterRouter, Queue, QueueEngine } from './contract/types.js';
+import type { Lifetime } from './contract/waiting.js';
 
 const MOVE = { messages: 1024, bytes: 4 * 1024 * 1024 };
+/** A node that is starting registers its routers just after the engine has opened. */
+const ROUTER_MS = 500;
 const MAX_EPOCH = 32_000;
 /** Repeating the append would not help. */
 const REFUSED: ReadonlySet<string> = new Set([
@@ -29,6 +32,7 @@ export interface MoverOptions {
   readonly node: Node;
   readonly engine: Pick<QueueEngine, 'topology' | 'declare'>;
   readonly shards: Shards;
+  readonly lifetime: Lifetime;
   readonly routers: ReadonlyMap<string, DeadLetterRouter>;
   onError(error: Error): void;
 }
@@ -106,10 +110,12 @@ export class LetterMover {
   }
 
   async #route(letter: DeadLetter): Promise<DeadLetterRoute> {
-    const { engine, routers } = this.#options;
+    const { engine, routers, lifetime } = this.#options;
     if (!engine.topology.isCurrent) await engine.topology.whenCurrent();
     const target = letter.queue.settings.deadLetter!;
     if ('queue' in target) return { queues: [await this.#queue(target.queue)], message: letter.message };
+    if (!routers.has(target.router)) await lifetime.wait(ROUTER_MS);
+    lifetime.check();
     const router = routers.get(target.router);
     if (router !== undefined) return router(letter);
     const message = `dead letters of queue ${JSON.stringify(letter.queue.name)} are waiting for router ${JSON.stringify(target.router)}`;

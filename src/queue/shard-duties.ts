@@ -11,7 +11,7 @@ import type { ShardState, Transaction } from './shard/shard-state.js';
 import type { Shard } from './shards.js';
 import type { TopologyCopy } from './topology/topology-copy.js';
 import { completeTransaction } from './transactions.js';
-import { isPassing, type Lifetime, type Signal } from './contract/waiting.js';
+import { isPassing, type Signal } from './contract/waiting.js';
 
 const IDLE_MS = 1000;
 const NOTICE_BYTES = 256 * 1024;
@@ -20,7 +20,6 @@ const TRANSACTION_MS = 60_000;
 
 export interface DutiesOptions extends MoverOptions {
   readonly topology: TopologyCopy;
-  readonly lifetime: Lifetime;
 }
 
 type Running = RunningMachine<ShardMachine>;
