@@ -12,7 +12,7 @@ import { NodeProcess } from '../../harness/node-process.js';
 import { compiled } from '../../harness/package-root.js';
 
 const IDS = [1, 2, 3] as const;
-const TOPIC = 'groups';
+export const TOPIC = 'groups';
 const GIVE_UP_MS = 120_000;
 const POLL_MS = 100;
 /** Each node leads a third of the groups soon. */
@@ -31,13 +31,21 @@ interface Election {
 export class GroupCluster {
   readonly groups: number;
   readonly nodes: readonly NodeProcess[];
+  readonly brokers: readonly string[];
 
-  private constructor(groups: number, nodes: readonly NodeProcess[]) {
+  private constructor(groups: number, nodes: readonly NodeProcess[], ports: readonly number[]) {
     this.groups = groups;
     this.nodes = nodes;
+    this.brokers = ports.map((port) => `127.0.0.1:${port}`);
   }
 
-  static async start(groups: number, folder: string, cleanup: Cleanup): Promise<GroupCluster> {
+  /** @param program the `varve` command of the build to run */
+  static async start(
+    groups: number,
+    folder: string,
+    cleanup: Cleanup,
+    program: string = compiled('src/cli/main.js'),
+  ): Promise<GroupCluster> {
     const ports = await freePorts(IDS.length);
     const peers = IDS.map((id, i) => `${id}@127.0.0.1:${ports[i]}`).join(',');
     const nodes = IDS.map((id, i) => {
@@ -45,10 +53,10 @@ export class GroupCluster {
       const who = ['--id', `${id}`, '--cluster-id', 'varve-groups', '--peers', peers];
       const groupsOfAll = ['--topic', `${TOPIC}:partitions=${groups}`, '--balance-after-ms', `${BALANCE_AFTER_MS}`];
       const args = ['node', ...who, ...place, ...groupsOfAll];
-      return new NodeProcess({ id, program: compiled('src/cli/main.js'), args, folder }, cleanup);
+      return new NodeProcess({ id, program, args, folder }, cleanup);
     });
     for (const node of nodes) node.start();
-    return new GroupCluster(groups, nodes);
+    return new GroupCluster(groups, nodes, ports);
   }
 
   node(id: number): NodeProcess {

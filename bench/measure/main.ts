@@ -29,6 +29,7 @@ import type { Scenario } from './scenarios/scenario.js';
 const PROGRAMS: Readonly<Record<string, string>> = {
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
   groups: 'idle cost and failover time of 1,000 partitions on three nodes',
+  partitions: 'server CPU per record, producer pauses and restart time with many partitions, against another build',
   'idle-partitions': 'disk, memory and file descriptors of 5,000 idle partitions',
   'idle-segments': 'memory and mappings of an idle segment',
   'kafka-start': 'time from the start of a node to its first Kafka response, and its idle memory',
