@@ -47,6 +47,33 @@ export class ElectionTimer {
   }
 }
 
+/** By so many ticks each voter lets the one before it go first. More than one, since the next tick may come at once. */
+const HEAD_START_TICKS = 3;
+
+/**
+ * When a follower asks for pre-votes ahead of its election clock, because its leader's process seems to be gone. Voters take turns.
+ * Each asks again after 1, 2, 4 … ticks, since the others may not have noticed yet, and stops after an election timeout.
+ */
+export class EarlyElection {
+  readonly #electionTicks: number;
+  #elapsed: number;
+
+  /** @param rank how many voters go first */
+  constructor(electionTicks: number, rank: number) {
+    this.#electionTicks = electionTicks;
+    this.#elapsed = 0 - rank * HEAD_START_TICKS;
+  }
+
+  get isDue(): boolean {
+    const elapsed = this.#elapsed;
+    return elapsed >= 0 && elapsed < this.#electionTicks && (elapsed & (elapsed - 1)) === 0;
+  }
+
+  tick(): void {
+    this.#elapsed++;
+  }
+}
+
 /**
  * The candidate's log holds everything that may be committed in ours: a later last epoch wins, then the longer log
  * (Raft paper §5.4.1). This is what keeps committed records, so it compares whole accepted logs, never high watermarks.

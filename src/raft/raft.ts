@@ -13,6 +13,7 @@
  *     a hard state is on disk            raft.hardStateDurable(state)
  *     a connection broke                 raft.peerUnreachable(id)    (sends nothing by itself; heartbeats will)
  *     a connection was made              raft.peerReset(sender)      (the peer may be a new incarnation)
+ *     a connection was refused           raft.leaderGone(id, turn)   (a hint: it may be wrong)
  *     who the replicas are shall change  raft.changeMembership(…)    (leader only; a sentence says why not)
  *     another node shall lead            raft.transferTo(member)     (leader only; append nothing while isTransferring)
  *     an operator says longest-log       raft.allowUnclean(longest)  (to all voters: a majority of them forgot)
@@ -194,6 +195,16 @@ export class Raft {
   /** Follower: its leader was heard so many ticks ago, on behalf of all groups that it had nothing to tell. */
   leaderHeard(ticksAgo: number): void {
     this.#roles.leaderHeard(ticksAgo);
+  }
+
+  /**
+   * This node's process seems to be gone. If it is the leader, this follower grants pre-votes from now on, and asks for them without
+   * waiting for its clock. A wrong hint costs at most an election, and only if a majority gets it: nothing else depends on it.
+   * @param turn the same on all replicas of a group: decides which voter asks first
+   */
+  leaderGone(id: NodeId, turn: number): void {
+    this.#output.assertWritesTaken();
+    this.#roles.leaderGone(id, turn);
   }
 
   /** Takes a message of a peer. One that is meant for another disk, and an answer of no member, change nothing. */

@@ -11,7 +11,7 @@
  */
 import type { Abstention } from './abstention.js';
 import type { Configurations } from './configurations.js';
-import { ElectionTimer } from './election.js';
+import { EarlyElection, ElectionTimer } from './election.js';
 import type { Follower } from './follower.js';
 import { invariant } from './invariant.js';
 import type { Leadership } from './leadership.js';
@@ -23,6 +23,7 @@ import type {
   LogView,
   Member,
   Message,
+  NodeId,
   RaftOptions,
   Role,
   Sender,
@@ -48,7 +49,10 @@ export class Roles {
   readonly #host: RolesHost;
   readonly #voter: Voter;
   readonly #timer: ElectionTimer;
+  readonly #electionTicks: number;
   #leader: Member | undefined;
+  /** From `leaderGone` until a leader speaks, the term ends, or this node gives way to another one. */
+  #early: EarlyElection | undefined;
   /** At most one of these two: who has neither follows. */
   #candidacy: Candidacy | undefined;
   #leadership: Leadership | undefined;
@@ -57,6 +61,7 @@ export class Roles {
     this.#host = host;
     this.#voter = new Voter(host.outbox, host.abstention);
     this.#timer = new ElectionTimer(electionTicks, random);
+    this.#electionTicks = electionTicks;
   }
 
   get role(): Role {
@@ -91,9 +96,31 @@ export class Roles {
     if (this.#host.outbox.term === 0) this.#timer.expire();
   }
 
+  /** @see Raft.leaderGone */
+  leaderGone(id: NodeId, turn: number): void {
+    if (this.#leadership !== undefined || this.#leader?.id !== id) return;
+    this.#leader = undefined;
+    const { self, configurations } = this.#host;
+    const others = configurations.current.voters.filter((voter) => voter.id !== id);
+    const place = others.findIndex((voter) => sameMember(voter, self));
+    if (place < 0) return;
+    this.#early = new EarlyElection(this.#electionTicks, (place + turn) % others.length);
+    this.#askEarly();
+  }
+
+  /** Only by a pre-vote, which whoever still hears the leader refuses. The election clock runs on beside it. */
+  #askEarly(): void {
+    const { abstention } = this.#host;
+    if (this.#early?.isDue && abstention.mayLead && !abstention.isUncleanAllowed) this.#askForPreVotes();
+  }
+
   /** The election clock; a leader has clocks of its own. */
   tick(): void {
-    if (!this.#timer.tick()) return;
+    this.#early?.tick();
+    if (!this.#timer.tick()) {
+      this.#askEarly();
+      return;
+    }
     const { self, configurations, abstention } = this.#host;
     if (!configurations.mayCampaign(self)) this.#loseLeader();
     else if (this.#isAlone) this.#leadAlone();
@@ -113,6 +140,7 @@ export class Roles {
 
   becomeFollower(term: number, leader?: Member): void {
     const { outbox, follower, abstention } = this.#host;
+    if (term > outbox.term || leader !== undefined) this.#early = undefined;
     if (term > outbox.term) {
       this.#voter.enter(term);
       follower.newTerm();
@@ -150,6 +178,7 @@ export class Roles {
     // Of two that ask each other at the same time one gives way, or both would campaign, and neither win.
     const isAhead = request.type === 'vote' || request.from.id < self.id;
     if (granted && isAhead && this.role === 'pre-candidate') this.becomeFollower(outbox.term);
+    if (granted && this.role === 'follower') this.#early = undefined;
   }
 
   /** A granted pre-vote answers for the term that was asked for, which we have not entered. */
@@ -186,6 +215,10 @@ export class Roles {
   /** Asks whether an election could be won, in the term it would have, without raising our own. */
   #campaignForPreVotes(): void {
     this.#loseLeader();
+    this.#askForPreVotes();
+  }
+
+  #askForPreVotes(): void {
     this.#candidacy = this.#askFor('pre-vote', this.#host.outbox.term + 1, false);
     this.#countOwnVote();
   }
@@ -195,6 +228,7 @@ export class Roles {
     this.#voter.campaign(self);
     follower.newTerm();
     this.#loseLeader();
+    this.#early = undefined;
     this.#candidacy = this.#askFor('vote', outbox.term, transfer);
   }
 

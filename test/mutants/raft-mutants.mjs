@@ -11,8 +11,33 @@ const simulation = (countBy = 'durable', seeds = 150) => ({
   env: { RAFT_SEEDS: String(seeds) },
 });
 
+const scenarios = { files: ['test/raft/scenarios.test.ts'] };
+
 /** As storeMutants. @type {readonly { name: string, says: string, file: string, changes: readonly [string, string][], killer: { files: string[], test?: string, env?: object } }[]} */
 export const raftMutants = [
+  {
+    name: 'early-election-without-pre-vote',
+    says: 'one follower whose connection is refused deposes a leader that the others hear',
+    file: 'src/raft/roles.ts',
+    changes: [
+      ['!abstention.isUncleanAllowed) this.#askForPreVotes();', '!abstention.isUncleanAllowed) this.#campaign(true);'],
+    ],
+    killer: scenarios,
+  },
+  {
+    name: 'early-election-while-abstaining',
+    says: 'a replica that may have lost data campaigns when its leader is gone',
+    file: 'src/raft/roles.ts',
+    changes: [['this.#early?.isDue && abstention.mayLead &&', 'this.#early?.isDue &&']],
+    killer: scenarios,
+  },
+  {
+    name: 'any-refusal-ends-the-lease',
+    says: 'a follower gives up its leader when another node is gone',
+    file: 'src/raft/roles.ts',
+    changes: [[' || this.#leader?.id !== id) return;', ') return;']],
+    killer: scenarios,
+  },
   {
     name: 'written-acknowledged-as-durable',
     says: 'a follower says durable of what is only written',

@@ -33,6 +33,7 @@
  *   lose 2 5                                                   the disk of node 2, which is down, lost all from 5 on
  *   wipe 2                                                     the disk of node 2, which is down, is replaced by an empty one
  *   unreachable 1 2 / reset 1 2                                node 1's connection to 2 broke / was made anew
+ *   gone 2 1 [turn=1]                                          node 2's connection to 1 was refused
  *   change 1 1,2,3 [learners=4,5]                              the leader is asked for these voters and learners
  *   transfer 1 2                                               node 1 is asked to hand the leadership to node 2
  *   damage 1 / mend 1                                          a part of node 1's log does not read back / does so again
@@ -164,6 +165,8 @@ class ScriptCluster {
       this.#call(this.#node(id), (raft) => raft.allowUnclean({ lastEpoch: Number(lastEpoch), end: Number(end) })),
     read: ([id]) => this.#call(this.#node(id), (raft) => raft.readIndex(++this.#reads)),
     unreachable: ([id, peer]) => this.#call(this.#node(id), (raft) => raft.peerUnreachable(Number(peer))),
+    gone: ([id, peer], settings) =>
+      this.#call(this.#node(id), (raft) => raft.leaderGone(Number(peer), Number(settings.get('turn') ?? 0))),
     reset: ([id, peer]) => this.#call(this.#node(id), (raft) => raft.peerReset(this.#sender(this.#node(peer)))),
     quiet: ([id], settings) => {
       const quiet = this.#node(id).raft!.quietFollowers((member) => member.id === Number(settings.get('absent')));

@@ -311,6 +311,7 @@ export class Simulation {
     while (node.reports.length > 0 && this.#prng.chance(weather.report)) this.#report(node, node.reports.shift()!);
     if (this.#prng.chance(weather.tick)) this.#call(node, (raft) => raft.tick());
     if (this.#prng.chance(weather.read)) this.#read(node);
+    if (this.#prng.chance(weather.gone)) this.#call(node, (raft) => raft.leaderGone(raft.leader, this.#prng.below(4)));
     if (this.#prng.chance(weather.forget) && !this.#isAlone(node)) {
       this.#call(node, (raft) => raft.forget());
       // What it lost is lost, also if it crashes before it has written that down: then it is found out again.

@@ -37,6 +37,8 @@ export interface Weather {
   readonly transfer: number;
   /** That a node is asked for a read index. */
   readonly read: number;
+  /** That a node is told that its leader's process is gone, whether or not it is. */
+  readonly gone: number;
   /** That a disk is replaced while its node is down, if a majority of voters keeps its disks. */
   readonly wipe: number;
 }
@@ -64,6 +66,7 @@ export const CALM: Weather = {
   wipe: 0,
   transfer: 0,
   read: 0,
+  gone: 0,
 };
 
 /** Every seed has its own weather, so that quiet and rough runs of each kind are among them. */
@@ -91,5 +94,6 @@ export function weatherOf(prng: Prng): Weather {
     wipe: prng.pick([0, 0, 0.02]),
     transfer: prng.pick([0, 0, 0.02]),
     read: prng.pick([0, 0.02, 0.2]),
+    gone: prng.pick([0, 0, 0.01, 0.1]),
   };
 }

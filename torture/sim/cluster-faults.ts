@@ -308,6 +308,10 @@ export class ClusterFaults {
         for (const stream of [...network.streams]) {
           if (stream.process.machine === machine && random.chance(0.5)) stream.reset();
         }
+        if (!random.chance(0.5)) break;
+        // Peers take it for dead, while it runs and serves its clients.
+        for (const other of others) network.link(other.machine, machine).isRefusing = true;
+        this.#after(this.#while(), () => network.heal());
         break;
       case 'slow-disk':
         machine.disk = SLOW_DISK;

@@ -32,6 +32,8 @@ export class Link {
   readonly #random: Prng;
   readonly #to: SimMachine;
   speed = FAST_LINK;
+  /** A firewall refuses new connections, though the process at the other end may be running. */
+  isRefusing = false;
   #isCut = false;
   #held: (() => void)[] = [];
 
@@ -108,6 +110,7 @@ export class SimNetwork {
     for (const link of this.#links.values()) {
       link.speed = FAST_LINK;
       link.isCut = false;
+      link.isRefusing = false;
     }
   }
 
@@ -157,7 +160,7 @@ export class SimNetwork {
     const back = this.link(machine, process.machine);
     there.carry(0, () => {
       const server = this.#servers.get(`${host}:${port}`);
-      if (server === undefined) {
+      if (server === undefined || there.isRefusing) {
         back.carry(0, () => stream.fail('ECONNREFUSED'));
         return;
       }

@@ -155,6 +155,9 @@ export class Peers {
       onFrame: (link, frame, from) => this.#onFrame(link, frame, from),
       onUp: (link, channel) => this.#onUp(link, channel),
       onDown: (link, channel, error) => this.#onDown(link, channel, error),
+      onGone: (link) => {
+        for (const replica of partitions.replicas) replica.peerGone(link.id);
+      },
       onRefused: (link, { code, message }) => {
         event('warn', 'peer-refused', { peer: link.id, address: link.address, code, message });
       },

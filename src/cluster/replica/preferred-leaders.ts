@@ -6,8 +6,13 @@ import type { Member } from '../../raft/types.js';
 
 /** The founders of the cluster, who begin all partitions of a configured topic: neighbouring partitions have different ones first. */
 export function inTurn(founders: readonly Member[], topicId: string, partition: number): readonly Member[] {
-  const first = (Number.parseInt(topicId.slice(0, 8), 16) + partition) % Math.max(1, founders.length);
+  const first = turnOf(topicId, partition) % Math.max(1, founders.length);
   return [...founders.slice(first), ...founders.slice(0, first)];
+}
+
+/** A number that differs between topics, and by one between neighbouring partitions. */
+export function turnOf(topicId: string, partition: number): number {
+  return Number.parseInt(topicId.slice(0, 8), 16) + partition;
 }
 
 /**

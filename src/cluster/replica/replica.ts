@@ -35,7 +35,7 @@ import { encodeConfiguration } from '../wire/control-batches.js';
 import { GroupBudget, LearnerThrottle } from './replication-budget.js';
 import { MessageSender } from './message-sender.js';
 import { type Marker, PartitionLeader } from './partition-leader.js';
-import { inTurn } from './preferred-leaders.js';
+import { inTurn, turnOf } from './preferred-leaders.js';
 import type { ProduceRequest } from './produce-request.js';
 import { configurationsOf, raftOptions, storedConfiguration } from './raft-ground.js';
 import { ReadAhead } from './read-ahead.js';
@@ -311,6 +311,15 @@ export class Replica {
     if (this.#isOut) return;
     this.#guard(() => this.#raft.peerUnreachable(peer));
     this.#leading.updateInSync();
+  }
+
+  /** The peer's address refuses connections. @see Raft.leaderGone */
+  peerGone(peer: NodeId): void {
+    if (this.#isOut || this.#leader !== peer) return;
+    this.#guard(() => {
+      this.#raft.leaderGone(peer, turnOf(this.log.topicId, this.log.partition));
+      this.#drain();
+    });
   }
 
   /** There is a new connection, perhaps to another incarnation: what the peer said before counts no more. */

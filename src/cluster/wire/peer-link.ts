@@ -9,6 +9,9 @@
  * The node with the higher id dials, with back-off and jitter; the other one accepts. The control connection carries a
  * heartbeat in every interval, so silence means that the peer or the path to it is gone: both connections are closed and
  * dialled anew. A peer that comes back with another incarnation replaces the old connections.
+ *
+ * When the control connection ends, both sides probe the other's port. A refusal suggests that the process is gone, which is worth an
+ * early election. A process that is slow or paused still has its port, and a machine that is cut off says nothing.
  */
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -31,6 +34,7 @@ import {
 } from '../../rpc/protocol.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address, PeerOptions } from '../node-options.js';
+import { isRefused } from './port-probe.js';
 import { packMessage } from './raft-codec.js';
 
 export type PeerChannel = 'control' | 'data';
@@ -54,6 +58,8 @@ export interface PeerLinkOptions {
   readonly onFrame: (link: PeerLink, frame: Frame, connection: Connection) => void;
   readonly onUp: (link: PeerLink, channel: PeerChannel) => void;
   readonly onDown: (link: PeerLink, channel: PeerChannel, error: VarveError) => void;
+  /** The control connection has ended, and the peer's address refuses new ones. A firewall can do that, too. */
+  readonly onGone: (link: PeerLink) => void;
   /** Whoever answers at the address of the peer is not the one meant: said once, until the reason is another one. */
   readonly onRefused: (link: PeerLink, error: VarveError) => void;
   /** The peer is another process than the one known before (or the first that is known). */
@@ -71,6 +77,9 @@ const REFUSALS: ReadonlySet<string> = new Set([
 const FIRST_TOLD_LEVEL = 2;
 const BACKOFF_MIN_MS = 50;
 const BACKOFF_MAX_MS = 1000;
+/** Before each probe. A process that is ending may close its port a moment after its connections. */
+const PROBE_DELAYS_MS = [0, 10, 40, 150];
+const PROBE_TIMEOUT_MS = 500;
 /** Keeps the header of one frame far below its limit. */
 const MAX_FRAME_MESSAGES = 4096;
 
@@ -88,6 +97,8 @@ export class PeerLink {
   #peer: Sender | undefined;
   #featureLevel = FIRST_TOLD_LEVEL;
   #closed = false;
+  /** Counts the control connections. */
+  #attached = 0;
   #control: RaftHeader = [];
   #data: RaftHeader = [];
   #dataBodies: Buffer[] = [];
@@ -198,6 +209,7 @@ export class PeerLink {
     this.#featureLevel = peer.featureLevel ?? FIRST_TOLD_LEVEL;
     const replaced = this.#connections[channel];
     this.#connections[channel] = connection;
+    if (channel === 'control') this.#attached++;
     replaced?.destroy(new VarveError('CONNECTION_LOST', `node ${this.id} reconnected`));
     this.#lastError = undefined;
     this.#refusal = '';
@@ -272,10 +284,28 @@ export class PeerLink {
     if (this.#closed) return;
     this.#options.onDown(this, channel, error);
     // Without heartbeats nothing is known of the peer; a data connection may be half open for minutes.
-    if (channel === 'control') this.#connections.data?.destroy(error);
+    if (channel === 'control') {
+      this.#connections.data?.destroy(error);
+      void this.#probe();
+    }
     if (this.#options.self.nodeId > this.id) {
       // A connection that ends as soon as it begins must not become a busy loop.
       void this.#sleep(BACKOFF_MIN_MS).then(() => this.#dial(channel));
+    }
+  }
+
+  /** Ends as soon as the peer is heard of again: another connection has begun, whatever became of it. */
+  async #probe(): Promise<void> {
+    const { transport, environment } = this.#options;
+    const attached = this.#attached;
+    const isOver = (): boolean => this.#closed || this.#attached !== attached;
+    for (const delayMs of PROBE_DELAYS_MS) {
+      await this.#sleep(delayMs);
+      if (isOver()) return;
+      if (!(await isRefused(transport, this.#dialAddress, environment, PROBE_TIMEOUT_MS, this.#aborter.signal)))
+        continue;
+      if (!isOver()) this.#options.onGone(this);
+      return;
     }
   }
 

@@ -53,6 +53,7 @@ describe('catch up of many partitions', () => {
       onFrame: () => {},
       onUp: () => {},
       onDown: (_link, channel) => downs.push(channel),
+      onGone: () => {},
       onRefused: () => {},
       onNewIncarnation: () => {},
     });
