@@ -1,10 +1,21 @@
 /** Operations that must not overlap: each begins when the one before it has ended, whether well or not. */
 export class Turns {
   #last: Promise<unknown> = Promise.resolve();
+  /** What shared operations wait for, until the next one that runs alone. */
+  #beforeShared: Promise<unknown> | undefined;
 
   run<T>(operation: () => Promise<T>): Promise<T> {
+    this.#beforeShared = undefined;
     const turn = this.#last.then(operation);
     this.#last = turn.catch(() => undefined);
+    return turn;
+  }
+
+  /** As `run`, but it may overlap with the shared operations directly before and after it. */
+  share<T>(operation: () => Promise<T>): Promise<T> {
+    this.#beforeShared ??= this.#last;
+    const turn = this.#beforeShared.then(operation);
+    this.#last = Promise.allSettled([this.#last, turn]).then(() => undefined);
     return turn;
   }
 

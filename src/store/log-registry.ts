@@ -61,6 +61,11 @@ export interface LogRegistryParts {
   readonly makeDurable: (log: PartitionLog) => Promise<LogState | undefined>;
 }
 
+interface OpenedLog {
+  readonly log: PartitionLog;
+  readonly wasRelaxed: boolean;
+}
+
 export class LogRegistry {
   /** The logs that are open. */
   readonly logs = new Map<string, PartitionLog>();
@@ -97,7 +102,9 @@ export class LogRegistry {
     try {
       // Before and after its turn, so that logs which are opened side by side share their syncs.
       if (!this.states.has(key)) await this.#makeDirectory(key, fresh);
-      const { log, wasRelaxed } = await host.exclusive(() => this.#open(key, fresh, options, given));
+      const open = (): Promise<OpenedLog> => this.#open(key, fresh, options, given);
+      // One that is still open here is closed first, which is a checkpoint of its own.
+      const { log, wasRelaxed } = await (this.logs.has(key) ? host.exclusive(open) : host.shared(open));
       // Durable before the first acknowledgement from memory, and taken back only once nothing is in memory alone.
       // A replicated log sets the flag only while it needs it (unsynced-tail.ts).
       const relaxed = options.flush !== 'sync' && given.replicated !== true;
@@ -154,7 +161,7 @@ export class LogRegistry {
     fresh: LogState,
     options: LogOptions,
     { replicated = false, usesReserve = false }: OpenLogOptions,
-  ): Promise<{ readonly log: PartitionLog; readonly wasRelaxed: boolean }> {
+  ): Promise<OpenedLog> {
     const { disk, host, mapped } = this.#parts;
     checkAccepting(host);
     // It had begun to be deleted when it was asked for.

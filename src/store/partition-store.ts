@@ -391,6 +391,7 @@ export class Store {
       noteFull: () => this.#reserve.noteLack(),
       fail: (error) => this.#fail(error),
       exclusive: (run) => this.#turns.run(run),
+      shared: (run) => this.#turns.share(run),
       compact: (log) => this.#compactor.compact(log),
       repaired: (log) => this.#compactor.repaired(log),
     };

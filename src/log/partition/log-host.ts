@@ -30,6 +30,8 @@ export interface LogHost {
   fail(error: unknown): Error;
   /** Runs alone: not beside a checkpoint or another file operation of this kind. */
   exclusive<T>(run: () => Promise<T>): Promise<T>;
+  /** As `exclusive`, but beside other shared operations: for those that touch the files of one log only. */
+  shared<T>(run: () => Promise<T>): Promise<T>;
   /** Compacts the log now, after what is being compacted. */
   compact(log: CompactibleLog): Promise<CompactionReport>;
   /** What kept the log from being compacted was mended. */
