@@ -34,7 +34,7 @@ export const MAX_HANDSHAKE_BYTES = 4096;
 export const DATA_FRAME_BYTES = 1024 * 1024;
 /** The largest record batch that is accepted anywhere. */
 export const MAX_BATCH_BYTES = 4 * 1024 * 1024;
-/** The feature level of FetchMany, EndTransaction, read-committed, forwarding and in-sync replicas. */
+/** The feature level of FetchMany, EndTransaction, RaftTable, read-committed, forwarding and in-sync replicas. */
 export const PARTITION_API_LEVEL = 4;
 /** Reads that one FetchMany may add. */
 export const MAX_NEW_READS = 2048;
@@ -71,6 +71,8 @@ export const FrameType = {
   Heartbeat: 32,
   /** Between nodes: partitions that the sender leads, and their replicas. No reply. */
   Leaderships: 33,
+  /** As Raft, in a binary table: cluster/wire/raft-frames.ts. Feature level 4. */
+  RaftTable: 34,
   /** What one node's replica of a partition says about itself; any node answers. */
   DescribeReplica: 40,
   DescribeReplicaReply: 41,
@@ -413,3 +415,4 @@ export type BadBatchesHeader = [topicId: string, partition: number, offset: numb
 
 /** Messages of many groups. The body holds what travels with each, in order; cluster/wire/raft-codec.ts packs the messages. */
 export type RaftHeader = [topicId: string, partition: number, message: unknown[], byteLength: number][];
+export type RaftTableHeader = [topicIds: string[], table: Uint8Array];

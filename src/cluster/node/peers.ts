@@ -18,7 +18,8 @@ import type { LogCare } from '../repair/log-care.js';
 import type { NodeEvent, PeerOptions, ResolvedNodeOptions } from '../node-options.js';
 import type { Partitions } from '../replica/partitions.js';
 import { type PeerChannel, PeerLink } from '../wire/peer-link.js';
-import { appendStart, isFromLeader, raftEntries, unpackMessage } from '../wire/raft-codec.js';
+import { appendStart, isFromLeader, unpackMessage } from '../wire/raft-codec.js';
+import { readRaftFrame } from '../wire/raft-frames.js';
 import type { Replica } from '../replica/replica.js';
 import { heartbeatHeader } from '../wire/request-headers.js';
 
@@ -47,12 +48,15 @@ export interface PeersParts {
 
 export class Peers {
   readonly #parts: PeersParts;
+  readonly #self: Sender;
   /** The last process that was refused because another one of the same node is connected. */
   #refusedTwin = '';
   #isStarted = false;
 
   constructor(parts: PeersParts) {
     this.#parts = parts;
+    const { nodeId, directoryId, incarnation } = parts.self;
+    this.#self = { id: nodeId, directory: directoryId, incarnation };
   }
 
   /** Makes the links, which do nothing before they are started. */
@@ -208,15 +212,15 @@ export class Peers {
       return;
     }
     if (care.onFrame(link, frame, connection) || plane().onFrame(link, frame, connection)) return;
-    if (frame.type !== FrameType.Raft) {
+    if (frame.type !== FrameType.Raft && frame.type !== FrameType.RaftTable) {
       throw new VarveError('PROTOCOL_ERROR', `unexpected frame of type ${frame.type} from a peer`);
     }
     if (isOut()) return;
-    for (const { topicId, partition, packed, body } of raftEntries(frame)) {
+    readRaftFrame(frame, (topicId, partition, packed, body) => {
       const replica = partitions.find(topicId, partition);
       if (replica !== undefined) this.#step(link, replica, packed, body);
       else if (isFromLeader(packed)) plane().invited(topicId, partition);
-    }
+    });
   }
 
   #step(link: PeerLink, replica: Replica, packed: unknown, body: Buffer): void {
@@ -232,10 +236,5 @@ export class Peers {
       return;
     }
     replica.step(message);
-  }
-
-  get #self(): Sender {
-    const { nodeId, directoryId, incarnation } = this.#parts.self;
-    return { id: nodeId, directory: directoryId, incarnation };
   }
 }

@@ -30,12 +30,13 @@ import {
   type HeartbeatHeader,
   type LeadershipsHeader,
   type LostBatchesHeader,
-  type RaftHeader,
+  PARTITION_API_LEVEL,
 } from '../../rpc/protocol.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address, PeerOptions } from '../node-options.js';
 import { isRefused } from './port-probe.js';
 import { packMessage } from './raft-codec.js';
+import { type RaftFrameBuilder, RaftListBuilder, RaftTableBuilder } from './raft-frames.js';
 
 export type PeerChannel = 'control' | 'data';
 
@@ -99,8 +100,8 @@ export class PeerLink {
   #closed = false;
   /** Counts the control connections. */
   #attached = 0;
-  #control: RaftHeader = [];
-  #data: RaftHeader = [];
+  #control: RaftFrameBuilder = new RaftListBuilder();
+  #data: RaftFrameBuilder = new RaftListBuilder();
   #dataBodies: Buffer[] = [];
   #dataBytes = 0;
   #lastError: VarveError | undefined;
@@ -164,11 +165,12 @@ export class PeerLink {
   /** Queues a message for the end of the pass; `bodies` are the batches of an append. */
   send(topicId: string, partition: number, message: Message, bodies: readonly Buffer[], bytes: number): void {
     if (message.to.directory !== this.#peer?.directory) return;
-    if ('recovery' in message && message.recovery?.incarnation !== this.#peer.incarnation) return;
+    const recovery = message.type === 'append' || message.type === 'heartbeat' ? message.recovery : undefined;
+    if (recovery !== undefined && recovery.incarnation !== this.#peer.incarnation) return;
     // In order with appends.
     if (message.type !== 'append' && message.type !== 'reset') {
       if (this.#connections.control === undefined) return;
-      this.#control.push([topicId, partition, packMessage(message), 0]);
+      this.#control.add(topicId, partition, packMessage(message), 0);
       if (this.#control.length >= MAX_FRAME_MESSAGES) this.#flushControl();
       return;
     }
@@ -176,7 +178,7 @@ export class PeerLink {
     if (this.#data.length >= MAX_FRAME_MESSAGES || (bytes > 0 && this.#dataBytes + bytes > DATA_FRAME_BYTES)) {
       this.#flushData();
     }
-    this.#data.push([topicId, partition, packMessage(message), bytes]);
+    this.#data.add(topicId, partition, packMessage(message), bytes);
     for (const body of bodies) this.#dataBodies.push(body);
     this.#dataBytes += bytes;
   }
@@ -204,6 +206,7 @@ export class PeerLink {
     if (peer.incarnation !== this.#peer?.incarnation) {
       this.#peer = { id: this.id, directory: peer.directoryId, incarnation: peer.incarnation };
       this.#drop(new VarveError('CONNECTION_LOST', `node ${this.id} restarted`));
+      this.#beginFrames(peer.featureLevel ?? FIRST_TOLD_LEVEL);
       this.#options.onNewIncarnation(this);
     }
     this.#featureLevel = peer.featureLevel ?? FIRST_TOLD_LEVEL;
@@ -259,23 +262,31 @@ export class PeerLink {
     this.#connections.data?.destroy(reason);
   }
 
+  /** Another process, perhaps of another release. What was collected for the former one is lost. */
+  #beginFrames(featureLevel: number): void {
+    const Builder = featureLevel >= PARTITION_API_LEVEL ? RaftTableBuilder : RaftListBuilder;
+    this.#control = new Builder();
+    this.#data = new Builder();
+    this.#dataBodies = [];
+    this.#dataBytes = 0;
+  }
+
   #flushControl(): void {
-    const entries = this.#control;
-    this.#control = [];
-    this.#connections.control?.send(FrameType.Raft, entries);
+    const header = this.#control.take();
+    this.#connections.control?.send(this.#control.type, header);
   }
 
   #flushData(): void {
-    const entries = this.#data;
+    if (this.#data.length === 0) return;
+    const header = this.#data.take();
     const bodies = this.#dataBodies;
-    this.#data = [];
     this.#dataBodies = [];
     this.#dataBytes = 0;
     const connection = this.#connections.data;
-    if (connection === undefined || entries.length === 0) return;
+    if (connection === undefined) return;
     // A frame that is refused for what lies in the way is lost, which Raft is made for. To connect anew instead would lose
     // the rest, too: a follower that lacks more of all its partitions than a connection takes would never get anything.
-    connection.send(FrameType.Raft, entries, bodies);
+    connection.send(this.#data.type, header, bodies);
   }
 
   #onClose(channel: PeerChannel, connection: Connection, error: VarveError): void {

@@ -20,12 +20,11 @@
  * epochs that never go back and never exceed the term. What the core is told has arrived has arrived.
  */
 import { VarveError } from '../../errors.js';
-import type { AppendRequest, BatchSpan, Member, Message, Recovery, Sender } from '../../raft/types.js';
+import type { AppendRequest, BatchSpan, Message, Recovery, Sender } from '../../raft/types.js';
 import { malformed } from '../../raft/validate.js';
 import { isEmptyAt } from '../../record/empty-batch.js';
 import { baseOffsetAt, epochAt, isControlAt, lastOffsetDeltaAt } from '../../record/record-batch.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';
-import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { MAX_BATCH_BYTES } from '../../rpc/protocol.js';
 import { shown } from '../../shown.js';
 import { configurationAt, decodeConfiguration } from './control-batches.js';
@@ -140,8 +139,9 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
   }
   const f = fields as number[];
   if (name !== 'append' && name !== 'reset' && body.length > 0) throw refused(`a ${name} carries ${body.length} bytes`);
-  // Spread last: V8 adds properties to a copied object one by one, each at the price of a whole message.
-  const base = { from, to, term: f[1]! };
+  const term = f[1]!;
+  // Spread last, and not at all in what each record causes: V8 adds the properties one by one.
+  const base = { from, to, term };
   switch (name) {
     case 'pre-vote':
     case 'vote':
@@ -151,7 +151,7 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
       if (name === 'vote-reply' && f[2] === UNCLEAN_VOTE) return { type: name, granted: true, unclean: true, ...base };
       return { type: name, granted: f[2] === 1, ...base };
     case 'append':
-      return { counted: f[6]!, ...receivedAppend(base, f[2]!, f[3]!, f[4]!, f[5]!, body), ...recoveryOf(to, f[7]!) };
+      return receivedAppend(f, from, to, body);
     case 'append-reply':
       return {
         type: name,
@@ -161,12 +161,23 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
         durable: f[6]!,
         generation: f[7]!,
         forgetful: f[8] === 1,
-        ...base,
+        from,
+        to,
+        term,
       };
     case 'heartbeat':
-      return { type: name, highWatermark: f[2]!, round: f[3]!, counted: f[4]!, ...base, ...recoveryOf(to, f[5]!) };
+      return {
+        type: name,
+        highWatermark: f[2]!,
+        round: f[3]!,
+        counted: f[4]!,
+        recovery: recoveryOf(to, f[5]!),
+        from,
+        to,
+        term,
+      };
     case 'heartbeat-reply':
-      return { type: name, round: f[2]!, highWatermark: f[3]!, forgetful: f[4] === 1, ...base };
+      return { type: name, round: f[2]!, highWatermark: f[3]!, forgetful: f[4] === 1, from, to, term };
     case 'timeout-now':
       return { ...base, type: name };
     case 'reset': {
@@ -183,18 +194,15 @@ function unpack(packed: unknown, from: Sender, to: Sender, body: Buffer): Messag
   }
 }
 
-function recoveryOf({ incarnation }: Sender, end: number): { readonly recovery?: Recovery } {
-  return end < 0 ? {} : { recovery: { incarnation, end } };
+function recoveryOf({ incarnation }: Sender, end: number): Recovery | undefined {
+  return end < 0 ? undefined : { incarnation, end };
 }
 
-function receivedAppend(
-  base: { from: Sender; to: Member; term: number },
-  start: number,
-  prevEpoch: number,
-  end: number,
-  highWatermark: number,
-  body: Buffer,
-): Omit<ReceivedAppend, 'counted'> {
+function receivedAppend(fields: readonly number[], from: Sender, to: Sender, body: Buffer): ReceivedAppend {
+  const term = fields[1]!;
+  const start = fields[2]!;
+  const prevEpoch = fields[3]!;
+  const end = fields[4]!;
   const batches: ReceivedBatch[] = [];
   let offset = start;
   let epoch = prevEpoch;
@@ -208,51 +216,39 @@ function receivedAppend(
         `an append has a batch with base offset ${baseOffsetAt(body, position)}, expected ${offset}`,
       );
     }
-    if (batchEpoch < epoch || batchEpoch > base.term) {
+    if (batchEpoch < epoch || batchEpoch > term) {
       throw new VarveError(
         'CORRUPT_BATCH',
-        `an append of term ${base.term} has a batch of epoch ${batchEpoch} after one of epoch ${epoch}`,
+        `an append of term ${term} has a batch of epoch ${batchEpoch} after one of epoch ${epoch}`,
       );
     }
     const next = offset + lastOffsetDeltaAt(body, position) + 1;
     const isControl = isControlAt(body, position);
     const configuration = isControl ? configurationAt(body, position) : undefined;
-    const isEmpty = isEmptyAt(body, position);
-    const span = { start: offset, end: next, epoch: batchEpoch, position, isControl, ...(isEmpty && { isEmpty }) };
-    batches.push(configuration === undefined ? span : { ...span, configuration });
+    const isEmpty = isEmptyAt(body, position) || undefined;
+    batches.push({ start: offset, end: next, epoch: batchEpoch, position, isControl, isEmpty, configuration });
     offset = next;
     epoch = batchEpoch;
     position += size;
   }
   if (offset !== end) throw refused(`an append of [${start}, ${end}) carries batches up to ${offset}`);
-  return { type: 'append', start, prevEpoch, end, bytes: body.length, batches, highWatermark, body, ...base };
+  return {
+    type: 'append',
+    start,
+    prevEpoch,
+    end,
+    bytes: body.length,
+    batches,
+    highWatermark: fields[5]!,
+    counted: fields[6]!,
+    recovery: recoveryOf(to, fields[7]!),
+    body,
+    from,
+    to,
+    term,
+  };
 }
 
 function refused(what: string): VarveError {
   return new VarveError('PROTOCOL_ERROR', `malformed Raft message: ${what}`);
-}
-
-/** One message of a Raft frame, not unpacked yet, and the batches that travel with it. */
-export interface RaftEntry {
-  readonly topicId: string;
-  readonly partition: number;
-  readonly packed: unknown;
-  readonly body: Buffer;
-}
-
-/** The messages of a frame, of many groups. @throws VarveError PROTOCOL_ERROR, at the entry that is at fault */
-export function* raftEntries({ header, body }: Frame): Generator<RaftEntry> {
-  let position = 0;
-  for (const entry of unpackHeader(header)) {
-    if (!Array.isArray(entry)) throw new VarveError('PROTOCOL_ERROR', 'an entry of a Raft frame is not an array');
-    const [topicId, partition, packed, byteLength] = entry as unknown[];
-    if (!Number.isSafeInteger(partition) || !Number.isSafeInteger(byteLength) || (byteLength as number) < 0) {
-      throw new VarveError('PROTOCOL_ERROR', 'an entry of a Raft frame has no partition or no length');
-    }
-    const end = position + (byteLength as number);
-    if (end > body.length) throw new VarveError('PROTOCOL_ERROR', 'a Raft frame is shorter than its entries declare');
-    const batches = body.subarray(position, end);
-    yield { topicId: topicId as string, partition: partition as number, packed, body: batches };
-    position = end;
-  }
 }
