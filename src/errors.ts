@@ -138,7 +138,8 @@ export class VarveError extends Error {
   }
 }
 
-/** Throws `INVARIANT_BROKEN` unless the condition holds. Stays on in production. */
-export function invariant(condition: unknown, message: string): asserts condition {
-  if (!condition) throw new VarveError('INVARIANT_BROKEN', `invariant broken: ${message}`);
+/** Throws `INVARIANT_BROKEN` unless the condition holds. Stays on in production. @param message on a hot path, a function */
+export function invariant(condition: unknown, message: string | (() => string)): asserts condition {
+  if (condition) return;
+  throw new VarveError('INVARIANT_BROKEN', `invariant broken: ${typeof message === 'string' ? message : message()}`);
 }

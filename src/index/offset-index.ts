@@ -91,7 +91,8 @@ export class OffsetIndex {
     const lastOffset = last < 0 ? 0 : this.#relativeOffsets[last]!;
     invariant(
       relativeOffset > lastOffset && relativeOffset <= MAX_RELATIVE_OFFSET && position > this.lastPosition,
-      `offset index: entry (${offset}, ${position}) after (${this.baseOffset + lastOffset}, ${this.lastPosition})`,
+      () =>
+        `offset index: entry (${offset}, ${position}) after (${this.baseOffset + lastOffset}, ${this.lastPosition})`,
     );
     this.#push(relativeOffset, position);
   }

@@ -84,7 +84,7 @@ export class TimeIndex {
     const relativeOffset = offset - this.baseOffset;
     invariant(
       Number.isSafeInteger(timestamp) && relativeOffset <= MAX_RELATIVE_OFFSET && this.#grows(relativeOffset),
-      `time index: entry (${timestamp}, ${offset}) does not follow the last one`,
+      () => `time index: entry (${timestamp}, ${offset}) does not follow the last one`,
     );
     this.#push(timestamp, relativeOffset);
   }

@@ -18,7 +18,7 @@ export class Configurations {
   }
 
   get last(): LoggedConfiguration {
-    return this.#entries.at(-1)!;
+    return this.#entries[this.#entries.length - 1]!;
   }
 
   get current(): Configuration {
@@ -57,6 +57,7 @@ export class Configurations {
 
   /** The log ends at `end` now. @returns whether another configuration is in effect */
   truncateTo(end: number): boolean {
+    if (this.last.offset < end) return false;
     const kept = this.#entries.filter(({ offset }, i) => i === 0 || offset < end);
     if (kept.length === this.#entries.length) return false;
     this.#entries = kept;

@@ -71,7 +71,10 @@ export class Leadership {
   constructor(host: LeadershipHost, options: LeadershipOptions) {
     this.#host = host;
     this.#options = options;
-    this.#replication = new Replication({ ...host, readRound: () => this.#reads.round }, options);
+    // Not `...host`: V8 gives each such copy a hidden class of its own, and a thousand groups then miss every inline cache.
+    const { self, term, log, configurations, highWatermark, send } = host;
+    const readRound = (): number => this.#reads.round;
+    this.#replication = new Replication({ self, term, log, configurations, highWatermark, send, readRound }, options);
     this.#reads = new ReadIndex({
       highWatermark: () => host.highWatermark(),
       mayDecide: () => this.hasCommitted,

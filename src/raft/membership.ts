@@ -8,7 +8,8 @@ export function sameMember(a: Member, b: Member): boolean {
 }
 
 export function includes(members: readonly Member[], member: Member): boolean {
-  return members.some((other) => sameMember(other, member));
+  for (const other of members) if (sameMember(other, member)) return true;
+  return false;
 }
 
 export function isJoint({ outgoing }: Configuration): boolean {

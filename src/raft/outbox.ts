@@ -25,7 +25,7 @@ export class Outbox {
   #issued: { readonly state: HardState; readonly version: number }[] = [];
   #issuedVersion = 0;
   #held: Held[] = [];
-  #ready: Message[] = [];
+  #ready: Message[] | undefined;
 
   constructor(durable: HardState) {
     this.#state = durable;
@@ -65,7 +65,7 @@ export class Outbox {
   send(message: Message): void {
     if (this.settled) {
       invariant(this.#held.length === 0, () => 'a message would overtake others that wait for a durable hard state');
-      this.#ready.push(message);
+      this.#release(message);
       return;
     }
     const replaced = this.#held.findIndex(({ message: earlier }) => supersedes(message, earlier));
@@ -81,7 +81,12 @@ export class Outbox {
     this.#issued.splice(0, at + 1);
     let released = 0;
     while (released < this.#held.length && this.#held[released]!.version <= this.#durable) released++;
-    for (const { message } of this.#held.splice(0, released)) this.#ready.push(message);
+    for (const { message } of this.#held.splice(0, released)) this.#release(message);
+  }
+
+  #release(message: Message): void {
+    if (this.#ready === undefined) this.#ready = [message];
+    else this.#ready.push(message);
   }
 
   /** The state to persist, once. */
@@ -93,14 +98,13 @@ export class Outbox {
   }
 
   takeMessages(): readonly Message[] {
-    if (this.#ready.length === 0) return NONE;
-    const messages = this.#ready;
-    this.#ready = [];
+    const messages = this.#ready ?? NONE;
+    this.#ready = undefined;
     return messages;
   }
 
   get hasOutput(): boolean {
-    return this.#ready.length > 0 || this.#issuedVersion !== this.#version;
+    return this.#ready !== undefined || this.#issuedVersion !== this.#version;
   }
 }
 

@@ -18,20 +18,35 @@ export interface Standing {
 
 type Outcomes = Pick<Ready, 'changeFailed' | 'transferFailed' | 'unclean' | 'reads'>;
 
+/** A `Standing` that is updated in place. */
+interface Told {
+  role: Role;
+  term: number;
+  leader: NodeId;
+  highWatermark: number;
+  offset: number;
+  committed: boolean;
+  isForgetful: boolean;
+}
+
+const NO_WRITES: readonly LogWrite[] = [];
+
 export class Output {
   readonly #outbox: Outbox;
-  #writes: LogWrite[] = [];
+  #writes: LogWrite[] | undefined;
   #outcomes: Outcomes | undefined;
-  #told: Standing;
+  readonly #told: Told;
 
-  /** @param found what the driver knows, since it gave it to the core */
-  constructor(outbox: Outbox, found: Standing) {
+  /** Begins with what the driver knows, since it gave it to the core. */
+  constructor(outbox: Outbox, { role, term, leader, highWatermark, membership, isForgetful }: Standing) {
     this.#outbox = outbox;
-    this.#told = found;
+    const { offset, committed } = membership;
+    this.#told = { role, term, leader, highWatermark, offset, committed, isForgetful };
   }
 
   write(write: LogWrite): void {
-    this.#writes.push(write);
+    if (this.#writes === undefined) this.#writes = [write];
+    else this.#writes.push(write);
   }
 
   report(outcome: Outcomes): void {
@@ -44,7 +59,7 @@ export class Output {
 
   /** The log must be what the core decided that it is before the core decides anything else. */
   assertWritesTaken(): void {
-    invariant(this.#writes.length === 0, () => 'the core was called before the writes of ready() were performed');
+    invariant(this.#writes === undefined, () => 'the core was called before the writes of ready() were performed');
   }
 
   /** @returns undefined: there is nothing to do */
@@ -52,25 +67,33 @@ export class Output {
     const told = this.#told;
     const isCommitted = highWatermark !== told.highWatermark;
     const isLed = role !== told.role || term !== told.term || leader !== told.leader;
-    const { offset, committed } = told.membership;
-    const isConfigured = membership.offset !== offset || membership.committed !== committed;
+    const isConfigured = membership.offset !== told.offset || membership.committed !== told.committed;
     const isChanged = isCommitted || isLed || isConfigured || isForgetful !== told.isForgetful;
     const outcomes = this.#outcomes;
-    if (this.#writes.length === 0 && !this.#outbox.hasOutput && !isChanged && outcomes === undefined) return undefined;
-    const writes = this.#writes;
-    this.#writes = [];
-    this.#outcomes = undefined;
-    if (isChanged) this.#told = { role, term, leader, highWatermark, membership, isForgetful };
-    const hardState = this.#outbox.takeState();
-    return {
-      writes,
+    if (this.#writes === undefined && !this.#outbox.hasOutput && !isChanged && outcomes === undefined) return undefined;
+    // Always of one shape: the driver looks at every field, several times for each record.
+    const ready: Ready = {
+      writes: this.#writes ?? NO_WRITES,
       messages: this.#outbox.takeMessages(),
-      ...(hardState && { hardState }),
-      ...(isCommitted && { highWatermark }),
-      ...(isLed && { leadership: { role, term, leader } }),
-      ...(isConfigured && { membership }),
-      ...(isForgetful !== told.isForgetful && { forgetful: isForgetful }),
-      ...outcomes,
+      hardState: this.#outbox.takeState(),
+      highWatermark: isCommitted ? highWatermark : undefined,
+      leadership: isLed ? { role, term, leader } : undefined,
+      membership: isConfigured ? membership : undefined,
+      forgetful: isForgetful !== told.isForgetful ? isForgetful : undefined,
+      changeFailed: outcomes?.changeFailed,
+      transferFailed: outcomes?.transferFailed,
+      unclean: outcomes?.unclean,
+      reads: outcomes?.reads,
     };
+    this.#writes = undefined;
+    this.#outcomes = undefined;
+    told.role = role;
+    told.term = term;
+    told.leader = leader;
+    told.highWatermark = highWatermark;
+    told.offset = membership.offset;
+    told.committed = membership.committed;
+    told.isForgetful = isForgetful;
+    return ready;
   }
 }

@@ -69,7 +69,8 @@ export class Inflight {
     let freed = 0;
     while (freed < this.#sent.length && this.#sent[freed]!.end <= end) this.#bytes -= this.#sent[freed++]!.bytes;
     if (freed === 0) return;
-    this.#sent.splice(0, freed);
+    if (freed === this.#sent.length) this.#sent.length = 0;
+    else this.#sent.splice(0, freed);
     this.#budget?.add(-freed, this.#bytes - before);
   }
 
@@ -222,7 +223,8 @@ export class Progress {
 
   status(voter: boolean): PeerStatus {
     return {
-      ...this.member,
+      id: this.member.id,
+      directory: this.member.directory,
       voter,
       state: this.state,
       next: this.next,

@@ -19,7 +19,7 @@ import { type InflightLimits, Progress } from './progress.js';
 import { majority, majorityCursor, votingSets } from './quorum.js';
 import type {
   AppendReply,
-  Heartbeat,
+  BatchSpan,
   HeartbeatReply,
   LogView,
   Member,
@@ -32,6 +32,7 @@ import type {
 
 /** So large a part of an election timeout a follower that is spoken for may owe an answer before it is asked. */
 const PATIENCE = 1 / 2;
+const NO_BATCHES: readonly BatchSpan[] = [];
 
 /** What replication needs of the node it runs in. */
 export interface ReplicationHost {
@@ -63,7 +64,6 @@ export class Replication {
   #peers: Progress[] = [];
   /** One list per set that must have a majority. */
   #sets: readonly (readonly Counted[])[] = [];
-  readonly #cursors: number[] = [];
 
   constructor(host: ReplicationHost, options: ReplicationOptions) {
     this.#host = host;
@@ -195,9 +195,7 @@ export class Replication {
   #reached(cursorOf: (voter: Counted) => number): number {
     let end = Number.POSITIVE_INFINITY;
     for (const voters of this.#sets) {
-      this.#cursors.length = 0;
-      for (const voter of voters) this.#cursors.push(cursorOf(voter));
-      end = Math.min(end, majorityCursor(this.#cursors));
+      end = Math.min(end, majorityCursor(voters.map(cursorOf)));
     }
     return end;
   }
@@ -272,7 +270,8 @@ export class Replication {
   }
 
   #find(member: Member): Progress | undefined {
-    return this.#peers.find((peer) => sameMember(peer.member, member));
+    for (const peer of this.#peers) if (sameMember(peer.member, member)) return peer;
+    return undefined;
   }
 
   #heard(from: Sender): Progress | undefined {
@@ -365,17 +364,17 @@ export class Replication {
       prevEpoch: log.epochAt(start - 1),
       end: peer.next,
       bytes,
-      batches: [],
+      batches: NO_BATCHES,
       highWatermark,
       counted: peer.countedMax,
-      ...this.#recoveryOf(peer),
+      recovery: this.#recoveryOf(peer),
     });
     if (peer.state === 'replicate') peer.sentHighWatermark = Math.min(highWatermark, peer.next);
   }
 
   /** It has told that it is forgetful, so what it holds of our log by now it holds in this process. */
-  #recoveryOf({ forgetful, incarnation }: Progress): { readonly recovery?: Recovery } {
-    return forgetful ? { recovery: { incarnation, end: this.#host.log.end } } : {};
+  #recoveryOf({ forgetful, incarnation }: Progress): Recovery | undefined {
+    return forgetful ? { incarnation, end: this.#host.log.end } : undefined;
   }
 
   #heartbeat(peer: Progress): void {
@@ -384,7 +383,7 @@ export class Replication {
     peer.sentHighWatermark = highWatermark;
     const round = this.#host.readRound();
     const { countedMax: counted } = peer;
-    const heartbeat: Heartbeat = {
+    this.#host.send({
       type: 'heartbeat',
       from: self,
       to: peer.member,
@@ -392,7 +391,7 @@ export class Replication {
       highWatermark,
       round,
       counted,
-    };
-    this.#host.send({ ...heartbeat, ...this.#recoveryOf(peer) });
+      recovery: this.#recoveryOf(peer),
+    });
   }
 }

@@ -114,9 +114,9 @@ export interface BatchSpan {
   readonly end: number;
   readonly epoch: number;
   /** Of a control batch that holds one. */
-  readonly configuration?: Configuration;
+  readonly configuration?: Configuration | undefined;
   /** Compaction has put it in the place of several whose records are gone: a follower may hold the first of those. */
-  readonly isEmpty?: boolean;
+  readonly isEmpty?: boolean | undefined;
 }
 
 interface MessageBase {
@@ -159,7 +159,7 @@ export interface AppendRequest extends MessageBase {
   /** As in a heartbeat. */
   readonly counted: number;
   /** To a forgetful follower. */
-  readonly recovery?: Recovery;
+  readonly recovery?: Recovery | undefined;
 }
 
 export interface AppendReply extends MessageBase {
@@ -186,7 +186,7 @@ export interface Heartbeat extends MessageBase {
   /** The most that the leader has counted of this follower in this term, whichever process it was. */
   readonly counted: number;
   /** To a forgetful follower. */
-  readonly recovery?: Recovery;
+  readonly recovery?: Recovery | undefined;
 }
 
 /** What a leader tells a forgetful follower: who holds all of this log, durably, has forgotten nothing any more. */
@@ -271,24 +271,24 @@ export type LogWrite =
 export interface Ready {
   readonly writes: readonly LogWrite[];
   /** Replaces every earlier one; states become durable in the order they are given. */
-  readonly hardState?: HardState;
+  readonly hardState?: HardState | undefined;
   readonly messages: readonly Message[];
   /** Never above the end of the log once `writes` are done. */
-  readonly highWatermark?: number;
+  readonly highWatermark?: number | undefined;
   /** Present when role, term or known leader changed. `leader` 0: unknown. */
-  readonly leadership?: { readonly role: Role; readonly term: number; readonly leader: NodeId };
+  readonly leadership?: { readonly role: Role; readonly term: number; readonly leader: NodeId } | undefined;
   /** Present when the configuration in effect changed, or became committed. */
-  readonly membership?: Membership;
+  readonly membership?: Membership | undefined;
   /** A change of membership that was accepted has been given up; a sentence. */
-  readonly changeFailed?: string;
+  readonly changeFailed?: string | undefined;
   /** A transfer of leadership has been given up; a sentence. */
-  readonly transferFailed?: string;
+  readonly transferFailed?: string | undefined;
   /** Present when it changed: this replica abstains, or does no more. */
-  readonly forgetful?: boolean;
+  readonly forgetful?: boolean | undefined;
   /** This replica leads although it, or who voted for it, forgot: what was acknowledged and is not in its log is lost. */
-  readonly unclean?: UncleanStart;
+  readonly unclean?: UncleanStart | undefined;
   /** Answers to `readIndex`. */
-  readonly reads?: readonly Read[];
+  readonly reads?: readonly Read[] | undefined;
 }
 
 export interface Read {

@@ -71,10 +71,8 @@ export function validate(options: RaftOptions): void {
  * mistake closes a connection; `step` itself treats it as a broken invariant.
  */
 export function malformed(message: Message): string | undefined {
-  for (const name in message) {
-    const value: unknown = message[name as keyof Message];
-    if (typeof value === 'number' && !Number.isSafeInteger(value)) return `${message.type}: ${name} is ${value}`;
-  }
+  const problem = isPlainlyWhole(message) ? undefined : notWhole(message);
+  if (problem !== undefined) return problem;
   if (message.term < 1) return `${message.type}: term ${message.term} is below 1`;
   if (message.type === 'append') return malformedAppend(message);
   if (message.type === 'reset' && message.configuration.offset >= message.logStart) {
@@ -84,6 +82,31 @@ export function malformed(message: Message): string | undefined {
     return `append-reply: durable ${message.durable} is above written ${message.written}`;
   }
   return undefined;
+}
+
+function notWhole(message: Message): string | undefined {
+  for (const name in message) {
+    const value: unknown = message[name as keyof Message];
+    if (typeof value === 'number' && !Number.isSafeInteger(value)) return `${message.type}: ${name} is ${value}`;
+  }
+  return undefined;
+}
+
+/** A shortcut past `notWhole`, for the messages that every record causes. */
+function isPlainlyWhole(message: Message): boolean {
+  const { isSafeInteger: is } = Number;
+  switch (message.type) {
+    case 'append': {
+      const { term, start, prevEpoch, end, bytes, highWatermark, counted } = message;
+      return is(term) && is(start) && is(prevEpoch) && is(end) && is(bytes) && is(highWatermark) && is(counted);
+    }
+    case 'append-reply': {
+      const { term, rejectedStart, written, durable, generation } = message;
+      return is(term) && is(rejectedStart) && is(written) && is(durable) && is(generation);
+    }
+    default:
+      return false;
+  }
 }
 
 function malformedAppend({ term, start, end, prevEpoch, batches }: AppendRequest): string | undefined {

@@ -107,7 +107,7 @@ export class PartitionLeader {
     // Else the client would be told that its arguments are wrong.
     invariant(
       replica.term >= log.lastEpoch,
-      `${replica.name}: leader of term ${replica.term}, epoch ${log.lastEpoch} in the log`,
+      () => `${replica.name}: leader of term ${replica.term}, epoch ${log.lastEpoch} in the log`,
     );
     let range: AppendedRange;
     try {

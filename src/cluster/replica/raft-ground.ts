@@ -3,8 +3,10 @@ import { VarveError } from '../../errors.js';
 import type { Log, Configuration as StoredConfiguration } from '../../log/log.js';
 import type {
   Configuration,
+  EpochEnd,
   LoggedConfiguration,
   LogProgress,
+  LogSpan,
   LogView,
   Member,
   RaftOptions,
@@ -36,7 +38,7 @@ export function raftOptions(
     hardState: log.hardState,
     highWatermark: log.highWatermark,
     progress,
-    log: viewOf(log, readAhead),
+    log: new RaftLogView(log, readAhead),
     countBy: log.options.flush === 'sync' ? 'durable' : 'written',
     heartbeatTicks: host.heartbeatTicks,
     electionTicks: host.electionTicks,
@@ -72,29 +74,51 @@ function configurationsInEffect(log: Log, founding: Configuration, name: string)
 }
 
 /** What Raft calls the log's start is where what is kept begins; readers see less. A conflict search has to get down to there. */
-function viewOf(log: Log, readAhead: ReadAhead): LogView {
-  return {
-    get start() {
-      return log.physicalStart;
-    },
-    get logStart() {
-      return log.start;
-    },
-    get end() {
-      return log.end;
-    },
-    get lastEpoch() {
-      return log.lastEpoch;
-    },
-    epochAt: (offset) => log.epochAt(offset),
-    endForEpoch: (epoch) => {
-      const found = log.endForEpoch(epoch);
-      return found.epoch < 0 ? { ...found, end: log.physicalStart } : found;
-    },
-    hiddenBelow: (offset) => log.hidden.below(offset),
-    baseOf: (offset) => unlessDamaged(log, () => log.baseOf(offset)),
-    span: (start, maxBytes) => unlessDamaged(log, () => readAhead.span(start, maxBytes)),
-  };
+class RaftLogView implements LogView {
+  readonly #log: Log;
+  readonly #readAhead: ReadAhead;
+
+  constructor(log: Log, readAhead: ReadAhead) {
+    this.#log = log;
+    this.#readAhead = readAhead;
+  }
+
+  get start(): number {
+    return this.#log.physicalStart;
+  }
+
+  get logStart(): number {
+    return this.#log.start;
+  }
+
+  get end(): number {
+    return this.#log.end;
+  }
+
+  get lastEpoch(): number {
+    return this.#log.lastEpoch;
+  }
+
+  epochAt(offset: number): number {
+    return this.#log.epochAt(offset);
+  }
+
+  endForEpoch(epoch: number): EpochEnd {
+    const found = this.#log.endForEpoch(epoch);
+    return found.epoch < 0 ? { epoch: found.epoch, end: this.#log.physicalStart } : found;
+  }
+
+  hiddenBelow(offset: number): number {
+    return this.#log.hidden.below(offset);
+  }
+
+  baseOf(offset: number): number | undefined {
+    return unlessDamaged(this.#log, () => this.#log.baseOf(offset));
+  }
+
+  span(start: number, maxBytes: number): LogSpan | undefined {
+    return unlessDamaged(this.#log, () => this.#readAhead.span(start, maxBytes));
+  }
 }
 
 /**

@@ -56,6 +56,7 @@ const DAMAGE_PAUSE_TICKS = 1;
 
 export class Replica {
   readonly log: Log;
+  readonly name: string;
   readonly host: ReplicaHost;
   readonly policy: ReplicaPolicy;
   /** Told when the high watermark, the log start, the leadership or the log's health has changed. */
@@ -107,6 +108,7 @@ export class Replica {
     this.watchers = watchers;
     this.#founders = founders;
     this.log = log;
+    this.name = `${log.topic}-${log.partition}`;
     this.host = host;
     this.#term = log.hardState.term;
     this.#highWatermark = log.highWatermark;
@@ -384,10 +386,6 @@ export class Replica {
   founded(): void {
     if (this.#founders !== undefined || this.log.configurations.length > 0) return;
     if (this.#stopped === undefined) this.#guard(() => this.#restartCore());
-  }
-
-  get name(): string {
-    return `${this.log.topic}-${this.log.partition}`;
   }
 
   notLeader(): VarveError {
@@ -731,7 +729,7 @@ function storeReceived(log: Log, { body, batches, term }: ReceivedAppend, from: 
   // An empty log may end inside the batch that comes.
   invariant(
     start === log.end || (log.start === log.end && start < log.end && first.end > log.end),
-    `${name}: an append at ${start} does not join the end ${log.end}`,
+    () => `${name}: an append at ${start} does not join the end ${log.end}`,
   );
   if (start === first.start) {
     log.appendReplicated(body, first.position, body.length, term);

@@ -151,7 +151,7 @@ export class CommitQueue {
   }
 
   #add(ticket: number): number {
-    invariant(ticket === this.#tail, `journal ticket ${ticket} follows ${this.#tail - 1}`);
+    invariant(ticket === this.#tail, () => `journal ticket ${ticket} follows ${this.#tail - 1}`);
     if (this.#tail - this.#head > this.#mask) this.#grow();
     this.#tail++;
     return ticket & this.#mask;
@@ -161,7 +161,7 @@ export class CommitQueue {
   onDurable(ticket: number, directBytes = 0): void {
     if (this.#failed !== undefined) return;
     this.#directBytes = directBytes;
-    invariant(ticket < this.#tail, `ticket ${ticket} is durable, but only ${this.#tail - 1} were submitted`);
+    invariant(ticket < this.#tail, () => `ticket ${ticket} is durable, but only ${this.#tail - 1} were submitted`);
     this.#acceptedBytes += GROUP_OVERHEAD_BYTES;
     const touched = this.#touched;
     while (this.#head <= ticket) {

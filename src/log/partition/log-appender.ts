@@ -218,7 +218,7 @@ export class LogAppender {
 
   #checkEpochOrder(epoch: number): void {
     const { lastEpoch } = this.#cursors;
-    invariant(epoch >= lastEpoch, `${this.#name}: epoch ${epoch} after epoch ${lastEpoch}`);
+    invariant(epoch >= lastEpoch, () => `${this.#name}: epoch ${epoch} after epoch ${lastEpoch}`);
   }
 
   #produce(bytes: Buffer, start: number, end: number, epoch: number): AppendedRange {
@@ -272,7 +272,7 @@ export class LogAppender {
     const { segment, position } = usesReserve
       ? withReserve(this.#host, () => this.#storeBytes(bytes, start, end, endOffset))
       : this.#storeBytes(bytes, start, end, endOffset);
-    invariant(position === segment.length, `${segment.path}: stored at ${position}, expected ${segment.length}`);
+    invariant(position === segment.length, () => `${segment.path}: stored at ${position}, expected ${segment.length}`);
     this.#index(segment, bytes, start, end);
     segment.end = endOffset;
     this.#cursors.extend(endOffset);

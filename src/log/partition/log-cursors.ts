@@ -161,7 +161,7 @@ export class LogCursors {
   /** Never goes back. @returns whether that moved anything */
   advanceHighWatermark(to: number): boolean {
     if (to <= this.#highWatermark) return false;
-    invariant(to <= this.#end, `${this.#name}: high watermark ${to} above the log end ${this.#end}`);
+    invariant(to <= this.#end, () => `${this.#name}: high watermark ${to} above the log end ${this.#end}`);
     this.#highWatermark = to;
     return true;
   }
