@@ -25,7 +25,7 @@ test('offsets have no gaps through elections, deletions and restarts, and lag re
     partition = await leadOn(cluster, followerOf(partition));
   }
   expect(await partition.deleteBefore(1)).toBe(1);
-  for (const id of [1, 2, 3]) await cluster.stopNode(id);
+  await cluster.stopAll();
   for (const id of [1, 2, 3]) await cluster.startNode(id);
   partition = await onLeader(cluster);
   expect(await readAll(partition)).toEqual(['1:b', '2:c']);
