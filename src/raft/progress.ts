@@ -112,6 +112,8 @@ export class Progress {
   isSpokenFor = false;
   /** Beats for which it has owed an answer, and acknowledged nothing. */
   owedBeats = 0;
+  /** `next` as the last beat found it. */
+  nextAtBeat = 0;
   /** The high watermark it was last told. */
   sentHighWatermark = 0;
   /** … and the one that it said it has. */

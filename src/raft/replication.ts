@@ -117,9 +117,10 @@ export class Replication {
       const isSteady = peer.state === 'replicate' && !peer.forgetful;
       peer.isSpokenFor = isSteady && this.#options.speaksFor?.(peer.member) === true;
       peer.owedBeats = this.#lacksAnswer(peer) ? peer.owedBeats + 1 : 0;
-      // While something is in flight, there will be an append that carries the high watermark.
-      const isTold =
-        peer.inflight.messages > 0 || peer.knownHighWatermark >= Math.min(this.#host.highWatermark(), peer.match);
+      // While records keep coming, there will be an append that carries the high watermark.
+      const isBusy = peer.inflight.messages > 0 || peer.nextAtBeat !== peer.next;
+      peer.nextAtBeat = peer.next;
+      const isTold = isBusy || peer.knownHighWatermark >= Math.min(this.#host.highWatermark(), peer.match);
       if (isAsking || !this.#isSilenceFine(peer) || !isTold) this.#heartbeat(peer);
       else if (peer.next < this.#host.log.end) this.#fill(peer);
     }
@@ -300,7 +301,7 @@ export class Replication {
 
   #fill(peer: Progress): void {
     const { log } = this.#host;
-    if (peer.next < log.start) peer.becomeProbe(log.start);
+    if (peer.next < log.end && peer.next < log.start) peer.becomeProbe(log.start);
     if (peer.state === 'reset') {
       if (peer.probeSent) return;
       peer.probeSent = true;
@@ -321,8 +322,8 @@ export class Replication {
       peer.sent(span.end, span.bytes);
       this.#append(peer, start, span.bytes);
     }
-    // Nothing will carry the high watermark to a follower that has everything, so it is told at once; or with the next beat, if the
-    // driver speaks for us and there may be an append before. While something is in flight, its acknowledgement comes by here again.
+    // Nothing will carry the high watermark to a follower that has everything, so it is told at once; or after a whole beat
+    // without appends, if the driver speaks for us. While something is in flight, its acknowledgement comes by here again.
     if (peer.isSpokenFor) return;
     const told = Math.min(this.#host.highWatermark(), peer.match);
     if (peer.inflight.messages === 0 && peer.sentHighWatermark < told) this.#heartbeat(peer);

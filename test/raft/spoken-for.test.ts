@@ -91,7 +91,7 @@ test('no heartbeats while they owe nothing, and they count as heard', () => {
   expect([replication.quorumActive(), replication.quorumActive()]).toEqual([true, true]);
 });
 
-test('a new high watermark goes with the next append, or with the next beat', () => {
+test('a new high watermark goes with the next append, or after a whole beat without one', () => {
   append();
   for (const id of [2, 3]) acknowledge(id);
   expect(take()).toEqual(['append 2', 'append 3']);
@@ -103,6 +103,8 @@ test('a new high watermark goes with the next append, or with the next beat', ()
   for (const id of [2, 3]) acknowledge(id);
   take();
   highWatermark = store.end;
+  replication.beat(false);
+  expect(take()).toEqual([]);
   replication.beat(false);
   expect(sent).toMatchObject([
     { type: 'heartbeat', highWatermark },

@@ -5,10 +5,10 @@
  *   a leader rests     when its followers have everything and their processes answer this one's heartbeats
  *   a follower rests   while its leader's process is heard to speak for the group
  *
- * Whatever happens to a replica wakes it. So does silence. Followers are woken before the first of them can time out: their clocks
- * go on from when the leader was heard last, and they send nothing yet. Leaders are woken when a peer has not answered for a whole
- * election timeout, and not before: a peer that is slow is not helped by a heartbeat from every group. What waits for a time (a
- * long poll, retention) sets an alarm.
+ * Whatever happens to a replica wakes it, except that a follower stores its leader's records at rest. Silence wakes it, too. Followers
+ * are woken before the first of them can time out: their clocks go on from when the leader was heard last, and they send nothing yet.
+ * Leaders are woken when a peer has not answered for a whole election timeout, and not before: a peer that is slow is not helped by a
+ * heartbeat from every group. What waits for a time (a long poll, retention) sets an alarm.
  */
 import type { Member, NodeId } from '../../raft/types.js';
 import type { HeartbeatHeader } from '../../rpc/protocol.js';

@@ -226,9 +226,9 @@ export class PartitionLeader {
     this.#checkInSyncAfter(now);
   }
 
-  updateInSync(): void {
+  updateInSync(followers?: readonly FollowerProgress[]): void {
     const { host } = this.#replica;
-    if (this.#inSync?.update(host.now(), this.#log.end, this.#followers())) host.onInSync(this.#replica);
+    if (this.#inSync?.update(host.now(), this.#log.end, followers ?? this.#followers())) host.onInSync(this.#replica);
   }
 
   completeCommitted(highWatermark: number): void {
@@ -301,11 +301,12 @@ export class PartitionLeader {
 
   #sampleInSync(now: number): void {
     const { end } = this.#log;
-    this.updateInSync();
+    const followers = this.#followers();
+    this.updateInSync(followers);
     this.#inSync!.sample(now, end);
     this.#nextInSyncCheck = NEVER;
     const isBehind = ({ id, reached }: FollowerProgress): boolean => reached < end && this.inSyncReplicas.includes(id);
-    if (this.#followers().some(isBehind)) this.#checkInSyncAfter(now);
+    if (followers.some(isBehind)) this.#checkInSyncAfter(now);
   }
 
   /** At the same times for all leaders of a node, so that one turn serves them all. */

@@ -83,6 +83,7 @@ export class ProduceQueue {
   completeTo(cursor: number, logStart: number): void {
     const entries = this.#entries;
     let head = this.#head;
+    if (head === entries.length) return;
     while (head < entries.length && entries[head]!.end <= cursor) {
       const { request, part, baseOffset } = entries[head++]!;
       request.succeed(part, baseOffset, logStart);
@@ -165,11 +166,11 @@ export class WaitingProduces {
 
   /** The leader's log may have come further. */
   completeStored(): void {
-    this.#forLeader.completeTo(this.#storedEnd, this.#logStart);
+    if (this.#forLeader.length > 0) this.#forLeader.completeTo(this.#storedEnd, this.#logStart);
   }
 
   completeCommitted(highWatermark: number): void {
-    this.#forAll.completeTo(highWatermark, this.#logStart);
+    if (this.#forAll.length > 0) this.#forAll.completeTo(highWatermark, this.#logStart);
   }
 
   /** Everything below `end` is committed, and enough followers have it. */

@@ -259,14 +259,18 @@ export class Replica {
   /** A message for this group, already checked. */
   step(message: Message): void {
     if (this.#isOut) return;
-    this.#guard(() => {
+    const { type, term, from } = message;
+    const isFromLeader = (type === 'append' || type === 'heartbeat') && term === this.#term && from.id === this.#leader;
+    this.#enter(isFromLeader);
+    try {
       this.#raft.step(message);
       this.#drain();
-      if (message.type === 'append-reply' && this.#role === 'leader') this.#leading.onAcknowledged(message.from.id);
+      if (type === 'append-reply' && this.#role === 'leader') this.#leading.onAcknowledged(from.id);
       // It abstains until the leader's log is durable here, and flush: none requests no fsync. A failure is the store's to report.
-      if (message.type === 'heartbeat' && this.isForgetful && this.log.durable < this.log.end)
-        this.log.flush().catch(() => {});
-    });
+      if (type === 'heartbeat' && this.isForgetful && this.log.durable < this.log.end) this.log.flush().catch(() => {});
+    } catch (error) {
+      this.#onError(error);
+    }
   }
 
   /** One tick of the clock, which may be left out while the replica rests (group-clock.ts). */
@@ -410,7 +414,8 @@ export class Replica {
   /** The end of a turn: tells the core how far the log got, and answers what that completed. */
   pass(): void {
     if (!this.#isOut) {
-      this.#guard(() => {
+      this.#enter(!this.#healthChanged);
+      try {
         if (this.#appended) {
           this.#appended = false;
           if (this.#role === 'leader') this.#raft.accepted();
@@ -422,7 +427,9 @@ export class Replica {
           this.#judgeHealth();
         }
         this.#drain();
-      });
+      } catch (error) {
+        this.#onError(error);
+      }
     }
     if (this.#role === 'leader') this.#leading.completeStored();
   }
@@ -621,6 +628,7 @@ export class Replica {
   }
 
   #setLeadership(leadership: NonNullable<Ready['leadership']>): void {
+    this.host.wake(this);
     const led = this.#role === 'leader';
     const sameReign = led && leadership.role === 'leader' && leadership.term === this.#term;
     this.#role = leadership.role;
@@ -636,22 +644,36 @@ export class Replica {
   }
 
   /**
-   * Everything that enters the core goes through here: the core is never used again after it, or the log under it, threw.
+   * Everything that enters the core goes through here, or does the same in line: the core is never used again after it, or the log under it, threw.
    */
   #guard(action: () => void): void {
-    if (!this.isAwake) this.host.wake(this);
-    this.#leading.watchInSync();
+    this.#enter(false);
     try {
       action();
     } catch (error) {
-      if (error instanceof OtherHistoryError) this.#onOtherHistory(error);
-      else if (!(error instanceof VarveError)) this.host.onFatal(error);
-      else if (error.code === 'DISK_FAILED') this.host.onDiskFailed(error);
-      else if (error.code === 'DISK_FULL') this.#pause(error, 'disk-full', FULL_DISK_PAUSE_TICKS);
-      else if (error.code === 'CLOSED') this.stop(error);
-      else if (error.code === 'CORRUPT_LOG') this.#pause(error, 'damaged', DAMAGE_PAUSE_TICKS);
-      else this.host.onFatal(error);
+      this.#onError(error);
     }
+  }
+
+  /**
+   * @param isRoutine its leader's records, or the progress of its log. A follower that rests needs no tick for those: it rests because
+   *   the leader's process is heard, and is woken when that ends.
+   */
+  #enter(isRoutine: boolean): void {
+    if (isRoutine && this.#role === 'follower' && this.#leader !== 0) return;
+    if (!this.isAwake) this.host.wake(this);
+    this.#leading.watchInSync();
+  }
+
+  #onError(error: unknown): void {
+    this.host.wake(this);
+    if (error instanceof OtherHistoryError) this.#onOtherHistory(error);
+    else if (!(error instanceof VarveError)) this.host.onFatal(error);
+    else if (error.code === 'DISK_FAILED') this.host.onDiskFailed(error);
+    else if (error.code === 'DISK_FULL') this.#pause(error, 'disk-full', FULL_DISK_PAUSE_TICKS);
+    else if (error.code === 'CLOSED') this.stop(error);
+    else if (error.code === 'CORRUPT_LOG') this.#pause(error, 'damaged', DAMAGE_PAUSE_TICKS);
+    else this.host.onFatal(error);
   }
 
   /** The log could not do what the core had decided: the core is out of step and is replaced after a while. */

@@ -71,11 +71,24 @@ export function encodeConfiguration({ voters, outgoing, learners }: Configuratio
   );
 }
 
+/** By their text. Thousands of groups have the same few, and look at them for every message: shared, they stay in the CPU's cache. */
+const decoded = new Map<string, Configuration>();
+const MAX_DECODED = 256;
+const MAX_DECODED_LENGTH = 4096;
+
 /** @param what for the message, such as where it stands; @throws VarveError CORRUPT_LOG */
 export function decodeConfiguration(value: Buffer, what: string): Configuration {
+  const text = value.toString('utf8');
+  const configuration = decoded.get(text) ?? parseConfiguration(text, what);
+  if (decoded.size >= MAX_DECODED) decoded.clear();
+  if (text.length <= MAX_DECODED_LENGTH) decoded.set(text, configuration);
+  return configuration;
+}
+
+function parseConfiguration(text: string, what: string): Configuration {
   let problem = 'it is malformed';
   try {
-    const { version, voters, outgoing, learners } = JSON.parse(value.toString('utf8')) as { [name: string]: unknown };
+    const { version, voters, outgoing, learners } = JSON.parse(text) as { [name: string]: unknown };
     if (version !== CONFIGURATION_VERSION) {
       problem = `it has version ${String(version)}, this build reads ${CONFIGURATION_VERSION}`;
     } else {
