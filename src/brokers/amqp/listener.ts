@@ -8,6 +8,7 @@ import { Router } from './routing/router.js';
 import { type AmqpBroker, AmqpConnection } from './server/connection.js';
 import { TUNE } from './server/handshake.js';
 import { type AmqpOptions, listenerOptionsOf, resolveAmqpSettings } from './server/options.js';
+import { Owners } from './server/owners.js';
 
 /** How long closing waits for deliveries to be requeued. Without a quorum, the end of the node's sessions does that later. */
 const FINISH_MS = 2000;
@@ -49,6 +50,7 @@ export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise
   const broker: AmqpBroker = {
     node,
     settings: resolveAmqpSettings(options),
+    owners: Owners.of(node),
     router: () => routerOf(node),
     finishing: new Set(),
   };

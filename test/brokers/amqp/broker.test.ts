@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { listenAmqp, startAmqp } from '../../../src/brokers/amqp/main.js';
 import { Field, tableOf } from '../../../src/brokers/amqp/protocol/field-table.js';
 import { encodeProperties } from '../../../src/brokers/amqp/protocol/properties.js';
+import { settingsOf } from '../../../src/brokers/amqp/routing/queue-declaration.js';
 import { resolveAmqpSettings } from '../../../src/brokers/amqp/server/options.js';
 import { Node } from '../../../src/main.js';
 import { openQueues, queueMachines } from '../../../src/queue/main.js';
@@ -88,6 +89,24 @@ test('queues, bindings, messages and delayed messages survive a restart; exclusi
   ]);
   const { topology } = await openQueues(broker.node);
   await until('the exclusive queue is gone', () => topology.queue('mine') === undefined);
+});
+
+test.each([
+  ['has ended', 1],
+  ['was on a node that is gone', 9],
+])('declaring an exclusive queue whose connection %s waits for its deletion', async (_, ownerNode) => {
+  const { session } = await serve();
+  const engine = await openQueues(node);
+  const [owner, name] = [engine.owner(), `inbox-${ownerNode}`];
+  const declaration = { durable: false, exclusive: true, autoDelete: false, arguments: tableOf({}) };
+  const { queue } = await engine.declare(name, settingsOf(declaration, name, ownerNode), owner);
+  const connection = await session.connect();
+  const [channel, other] = [await session.channel({ connection }), await session.channel({ connection })];
+  const declared = declare(channel, name, {}, { exclusive: true });
+  await declare(other, 'meanwhile');
+  await owner.close();
+  await declared;
+  expect(engine.topology.queue(name).id).not.toBe(queue.id);
 });
 
 test('virtual hosts share nothing, whatever the names', async () => {

@@ -24,7 +24,7 @@ export interface QueueDeclaration {
 
 /** The queue's `settings.metadata`. It is stored, so it must stay readable. */
 interface Metadata {
-  readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array };
+  readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array; readonly node: number };
 }
 
 interface Rule {
@@ -71,8 +71,8 @@ export function queueTypeOf(args: Table): string {
   return args.get('x-queue-type')?.text || 'classic';
 }
 
-/** @throws AmqpError PRECONDITION_FAILED @param where the queue, as reply texts name it */
-export function settingsOf(declaration: QueueDeclaration, where: string): QueueSettings {
+/** @throws AmqpError PRECONDITION_FAILED @param where the queue, as reply texts name it @param node the client's */
+export function settingsOf(declaration: QueueDeclaration, where: string, node: number): QueueSettings {
   validate(declaration, where);
   const { durable, autoDelete, arguments: args } = declaration;
   const number = (name: string): number | undefined => {
@@ -81,7 +81,7 @@ export function settingsOf(declaration: QueueDeclaration, where: string): QueueS
   };
   const isQuorum = queueTypeOf(args) === 'quorum';
   const deliveryLimit = isQuorum ? (number('x-delivery-limit') ?? QUORUM_DELIVERY_LIMIT) : -1;
-  const metadata: Metadata = { amqp: { durable, arguments: encodeTable(args) } };
+  const metadata: Metadata = { amqp: { durable, arguments: encodeTable(args), node } };
   return {
     ttlMs: number('x-message-ttl'),
     expiresMs: number('x-expires'),
@@ -133,6 +133,11 @@ export function declarationOf(queue: Queue): QueueDeclaration {
     declarations.set(queue, declaration);
   }
   return declaration;
+}
+
+/** Undefined if the queue was not declared over AMQP. */
+export function declaringNodeOf(queue: Queue): number | undefined {
+  return (queue.settings.metadata as Metadata | null | undefined)?.amqp?.node;
 }
 
 /** @throws AmqpError PRECONDITION_FAILED unless a repeated declaration means the same as the current one */

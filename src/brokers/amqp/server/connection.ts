@@ -16,6 +16,7 @@ import { Channel } from './channel.js';
 import { checkTuning, greeting, logIn, TUNE } from './handshake.js';
 import { Link } from './link.js';
 import type { ResolvedAmqpSettings } from './options.js';
+import type { Owners } from './owners.js';
 import { VirtualHost } from './virtual-host.js';
 
 const TICK_MS = 500;
@@ -32,6 +33,7 @@ const HELD_BYTES_MAX = 128 * 2 ** 20;
 export interface AmqpBroker {
   readonly node: Node;
   readonly settings: ResolvedAmqpSettings;
+  readonly owners: Owners;
   /** Resolves once the cluster has its queue engine. */
   router(): Promise<Router>;
   /** Connections that have ended, until their deliveries are requeued and their exclusive queues deleted. */
@@ -227,7 +229,7 @@ export class AmqpConnection implements FrameHandler {
       if (!this.settings.vhosts.includes(vhost)) throw new AmqpError('NOT_ALLOWED', `vhost ${vhost} not found`);
       const router = await withQuorum(this.#broker.router());
       if (!this.#advance('frames')) return;
-      this.#host = new VirtualHost(vhost, this.#user, router, this.#transport);
+      this.#host = new VirtualHost(vhost, this.#user, router, this.#broker.owners, this.#transport);
       this.link.send(0, 'connection.open-ok');
     }
   }
@@ -295,6 +297,7 @@ export class AmqpConnection implements FrameHandler {
     this.#state = 'end';
     this.#heardAtMs = this.nowMs;
     this.#updateFlow();
+    this.#host?.owners.open.delete(this.#host.owner.id);
     const channels = Array.from(this.#channels.values(), (channel) => channel.finish());
     const { finishing } = this.#broker;
     const finished: Promise<void> = Promise.all(channels).then(async () => {

@@ -140,9 +140,10 @@ export async function declareQueue(
     assertEquivalent(declaration, declarationOf(queue), where);
   };
   host.authorize('configure', 'queue', name);
+  await host.awaitRelease(name);
   const existing = host.findQueue(name);
   if (existing !== undefined) assertMatches(existing);
-  const settings = settingsOf(declaration, where);
+  const settings = settingsOf(declaration, where, host.owners.nodeId);
   const deadLetterExchange = request.arguments.get('x-dead-letter-exchange')?.text;
   if (existing === undefined && deadLetterExchange !== undefined) {
     host.authorize('read', 'queue', name);

@@ -6,6 +6,7 @@ import { AmqpError, describe, notFound } from '../protocol/errors.js';
 import type { Exchange } from '../routing/exchanges.js';
 import { qualify, unqualify } from '../routing/names.js';
 import type { Router } from '../routing/router.js';
+import type { Owners } from './owners.js';
 
 type Kind = 'queue' | 'exchange';
 
@@ -18,15 +19,18 @@ export class VirtualHost {
   readonly engine: QueueEngine;
   readonly router: Router;
   readonly owner: QueueOwner;
+  readonly owners: Owners;
   readonly #transport: BrokerConnection;
 
-  constructor(name: string, user: string, router: Router, transport: BrokerConnection) {
+  constructor(name: string, user: string, router: Router, owners: Owners, transport: BrokerConnection) {
     this.name = name;
     this.user = user;
     this.engine = router.engine;
     this.router = router;
     this.owner = router.engine.owner();
+    this.owners = owners;
     this.#transport = transport;
+    owners.open.add(this.owner.id);
   }
 
   describe(kind: Kind, name: string): string {
@@ -59,6 +63,14 @@ export class VirtualHost {
     const queue = this.engine.topology.queue(qualify(this.name, name));
     if (queue?.owner !== undefined && queue.owner !== this.owner.id) throw this.locked(name);
     return queue;
+  }
+
+  /** If the queue belongs to a connection that has ended, waits until it is deleted. */
+  async awaitRelease(name: string): Promise<void> {
+    const { topology } = this.engine;
+    const queue = topology.queue(qualify(this.name, name));
+    if (queue?.owner !== undefined && !this.owners.open.has(queue.owner))
+      await this.owners.whenDecided(queue, topology);
   }
 
   /** @throws AmqpError NOT_FOUND, RESOURCE_LOCKED */
