@@ -87,6 +87,13 @@ const CAMPAIGNS = {
     about: 'every Kafka client, against Kafka and against Varve',
     commands: ['--all --reference', '--all'].map((flags) => `node test/clients/run.mjs kafka ${flags}`),
   },
+  amqp: {
+    about: 'every AMQP client, against RabbitMQ and against Varve; Celery and NestJS while their node is killed',
+    commands: [
+      ...['--all --reference', '--all'].map((flags) => `node test/clients/run.mjs amqp ${flags}`),
+      'node test/clients/amqp/failover.mjs',
+    ],
+  },
   peers: { about: 'the benchmark drivers of other systems', commands: [`PEERS=1 ${vitest} test/bench/peers/drivers`] },
 };
 

@@ -2,7 +2,10 @@
 import os
 import subprocess
 import sys
+import tempfile
 import time
+from itertools import count
+from pathlib import Path
 
 from celery import Celery
 from celery.exceptions import TimeoutError
@@ -33,6 +36,37 @@ def flaky(self):
     return self.request.retries
 
 
+@app.task
+def relay(begun, gate, done):
+    """Runs until the file `gate` exists."""
+    Path(begun).touch()
+    wait_for(Path(gate).exists)
+    Path(done).touch()
+
+
+def wait_for(condition):
+    while not condition():
+        time.sleep(0.1)
+
+
+def carry_on(folder):
+    """See failover.mjs. The running task and the scheduled one report through files, since rpc:// results end with a connection."""
+    for round in count():
+        begun, gate, done, later = (Path(folder, f"{name}-{round}") for name in ["begun", "gate", "done", "later"])
+        relay.apply_async((str(gate) + "-passed", str(gate), str(later)), countdown=5, ignore_result=True)
+        relay.apply_async((str(begun), str(gate), str(done)), ignore_result=True)
+        wait_for(lambda: begun.exists() or Path(str(gate) + "-passed").exists())
+        print("busy", flush=True)
+        killed = sys.stdin.readline()
+        gate.touch()
+        if not killed:
+            return
+        wait_for(lambda: done.exists() and later.exists())
+        assert add.delay(round, 1).get(timeout=120) == round + 1
+        wait_for(lambda: app.control.ping(timeout=5, limit=1))
+        print("the running and the scheduled task finished, and a new task and a ping were answered", flush=True)
+
+
 def call():
     print("task:", add.delay(2, 3).get(timeout=120))
     print("retries:", flaky.delay().get(timeout=60))
@@ -53,8 +87,12 @@ if __name__ == "__main__":
     flags = ["--pool", "threads", "--concurrency", "1", "--hostname", "worker@test", "--task-events"]
     worker = subprocess.Popen([sys.executable, "-B", "-m", "celery", "-A", "celery_app", "worker", *flags], stdout=sys.stderr)
     try:
-        call()
-        app.control.shutdown()
-        print("remote shutdown:", worker.wait(60))
+        if "--failover" in sys.argv:
+            with tempfile.TemporaryDirectory() as folder:
+                carry_on(folder)
+        else:
+            call()
+            app.control.shutdown()
+            print("remote shutdown:", worker.wait(60))
     finally:
         worker.kill()

@@ -1,16 +1,19 @@
 /** A NestJS microservice and its client, over the RMQ transport. Requests use direct reply-to. */
+import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 
 const [folder, addresses, prefix] = process.argv.slice(2);
+const isFailover = process.argv.includes('--failover');
 const load = (name) => import(pathToFileURL(createRequire(join(folder, 'index.js')).resolve(name)));
 await load('reflect-metadata');
 const { Controller, Module } = await load('@nestjs/common');
 const { NestFactory } = await load('@nestjs/core');
 const { ClientProxyFactory, EventPattern, MessagePattern, RpcException, Transport } =
   await load('@nestjs/microservices');
-const { firstValueFrom, lastValueFrom, of, toArray } = await load('rxjs');
+const { defer, firstValueFrom, lastValueFrom, of, retry, timeout, toArray } = await load('rxjs');
 
 let onEvent;
 const event = new Promise((resolve) => (onEvent = resolve));
@@ -42,13 +45,31 @@ const urls = addresses.split(',').map((address) => `amqp://${address}`);
 const transport = (urls) => ({ transport: Transport.RMQ, options: { urls, queue: `${prefix}calculator` } });
 const service = await NestFactory.createMicroservice(App, { ...transport(urls), logger: false });
 await service.listen();
-const client = ClientProxyFactory.create(transport(urls.toReversed()));
+const client = ClientProxyFactory.create(transport(isFailover ? urls : urls.toReversed()));
 
-const sums = await Promise.all([1, 2, 3].map((n) => firstValueFrom(client.send('sum', [n, n]))));
-console.log(`requests: ${sums}`);
-console.log(`stream: ${await lastValueFrom(client.send('each', [1, 2, 3]).pipe(toArray()))}`);
-console.log(`error: ${await firstValueFrom(client.send('fail', 0)).catch(({ message }) => message)}`);
-client.emit('note', 'noted');
-console.log(`event: ${await event}`);
+async function call() {
+  const sums = await Promise.all([1, 2, 3].map((n) => firstValueFrom(client.send('sum', [n, n]))));
+  console.log(`requests: ${sums}`);
+  console.log(`stream: ${await lastValueFrom(client.send('each', [1, 2, 3]).pipe(toArray()))}`);
+  console.log(`error: ${await firstValueFrom(client.send('fail', 0)).catch(({ message }) => message)}`);
+  client.emit('note', 'noted');
+  console.log(`event: ${await event}`);
+}
+
+/** See failover.mjs. Nest fails the requests that were under way when a connection ends, so the caller repeats them. */
+async function carryOn() {
+  const ask = () => defer(() => client.send('sum', [20, 22])).pipe(timeout(10_000), retry({ delay: 100 }));
+  const answered = async () => assert.equal(await firstValueFrom(ask()), 42);
+  const kills = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  for (;;) {
+    await answered();
+    console.log('busy');
+    if ((await kills.next()).done) return;
+    await answered();
+    console.log('a new request was answered');
+  }
+}
+
+await (isFailover ? carryOn() : call());
 await client.close();
 await service.close();

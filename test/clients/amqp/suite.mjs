@@ -3,7 +3,8 @@
  *
  * `frames` is no library: it sends malformed frames and boundary values through the project's codec.
  */
-import { install, runTool } from '../../../dist/bench/peers/install.js';
+import { join } from 'node:path';
+import { GO, install, mavenPackage, runTool } from '../../../dist/bench/peers/install.js';
 import { rabbitmq } from '../../../dist/bench/peers/rabbitmq.js';
 import { startDevCluster } from '../dev-cluster.mjs';
 
@@ -17,6 +18,9 @@ const python = (name, version, script) => ({
   command: (folder) => ['env', `PYTHONPATH=${folder}`, 'python3', '-B', script],
 });
 
+/** These runs are too short for the optimizing compiler to pay off. */
+const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx256m'];
+
 const NEST_VERSION = '12.6.3';
 const NEST_PACKAGES = [
   ...['common', 'core', 'microservices'].map((name) => `@nestjs/${name}@${NEST_VERSION}`),
@@ -28,6 +32,14 @@ export default {
     { name: 'amqplib', command: () => [process.execPath, 'amqplib/main.mjs'] },
     { name: 'frames', command: () => [process.execPath, 'frames.mjs'] },
     python('pika', '1.5.2', 'pika_client.py'),
+    {
+      name: 'java',
+      isOptional: true,
+      package: mavenPackage('amqp-client-5.38.0', ['com.rabbitmq:amqp-client:5.38.0']),
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Scenarios.java'],
+    },
+    // Go downloads the module of go/go.mod into its own cache.
+    { name: 'go', isOptional: true, needs: GO, command: () => ['go', 'run', '-C', 'go', '-buildvcs=false', '.'] },
     { ...python('celery', '5.7.0', 'celery_app.py'), isOptional: true },
     {
       name: 'nestjs',
