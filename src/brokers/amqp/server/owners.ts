@@ -36,18 +36,16 @@ export class Owners {
   async whenDecided(queue: Queue, topology: Topology): Promise<void> {
     const node = declaringNodeOf(queue);
     if (node === undefined) return;
-    let isOpen = false;
-    let asking: Promise<void> | undefined;
+    let answer = undefined as boolean | 'pending' | undefined;
     // A node that is cut off does not answer, so the deletion is looked for meanwhile.
-    for (let waitedMs = 0; !isOpen && waitedMs < WAIT_MS && topology.queueById(queue.id); waitedMs += POLL_MS) {
-      asking ??= this.#channel.request(node, queue.owner!).then(
-        (answer) => {
-          isOpen = answer;
-        },
-        () => {
-          asking = undefined;
-        },
-      );
+    for (let waitedMs = 0; answer !== true && waitedMs < WAIT_MS && topology.queueById(queue.id); waitedMs += POLL_MS) {
+      if (answer === undefined) {
+        answer = 'pending';
+        void this.#channel
+          .request(node, queue.owner!)
+          .catch(() => undefined)
+          .then((isOpen) => (answer = isOpen));
+      }
       await sleep(POLL_MS, undefined, { ref: false });
     }
   }
