@@ -12,6 +12,7 @@ import {
   modifiedToUtf8,
   utf8ToModified,
 } from '../../../src/brokers/activemq/openwire/data.js';
+import { decodeCommand, encodeDispatch } from '../../../src/brokers/activemq/openwire/frequent-frames.js';
 import { toJms, toWire } from '../../../src/brokers/activemq/openwire/messages.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { decodeMessage, encodeMessage } from '../../../src/queue/contract/message-format.js';
@@ -48,6 +49,36 @@ function throughTheEngine(wire) {
   const dispatch = { sequence: 1, redeliveries: 0, message: fromStored(stored, undefined) };
   return [stored, decodeFrame(frameOf(toWire(dispatch)), 12)];
 }
+
+function outcomeOf(decode) {
+  try {
+    return decode();
+  } catch (error) {
+    return error.code;
+  }
+}
+
+test.each([9, 12])('in version %d, the frequent frames are as the table describes them', (version) => {
+  const consumerId = { type: 'ConsumerId', connectionId: 'é', sessionId: 5, value: 6 };
+  const full = { ...MESSAGE, groupId: 'g', groupSequence: 7, jmsType: 'j', expiration: 2 ** 50, compressed: true };
+  const stored = { ...toJms({ ...full, type: 'MapMessage' }), originalDestination: queue('o') };
+  for (const message of [stored, { ...stored, id: 'foreign', body: undefined, replyTo: undefined }]) {
+    const wire = toWire({ sequence: 8, redeliveries: 2, message });
+    const writer = new DataWriter();
+    encodeDispatch(writer, consumerId, wire, version);
+    const dispatch = { type: 'MessageDispatch', consumerId, destination: wire.destination, message: wire };
+    expect(Buffer.concat(writer.take())).toEqual(frameOf({ ...dispatch, redeliveryCounter: 2 }, version));
+  }
+  const ack = { type: 'MessageAck', consumerId, ackType: 2, lastMessageId: MESSAGE.messageId, messageCount: 3 };
+  for (const command of [{ ...full, producerId, transactionId: { type: 'LocalTransactionId', value: 1 } }, ack]) {
+    const original = frameOf(command, version);
+    for (let at = 0; at < original.length; at++) {
+      const frame = Buffer.from(original);
+      frame[at] ^= 1;
+      expect(outcomeOf(() => decodeCommand(frame, version))).toEqual(outcomeOf(() => decodeFrame(frame, version)));
+    }
+  }
+});
 
 test('a message is stored in a form that other protocols read, and comes back as it was', () => {
   const [stored, wire] = throughTheEngine(decodeFrame(frameOf(MESSAGE), 12));
@@ -121,7 +152,7 @@ test('a damaged frame is refused with a known error, or is a message that can be
       for (const [at, byte] of changes) frame[at % frame.length] = byte;
       let command: Structure;
       try {
-        command = decodeFrame(frame.subarray(0, cut === null ? undefined : cut % (4 * frame.length)), 12);
+        command = decodeCommand(frame.subarray(0, cut === null ? undefined : cut % (4 * frame.length)), 12);
         if (!('groupId' in command)) return;
         toJms(command);
       } catch (error) {

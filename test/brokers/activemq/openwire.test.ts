@@ -1,6 +1,8 @@
 /** One node. What ActiveMQ can answer too is in test/clients/activemq. */
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { Client } from '../../../src/brokers/activemq/jms/client.js';
+import { routerOf } from '../../../src/brokers/activemq/jms/router.js';
 import { listenOpenWire, startOpenWire } from '../../../src/brokers/activemq/main.js';
 import { AckType } from '../../../src/brokers/activemq/openwire/commands.js';
 import { decodeProperties, encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
@@ -205,6 +207,24 @@ test('users must log in, and have only their rights', async () => {
   await root.send(topic('acl.hidden'), 'hidden');
   await ann.send(topic('acl.t'), 'shown');
   expect((await subscriber.take(1)).map(textOf)).toEqual(['shown']);
+});
+
+test('a consumer whose right is withdrawn ends, and its subscription keeps the message', async () => {
+  let isAllowed = true;
+  const transport = { access: { allows: () => isAllowed }, writable: true, pause: () => {}, resume: () => {} };
+  const seen = [];
+  const client = new Client(await routerOf(node), transport, {
+    clientId: 'c',
+    onLost: (error) => seen.push(error.kind),
+  });
+  onTestFinished(() => client.close());
+  const onMessage = () => seen.push('message');
+  await client.subscribe({ destination: topic('withdrawn.>'), durableName: 's', prefetch: 1, onMessage });
+  isAllowed = false;
+  await (await (await serve()).connect()).send(topic('withdrawn.a'), 'kept');
+  await until('the consumer is told', () => seen.length > 0);
+  await client.close();
+  expect([seen[0], await contents('@jms:durable/c/s')]).toEqual(['Security', ['kept']]);
 });
 
 test("a temporary queue is its connection's alone to consume and delete", async () => {

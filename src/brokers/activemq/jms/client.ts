@@ -7,6 +7,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { VarveError } from '../../../main.js';
 import type { Queue, QueueEngine, QueueOwner, QueueSettings } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { Consumer, type ConsumerEvents } from './consumer.js';
@@ -93,9 +94,7 @@ export class Client {
     this.#owner = router.engine.owner();
     const unwatch = this.#engine.topology.watch((change) => {
       if (change.type !== 'queue-removed' || !this.#claims.has(change.queue.id)) return;
-      this.#onLost(
-        new JmsError('IllegalState', 'the connection was replaced, or its node was cut off from the cluster'),
-      );
+      this.#onLost(replaced());
     });
     let cutOffMs = 0;
     const timer = setInterval(() => {
@@ -464,6 +463,7 @@ export class Client {
     for (;;) {
       const { queue } = await this.#engine.declare(name, { ...settings, metadata }, this.#owner);
       if (queue.owner === this.#owner.id) {
+        if (this.#engine.topology.queueById(queue.id) === undefined) throw replaced();
         this.#claims.add(queue.id);
         return true;
       }
@@ -509,6 +509,10 @@ export class Client {
 /** What the engine refuses before it stores anything is the client's mistake. */
 function refusal(error: unknown): unknown {
   return hasCode(error, 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE') ? new JmsError('General', error.message) : error;
+}
+
+function replaced(): VarveError {
+  return new VarveError('SESSION_EXPIRED', 'the connection was replaced, or its node was cut off from the cluster');
 }
 
 function unlessDeleted(error: unknown): void {

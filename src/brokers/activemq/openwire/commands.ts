@@ -224,6 +224,11 @@ for (const [name, [code, kinds]] of Object.entries(STRUCTURES)) {
   BY_NAME.set(name, BY_CODE[code]);
 }
 
+/** @param type a name, or the number of a known type */
+export function layoutOf(type: StructureName | number): Layout {
+  return (typeof type === 'number' ? BY_CODE[type] : BY_NAME.get(type))!;
+}
+
 /** Buffers in the result are views of the frame. @throws VarveError PROTOCOL_ERROR */
 export function decodeFrame(frame: Buffer, version: number): Structure {
   const reader = new DataReader(frame, LENGTH_BYTES);
@@ -250,11 +255,11 @@ function readStructure(reader: DataReader, version: number, allowed: readonly St
   return structure as unknown as Structure;
 }
 
-function readValue(reader: DataReader, kind: Kind, version: number): unknown {
+export function readValue(reader: DataReader, kind: Kind, version: number): unknown {
   if (kind === 'boolean') return reader.boolean();
   if (kind === 'long') return reader.long();
   if (kind === 'int') return reader.int();
-  if (kind === 'byte') return (reader.byte() << 24) >> 24;
+  if (kind === 'byte') return reader.signedByte();
   if (kind === 'magic') {
     if (reader.bytes(MAGIC.length).equals(MAGIC)) return undefined;
     throw malformed('the handshake does not begin with "ActiveMQ"');
@@ -271,7 +276,7 @@ function readValue(reader: DataReader, kind: Kind, version: number): unknown {
 }
 
 function writeStructure(writer: DataWriter, structure: Draft, version: number): void {
-  const { code, fields } = BY_NAME.get(structure.type)!;
+  const { code, fields } = layoutOf(structure.type);
   writer.byte(code);
   for (const { name, kind, since } of fields) {
     if (version >= since) writeValue(writer, kind, (structure as Record<string, unknown>)[name], version);

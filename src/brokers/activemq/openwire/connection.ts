@@ -9,16 +9,9 @@ import type { BrokerConnection, FrameHandler } from '../../shared/connection.js'
 import { Client } from '../jms/client.js';
 import { JmsError } from '../jms/errors.js';
 import { logIn, noQuorum, QUORUM_WAIT_MS } from '../jms/login.js';
-import {
-  type Draft,
-  decodeFrame,
-  encodeFrame,
-  type JavaException,
-  LENGTH_BYTES,
-  type Structure,
-  VERSIONS,
-} from './commands.js';
+import { type Draft, encodeFrame, type JavaException, LENGTH_BYTES, type Structure, VERSIONS } from './commands.js';
 import { DataWriter, malformed } from './data.js';
+import { decodeCommand, encodeDispatch } from './frequent-frames.js';
 import { decodeProperties, encodeProperties } from './properties.js';
 import { Session } from './session.js';
 
@@ -65,7 +58,7 @@ export class OpenWireConnection implements FrameHandler {
 
   onFrame(frame: Buffer): unknown {
     this.#silentTicks = 0;
-    const command = decodeFrame(frame, this.#version);
+    const command = decodeCommand(frame, this.#version);
     if (this.#version === 0 && command.type === 'WireFormatInfo') return this.#negotiate(command);
     if (!('commandId' in command)) throw malformed(`${command.type} is not a command`);
     const { commandId, responseRequired } = command;
@@ -163,6 +156,8 @@ export class OpenWireConnection implements FrameHandler {
     let client: Client | undefined;
     try {
       const router = await logIn(this.#node, transport, info.userName, info.password);
+      // Its client may have connected elsewhere meanwhile, and must not be displaced.
+      if (transport.closed) return;
       const { connectionId, clientId, faultTolerant } = info;
       client = new Client(router, transport, {
         connectionId: connectionId?.value,
@@ -204,7 +199,9 @@ export class OpenWireConnection implements FrameHandler {
 
   readonly #send = (command: Draft): void => {
     if (this.#transport.closed) return;
-    encodeFrame(this.#writer, command, this.#version);
+    if (command.type === 'MessageDispatch' && command.message !== undefined && !command.message.dataStructure) {
+      encodeDispatch(this.#writer, command.consumerId, command.message, this.#version);
+    } else encodeFrame(this.#writer, command, this.#version);
     if (this.#writer.length >= FLUSH_BYTES) this.#flush();
     else if (!this.#isFlushDue) {
       this.#isFlushDue = true;

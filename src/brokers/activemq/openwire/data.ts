@@ -6,6 +6,8 @@ import { isUtf8 } from 'node:buffer';
 import { VarveError } from '../../../main.js';
 
 const MAX_UTF_BYTES = 0xffff;
+/** ASCII text up to this length is copied without a call into native code. */
+const SHORT_LENGTH = 255;
 const CHUNK_BYTES = 16 * 1024;
 /** Longer buffers are passed on without a copy. */
 const COPY_BYTES = 4096;
@@ -36,6 +38,10 @@ export class DataReader {
 
   byte(): number {
     return this.buffer[this.skip(1)]!;
+  }
+
+  signedByte(): number {
+    return (this.byte() << 24) >> 24;
   }
 
   boolean(): boolean {
@@ -94,6 +100,11 @@ export class DataWriter {
     return this.byte(value ? 1 : 0);
   }
 
+  zeros(count: number): this {
+    for (let at = this.#reserve(count); at < this.#end; at++) this.#chunk[at] = 0;
+    return this;
+  }
+
   short(value: number): this {
     return this.byte(value >> 8).byte(value);
   }
@@ -133,10 +144,19 @@ export class DataWriter {
   /** Text of other protocols may be longer than the 65,535 bytes that fit; it is cut at a character. */
   utf(text: string): this {
     const { length } = text;
-    if (length <= MAX_UTF_BYTES && Buffer.byteLength(text) === length) {
-      const at = this.short(length).#reserve(length);
-      this.#chunk.write(text, at, 'latin1');
-      return this;
+    if (length <= SHORT_LENGTH) {
+      const at = this.#reserve(2 + length);
+      const chunk = this.#chunk;
+      let bits = 0;
+      chunk[at] = 0;
+      chunk[at + 1] = length;
+      for (let i = 0; i < length; i++) {
+        const unit = text.charCodeAt(i);
+        bits |= unit;
+        chunk[at + 2 + i] = unit;
+      }
+      if (bits < 0x80) return this;
+      this.#end = at;
     }
     const bytes = encodeModified(text);
     let end = Math.min(bytes.length, MAX_UTF_BYTES);

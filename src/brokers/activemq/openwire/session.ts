@@ -106,10 +106,10 @@ export class Session {
     try {
       transaction = this.#transactionOf(wire.transactionId);
       let origin: Origin | undefined;
-      if (this.#producerPrefix !== undefined && transaction === undefined && (messageId?.producerSequenceId ?? 0) > 0) {
+      if (this.#producerPrefix !== undefined && transaction === undefined && messageId?.producerId !== undefined) {
         // A client repeats the sends that it waits for after the others, whatever their order was.
-        const producer = `${this.#producerPrefix}${responseRequired ? '!' : ' '}${keyOf(messageId!.producerId)}`;
-        origin = { producer, sequence: messageId!.producerSequenceId };
+        const producer = `${this.#producerPrefix}${responseRequired ? '!' : ' '}${keyOf(messageId.producerId)}`;
+        if (messageId.producerSequenceId > 0) origin = { producer, sequence: messageId.producerSequenceId };
       }
       sent = this.client.send(toJms(wire), transaction, origin);
     } catch (error) {

@@ -1,0 +1,200 @@
+/**
+ * The frames that each message takes, read and written field by field: that is several times faster than walking the table of
+ * commands.ts. The table remains their definition, and a test compares the two.
+ */
+import {
+  type Draft,
+  decodeFrame,
+  LENGTH_BYTES,
+  layoutOf,
+  type MessageName,
+  readValue,
+  type Structure,
+} from './commands.js';
+import { DataReader, type DataWriter } from './data.js';
+
+const Code = { Dispatch: 21, Ack: 22, LastMessage: 28, MessageId: 110, Consumer: 122, Producer: 123 };
+const DESTINATIONS = ['queue', 'topic', 'temp-queue', 'temp-topic'] as const;
+const FIRST_DESTINATION = 100;
+const TRANSACTIONS = ['LocalTransactionId', 'XATransactionId'] as const;
+const CONSUMER = ['ConsumerId'] as const;
+const PRODUCER = ['ProducerId'] as const;
+const MESSAGE_ID = ['MessageId'] as const;
+const ADVISORY = ['DestinationInfo'] as const;
+
+type Destination = (typeof DESTINATIONS)[number];
+
+/** As `decodeFrame`. */
+export function decodeCommand(frame: Buffer, version: number): Structure {
+  const code = frame[LENGTH_BYTES] ?? 0;
+  if (code < Code.Ack || code > Code.LastMessage) return decodeFrame(frame, version);
+  const reader = new DataReader(frame, LENGTH_BYTES + 1);
+  const command = code === Code.Ack ? readAck(reader, version) : readMessage(reader, code, version);
+  return reader.offset === frame.length ? command : decodeFrame(frame, version);
+}
+
+/** As `encodeFrame` of a `MessageDispatch`, for a message with the fields that `toWire` sets. */
+export function encodeDispatch(
+  writer: DataWriter,
+  consumerId: Draft<'ConsumerId'> | undefined,
+  message: Draft<MessageName>,
+  version: number,
+): void {
+  const { destination, messageId, redeliveryCounter = 0 } = message;
+  writer.sized(() => {
+    writer.byte(Code.Dispatch).zeros(5);
+    if (begin(writer, consumerId, Code.Consumer)) {
+      writeString(writer, consumerId.connectionId);
+      writer.long(consumerId.sessionId ?? 0).long(consumerId.value ?? 0);
+    }
+    writeDestination(writer, destination);
+    writer.byte(1).byte(layoutOf(message.type).code).zeros(5);
+    writeProducer(writer, message.producerId);
+    writeDestination(writer, destination);
+    // No transaction, here and after the id.
+    writer.zeros(1);
+    writeDestination(writer, message.originalDestination);
+    if (begin(writer, messageId, Code.MessageId)) {
+      if (version >= 10) writeString(writer, messageId.textView);
+      writeProducer(writer, messageId.producerId);
+      writer.long(messageId.producerSequenceId ?? 0).long(messageId.brokerSequenceId ?? 0);
+    }
+    writer.zeros(1);
+    writeString(writer, message.groupId);
+    writer.int(message.groupSequence ?? 0);
+    writeString(writer, message.correlationId);
+    writer
+      .boolean(message.persistent === true)
+      .long(message.expiration ?? 0)
+      .byte(message.priority ?? 0);
+    writeDestination(writer, message.replyTo);
+    writer.long(message.timestamp ?? 0);
+    writeString(writer, message.jmsType);
+    writeBytes(writer, message.content);
+    writeBytes(writer, message.properties);
+    writer
+      .zeros(2)
+      .boolean(message.compressed === true)
+      .int(redeliveryCounter);
+    // From `brokerPath` to the end of the message.
+    writer.zeros(version >= 10 ? 30 : 29).int(redeliveryCounter);
+  });
+}
+
+function readMessage(reader: DataReader, code: number, version: number): Structure<MessageName> {
+  return {
+    type: layoutOf(code).name as Exclude<MessageName, 'BlobMessage'>,
+    commandId: reader.int(),
+    responseRequired: reader.boolean(),
+    producerId: readProducer(reader, version),
+    destination: readDestination(reader, version),
+    transactionId: readValue(reader, TRANSACTIONS, version),
+    originalDestination: readDestination(reader, version),
+    messageId: readMessageId(reader, version),
+    originalTransactionId: readValue(reader, TRANSACTIONS, version),
+    groupId: readString(reader),
+    groupSequence: reader.int(),
+    correlationId: readString(reader),
+    persistent: reader.boolean(),
+    expiration: reader.long(),
+    priority: reader.signedByte(),
+    replyTo: readDestination(reader, version),
+    timestamp: reader.long(),
+    jmsType: readString(reader),
+    content: reader.boolean() ? reader.bytes(reader.int()) : undefined,
+    properties: reader.boolean() ? reader.bytes(reader.int()) : undefined,
+    dataStructure: readValue(reader, ADVISORY, version),
+    targetConsumerId: readValue(reader, CONSUMER, version),
+    compressed: reader.boolean(),
+    redeliveryCounter: reader.int(),
+    brokerPath: readValue(reader, 'array', version),
+    arrival: reader.long(),
+    userId: readString(reader),
+    receivedByBridge: reader.boolean(),
+    droppable: reader.boolean(),
+    cluster: readValue(reader, 'array', version),
+    brokerInTime: reader.long(),
+    brokerOutTime: reader.long(),
+    groupFirstForConsumer: version >= 10 ? reader.boolean() : undefined,
+  } as Structure<MessageName>;
+}
+
+function readAck(reader: DataReader, version: number): Structure<'MessageAck'> {
+  return {
+    type: 'MessageAck',
+    commandId: reader.int(),
+    responseRequired: reader.boolean(),
+    destination: readDestination(reader, version),
+    transactionId: readValue(reader, TRANSACTIONS, version),
+    consumerId: follows(reader, Code.Consumer)
+      ? { type: 'ConsumerId', connectionId: readString(reader), sessionId: reader.long(), value: reader.long() }
+      : readValue(reader, CONSUMER, version),
+    ackType: reader.signedByte(),
+    firstMessageId: readMessageId(reader, version),
+    lastMessageId: readMessageId(reader, version),
+    messageCount: reader.int(),
+    poisonCause: readValue(reader, 'exception', version),
+  } as Structure<'MessageAck'>;
+}
+
+/** Skips the start of a structure of this type, if one is next. The table reads or refuses anything else. */
+function follows(reader: DataReader, code: number): boolean {
+  const isNext = reader.buffer[reader.offset] === 1 && reader.buffer[reader.offset + 1] === code;
+  if (isNext) reader.offset += 2;
+  return isNext;
+}
+
+function readString(reader: DataReader): string | undefined {
+  return reader.boolean() ? reader.utf() : undefined;
+}
+
+function readDestination(reader: DataReader, version: number): unknown {
+  const code = reader.buffer[reader.offset + 1] ?? 0;
+  const type = code >= FIRST_DESTINATION ? DESTINATIONS[code - FIRST_DESTINATION] : undefined;
+  if (type !== undefined && follows(reader, code)) return { type, name: readString(reader) };
+  return readValue(reader, DESTINATIONS, version);
+}
+
+function readProducer(reader: DataReader, version: number): unknown {
+  if (!follows(reader, Code.Producer)) return readValue(reader, PRODUCER, version);
+  return { type: 'ProducerId', connectionId: readString(reader), value: reader.long(), sessionId: reader.long() };
+}
+
+function readMessageId(reader: DataReader, version: number): unknown {
+  if (!follows(reader, Code.MessageId)) return readValue(reader, MESSAGE_ID, version);
+  return {
+    type: 'MessageId',
+    textView: version >= 10 ? readString(reader) : undefined,
+    producerId: readProducer(reader, version),
+    producerSequenceId: reader.long(),
+    brokerSequenceId: reader.long(),
+  };
+}
+
+/** Writes whether a structure is present, and if so its type. */
+function begin<T>(writer: DataWriter, structure: T | undefined, code: number): structure is T {
+  if (structure === undefined) writer.byte(0);
+  else writer.byte(1).byte(code);
+  return structure !== undefined;
+}
+
+function writeString(writer: DataWriter, text: string | undefined): void {
+  if (text === undefined) writer.byte(0);
+  else writer.byte(1).utf(text);
+}
+
+function writeBytes(writer: DataWriter, bytes: Buffer | undefined): void {
+  if (bytes === undefined) writer.byte(0);
+  else writer.byte(1).int(bytes.length).bytes(bytes);
+}
+
+function writeDestination(writer: DataWriter, destination: Draft<Destination> | undefined): void {
+  const code = destination === undefined ? 0 : FIRST_DESTINATION + DESTINATIONS.indexOf(destination.type);
+  if (begin(writer, destination, code)) writeString(writer, destination.name);
+}
+
+function writeProducer(writer: DataWriter, id: Draft<'ProducerId'> | undefined): void {
+  if (!begin(writer, id, Code.Producer)) return;
+  writeString(writer, id.connectionId);
+  writer.long(id.value ?? 0).long(id.sessionId ?? 0);
+}
