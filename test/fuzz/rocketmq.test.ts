@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Refusal } from '../../src/brokers/rocketmq/protocol/codes.js';
 import { decodeCommand, encodeHead, frameBytes } from '../../src/brokers/rocketmq/protocol/command.js';
-import { decodeBatchBody, encodeHost } from '../../src/brokers/rocketmq/protocol/message.js';
+import { decodeBatchBody, encodeHost, parseProperties } from '../../src/brokers/rocketmq/protocol/message.js';
 import { rocketmqName, varveName } from '../../src/brokers/rocketmq/storage/names.js';
 import { batchBody } from '../brokers/rocketmq/client.js';
 import { mutate, mutations, RUNS } from './mutations.js';
@@ -51,12 +51,21 @@ test('a mutated batch is refused, or decodes to no more than it holds', () => {
   const property = fc.property(mutations, (changes) => {
     const bytes = mutate(batchBody('one', '', 'three'), changes);
     try {
-      return decodeBatchBody(bytes).reduce((sum, { body }) => sum + 22 + body.length, 0) <= bytes.length;
+      return decodeBatchBody(bytes, 9).reduce((sum, { body }) => sum + 22 + body.length, 0) <= bytes.length;
     } catch (error) {
       return error instanceof Refusal;
     }
   });
   fc.assert(property, { numRuns: 3 * RUNS });
+});
+
+test('properties are the entries that have a name and a value, with or without a last separator', () => {
+  const property = fc.property(fc.string({ unit: fc.constantFrom('a', 'b', '\x01', '\x02') }), (text) => {
+    const entries = text.split('\x02').map((entry) => entry.split('\x01'));
+    const pairs = entries.map(([name, ...rest]) => [name, rest.join('\x01')] as const);
+    expect(parseProperties(text)).toEqual(new Map(pairs.filter(([name, value]) => name && value)));
+  });
+  fc.assert(property, { numRuns: RUNS });
 });
 
 test('each RocketMQ name has its own valid topic name', () => {

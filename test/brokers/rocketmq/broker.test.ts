@@ -217,6 +217,28 @@ test('members are told of each other, and a reconnected one survives the end of 
   expect(await a.members('team')).toEqual(['a']);
 });
 
+test("a connection's groups and subscriptions are limited", async () => {
+  const client = new TestClient(listener.port);
+  const large = [{ topic: 't', subString: 'x'.repeat(1_500_000) }];
+  const codes = [];
+  for (const group of ['large-1', 'large-1', 'large-2']) codes.push((await client.heartbeat('c', group, large)).code);
+  const producerDataSet = Array.from({ length: 1024 }, (_, i) => ({ groupName: `g${i}` }));
+  codes.push((await client.call(34, {}, { clientID: 'c', producerDataSet })).code);
+  expect(codes).toEqual([0, 0, 29, 29]);
+});
+
+test('the metrics count messages', async () => {
+  const { client, topic } = await setUp();
+  const count = async (event: string): Promise<number> => {
+    const { samples } = (await node.addedMetrics()).find(({ name }) => name === 'varve_rocketmq_messages_total')!;
+    return samples.find(([, labels]) => labels!.event === event)![0];
+  };
+  const before = [await count('sent'), await count('pulled')];
+  await client.call(320, sendFields(topic, {}, { m: true }), batchBody('a', 'b', 'c'));
+  await client.pull(topic, 1);
+  expect([await count('sent'), await count('pulled')]).toEqual([before[0]! + 3, before[1]! + 2]);
+});
+
 test('varve group shows the offset of a pull, and skips a backlog once the members have left', async () => {
   const { client, topic } = await setUp();
   const admin = new Admin({ brokers: cluster.peers.map(({ host, port }) => `${host}:${port}`) });

@@ -13,9 +13,12 @@ import { quote, Refusal, Status } from './codes.js';
 export const PREFIX_BYTES = 8;
 export const Flag = { Response: 1, OneWay: 2 } as const;
 /** Properties take up to 32 KiB, and JSON needs up to six bytes for one. */
-export const MAX_HEADER_BYTES = 256 * 1024;
+const MAX_HEADER_BYTES = 256 * 1024;
+/** Of a heartbeat or a request for locks. */
+export const MAX_JSON_BYTES = 2 * 1024 * 1024;
 /** RocketMQ's number for release 5.0.0. Clients enable features by it. */
 const VERSION = 413;
+const BLANK_PREFIX = ' '.repeat(PREFIX_BYTES);
 const BINARY_FIXED_BYTES = 21;
 const EMPTY: Buffer = Buffer.alloc(0);
 
@@ -69,6 +72,8 @@ export class Command {
   }
 
   json(): Record<string, unknown> {
+    if (this.body.length > MAX_JSON_BYTES)
+      throw new Refusal(Status.InvalidParameter, `the body exceeds ${MAX_JSON_BYTES} bytes`);
     const value = parseObject(this.body.toString());
     if (value === undefined) throw new Refusal(Status.InvalidParameter, 'the body is not a JSON object');
     return value;
@@ -129,8 +134,9 @@ export function encodeHead(content: Content, opaque: number, flag: number, isBin
 }
 
 function jsonHead({ code = Status.Success, remark, fields = {} }: Content, opaque: number, flag: number): Buffer {
-  const header = { code, language: 'JAVA', version: VERSION, opaque, flag, remark, extFields: fields };
-  return Buffer.from(' '.repeat(PREFIX_BYTES) + JSON.stringify(header));
+  const numbers = `"code":${code},"language":"JAVA","version":${VERSION},"opaque":${opaque},"flag":${flag}`;
+  const text = remark === undefined ? '' : `,"remark":${JSON.stringify(remark)}`;
+  return Buffer.from(`${BLANK_PREFIX}{${numbers}${text},"extFields":${JSON.stringify(fields)}}`);
 }
 
 function binaryHead({ code = Status.Success, remark = '', fields }: Content, opaque: number, flag: number): Buffer {

@@ -104,9 +104,12 @@ export function encodeHost({ host, port }: Address): Buffer {
 /** As in RocketMQ, an entry without a name or a value is skipped. */
 export function parseProperties(text: string): Properties {
   const properties: Properties = new Map();
-  for (const entry of text.split('\x02')) {
-    const at = entry.indexOf('\x01');
-    if (at > 0 && at < entry.length - 1) properties.set(entry.slice(0, at), entry.slice(at + 1));
+  for (let start = 0, end = 0, at = -1; start < text.length; start = end + 1) {
+    end = text.indexOf('\x02', start);
+    if (end < 0) end = text.length;
+    if (at < start) at = text.indexOf('\x01', start);
+    if (at < 0) break;
+    if (at > start && at < end - 1) properties.set(text.slice(start, at), text.slice(at + 1, end));
   }
   return properties;
 }
@@ -118,11 +121,13 @@ export function formatProperties(properties: Properties): string {
 }
 
 /** @throws Refusal */
-export function decodeBatchBody(bytes: Buffer): Pick<Message, 'body' | 'flag' | 'properties'>[] {
+export function decodeBatchBody(bytes: Buffer, maxCount: number): Pick<Message, 'body' | 'flag' | 'properties'>[] {
   const messages: Pick<Message, 'body' | 'flag' | 'properties'>[] = [];
   const cutShort = (): Refusal =>
     new Refusal(Status.MessageIllegal, `message ${messages.length + 1} of the batch is cut short`);
   for (let at = 0; at < bytes.length; ) {
+    if (messages.length >= maxCount)
+      throw new Refusal(Status.MessageIllegal, `this topic takes batches of up to ${maxCount} messages`);
     if (at + BATCHED_FIXED_BYTES > bytes.length) throw cutShort();
     const bodyEnd = at + 20 + bytes.readUInt32BE(at + 16);
     const end = bodyEnd + 2 + (bodyEnd + 2 > bytes.length ? 0 : bytes.readUInt16BE(bodyEnd));

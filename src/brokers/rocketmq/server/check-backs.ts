@@ -64,11 +64,8 @@ export class CheckBacks {
   async #check(name: string, { clients }: ProducerGroup, delivery: Delivery): Promise<void> {
     const { queue, redeliveries, storedAt } = delivery;
     const [client] = clients;
-    if (
-      client !== undefined &&
-      redeliveries + 1 < queue.settings.maxDeliveries! &&
-      delivery.message.protocol === 'rocketmq'
-    ) {
+    if (client === undefined) return void delivery.requeue();
+    if (redeliveries + 1 < queue.settings.maxDeliveries! && delivery.message.protocol === 'rocketmq') {
       clients.delete(client);
       clients.add(client);
       await client.transport.whenWritable();

@@ -1,7 +1,7 @@
 /** Consumer groups: heartbeats and members (34, 35, 38, 46), committed offsets (14, 15) and queue locks (41, 42). */
 import type { Partition } from '../../../main.js';
 import { quote, Refusal, Request, Status } from '../protocol/codes.js';
-import { type Command, isObject, jsonBody } from '../protocol/command.js';
+import { type Command, isObject, jsonBody, MAX_JSON_BYTES } from '../protocol/command.js';
 import { checkName, RETRY_PREFIX } from '../storage/names.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
@@ -10,6 +10,7 @@ import { isOffset, queueIn } from './pulling.js';
 
 const MAX_GROUPS = 1024;
 const MAX_LIST_LENGTH = 4096;
+const SUBSCRIPTION_BYTES = 100;
 const MAX_CLIENT_ID_LENGTH = 255;
 /** RocketMQ's default retention. */
 const RECENT_MS = 72 * 3_600_000;
@@ -31,6 +32,14 @@ export const heartbeat: Handler = async (broker, client, request) => {
     ...client.memberships.keys(),
   ];
   if (new Set(all).size > MAX_GROUPS) throw invalid(`a connection can have up to ${MAX_GROUPS} groups`);
+  const isKept = ([name]: [string, unknown]): boolean => !consumers.some(({ group }) => group === name);
+  const kept = [...client.memberships].filter(isKept).map(([, membership]) => membership);
+  let bytes = 0;
+  for (const { subscriptions } of [...kept, ...consumers]) {
+    for (const [topic, { type, expression }] of subscriptions)
+      bytes += SUBSCRIPTION_BYTES + topic.length + type.length + expression.length;
+  }
+  if (bytes > MAX_JSON_BYTES) throw invalid(`the subscriptions of a connection can take up to ${MAX_JSON_BYTES} bytes`);
 
   for (const name of producers) {
     if (client.transport.access.allows('produce', { type: 'transactionalId', name }))

@@ -15,7 +15,7 @@ import {
 } from '../protocol/message.js';
 import { type MessageQueue, storedBytes } from '../storage/message-queue.js';
 import { DLQ_PREFIX, groupOf, RETRY_PREFIX } from '../storage/names.js';
-import { overheadBytes } from '../storage/records.js';
+import { MIN_OVERHEAD_BYTES, overheadBytes } from '../storage/records.js';
 import { unknownTopic } from '../storage/topics.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
@@ -197,7 +197,11 @@ function slowDown({ transport }: Client, target: { readonly throttled: boolean; 
 function unbatch(batch: Message, topic: TopicView): Message[] {
   const { body, sysFlag } = inflated(batch, topic);
   if ((sysFlag & SysFlag.Compressed) !== 0) throw illegal('a compressed batch must use zlib and fit the topic');
-  const messages = decodeBatchBody(body).map((each) => ({ ...batch, sysFlag, ...each }));
+  const messages = decodeBatchBody(body, Math.floor(topic.settings.maxBatchBytes / MIN_OVERHEAD_BYTES)).map((each) => ({
+    ...batch,
+    sysFlag,
+    ...each,
+  }));
   if (messages.length === 0) throw illegal('the batch is empty');
   return messages;
 }
@@ -237,6 +241,7 @@ function checkSize({ name, settings }: TopicView, messages: readonly Message[], 
 
 /** The delay that the properties ask for. Relative ones are removed, so that a consumer can forward the message as it is. */
 function takeDelay(properties: Properties, levelsMs: readonly number[]): number {
+  if (!properties.has('TIMER_DELIVER_MS') && !RELATIVE_DELAYS.some((name) => properties.has(name))) return 0;
   const number = (name: string): number | undefined => {
     const text = properties.get(name);
     if (text !== undefined && !/^[-+]?\d{1,19}$/.test(text))

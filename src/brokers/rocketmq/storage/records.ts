@@ -23,6 +23,8 @@ const HOST_AT = 20;
 const STORED_FLAGS = SysFlag.Compressed | SysFlag.MultiTags | SysFlag.Rollback | SysFlag.Codec;
 const NO_ENVELOPE: Buffer = Buffer.alloc(HOST_AT + IPV4_HOST_BYTES);
 const EMPTY: Buffer = Buffer.alloc(0);
+/** A batch's header, a record's lengths and the envelope. */
+export const MIN_OVERHEAD_BYTES = 160;
 const UNIQUE_KEY_BYTES = 42;
 
 export function encodeEnvelope({ flag, sysFlag, bornAt, reconsumeTimes, bornHost }: Message): Buffer {
@@ -52,7 +54,7 @@ export function toRecord(message: Message): { key: string | null; value: Buffer;
 
 /** At least the size of a batch that holds only this message, without its body. */
 export function overheadBytes({ properties }: Message): number {
-  let bytes = 160;
+  let bytes = MIN_OVERHEAD_BYTES;
   for (const [name, value] of properties) bytes += 6 + Buffer.byteLength(name) + Buffer.byteLength(value);
   return bytes;
 }

@@ -7,7 +7,7 @@ import { varveName } from './names.js';
 
 const REPLICAS = 3;
 /** The most that a log accepts, and RocketMQ's limit for a body. */
-export const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
+const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
 const CATCH_UP_MS = 2500;
 const LEADER_POLL_MS = 10;
 
