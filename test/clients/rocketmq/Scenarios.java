@@ -5,6 +5,7 @@ import java.util.concurrent.*;
 import java.util.concurrent.atomic.*;
 import java.util.function.*;
 import java.util.stream.*;
+import org.apache.rocketmq.acl.common.*;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.*;
 import org.apache.rocketmq.client.consumer.listener.*;
@@ -40,7 +41,8 @@ public class Scenarios {
     List<Action> scenarios = List.of(
         Scenarios::sends, Scenarios::fields, Scenarios::refusals, Scenarios::pulls, Scenarios::litePull,
         Scenarios::clustering, Scenarios::broadcasting, Scenarios::orderly, Scenarios::orderlyFailure, Scenarios::filters,
-        Scenarios::delays, Scenarios::retries, Scenarios::transactions, Scenarios::orphanedTransaction, Scenarios::growth);
+        Scenarios::delays, Scenarios::retries, Scenarios::transactions, Scenarios::orphanedTransaction, Scenarios::growth,
+        Scenarios::signatures);
     var failed = new AtomicBoolean();
     var threads = scenarios.stream().map(scenario -> new Thread(() -> {
       try {
@@ -374,6 +376,20 @@ public class Scenarios {
     });
     for (MessageQueue queue : queues("growth", 3).subList(0, 3)) producer.send(message("growth", "q" + queue.getQueueId()), queue);
     say("added queues", sorted(inbox.await(3)));
+  }
+
+  /** Varve knows this user, and checks a signature whenever there is one. */
+  static void signatures() throws Exception {
+    topic("signatures", 1);
+    var hook = new AclClientRPCHook(new SessionCredentials("alice", "secret"));
+    var signing = started(new DefaultMQProducer(prefix + "signatures", hook));
+    Message message = message("signatures", "signed");
+    message.putUserProperty("text", "grüß 世界");
+    signing.send(message);
+    var consumer = configured(new DefaultLitePullConsumer(prefix + "signatures", hook));
+    consumer.subscribe(message.getTopic(), "*");
+    consumer.start();
+    say("signed requests", bodies(poll(consumer, 1)));
   }
 
   /** What a push consumer has received. */

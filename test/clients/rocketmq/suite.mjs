@@ -1,5 +1,6 @@
 /** RocketMQ's Java client, against three nodes. Both brokers check half messages every second, eight times. */
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { install } from '../../../dist/bench/peers/install.js';
@@ -35,7 +36,10 @@ export default {
   ],
 
   async startVarve(context) {
-    const { listeners, servers } = await startVarveNodes('rocketmq', 3, context, VARVE_FLAGS);
+    const users = join(context.folder, 'users.yaml');
+    writeFileSync(users, 'users: { alice: { password: secret } }', { mode: 0o600 });
+    const flags = [...VARVE_FLAGS, '--users-file', users, '--rocketmq-allow-anonymous'];
+    const { listeners, servers } = await startVarveNodes('rocketmq', 3, context, flags);
     await untilReady('the nodes', servers, async () => {
       for (const listener of listeners) {
         const socket = connect(Number(listener.split(':')[1]), '127.0.0.1');
