@@ -20,8 +20,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * The clients of {@code varve torture rocketmq}. Arguments: the name servers, and messages per second. It prints what it sees, one
- * event a line, for torture/processes/rocketmq to judge, and obeys the lines "stop" and "audit".
+ * The clients of {@code varve torture rocketmq}. Arguments: the name servers, messages per second, and a folder for the client's files.
+ * It prints what it sees, one event a line, for torture/processes/rocketmq to judge, and obeys the lines "stop" and "audit".
  */
 @SuppressWarnings("deprecation")
 public class RocketmqTorture {
@@ -38,6 +38,7 @@ public class RocketmqTorture {
 
   public static void main(String[] args) throws Exception {
     System.setProperty("rocketmq.log.level", "OFF");
+    System.setProperty("user.home", args[2]);
     nameServers = args[0];
     pauseMs = Math.round(1000.0 * PRODUCERS / Double.parseDouble(args[1]));
     for (int i = 1; i <= 2; i++) {

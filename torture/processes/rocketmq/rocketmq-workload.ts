@@ -1,16 +1,11 @@
 /** The load of `varve torture rocketmq`: RocketMQ's Java client in a child process, which reports to the checker. */
-import { type ChildProcessByStdio, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { dirname, join } from 'node:path';
-import { createInterface } from 'node:readline';
-import type { Readable, Writable } from 'node:stream';
-import { packageRoot } from '../../../harness/package-root.js';
+import { dirname } from 'node:path';
 import { VarveError } from '../../../src/errors.js';
+import { hasJavaClass, JavaClients } from '../load/java-clients.js';
 import { acknowledged, type Load, type LoadOptions } from '../load/load.js';
 import { RocketmqChecker } from './rocketmq-checker.js';
 
 const PRODUCERS = 4;
-const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m'];
 
 /** Checks never run out, since a half message that is rolled back for that reason would count as lost. */
 export const ROCKETMQ_FLAGS = [
@@ -21,7 +16,7 @@ export const ROCKETMQ_FLAGS = [
 
 /** @throws VarveError UNSUPPORTED_PLATFORM */
 export async function findJavaClient(): Promise<void> {
-  if (spawnSync('javap', ['org.apache.rocketmq.client.producer.DefaultMQProducer']).status === 0) return;
+  if (hasJavaClass('org.apache.rocketmq.client.producer.DefaultMQProducer')) return;
   const advice = `install JDK 17 or later, and set CLASSPATH to the client's jars, such as "$ROCKETMQ_HOME/lib/*"`;
   throw new VarveError('UNSUPPORTED_PLATFORM', `varve torture rocketmq needs RocketMQ's Java client: ${advice}`);
 }
@@ -31,27 +26,20 @@ export class RocketmqWorkload implements Load {
   onBroken: (error: Error) => void = () => {};
   readonly #options: LoadOptions;
   readonly #checker = new RocketmqChecker();
-  readonly #child: ChildProcessByStdio<Writable, Readable, Readable>;
-  readonly #exited: Promise<unknown>;
+  readonly #clients: JavaClients;
   readonly #progressed = new Set<string>();
-  readonly #done = new Set<string>();
   #lastError = '';
-  #isClosed = false;
 
   constructor(options: LoadOptions) {
     const { cluster, history, recordsPerSecond } = options;
-    const source = join(packageRoot(), 'tools', 'peers', 'java', 'RocketmqTorture.java');
-    const args = [`-Duser.home=${dirname(history.path)}`, source, cluster.listeners.join(';'), `${recordsPerSecond}`];
+    const args = [cluster.listeners.join(';'), `${recordsPerSecond}`, dirname(history.path)];
     this.#options = options;
-    // It ends when its standard input does, so it cannot outlive this process.
-    this.#child = spawn('java', [...JVM_FLAGS, ...args]);
-    this.#child.stdin.on('error', () => {});
-    let log = '';
-    this.#child.stderr.on('data', (chunk: Buffer) => (log = (log + chunk).slice(-4000)));
-    this.#exited = once(this.#child, 'close').then(() => {
-      if (!this.#isClosed) this.onBroken(new Error(`the Java clients have exited:\n${log}`));
-    });
-    createInterface({ input: this.#child.stdout }).on('line', (line) => this.#onLine(line));
+    this.#clients = new JavaClients(
+      'RocketmqTorture.java',
+      args,
+      (words) => this.#observe(words),
+      (error) => this.onBroken(error),
+    );
   }
 
   /** The first call also waits for deliveries, so that no fault comes before there is something to break. */
@@ -83,18 +71,15 @@ export class RocketmqWorkload implements Load {
     await delivery;
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#child.kill('SIGKILL');
-    await this.#exited;
+  close(): Promise<void> {
+    return this.#clients.close();
   }
 
-  #onLine(line: string): void {
-    const [event = '', identity = '', earlyMs] = line.split(' ');
-    if (event === 'done') this.#done.add(identity);
-    else if (event === 'failed') {
+  #observe(words: readonly string[]): void {
+    const [event = '', identity = '', earlyMs] = words;
+    if (event === 'failed') {
       this.tally.unknown++;
-      this.#lastError = `; last ${line.slice(0, 300)}`;
+      this.#lastError = `; last ${words.join(' ').slice(0, 300)}`;
     } else if (['sending', 'acknowledged', 'rolled-back', 'checked', 'delivered', 'stored'].includes(event)) {
       if (event === 'acknowledged') this.#progressed.add(identity.split('-')[0]!);
       if (event === 'acknowledged') this.tally.acknowledged++;
@@ -110,8 +95,7 @@ export class RocketmqWorkload implements Load {
   }
 
   #command(command: string): Promise<void> {
-    this.#child.stdin.write(`${command}\n`);
-    return this.#until(`the clients to ${command}`, () => this.#done.has(command));
+    return this.#until(`the clients to ${command}`, this.#clients.command(command));
   }
 
   #until(what: string, isDone: () => boolean): Promise<void> {
