@@ -13,26 +13,35 @@ import { Duplex } from 'node:stream';
 /** A socket whose owner can say where the next bytes belong. */
 export interface InPlaceSocket extends Socket {
   /**
-   * Called after each read, if all data so far have been emitted. The next chunk is then a view of the start of the returned
-   * buffer, which nobody else may use until that chunk has come. Undefined: the next chunk has memory of its own.
+   * Called after each read, if all data so far have been emitted. The next chunk may then be a view of the start of the returned
+   * buffer, which nobody else may use until that chunk has come. Any other chunk has memory of its own.
    */
   nextRead?: () => Buffer | undefined;
 }
 
 /** For a run of small frames. */
 const LARGE = Buffer.allocUnsafeSlow(64 * 1024);
-/** For what may be the head of a large frame, which is copied twice. Node.js takes copies below 4 KiB from a pool. */
+/** After a large frame, for the head of the next, which is copied twice. Node.js takes copies below 4 KiB from a pool. */
 const SMALL = LARGE.subarray(0, 4000);
+/** Less is not worth a system call of its own: it is read together with the frames after it. */
+const IN_PLACE_BYTES = 24 * 1024;
 
 export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocket {
   let shared = SMALL;
+  let wasInPlace = false;
   const onread = {
     // The first call comes from the constructor.
-    buffer: (): Buffer => (socket?.readableLength === 0 && socket.nextRead?.()) || shared,
+    buffer(): Buffer {
+      const wanted = socket?.readableLength === 0 ? socket.nextRead?.() : undefined;
+      return wanted !== undefined && (wasInPlace || wanted.length >= IN_PLACE_BYTES) ? wanted : shared;
+    },
     callback(bytes: number, buffer: Buffer): boolean {
-      const isShared = buffer === SMALL || buffer === LARGE;
-      shared = isShared && bytes >= SMALL.length ? LARGE : SMALL;
-      if (!isShared) return socket!.push(buffer.subarray(0, bytes));
+      wasInPlace = buffer !== shared;
+      if (wasInPlace) {
+        shared = SMALL;
+        return socket!.push(buffer.subarray(0, bytes));
+      }
+      if (bytes === SMALL.length) shared = LARGE;
       const chunk = Buffer.allocUnsafe(bytes);
       buffer.copy(chunk, 0, 0, bytes);
       return socket!.push(chunk);

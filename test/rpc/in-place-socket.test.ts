@@ -57,7 +57,7 @@ test('a socket that is paused after every chunk loses and reorders nothing', asy
     socket.pause();
     setImmediate(() => socket.resume());
   });
-  socket.nextRead = () => (filled < frame.length ? frame.subarray(filled, filled + 10_000) : undefined);
+  socket.nextRead = () => (filled < frame.length ? frame.subarray(filled, filled + 30_000) : undefined);
   client.end(sent);
   await once(socket, 'end');
   expect(frame.equals(sent)).toBe(true);
