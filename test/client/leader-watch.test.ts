@@ -1,14 +1,18 @@
 /** Back-offs that end as soon as there is a new leader. */
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
+import { Consumer } from '../../src/client/consumer/consumer.js';
 import { LeaderWatch } from '../../src/client/leader-watch.js';
+import { Producer } from '../../src/client/producer/producer.js';
+import { FrameType } from '../../src/rpc/protocol.js';
+import { FakeCluster } from './fake-cluster.js';
 
 const LONG_MS = 10_000;
 
-beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
 /** The client knows the cluster's epochs only after a refresh. */
 function watching(epochs: number[]) {
+  vi.useFakeTimers();
   let known = [...epochs];
   const refresh = vi.fn(async () => {
     known = [...epochs];
@@ -48,4 +52,23 @@ test('it goes on after a refresh that failed, and stops when nobody waits', asyn
   watch.wakeAll();
   await vi.runAllTimersAsync();
   expect([refresh.mock.calls.length, ended.get(0)]).toEqual([2, false]);
+});
+
+test('a producer and a consumer find the new leader in the middle of a back-off', async () => {
+  const cluster = await FakeCluster.open(2);
+  // Stretches every back-off but the first, which is none, to five minutes.
+  const random = vi.spyOn(Math, 'random').mockReturnValue(3e4);
+  const options = { brokers: cluster.brokers, requestTimeoutMs: 600_000 };
+  const producer = new Producer(options);
+  const consumer = new Consumer({ ...options, topic: 't', from: 0 });
+  onTestFinished(async () => {
+    random.mockRestore();
+    for (const each of [consumer, producer, cluster]) await each.close();
+  });
+  cluster.partition().moveTo(0);
+  const sent = producer.send({ topic: 't', value: 'a' });
+  const read = consumer[Symbol.asyncIterator]().next();
+  await expect.poll(() => cluster.count(FrameType.Metadata)).toBeGreaterThan(10);
+  cluster.partition().moveTo(2);
+  expect([await sent, (await read).value]).toMatchObject([{ offset: 0 }, { offset: 0 }]);
 });
