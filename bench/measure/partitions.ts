@@ -19,8 +19,6 @@ import { argument, integerArgument } from '../../src/input/argument.js';
 import { GroupCluster, TOPIC } from './group-cluster.js';
 
 const VALUE = Buffer.alloc(100, 'x');
-/** Of one round of `cost`. */
-const RECORDS = 100_000;
 /** Between two records of one partition in `pauses`. */
 const INTERVAL_MS = 20;
 /** Before and after a fault: long enough for a restarted node to get its leaderships back. */
@@ -32,6 +30,7 @@ interface Flags {
   readonly dir?: string;
   readonly partitions?: number;
   readonly rounds?: number;
+  readonly records: number;
 }
 
 interface Measurement {
@@ -40,7 +39,7 @@ interface Measurement {
   /** Rounds before those that count. */
   readonly warmups: number;
   /** @returns figures by their names; less is better */
-  round(cluster: GroupCluster, producer: Producer, round: number): Promise<Record<string, number>>;
+  round(cluster: GroupCluster, producer: Producer, round: number, flags: Flags): Promise<Record<string, number>>;
 }
 
 const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
@@ -67,9 +66,14 @@ function sweep({ groups }: GroupCluster, producer: Producer): Promise<void> {
   });
 }
 
-async function cost(cluster: GroupCluster, producer: Producer): Promise<Record<string, number>> {
+async function cost(
+  cluster: GroupCluster,
+  producer: Producer,
+  _round: number,
+  { records }: Flags,
+): Promise<Record<string, number>> {
   const usedMs = (): number => cluster.nodes.reduce((sum, { pid }) => sum + cpuMs(pid!), 0);
-  const sweeps = Math.ceil(RECORDS / cluster.groups);
+  const sweeps = Math.ceil(records / cluster.groups);
   const before = usedMs();
   for (let i = 0; i < sweeps; i++) await sweep(cluster, producer);
   return { 'CPU of all nodes per record, µs': (1000 * (usedMs() - before)) / (sweeps * cluster.groups) };
@@ -149,7 +153,7 @@ async function measure(name: string, flags: Flags): Promise<void> {
     for (const { cluster, producer } of sides) await sweep(cluster, producer);
     for (let round = -measurement.warmups; round < rounds; round++) {
       for (const side of round % 2 === 0 ? sides : sides.toReversed()) {
-        const figures = await measurement.round(side.cluster, side.producer, round);
+        const figures = await measurement.round(side.cluster, side.producer, round, flags);
         if (round >= 0) side.rounds.push(figures);
       }
     }
@@ -173,6 +177,7 @@ try {
     .option('--base <folder>', 'a built checkout to compare with', argument(existingFolder))
     .option('--partitions <n>', 'default: 1000 for cost, 100 for pauses, 3000 for restart', integerArgument(1, 99_999))
     .option('--rounds <n>', 'default: 5 for cost, 20 for pauses, 3 for restart', integerArgument(1, 1000))
+    .option('--records <n>', 'records in one round of cost', integerArgument(1, 10_000_000), 100_000)
     .option('--dir <folder>', 'data folder (default: the temporary folder)', argument(existingFolder))
     .addHelpText(
       'after',
