@@ -58,7 +58,7 @@ const CAMPAIGNS = {
   fuzz: {
     about: 'the JavaScript decoders, then 10 minutes of libFuzzer for each native one',
     commands: [
-      `PROPERTY_SEED=${randomSeed} VARVE_FUZZ_RUNS=100000 ${vitest} test/fuzz/ test/brokers/activemq/openwire-codec`,
+      `PROPERTY_SEED=${randomSeed} VARVE_FUZZ_RUNS=100000 ${vitest} test/fuzz/ test/brokers/activemq/{openwire-codec,stomp-frames}`,
       'node scripts/fuzz.mjs --seconds 600',
     ],
   },

@@ -9,7 +9,7 @@ import {
   type Version,
 } from '../../../src/brokers/activemq/stomp/frames.js';
 
-const RUNS = { seed: 1, numRuns: Number(process.env.STOMP_RUNS ?? 400) };
+const RUNS = { seed: Number(process.env.PROPERTY_SEED ?? 1), numRuns: Number(process.env.VARVE_FUZZ_RUNS ?? 400) };
 
 /** As a connection does, when the bytes arrive `step` at a time. */
 function decodeAll(bytes: Buffer, version: Version, step: number): Frame[] {
@@ -91,7 +91,7 @@ test('random bytes give the same frames or the same refusal, however they are sp
     if (!Array.isArray(whole)) expect(whole).toBe('PROTOCOL_ERROR');
     expect(outcome(bytes, version, step + 1)).toEqual(whole);
   });
-  fc.assert(property, { ...RUNS, numRuns: 4 * RUNS.numRuns });
+  fc.assert(property, RUNS);
 });
 
 test.each([

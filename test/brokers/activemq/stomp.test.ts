@@ -1,6 +1,7 @@
 /** STOMP on one embedded node, and messages between protocols. What ActiveMQ can answer too is in test/clients/activemq. */
 import amqp from 'amqplib';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
 import { listenOpenWire, listenStomp, startStomp } from '../../../src/brokers/activemq/main.js';
 import { decodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { listenAmqp } from '../../../src/brokers/amqp/main.js';
@@ -127,6 +128,50 @@ test('with automatic acknowledgement, a client that unsubscribes has each messag
   }
   for (const { message } of await engine.peek(engine.topology.queue('auto')!, 200)) bodies.push(`${message.body}`);
   expect(bodies).toEqual(Array.from({ length: 200 }, (_, i) => `${i}`));
+});
+
+test.each(['1.0', '1.1', '1.2'])('in %s, well-formed frames with random headers are all answered', async (version) => {
+  const random = new Prng(Number(process.env.PROPERTY_SEED ?? 1));
+  const client = await open(await serve(listenStomp), { 'accept-version': version });
+  const places = [
+    `r${version}`,
+    '/topic/r.>',
+    '/topic/r.a',
+    '/temp-queue/t',
+    '/temp-topic/t,/topic/r.a',
+    '/remote-temp-queue/x',
+    '/queue/',
+    ',',
+  ];
+  const odd = ['', '1', '-1', 'true', 'client', 'client-individual', '99999999999999999999', "a = 'b'", '\xff'];
+  const names = [
+    'ack',
+    'selector',
+    'browser',
+    'priority',
+    'expires',
+    'persistent',
+    'JMSXGroupID',
+    '__proto__',
+    'AMQ_SCHEDULED_DELAY',
+  ];
+  names.push('activemq.prefetchSize', 'activemq.subscriptionName', 'activemq.exclusive');
+  const commands = ['SEND', 'SEND', 'SEND', 'SUBSCRIBE', 'UNSUBSCRIBE', 'ACK', 'NACK', 'BEGIN', 'COMMIT', 'ABORT'];
+  let last = {};
+  const answers = new Set<string>();
+  for (let receipt = 0; receipt < Number(process.env.VARVE_FUZZ_RUNS ?? 1000) / 10; receipt++) {
+    const command = random.pick(commands);
+    const headers = { receipt, id: random.below(3), destination: random.pick(places), ack: 'client' };
+    if (command.endsWith('ACK')) Object.assign(headers, last, { id: last['ack'] });
+    if (random.chance(0.2) || commands.indexOf(command) > 6) headers['transaction'] = random.below(2);
+    if (random.chance(0.2)) headers['reply-to'] = random.pick(places);
+    let frame = await client.ask(command, { ...headers, [random.pick(names)]: random.pick(odd) });
+    for (; frame.command === 'MESSAGE'; frame = await client.next()) last = frame.headers;
+    expect(frame.headers['receipt-id'], `${command}: ${frame.headers.message}`).toBe(`${receipt}`);
+    answers.add(frame.command);
+  }
+  expect([...answers].sort()).toEqual(['ERROR', 'RECEIPT']);
+  expect((await client.ask('BEGIN', { transaction: 'last' })).command).not.toBe('closed');
 });
 
 /** What all three protocols can say. */
