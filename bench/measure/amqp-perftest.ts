@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { connect } from 'amqplib';
 import Table from 'cli-table3';
 import { Option } from 'commander';
 import { Cleanup } from '../../harness/cleanup.js';
@@ -81,15 +82,21 @@ const flags = script('measure -- amqp-perftest', "RabbitMQ's PerfTest on RabbitM
   .opts<{ only?: string; queues?: string; seconds: number; dir?: string }>();
 const classPath = join(install(PERF_TEST, console.log), 'libs', '*');
 
+/** A backlog that one run leaves would slow the next. */
+async function deleteQueues(address: string, count: number): Promise<void> {
+  const connection = await connect(address, { noDelay: true });
+  const remove = async (name: string): Promise<unknown> => (await connection.createChannel()).deleteQueue(name);
+  await Promise.all(Array.from({ length: count }, (_, i) => remove(`perf-${i + 1}`)));
+  await connection.close();
+}
+
 /** @param rate of all producers together; default: no limit */
 async function perfTest({ address, servers }: Servers, load: Load, cleanup: Cleanup, rate?: number): Promise<Sample> {
   const { queues } = load;
-  // New queues each time: what an earlier run left would count as latency.
-  const names = `${rate === undefined ? 'full' : 'paced'}-${queues}-%d`;
   const line = [
     `--uri ${address} --quorum-queue --flag persistent --size 1024 ${load.flags} --interval ${flags.seconds}`,
-    `--queue-pattern ${names} --queue-pattern-from 1 --queue-pattern-to ${queues} -x ${queues} -y ${queues}`,
-    ...(rate === undefined ? [] : [`--rate ${rate / queues}`]),
+    `--queue-pattern perf-%d --queue-pattern-from 1 --queue-pattern-to ${queues} -x ${queues} -y ${queues}`,
+    ...(rate === undefined ? [] : [`--rate ${rate / queues} --producer-random-start-delay 1`]),
   ].join(' ');
   const args = ['-XX:+UseSerialGC', '-Dfile.encoding=UTF-8', '-Dstdout.encoding=UTF-8', '-cp', classPath];
   const client = cleanup.spawn('java', [...args, 'com.rabbitmq.perf.PerfTest', ...line.split(' ')], {
@@ -109,6 +116,7 @@ async function perfTest({ address, servers }: Servers, load: Load, cleanup: Clea
     if (warmUps-- > 0) continue;
     client.kill('SIGKILL');
     await exited;
+    await deleteQueues(address, queues);
     return { rate: Number(received), serverUs, clientUs, p99Ms: Number(latencies.split('/')[P99_AT]) / 1000 };
   }
   throw new Error(`PerfTest ended early: ${last}`);

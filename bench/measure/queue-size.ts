@@ -12,7 +12,7 @@ import { existingFolder } from '../../harness/data-folder.js';
 import { script } from '../../harness/script.js';
 import { HEAP_GROWING_PERCENT } from '../../src/cli/node-command.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
-import { Node } from '../../src/main.js';
+import { Node, VarveError } from '../../src/main.js';
 import { type Message, openQueues, type Queue, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 
 const MIB = 1024 * 1024;
@@ -96,6 +96,16 @@ async function inBursts(count: number, call: (index: number) => Promise<unknown>
   }
 }
 
+/** On a busy machine, restoring a large shard can take longer than a call waits. */
+async function whenRestored(engine: QueueEngine, queue: Queue): Promise<void> {
+  try {
+    await engine.stats(queue);
+  } catch (error) {
+    if (!(error instanceof VarveError && error.code === 'TIMEOUT')) throw error;
+    await whenRestored(engine, queue);
+  }
+}
+
 function publish(engine: QueueEngine, queue: Queue, count: number, message: () => Message): Promise<void> {
   return inBursts(count, () => engine.publish([queue], message()));
 }
@@ -137,12 +147,13 @@ async function measure(name: string, flags: { readonly count?: number; readonly 
     });
     const engine = await openQueues(node);
     const sampler = setInterval(sample, SAMPLE_MS);
+    for (const queue of engine.topology.queues()) await whenRestored(engine, queue);
     await work(engine, count);
     clearInterval(sampler);
     sample();
     const { user, system } = process.cpuUsage(before);
     console.log(
-      `${what}: ${((performance.now() - began) / 1000).toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of CPU`,
+      `${what}: ${((performance.now() - began) / 1000).toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of CPU; peak memory ${Math.round(peak.memory / MIB)} MiB`,
     );
     await engine.close();
     await node.close();
