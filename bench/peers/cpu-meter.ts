@@ -2,6 +2,7 @@
  * CPU time of whole processes, from /proc/PID/stat. Unlike the per-thread figures of harness/process-cost.ts, it includes
  * threads and child processes that have exited, such as Redis's snapshot writers. The resolution is 10 ms per process.
  */
+import { readFileSync } from 'node:fs';
 import { processStat } from './server-process.js';
 
 /** USER_HZ is 100 on every architecture that Node.js supports. */
@@ -19,4 +20,13 @@ export function cpuMeter(pids: () => readonly number[]): () => number | undefine
     if (after.count === 0) return undefined;
     return ((after.ticks - before.ticks) * SECONDS_PER_TICK) / ((after.at - before.at) / 1000);
   };
+}
+
+/** Resident memory without mapped files; 0 for a process that has exited. */
+export function anonymousBytes(pid: number): number {
+  try {
+    return 1024 * Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1] ?? 0);
+  } catch {
+    return 0;
+  }
 }

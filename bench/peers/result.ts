@@ -36,6 +36,8 @@ export interface PeerRound extends LatencyMs {
   readonly serverCpuUs?: number;
   /** CPU time per record of the process that sends the records. */
   readonly clientCpuUs?: number;
+  /** Resident memory of the largest server process, without mapped files. Absent where `serverCpuUs` is. */
+  readonly nodeBytes?: number;
 }
 
 export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault' | 'role'> {

@@ -21,7 +21,7 @@ import type { Progress, StepKinds } from '../../harness/report/progress.js';
 import { count, milliseconds } from '../../harness/report/format.js';
 import type { Environment } from '../result/result.js';
 import { durabilityDoubts, fileSystemOf, Yardstick } from '../machine/yardstick.js';
-import { cpuMeter } from './cpu-meter.js';
+import { anonymousBytes, cpuMeter } from './cpu-meter.js';
 import { PEERS } from './list.js';
 import { ACK_CLASSES, type AckClass, type Contender, type EmptyLog, type Peer, type StartedPeer } from './peer.js';
 import {
@@ -265,15 +265,16 @@ class PeersRun {
       const running = await log.start(load, this.#source(load.recordBytes));
       await delay(warmUpSeconds * 1000);
       const clientPid = contender.clientPid ?? process.pid;
-      const serverMeter = cpuMeter(() =>
+      const serverPids = (): number[] =>
         contender
           .processes()
           .flat()
-          .filter((pid) => pid !== clientPid),
-      );
+          .filter((pid) => pid !== clientPid);
+      const serverMeter = cpuMeter(serverPids);
       const clientMeter = cpuMeter(() => [clientPid]);
       const measured = await running.measure(seconds * 1000);
       const [clientCores, serverCores] = [clientMeter(), serverMeter()];
+      const nodeBytes = Math.max(0, ...serverPids().map(anonymousBytes));
       const { acknowledged, latency } = await running.stop();
       await this.#checkStored(contender, log, acknowledged);
       const recordsPerSecond = measured.records / measured.seconds;
@@ -283,6 +284,7 @@ class PeersRun {
         yardstickMs,
         ...latency,
         ...(serverCores !== undefined && { serverCpuUs: (1e6 * serverCores) / recordsPerSecond }),
+        ...(nodeBytes > 0 && { nodeBytes }),
         ...(clientCores !== undefined && { clientCpuUs: (1e6 * clientCores) / recordsPerSecond }),
       };
     } finally {

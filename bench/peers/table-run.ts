@@ -2,7 +2,7 @@
  * Measures the rows of the Kafka table. Three clusters run all the time: Kafka, Varve for its own client, and Varve for the Java
  * client. Each round of a work measures all its entries, and every second round runs backward.
  */
-import { mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { compiled } from '../../harness/package-root.js';
@@ -15,7 +15,7 @@ import { loadEvents, makeTemplates, RecordSource, runIdentity } from '../payload
 import type { Environment, LatencyMs } from '../result/result.js';
 import { firstLoadSeconds } from '../round/first-load.js';
 import { type Broker, type BrokerSession, type DriverLog, missingPart, startSessions } from './broker.js';
-import { cpuMeter } from './cpu-meter.js';
+import { anonymousBytes, cpuMeter } from './cpu-meter.js';
 import { kafka } from './kafka.js';
 import type { RunningLoad } from './peer.js';
 import { type PeersRunOptions, settleDisk } from './run.js';
@@ -276,10 +276,6 @@ async function untilStored({ name }: Entry, log: DriverLog, acknowledged: number
     if (performance.now() < deadline) continue;
     throw new VarveError('LOG_TRUNCATED', `${name} acknowledged ${acknowledged} records and holds ${stored}`);
   }
-}
-
-function anonymousBytes(pid: number): number {
-  return 1024 * Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1] ?? 0);
 }
 
 /** @throws VarveError INVALID_CONFIG if Kafka or Java is missing; any failure of a system */

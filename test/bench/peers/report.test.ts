@@ -11,7 +11,7 @@ import type { ContenderResult, PeersResult } from '../../../bench/peers/result.j
 function contender(name: string, role: ContenderResult['role'], rates: readonly number[]): ContenderResult {
   const round = (recordsPerSecond: number, i: number) => {
     const ms = 1000 / recordsPerSecond;
-    const cpu = { serverCpuUs: 12 + i, clientCpuUs: 1.5 };
+    const cpu = { serverCpuUs: 12 + i, clientCpuUs: 1.5, nodeBytes: 1200 * 2 ** 20 };
     return { round: i, recordsPerSecond, ...cpu, yardstickMs: 0.1, p50Ms: ms, p99Ms: ms, p999Ms: ms, maxMs: ms };
   };
   return {
@@ -67,7 +67,7 @@ test('the tables give the ratio within a round, the CPU time per record and the 
   expect(markdown).toContain('| Half * | defaults | 500 | 2.00 (2.00–2.20) | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('| Varve * | defaults | 1.10k |  | 13 / 1.5 | 2 of 3 |');
   expect(markdown).toContain('Half 1, with half-client 2.0');
-  expect(peersTables(result)).toMatch(/Half \* +500 +2\.0 +2\.0 +2\.00 \(2\.00–2\.20\) +13 +1\.5\n/);
+  expect(peersTables(result)).toMatch(/Half \* +500 +2\.0 +2\.0 +2\.00 \(2\.00–2\.20\) +13 +1\.5 +1200\n/);
 });
 
 test('a server whose CPU time was not measured shows no figure', () => {

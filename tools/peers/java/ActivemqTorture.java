@@ -13,7 +13,7 @@ import org.apache.activemq.transport.DefaultTransportListener;
 
 /**
  * The clients of {@code varve torture activemq}. Arguments: the listeners, the number of producers, and messages per second. Each
- * client has one {@code failover:} connection for the whole run, so any exception but a rolled-back commit is a failure. It prints
+ * client has one {@code failover:} connection for the whole run, so any exception but a rolled-back transaction is a failure. It prints
  * what it sees for torture/processes/activemq to judge, and obeys the lines "stop" and "depth".
  *
  * <pre>
@@ -118,24 +118,29 @@ public class ActivemqTorture {
     MessageProducer outputs = session.createProducer(new ActiveMQQueue("output"));
     for (int round = 0; ; round++) {
       List<Message> batch = batch("input", name, inputs);
-      if (round % 5 == 4) {
-        say("sending", "output", name + "-" + round);
-        say("refused", "output", name + "-" + round);
-        outputs.send(session.createTextMessage(valueOf(name + "-" + round)));
-        session.rollback();
-        continue;
-      }
-      for (Message message : batch) {
-        outputs.send(session.createTextMessage(valueOf(identityOf(message))));
-        // If this transaction does not commit, a later one must.
-        say("settling", "input", identityOf(message));
-        say("owed", "output", identityOf(message));
-      }
       try {
+        if (round % 5 == 4) {
+          say("sending", "output", name + "-" + round);
+          say("refused", "output", name + "-" + round);
+          outputs.send(session.createTextMessage(valueOf(name + "-" + round)));
+          session.rollback();
+          continue;
+        }
+        for (Message message : batch) {
+          outputs.send(session.createTextMessage(valueOf(identityOf(message))));
+          // If this transaction does not commit, a later one must.
+          say("settling", "input", identityOf(message));
+          say("owed", "output", identityOf(message));
+        }
         session.commit();
         say("count", "transactions");
       } catch (TransactionRolledBackException error) {
         say("count", "commits that a failover rolled back or left in doubt");
+      } catch (jakarta.jms.IllegalStateException error) {
+        // The client itself refuses to send in a transaction that held messages when its socket broke.
+        if (!error.getMessage().equals("transaction marked rollback only")) throw error;
+        session.rollback();
+        say("count", "transactions that the client gave up");
       }
     }
   }
