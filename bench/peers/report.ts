@@ -21,7 +21,7 @@ const LEGEND = [
   'Rows are grouped by where a record is when it is acknowledged. * marks default settings.',
   'Figures are medians. Varve ×: how many times faster Varve was in the same round (min–max).',
   'server µs, client µs: CPU time per record; the server figure is the sum over all nodes.',
-  'MiB: resident memory of the largest server process, without mapped files.',
+  'MiB: the most resident memory of a server process after any measurement, without mapped files.',
   'fsync: nodes on which strace saw an fsync between each send and its acknowledgement.',
 ];
 
@@ -57,8 +57,12 @@ function figures(result: PeersResult, contender: ContenderResult, load: number) 
     times: times === undefined ? '' : `${ratio(times.median)} (${ratio(times.min)}–${ratio(times.max)})`,
     server: median('serverCpuUs', microseconds),
     client: median('clientCpuUs', microseconds),
-    memory: median('nodeBytes', (value) => `${Math.round(value / 2 ** 20)}`),
   };
+}
+
+function memory({ rounds }: ContenderResult): string {
+  const most = Math.max(0, ...rounds.flat().map(({ nodeBytes = 0 }) => nodeBytes));
+  return most === 0 ? NONE : `${Math.round(most / 2 ** 20)}`;
 }
 
 function loadTitle(load: LoadShape): string {
@@ -90,12 +94,16 @@ function groupedTable(
 }
 
 export function peersTables(result: PeersResult): string {
-  const systems = groupedTable(result, ['settings', 'fsync'], 'left', (row) => [row.settings, fsyncs(row)]);
-  const head = ['records/s', 'p50 ms', 'p99 ms', 'Varve ×', 'server µs', 'client µs', 'MiB'];
+  const systems = groupedTable(result, ['settings', 'fsync', 'MiB'], 'left', (row) => [
+    row.settings,
+    fsyncs(row),
+    memory(row),
+  ]);
+  const head = ['records/s', 'p50 ms', 'p99 ms', 'Varve ×', 'server µs', 'client µs'];
   const loads = result.plan.loads.map((load, i) => {
     const table = groupedTable(result, head, 'right', (row) => {
-      const { rate, p50, p99, times, server, client, memory } = figures(result, row, i);
-      return [rate, p50, p99, times, server, client, memory];
+      const { rate, p50, p99, times, server, client } = figures(result, row, i);
+      return [rate, p50, p99, times, server, client];
     });
     return `${loadTitle(load)}\n${table}`;
   });
