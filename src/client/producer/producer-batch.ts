@@ -85,7 +85,8 @@ export class ProducerBatch {
   }
 
   add(callback: SendCallback): void {
-    this.#callbacks.push(callback);
+    // Faster than `push`, which V8 does not inline here.
+    this.#callbacks[this.#callbacks.length] = callback;
   }
 
   /** Replaces the callback of the last record by a promise. */

@@ -138,8 +138,13 @@ export class Producer {
   enqueue(record: ProducerRecord, callback: SendCallback): boolean {
     this.#checkRecord(record);
     if (!this.#writable) return false;
-    const sent = this.#intercepted(record);
-    this.#takeOrTell(sent, this.#reporting(sent, callback));
+    // Even without interceptors, the other way allocates an iterator and a closure's context.
+    if (this.#interceptors.length === 0) {
+      this.#take(record, callback);
+    } else {
+      const sent = this.#intercepted(record);
+      this.#takeOrTell(sent, this.#reporting(sent, callback));
+    }
     return true;
   }
 
