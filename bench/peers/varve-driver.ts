@@ -3,10 +3,11 @@
  * and `flush`. `call` chooses between `enqueue` and `send` in `start`, and between `poll` and `iterate` in `consume`.
  */
 import { readFileSync } from 'node:fs';
-import { createHistogram } from 'node:perf_hooks';
+import { performance } from 'node:perf_hooks';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Admin, Consumer, type ConsumerRecord, type FlushMode, Producer } from '../../src/main.js';
+import { Admin, Consumer, type ConsumerRecord, type FlushMode, Producer, type SendCallback } from '../../src/main.js';
+import { LatencyCounts } from '../load/latency-counts.js';
 import type { Fields, Reply } from './driver-process.js';
 
 interface Topic {
@@ -21,7 +22,7 @@ class Load {
   records = 0;
   /** Settles when the loop has ended and its client is closed. */
   #ended: Promise<void> | undefined;
-  readonly #latencyUs = createHistogram();
+  readonly #latencyUs = new LatencyCounts();
   /** Records that were due before this moment count for latency, even if they are acknowledged later. */
   #measuredUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -67,22 +68,30 @@ async function produce({ brokers, topic, partitions }: Topic, fields: Reply): Pr
   const next = () => ({ topic, partition: sent % partitions, value: values[sent++ % values.length]! });
   await Promise.all(Array.from({ length: partitions }, () => producer.send(next())));
 
-  const sending = async (): Promise<void> => {
-    for (let dueMs = performance.now(); load.running; dueMs = load.acknowledge(dueMs)) await producer.send(next());
+  /** When each slot of the window became free. In variables, these numbers would be objects on the heap. */
+  const freeMs = new Float64Array(window);
+  const sending = async (_: unknown, slot: number): Promise<void> => {
+    freeMs[slot] = performance.now();
+    while (load.running) {
+      await producer.send(next());
+      freeMs[slot] = load.acknowledge(freeMs[slot]!);
+    }
   };
   const enqueuing = (): Promise<void> =>
     new Promise((resolve, reject) => {
-      const slot = { dueMs: performance.now() };
-      const done = (error: Error | null): void => {
-        if (error === null) slot.dueMs = load.acknowledge(slot.dueMs);
-        if (error !== null) reject(error);
-        else if (load.running) enqueue();
-        else resolve();
-      };
-      const enqueue = (): void => {
+      let busy = window;
+      const enqueue = (done: SendCallback): void => {
         if (!producer.enqueue(next(), done)) reject(new Error("the window exceeds the producer's buffer"));
       };
-      enqueue();
+      for (let slot = 0; slot < window; slot++) {
+        freeMs[slot] = performance.now();
+        enqueue(function done(error) {
+          if (error !== null) return reject(error);
+          freeMs[slot] = load.acknowledge(freeMs[slot]!);
+          if (load.running) enqueue(done);
+          else if (--busy === 0) resolve();
+        });
+      }
     });
   const atRate = async (intervalMs: number): Promise<void> => {
     let failure: Error | undefined;
@@ -103,10 +112,8 @@ async function produce({ brokers, topic, partitions }: Topic, fields: Reply): Pr
   };
 
   if (fields['rate'] !== undefined) return load.run(atRate(1000 / Number(fields['rate'])), producer);
-  return load.run(
-    Promise.all(Array.from({ length: window }, fields['call'] === 'send' ? sending : enqueuing)),
-    producer,
-  );
+  if (fields['call'] === 'send') return load.run(Promise.all(Array.from({ length: window }, sending)), producer);
+  return load.run(enqueuing(), producer);
 }
 
 async function consume({ brokers, topic }: Topic, stored: number, call: string | undefined): Promise<Load> {
