@@ -67,6 +67,9 @@ interface Addon {
   allocateFile(store: NativeStoreHandle, path: string, bytes: number): Promise<void>;
   /** Past the page cache, and without a trace. */
   writeAnew(store: NativeStoreHandle, path: string, position: number, bytes: Uint8Array): Promise<void>;
+  /** −1: ask in the ordinary way (cached-files.ts). */
+  cachedSize(path: string): number;
+  readCached(path: string, position: number, length: number, into: Uint8Array): number;
 
   createSegment(store: NativeStoreHandle, path: string, reserveBytes: number, writer: number): NativeSegmentHandle;
   openSegment(

@@ -7,9 +7,9 @@
  * returned. A directory entry may be lost until its directory was synced. A failed write or sync is final: it latches
  * (`DISK_FAILED`), and nothing is retried, since the kernel marks pages clean after a failed sync.
  *
- * All paths are relative to the data directory, with '/' between parts. Cold-path calls return promises and run off the
- * event loop; the hot path (`SegmentFile.append`, `Journal.append*`) is synchronous and never waits for the disk, except
- * that growing a segment calls fallocate.
+ * All paths are relative to the data directory, with '/' between parts. Cold-path calls return promises and wait for the
+ * disk off the event loop; the hot path (`SegmentFile.append`, `Journal.append*`) is synchronous and never waits for the disk,
+ * except that growing a segment calls fallocate.
  */
 
 /** When the journal syncs what it was given. Order is one stream whatever the mode: a sync covers all that precedes it. */

@@ -4,6 +4,7 @@
 import fs, { constants } from 'node:fs';
 import { link, mkdir, rename, rmdir, unlink } from 'node:fs/promises';
 import { promisify } from 'node:util';
+import { cachedSize } from './cached-files.js';
 
 /** Like node:fs's FileHandle. Close it once, when no call on it is under way. */
 export interface OpenFile {
@@ -42,6 +43,11 @@ export async function readRange(
 
 const ZEROS = Buffer.alloc(1024 * 1024);
 
+/** @param bytes at most 1 MiB */
+export function isZeros(bytes: Buffer): boolean {
+  return bytes.compare(ZEROS, 0, bytes.length) === 0;
+}
+
 /** False when there are only zeros in the range, or nothing. */
 export async function hasBytes(file: Pick<OpenFile, 'read'>, position: number, length: number): Promise<boolean> {
   const piece = Buffer.allocUnsafe(Math.min(length, ZEROS.length));
@@ -49,7 +55,7 @@ export async function hasBytes(file: Pick<OpenFile, 'read'>, position: number, l
   for (let at = position; at < end; ) {
     const { bytesRead } = await file.read(piece, 0, Math.min(piece.length, end - at), at);
     if (bytesRead === 0) break;
-    if (piece.compare(ZEROS, 0, bytesRead, 0, bytesRead) !== 0) return true;
+    if (!isZeros(piece.subarray(0, bytesRead))) return true;
     at += bytesRead;
   }
   return false;
@@ -127,15 +133,20 @@ class Descriptor implements OpenFile {
   }
 }
 
+async function openDescriptor(path: string, flags: number): Promise<Descriptor> {
+  const isAtHand = (flags & O_CREAT) === 0 && cachedSize(path) !== undefined;
+  return new Descriptor(isAtHand ? fs.openSync(path, flags) : await open(path, flags, FILE_MODE));
+}
+
 export const fileCalls: FileCalls = {
-  open: async (path, flags) => new Descriptor(await open(path, OPEN_FLAGS[flags], FILE_MODE)),
+  open: (path, flags) => openDescriptor(path, OPEN_FLAGS[flags]),
   mkdir: (path) => mkdir(path),
   rename,
   link,
   unlink,
   rmdir: (path) => rmdir(path),
   async syncDirectory(path) {
-    const directory = new Descriptor(await open(path, 'r'));
+    const directory = await openDescriptor(path, O_RDONLY);
     try {
       await directory.sync();
     } finally {

@@ -11,6 +11,7 @@ import { dirname, join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { VarveError } from '../errors.js';
 import { addon, type NativeSegmentHandle, type NativeStoreHandle } from './addon.js';
+import { cachedBytes, cachedSize } from './cached-files.js';
 import type {
   DirectoryEntry,
   Disk,
@@ -30,6 +31,7 @@ import {
   type FileCalls,
   fileCalls,
   hasBytes,
+  isZeros,
   OPEN_FLAGS,
   type OpenFile,
   type OpenFlags,
@@ -49,6 +51,8 @@ const DEFAULT_MAX_OPEN_FILES = 1024;
 /** How long a file descriptor is waited for, and how often it is asked for. */
 const DESCRIPTOR_WAIT_MS = 10_000;
 const ASK_AGAIN_MS = 50;
+/** As the store's own paths are: nothing in it to refuse or to normalize. */
+const PLAIN_PATH = /^\w[\w.~-]*(?:\/\w[\w.-]*)?$/;
 const WRITERS: Readonly<Record<SegmentWriter, number>> = { mapped: 0, pwrite: 1, cheaper: 2 };
 
 export interface DiskOptions {
@@ -80,6 +84,8 @@ export async function openDisk(root: string, options: DiskOptions = {}): Promise
 class NativeDisk implements Disk {
   readonly volatileFile: SharedMemoryFile;
   readonly #root: string;
+  /** With one slash at its end. */
+  readonly #prefix: string;
   readonly #store: NativeStoreHandle;
   readonly #native = addon();
   readonly #files: FileCalls;
@@ -98,6 +104,7 @@ class NativeDisk implements Disk {
   ) {
     this.volatileFile = volatileFile;
     this.#root = root;
+    this.#prefix = join(root, '/');
     this.#store = store;
     this.#files = files;
     this.#unsynced = new UnsyncedFiles(maxOpenFiles);
@@ -106,8 +113,11 @@ class NativeDisk implements Disk {
   async readDirectory(path: string): Promise<DirectoryEntry[]> {
     try {
       const target = this.#locate(path);
-      // Afterwards, when the inode is cached.
-      const entries = await readdir(target, { withFileTypes: true }).finally(() => this.#refuseLink(target));
+      const listing = readdir(target, { withFileTypes: true });
+      // A link is looked for afterwards, when the inode is cached.
+      const entries = await (cachedSize(target) === undefined
+        ? listing.finally(() => this.#refuseLink(target))
+        : listing);
       return entries
         .map((entry) => ({ name: entry.name, isDirectory: entry.isDirectory(), isFile: entry.isFile() }))
         .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
@@ -139,6 +149,8 @@ class NativeDisk implements Disk {
   }
 
   async readFile(path: string, position = 0, length?: number): Promise<Buffer | undefined> {
+    const cached = cachedBytes(this.#locate(path), position, length);
+    if (cached !== undefined) return Buffer.from(cached);
     return this.#withFile(path, 'r', (file) => readRange(file, position, length));
   }
 
@@ -168,7 +180,8 @@ class NativeDisk implements Disk {
 
   async fileSize(path: string): Promise<number | undefined> {
     try {
-      return (await stat(this.#locate(path))).size;
+      const target = this.#locate(path);
+      return cachedSize(target) ?? (await stat(target)).size;
     } catch (error) {
       if (isMissing(error)) return undefined;
       throw diskError(error, this.#locate(path));
@@ -234,6 +247,8 @@ class NativeDisk implements Disk {
   }
 
   async hasBytes(path: string, position: number, length: number): Promise<boolean> {
+    const cached = cachedBytes(this.#locate(path), position, length);
+    if (cached !== undefined) return !isZeros(cached);
     return (await this.#withFile(path, 'r', (file) => hasBytes(file, position, length))) ?? false;
   }
 
@@ -373,6 +388,7 @@ class NativeDisk implements Disk {
   /** Names are checked before they touch a path. */
   #locate(path: string): string {
     if (this.#closing) throw new VarveError('CLOSED', `the data directory ${this.#root} was closed`);
+    if (PLAIN_PATH.test(path)) return this.#prefix + path;
     if (path.startsWith('/') || path.includes('\0') || path.split('/').includes('..')) {
       throw new VarveError('INVALID_ARGUMENT', `${JSON.stringify(path)} is not a path inside the data directory`);
     }

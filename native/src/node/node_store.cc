@@ -295,6 +295,25 @@ Napi::Value write_anew_of(Call& call) {
       });
 }
 
+// cachedSize(path) → bytes, or -1
+Napi::Value cached_size_of(Call& call) {
+  const std::string path = call.string("path");
+  if (call.failed()) return {};
+  uint64_t size = 0;
+  return call.result(cached_size(path, size) == 0 ? static_cast<double>(size) : -1.0);
+}
+
+// readCached(path, position, length, into) → bytes read, or -1
+Napi::Value read_cached_of(Call& call) {
+  const std::string path = call.string("path");
+  const uint64_t position = call.natural("position");
+  const uint64_t length = call.natural("length");
+  const auto into = call.bytes("into");
+  if (call.failed()) return {};
+  uint64_t count = 0;
+  return call.result(read_cached(path, position, length, into, count) == 0 ? static_cast<double>(count) : -1.0);
+}
+
 }  // namespace
 
 void export_store(Napi::Object exports) {
@@ -305,6 +324,8 @@ void export_store(Napi::Object exports) {
       {"failStore", fail_store},
       {"allocateFile", allocate_file_of},
       {"writeAnew", write_anew_of},
+      {"cachedSize", cached_size_of},
+      {"readCached", read_cached_of},
   });
 }
 

@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -23,6 +24,21 @@ int retry(Call call) {
     result = call();
   } while (result != 0 && errno == EINTR);
   return result == 0 ? 0 : errno;
+}
+
+// From the kernel's interface, which is the same on all architectures: the headers of older systems lack them.
+constexpr long kOpenat2 = 437;
+constexpr uint64_t kResolveCached = 0x20;
+constexpr int kReadNoWait = 0x8;
+
+int open_cached(const std::string& path, int flags, FileDescriptor& out, struct stat& status) {
+  const struct {
+    uint64_t flags, mode, resolve;
+  } how{static_cast<uint64_t>(flags | O_CLOEXEC | O_NOFOLLOW), 0, kResolveCached};
+  const long fd = ::syscall(kOpenat2, AT_FDCWD, path.c_str(), &how, sizeof how);
+  if (fd < 0) return errno;
+  out = FileDescriptor(static_cast<int>(fd), nullptr, 0);
+  return ::fstat(out.get(), &status) == 0 ? 0 : errno;
 }
 
 }  // namespace
@@ -63,6 +79,30 @@ int file_size(const FileDescriptor& file, uint64_t& out) {
   if (::fstat(file.get(), &status) != 0) return errno;
   out = static_cast<uint64_t>(status.st_size);
   return 0;
+}
+
+int cached_size(const std::string& path, uint64_t& out) {
+  FileDescriptor file;
+  struct stat status {};
+  if (const int error = open_cached(path, O_PATH, file, status); error != 0) return error;
+  if (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode)) return EINVAL;
+  out = static_cast<uint64_t>(status.st_size);
+  return 0;
+}
+
+int read_cached(const std::string& path, uint64_t position, uint64_t length, std::span<uint8_t> into, uint64_t& count) {
+  FileDescriptor file;
+  struct stat status {};
+  if (const int error = open_cached(path, O_RDONLY | O_NONBLOCK, file, status); error != 0) return error;
+  if (!S_ISREG(status.st_mode)) return EINVAL;
+  const auto size = static_cast<uint64_t>(status.st_size);
+  count = std::min(length, size - std::min(size, position));
+  if (count == 0) return 0;
+  if (count > into.size()) return EFBIG;
+  const iovec piece{into.data(), count};
+  const long result = ::syscall(SYS_preadv2, file.get(), &piece, 1L, position, 0L, kReadNoWait);
+  if (result < 0) return errno;
+  return static_cast<uint64_t>(result) == count ? 0 : EAGAIN;
 }
 
 int truncate_file(const FileDescriptor& file, uint64_t size) {

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <span>
 #include <string>
 #include <utility>
 
@@ -53,6 +54,12 @@ int open_file(const std::string& path, int flags, Trace* trace, FileDescriptor& 
 int rename_file(const std::string& from, const std::string& to, Trace* trace);
 int unlink_file(const std::string& path, Trace* trace);
 int file_size(const FileDescriptor& file, uint64_t& out);
+// These two answer from the kernel's caches, or fail: where they would wait for the disk, where the kernel is older than
+// 5.12, and for links and special files. Whoever gets an error asks again in the ordinary way. They change nothing: untraced.
+// Of a file or a directory.
+int cached_size(const std::string& path, uint64_t& out);
+// Reads `length` bytes from `position` on, or as many as the file has. Fails if they do not fit `into`.
+int read_cached(const std::string& path, uint64_t position, uint64_t length, std::span<uint8_t> into, uint64_t& count);
 int truncate_file(const FileDescriptor& file, uint64_t size);
 // Writes all of the pieces (which it alters) at `position`, in as few calls as the system allows.
 int write_all(const FileDescriptor& file, iovec* pieces, size_t count, uint64_t position);

@@ -1,0 +1,43 @@
+// Whether the kernel answers from its caches or not, the disk's answers are the same.
+import { mkdir, symlink, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { cachedBytes, cachedSize } from '../../src/disk/cached-files.js';
+import { temporaryDisk } from './temporary-disk.js';
+
+test('reads of any range have the bytes of the file, and later reads do not change them', async () => {
+  const { root, disk } = await temporaryDisk();
+  const bytes = Buffer.from(Array.from({ length: 70_000 }, (_, i) => (i < 69_000 ? 1 + (i % 251) : 0)));
+  await writeFile(join(root, 'file'), bytes);
+  const ranges = [0, 1, 4464, 69_000, 70_000, 80_000].flatMap((position) =>
+    [0, 1, 65_536, 65_537, Number.POSITIVE_INFINITY].map((length) => ({ position, length })),
+  );
+  const read = await Promise.all(ranges.map(({ position, length }) => disk.readFile('file', position, length)));
+  for (const [i, { position, length }] of ranges.entries()) {
+    const expected = bytes.subarray(position, position + length);
+    expect(read[i]!.equals(expected), `${length} bytes at ${position}`).toBe(true);
+    expect(await disk.hasBytes('file', position, length)).toBe(length > 0 && position < 69_000);
+  }
+});
+
+test('links, missing files and the bytes of a directory are left to the ordinary calls', async () => {
+  const { root } = await temporaryDisk();
+  await writeFile(join(root, 'file'), 'bytes');
+  await symlink('file', join(root, 'link'));
+  await mkdir(join(root, 'directory'));
+  for (const name of ['link', 'missing']) expect(cachedSize(join(root, name))).toBeUndefined();
+  for (const name of ['link', 'missing', 'directory']) expect(cachedBytes(join(root, name), 0)).toBeUndefined();
+});
+
+test('a loop of small reads leaves the event loop its turns', async () => {
+  const { root, disk } = await temporaryDisk();
+  await writeFile(join(root, 'file'), 'bytes');
+  for (const call of [() => disk.readFile('file'), () => disk.fileSize('file')]) {
+    let hadTurn = false;
+    setImmediate(() => {
+      hadTurn = true;
+    });
+    for (let i = 0; i < 1000 && !hadTurn; i++) await call();
+    expect(hadTurn).toBe(true);
+  }
+});
