@@ -49,9 +49,16 @@ export interface Checkpoint {
   readonly logs: readonly LogState[];
 }
 
-/** One row, as the checkpoint holds it. Rows of logs that did not change need not be encoded again. */
+const encodedRows = new WeakMap<LogState, Buffer>();
+
+/** One row, as the checkpoint holds it. A state never changes, so it is encoded once. */
 export function encodeLogState(state: LogState): Buffer {
-  return Buffer.from(JSON.stringify(state), 'utf8');
+  let row = encodedRows.get(state);
+  if (row === undefined) {
+    row = Buffer.from(JSON.stringify(state), 'utf8');
+    encodedRows.set(state, row);
+  }
+  return row;
 }
 
 export function encodeCheckpoint({ logs, ...head }: Checkpoint): Buffer {

@@ -122,8 +122,9 @@ export const LOG_RANGES = {
 } as const satisfies Readonly<Partial<Record<keyof LogOptions, Range>>>;
 
 const STORE_OPTION_NAMES = [...Object.keys(DEFAULT_STORE_OPTIONS), 'clusterId', 'nodeId', 'trace'];
+const LOG_SETTINGS = Object.keys(DEFAULT_LOG_OPTIONS) as (keyof LogOptions)[];
 /** With those of OpenLogOptions. */
-const LOG_OPTION_NAMES = [...Object.keys(DEFAULT_LOG_OPTIONS), 'topicId', 'replicated', 'usesReserve'];
+const LOG_OPTION_NAMES = [...LOG_SETTINGS, 'topicId', 'replicated', 'usesReserve'];
 
 /** @throws VarveError INVALID_ARGUMENT */
 export function resolveStoreOptions(given: Partial<StoreOptions>): StoreOptions {
@@ -172,9 +173,9 @@ export function checkLogOptionNames(given: unknown): void {
 /** @throws VarveError INVALID_ARGUMENT */
 export function resolveLogOptions(given: Partial<LogOptions>): LogOptions {
   checkLogOptionNames(given);
+  if (lastFrozen !== undefined && resolvesTo(given, lastFrozen)) return lastFrozen;
   const all: LogOptions = { ...DEFAULT_LOG_OPTIONS, ...withoutUndefined(given) };
-  const names = Object.keys(DEFAULT_LOG_OPTIONS) as (keyof LogOptions)[];
-  const options = Object.fromEntries(names.map((name) => [name, all[name]])) as unknown as LogOptions;
+  const options = Object.fromEntries(LOG_SETTINGS.map((name) => [name, all[name]])) as unknown as LogOptions;
   const { flush, minCleanableDirtyRatio } = options;
   if (flush !== 'sync' && flush !== 'async' && flush !== 'none') {
     throw new VarveError(
@@ -199,6 +200,14 @@ export function resolveLogOptions(given: Partial<LogOptions>): LogOptions {
   checkRanges(options, LOG_RANGES);
   checkRange('segmentJitterMs', options.segmentJitterMs, [0, options.segmentMs]);
   return frozen({ ...options, cleanup });
+}
+
+/** The partitions of a topic ask one after the other, and there may be thousands. */
+function resolvesTo(given: Partial<LogOptions>, options: LogOptions): boolean {
+  return LOG_SETTINGS.every((name) => {
+    const value = Object.hasOwn(given, name) ? given[name] : undefined;
+    return options[name] === (value === undefined ? DEFAULT_LOG_OPTIONS[name] : value);
+  });
 }
 
 function checkRanges<K extends string>(

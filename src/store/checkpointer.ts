@@ -89,8 +89,8 @@ export class Checkpointer {
   readonly #stateKeys = new WeakMap<PartitionLog, string>();
   /** Up to where the row of each log covers it. Missing: as far as the last checkpoint does. */
   readonly #places = new WeakMap<PartitionLog, Place>();
-  /** Encoded rows, by the state they say. */
-  readonly #rows = new WeakMap<LogState, Buffer>();
+  /** Logs that no checkpoint has looked at since they were opened, with the state that they were opened with. */
+  readonly #openedWith = new WeakMap<PartitionLog, LogState>();
 
   constructor(parts: CheckpointerParts) {
     this.#parts = parts;
@@ -125,13 +125,9 @@ export class Checkpointer {
 
   /** The log was just opened: if it is what its row says, the next checkpoint need not take it. */
   opened(log: PartitionLog, state: LogState): void {
-    if (
-      log.recovery.clean &&
-      !log.segments.writeback.hasNews &&
-      encodeLogState(log.state()).equals(this.#rowOf(state))
-    ) {
-      this.#stateKeys.set(log, log.stateKey);
-    }
+    if (!log.recovery.clean || log.segments.writeback.hasNews) return;
+    this.#stateKeys.set(log, log.stateKey);
+    this.#openedWith.set(log, state);
   }
 
   deleted(directory: string): void {
@@ -162,7 +158,7 @@ export class Checkpointer {
     const changed: PartitionLog[] = [];
     for (const log of [...logs.values()]) {
       if (slice.isOver) await slice.next();
-      if (closing || log.stateKey !== this.#stateKeys.get(log)) {
+      if (closing || !this.#isUnchanged(log)) {
         changed.push(log);
         continue;
       }
@@ -187,11 +183,11 @@ export class Checkpointer {
       await this.#makeAllDurable(work, closing);
       const rows: Buffer[] = [];
       for (const state of kept) {
-        rows.push(this.#rowOf(state));
+        rows.push(encodeLogState(state));
         if (slice.isOver) await slice.next();
       }
       for (const { state } of work) {
-        rows.push(this.#rowOf(state));
+        rows.push(encodeLogState(state));
         if (slice.isOver) await slice.next();
       }
       const assembly = assembleCheckpoint(
@@ -235,6 +231,16 @@ export class Checkpointer {
     for (const { log, work: done } of work) await log.segments.writeback.finish(done);
   }
 
+  #isUnchanged(log: PartitionLog): boolean {
+    const state = this.#openedWith.get(log);
+    this.#openedWith.delete(log);
+    if (log.stateKey !== this.#stateKeys.get(log)) return false;
+    // Opening may have changed it. That is not asked earlier, since most logs change before their first checkpoint anyway.
+    if (state === undefined || encodeLogState(log.state()).equals(encodeLogState(state))) return true;
+    this.#stateKeys.delete(log);
+    return false;
+  }
+
   #take(log: PartitionLog, snapshot: SnapshotWork | undefined): LogWork {
     this.#takenCount++;
     return takeWork(log, snapshot);
@@ -250,15 +256,6 @@ export class Checkpointer {
     if (count >= changed.length) return [];
     changed.sort((a, b) => this.#placeOf(a).journalFile - this.#placeOf(b).journalFile);
     return changed.splice(count);
-  }
-
-  #rowOf(state: LogState): Buffer {
-    let row = this.#rows.get(state);
-    if (row === undefined) {
-      row = encodeLogState(state);
-      this.#rows.set(state, row);
-    }
-    return row;
   }
 
   /** Makes one log durable in its own files. @returns its state, which then needs no journal */

@@ -144,27 +144,24 @@ function decodeBody(
   const partition = reader.i32();
   const offset = reader.i64();
   if (topicId !== expected.topicId || partition !== expected.partition || offset !== expected.offset) return undefined;
-  const producers = heads.map(({ last, ...head }) => {
+  const entries = heads.map(({ producerId, epoch, last, coordinatorEpoch, txnFirstOffset }) => {
     const seenAt = reader.i64();
-    const older: StoredBatch[] = [];
-    for (let count = reader.u8(); count > 0; count--) older.push(readBatch(reader));
-    return { ...head, timestamp: last.timestamp, batches: last.lastOffset < 0 ? older : [...older, last], seenAt };
+    const batches: StoredBatch[] = [];
+    for (let count = reader.u8(); count > 0; count--) batches.push(readBatch(reader));
+    if (last.lastOffset >= 0) batches.push(last);
+    const { timestamp } = last;
+    return { producerId, epoch, coordinatorEpoch, txnFirstOffset, timestamp, batches, seenAt, txnHiddenBelow: 0 };
   });
   const txnFiles = reader.list(TXN_FILE_BYTES, () => ({
     base: reader.i64(),
     count: reader.u32(),
     crc: reader.u32(),
   }));
-  const isDense = !reader.atEnd;
-  const hidden = (): number => (isDense ? reader.i64() : 0);
-  const entries = producers.map((producer): ProducerEntry => {
-    const txnHiddenBelow = hidden();
-    return {
-      ...producer,
-      txnHiddenBelow,
-      batches: producer.batches.map((each) => ({ ...each, hiddenBelow: hidden() })),
-    };
-  });
+  // Only a log with dense offsets has these.
+  for (const entry of reader.atEnd ? [] : entries) {
+    entry.txnHiddenBelow = reader.i64();
+    for (const batch of entry.batches) batch.hiddenBelow = reader.i64();
+  }
   return reader.atEnd ? { topicId, partition, offset, entries, txnFiles } : undefined;
 }
 
@@ -175,7 +172,8 @@ function writeBatch(writer: Writer, batch: ProducerBatch | undefined, timestamp:
   writer.i64(timestamp);
 }
 
-type StoredBatch = Omit<ProducerBatch, 'hiddenBelow'>;
+/** Its `hiddenBelow` stands at the end of the file. */
+type StoredBatch = Omit<ProducerBatch, 'hiddenBelow'> & { hiddenBelow: number };
 
 function readBatch(reader: Reader): StoredBatch {
   const lastSequence = reader.i32();
@@ -183,7 +181,7 @@ function readBatch(reader: Reader): StoredBatch {
   const delta = reader.i32();
   const timestamp = reader.i64();
   const firstSequence = lastSequence - delta + (lastSequence < delta ? SEQUENCES : 0);
-  return { firstSequence, lastSequence, baseOffset: lastOffset - delta, lastOffset, timestamp };
+  return { firstSequence, lastSequence, baseOffset: lastOffset - delta, lastOffset, timestamp, hiddenBelow: 0 };
 }
 
 class Writer {

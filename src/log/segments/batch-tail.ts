@@ -6,8 +6,8 @@
  * number whichever segment it lies in.
  */
 const MAX_CAPACITY = 4096;
-/** Thousands of logs hold a batch or two: the ring begins small and grows as it fills. */
-const INITIAL_CAPACITY = 16;
+/** Thousands of logs hold a batch or two: the ring begins with what V8 keeps on its own heap, and grows as it fills. */
+const INITIAL_CAPACITY = 8;
 
 export class BatchTail {
   #mask = INITIAL_CAPACITY - 1;
