@@ -205,7 +205,7 @@ export class JournalReader {
   ): Promise<void> {
     const end = Math.min(await window.fileBytes(), limit);
     for (let at = position + JOURNAL_BLOCK_BYTES; at < end; at += JOURNAL_BLOCK_BYTES) {
-      const block = await window.bytes(at, JOURNAL_BLOCK_BYTES);
+      const block = window.loaded(at, JOURNAL_BLOCK_BYTES) ?? (await window.bytes(at, JOURNAL_BLOCK_BYTES));
       const end = decodeFileEnd(block, this.#directoryId);
       // A file is left only when all of it is on disk.
       if (end?.fileNumber === fileNumber && (lsn === undefined || end.lsn === lsn + (at - position))) {
@@ -253,6 +253,12 @@ class FileWindow {
   async fileBytes(): Promise<number> {
     this.#size ??= (await this.#disk.fileSize(this.path)) ?? 0;
     return this.#size;
+  }
+
+  /** Undefined unless all of them were read already. */
+  loaded(position: number, length: number): Buffer | undefined {
+    const at = position - this.#start;
+    return at >= 0 && at + length <= this.#bytes.length ? this.#bytes.subarray(at, at + length) : undefined;
   }
 
   /** Fewer bytes than asked for at the end of the file. */

@@ -74,15 +74,18 @@ export class LogRegistry {
   readonly #parts: LogRegistryParts;
   readonly #opening = new Map<string, LogState>();
   readonly #reports: Map<string, RecoveryReport>;
+  /** Of logs that were not opened since recovery. */
+  readonly #listings: StoreRecovery['listings'];
   /** Their users closed or deleted them, for which there was no space: to the store they are open. */
   readonly #kept = new Set<string>();
   /** The journal still speaks of them. */
   readonly #deleted = new Set<string>();
 
-  constructor(parts: LogRegistryParts, { states, reports }: StoreRecovery) {
+  constructor(parts: LogRegistryParts, { states, reports, listings }: StoreRecovery) {
     this.#parts = parts;
     this.states = states;
     this.#reports = reports;
+    this.#listings = listings;
   }
 
   /** @see Store.openLog */
@@ -142,6 +145,7 @@ export class LogRegistry {
       }
       if (log !== undefined) this.#drop(key, log);
       this.states.delete(key);
+      this.#listings.delete(key);
       this.#deleted.add(key);
       for (const segment of log?.segments.list.all ?? state.segments)
         mapped.forget(`${directory}/${logFileName(segment)}`);
@@ -180,10 +184,13 @@ export class LogRegistry {
     const directory = partitionDirectory(topic, partition, topicId);
     const { environment } = host;
     const parts = { disk, directory, options, maxRunBytes: MAX_RUN_BYTES, mapped, environment };
-    const segments = await LogSegments.open(parts, state);
+    const listing = this.#listings.get(key) ?? (await disk.readDirectory(directory));
+    this.#listings.delete(key);
+    const segments = await LogSegments.open(parts, state, listing);
     const ground = {
       disk,
       directory,
+      listing,
       state,
       segments: segments.list,
       replicated,

@@ -349,9 +349,11 @@ describe('open log again after a failure', () => {
     const faults = new Faults();
     const store = await openFailing(path, faults, OPTIONS);
     let created = false;
-    faults.onCall = (method) => {
-      if (method === 'createSegment') created = true;
-      else if (created && method === 'readDirectory') throw new VarveError('DISK_FAILED', 'too many open files');
+    faults.onCall = (method, name) => {
+      // One beyond the log's end, which is removed once the segments are open.
+      if (method === 'readDirectory') writeFileSync(`${path}/${name}/00000000000000000009.snapshot`, '');
+      else if (method === 'createSegment') created = true;
+      else if (created && method === 'removeFiles') throw new VarveError('DISK_FAILED', 'too many open files');
     };
     await expect(store.openLog('t', 0)).rejects.toMatchObject({ code: 'DISK_FAILED' });
     faults.onCall = () => {};

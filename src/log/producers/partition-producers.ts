@@ -16,7 +16,7 @@
  * batches are back it derives the state anew (`fillGaps`). A log that nobody else holds goes on with what it has.
  */
 import { crashPoint } from '../../crash-points.js';
-import type { Disk, Journal } from '../../disk/disk.js';
+import type { DirectoryEntry, Disk, Journal } from '../../disk/disk.js';
 import { VarveError } from '../../errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import { HiddenBatches, type OffsetTranslation } from '../../journal/hidden-batches.js';
@@ -46,6 +46,7 @@ const MAX_MEANWHILE_BYTES = 8 * 1024 * 1024;
 export interface ProducersGround {
   readonly disk: Disk;
   readonly directory: string;
+  readonly listing: readonly DirectoryEntry[];
   readonly state: LogState;
   readonly segments: SegmentList;
   readonly replicated: boolean;
@@ -112,7 +113,7 @@ export class PartitionProducers implements LogProducers {
 
   static async open(ground: ProducersGround): Promise<PartitionProducers> {
     const { disk, directory, state: row, segments, now } = ground;
-    const names = (await disk.readDirectory(directory)).map(({ name }) => name);
+    const names = ground.listing.map(({ name }) => name);
     const offsets = names.map(parseSnapshotFileName).filter((offset) => offset !== undefined);
     const emptyBelow = Math.min(row.producersEmptyBelow ?? 0, row.end);
     const snapshots = offsets.filter((offset) => offset <= row.end);

@@ -10,7 +10,7 @@
  */
 import { crashPoint } from '../../crash-points.js';
 import type { Environment } from '../../environment.js';
-import type { Disk, SegmentFile } from '../../disk/disk.js';
+import type { DirectoryEntry, Disk, SegmentFile } from '../../disk/disk.js';
 import { invariant, VarveError } from '../../errors.js';
 import type { Truncation } from '../../journal/journal-records.js';
 import type { LogState, SegmentState } from '../../journal/log-state.js';
@@ -99,12 +99,16 @@ export class LogSegments {
    * Opens the segments that a state names. Nothing of a sealed one is looked at: its file and indexes are got at the
    * first use, and indexes that are missing or do not fit are rebuilt then.
    */
-  static async open(parts: LogSegmentsParts, state: LogState): Promise<LogSegments> {
+  static async open(
+    parts: LogSegmentsParts,
+    state: LogState,
+    listing: readonly DirectoryEntry[],
+  ): Promise<LogSegments> {
     const { disk, directory } = parts;
     const names: string[] = [];
     const unfinished: string[] = [];
     const last = state.segments.at(-1);
-    for (const { name: file, isFile } of await disk.readDirectory(directory)) {
+    for (const { name: file, isFile } of listing) {
       const name = parseLogFileName(file);
       if (name === undefined) continue;
       if (!isFile && last !== undefined && last.damaged === undefined && sameSegment(last, name)) {
@@ -125,7 +129,9 @@ export class LogSegments {
       const damaged = row.damaged ?? (isLast ? await segments.#missingBytes(row, end) : undefined);
       // A damaged segment is left as it is: the log goes on in a new one.
       const isActive = isLast && damaged === undefined;
-      segments.list.add(await segments.#openRow({ ...row, ...(damaged && { damaged }) }, place, end, isActive));
+      segments.list.add(
+        await segments.#openRow(damaged === undefined ? row : { ...row, damaged }, place, end, isActive),
+      );
       // Also of a file that is gone: what sets the segment aside will look for it under this name.
       segments.#names.add(logFileName(row));
       place += row.length;

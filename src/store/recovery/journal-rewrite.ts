@@ -4,7 +4,7 @@
  * been done to them (log-recovery.ts).
  */
 import type { Disk } from '../../disk/disk.js';
-import type { JournalRecord } from '../../disk/journal-format.js';
+import type { JournalGroup } from '../../disk/journal-reader.js';
 import { logKey } from '../../journal/log-state.js';
 import type { Piece } from '../../journal/replay.js';
 import { inParallel, PARALLEL_FILES } from '../../in-parallel.js';
@@ -25,16 +25,23 @@ interface Run {
   bytes: number;
 }
 
-/** @param plans by `logKey`; @param anew a process before may have failed to write these bytes, and the page cache is the one that it had */
+/**
+ * @param plans by `logKey`
+ * @param anew a process before may have failed to write these bytes, and the page cache is the one that it had
+ * @returns writes what is still in memory of one log, and must be called before that log's files are read. Only so many files can stay
+ *   open until their sync: written all at once, the others would be synced after every change
+ */
 export async function rewriteJournalled(
   disk: Disk,
-  records: AsyncIterable<JournalRecord>,
+  groups: AsyncIterable<JournalGroup>,
   plans: ReadonlyMap<string, RewritePlan>,
   anew: boolean,
-): Promise<void> {
+): Promise<(key: string) => Promise<void>> {
   const cursors = new Map<string, { record: number; piece: number }>();
   const runs = new Map<string, Run>();
   let total = 0;
+  let piecesLeft = 0;
+  for (const { pieces } of plans.values()) piecesLeft += pieces.length;
 
   const flush = async (path: string): Promise<void> => {
     const run = runs.get(path);
@@ -45,32 +52,39 @@ export async function rewriteJournalled(
     await disk.writeFile(path, run.position, bytes, { syncLater: true, anew });
   };
 
-  for await (const record of records) {
-    const key = logKey(record.topicId, record.partition);
-    const plan = plans.get(key);
-    if (plan === undefined) continue;
-    const cursor = cursors.get(key) ?? { record: 0, piece: 0 };
-    cursors.set(key, cursor);
-    const piece = plan.pieces[cursor.piece];
-    if (piece === undefined || piece.record !== cursor.record++) continue;
-    cursor.piece++;
-    const path = plan.paths.get(piece.segmentBase);
-    if (path === undefined) continue;
-    const bytes = record.payload.subarray(piece.skip, piece.skip + piece.length);
-    let run = runs.get(path);
-    if (run !== undefined && run.position + run.bytes !== piece.position) {
-      await flush(path);
-      run = undefined;
+  for await (const { records } of groups) {
+    for (const record of records) {
+      const key = logKey(record.topicId, record.partition);
+      const plan = plans.get(key);
+      if (plan === undefined) continue;
+      const cursor = cursors.get(key) ?? { record: 0, piece: 0 };
+      cursors.set(key, cursor);
+      const piece = plan.pieces[cursor.piece];
+      if (piece === undefined || piece.record !== cursor.record++) continue;
+      cursor.piece++;
+      piecesLeft--;
+      const path = plan.paths.get(piece.segmentBase);
+      if (path === undefined) continue;
+      const bytes = record.payload.subarray(piece.skip, piece.skip + piece.length);
+      let run = runs.get(path);
+      if (run !== undefined && run.position + run.bytes !== piece.position) {
+        await flush(path);
+        run = undefined;
+      }
+      if (run === undefined) {
+        run = { position: piece.position, parts: [], bytes: 0 };
+        runs.set(path, run);
+      }
+      run.parts.push(bytes);
+      run.bytes += bytes.length;
+      total += bytes.length;
+      if (run.bytes >= FLUSH_BYTES) await flush(path);
+      if (total >= TOTAL_BYTES) await inParallel([...runs.keys()], PARALLEL_FILES, flush);
     }
-    if (run === undefined) {
-      run = { position: piece.position, parts: [], bytes: 0 };
-      runs.set(path, run);
-    }
-    run.parts.push(bytes);
-    run.bytes += bytes.length;
-    total += bytes.length;
-    if (run.bytes >= FLUSH_BYTES) await flush(path);
-    if (total >= TOTAL_BYTES) await inParallel([...runs.keys()], PARALLEL_FILES, flush);
+    // The first reading has checked the rest.
+    if (piecesLeft === 0) break;
   }
-  await inParallel([...runs.keys()], PARALLEL_FILES, flush);
+  return async (key) => {
+    for (const path of plans.get(key)!.paths.values()) await flush(path);
+  };
 }

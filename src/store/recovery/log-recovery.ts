@@ -14,7 +14,7 @@
  *
  * All of it may be repeated: a crash in the middle leaves the checkpoint and the journal as they were.
  */
-import type { Disk } from '../../disk/disk.js';
+import type { DirectoryEntry, Disk } from '../../disk/disk.js';
 import { EpochIndex } from '../../index/epoch-index.js';
 import { ConfigurationHistory } from '../../journal/configuration-history.js';
 import { HiddenBatches } from '../../journal/hidden-batches.js';
@@ -67,9 +67,14 @@ interface WrongBatch {
   readonly why: string;
 }
 
-export async function resolveFiles(disk: Disk, directory: string, fold: LogFold): Promise<ResolvedFiles> {
+export async function resolveFiles(
+  disk: Disk,
+  directory: string,
+  listing: readonly DirectoryEntry[],
+  fold: LogFold,
+): Promise<ResolvedFiles> {
   const files: SegmentName[] = [];
-  for (const entry of await disk.readDirectory(directory)) {
+  for (const entry of listing) {
     const name = parseLogFileName(entry.name);
     if (name !== undefined) files.push(name);
   }

@@ -11,9 +11,9 @@
  * The caller then writes a checkpoint of the result, starts a new journal file, and only then lets anybody use the logs.
  */
 import { crashPoint } from '../../crash-points.js';
-import type { Disk } from '../../disk/disk.js';
+import type { DirectoryEntry, Disk } from '../../disk/disk.js';
 import { journalFileName, parseJournalFileName } from '../../disk/journal-format.js';
-import { type JournalEnd, JournalReader } from '../../disk/journal-reader.js';
+import { type JournalEnd, type JournalGroup, JournalReader } from '../../disk/journal-reader.js';
 import { VarveError } from '../../errors.js';
 import {
   CHECKPOINT_FILE,
@@ -48,6 +48,8 @@ export interface JournalPosition {
   readonly checksum: number;
 }
 
+type Listing = readonly DirectoryEntry[];
+
 export interface StoreRecovery {
   readonly states: Map<string, LogState>;
   readonly reports: Map<string, RecoveryReport>;
@@ -59,6 +61,8 @@ export interface StoreRecovery {
   readonly journalFiles: readonly string[];
   /** Files to delete once a checkpoint of this result is durable. */
   readonly leftOver: readonly string[];
+  /** What each log's directory holds besides those, by `logKey`. It stays true until the log is opened. */
+  readonly listings: Map<string, Listing>;
   /** Directories of deleted logs: the journal may still speak of them until a new one has begun. */
   readonly deleted: readonly string[];
 }
@@ -70,14 +74,15 @@ export async function recoverStore(
   cleanMark: number | undefined,
   bootId: string,
 ): Promise<StoreRecovery> {
-  const hasJournal = (await disk.readDirectory('')).some((entry) => entry.name === JOURNAL_DIRECTORY);
+  const root = await disk.readDirectory('');
+  const hasJournal = root.some((entry) => entry.name === JOURNAL_DIRECTORY);
   const journalFiles = (await disk.readDirectory(JOURNAL_DIRECTORY))
     .map((entry) => entry.name)
     .filter((name) => parseJournalFileName(name) !== undefined);
   const numbers = journalFiles.map((name) => parseJournalFileName(name)!);
   const checkpoint = await loadCheckpoint(disk, path, meta, numbers);
-  const deleted = await findDeleted(disk);
-  const states = await findLogs(disk, path, checkpoint, deleted);
+  const deleted = findDeleted(root);
+  const states = await findLogs(disk, path, root, checkpoint, deleted);
   const isClean = checkpoint !== undefined && isMarked(checkpoint, cleanMark);
   if (!hasJournal) {
     // After a clean stop nothing of it is needed, and before the first checkpoint nothing was ever in it.
@@ -86,13 +91,15 @@ export async function recoverStore(
   }
   const reader = new JournalReader(disk, JOURNAL_DIRECTORY, Buffer.from(meta.directoryId, 'hex'));
   const reports = new Map<string, RecoveryReport>();
+  const listings = new Map<string, Listing>();
   let end: JournalPosition | undefined;
   if (isClean) {
     for (const [key, state] of states) reports.set(key, cleanReport(state, checkpoint.sequence));
-    end = checkBeginning(await reader.end(checkpoint.journalFile), checkpoint, path);
+    const [found] = await both(reader.end(checkpoint.journalFile), listLogs(disk, states, listings));
+    end = checkBeginning(found, checkpoint, path);
   } else {
     const pageCacheSurvived = bootId !== '' && checkpoint?.bootId === bootId;
-    end = await recoverLogs(disk, path, states, reports, pageCacheSurvived, reader, checkpoint, deleted);
+    end = await recoverLogs(disk, path, { states, reports, listings }, pageCacheSurvived, reader, checkpoint, deleted);
   }
   const atOpening = { lsn: checkpoint?.journalLsn ?? 0, checksum: checkpoint?.journalChecksum ?? 0 };
   return {
@@ -102,7 +109,8 @@ export async function recoverStore(
     journalEnd: end ?? atOpening,
     nextJournalFile: Math.max(0, lastJournalFile(checkpoint), ...numbers) + 1,
     journalFiles,
-    leftOver: await findLeftOver(disk, states),
+    leftOver: takeLeftOver(states, listings),
+    listings,
     deleted: [...deleted.values()],
   };
 }
@@ -155,9 +163,9 @@ function hasAllFrom(first: number, files: readonly number[]): boolean {
 }
 
 /** Directories of deleted logs, by `logKey`. */
-async function findDeleted(disk: Disk): Promise<Map<string, string>> {
+function findDeleted(root: Listing): Map<string, string> {
   const found = new Map<string, string>();
-  for (const { name, isDirectory } of await disk.readDirectory('')) {
+  for (const { name, isDirectory } of root) {
     const parsed = isDirectory ? parseDeletedDirectory(name) : undefined;
     if (parsed !== undefined) found.set(logKey(parsed.topicId, parsed.partition), name);
   }
@@ -167,12 +175,13 @@ async function findDeleted(disk: Disk): Promise<Map<string, string>> {
 async function findLogs(
   disk: Disk,
   path: string,
+  root: Listing,
   checkpoint: Checkpoint | undefined,
   deleted: ReadonlyMap<string, string>,
 ): Promise<Map<string, LogState>> {
   const states = new Map<string, LogState>();
   const listed = new Set(checkpoint?.logs.map(({ topicId, partition }) => logKey(topicId, partition)));
-  for (const { name, isDirectory } of await disk.readDirectory('')) {
+  for (const { name, isDirectory } of root) {
     const parsed = isDirectory ? parsePartitionDirectory(name) : undefined;
     if (parsed === undefined) continue;
     const key = logKey(parsed.topicId, parsed.partition);
@@ -194,24 +203,27 @@ async function findLogs(
   return states;
 }
 
-async function recoverLogs(
-  disk: Disk,
-  path: string,
-  states: Map<string, LogState>,
-  reports: Map<string, RecoveryReport>,
-  pageCacheSurvived: boolean,
-  reader: JournalReader,
-  checkpoint: Checkpoint | undefined,
+function listLogs(disk: Disk, states: ReadonlyMap<string, LogState>, listings: Map<string, Listing>): Promise<void> {
+  return inParallel(states, PARALLEL_FILES, async ([key, state]) => {
+    listings.set(key, await disk.readDirectory(directoryOf(state)));
+  });
+}
+
+/** As `Promise.all`, but nothing goes on behind the caller's back after a failure. */
+async function both<A, B>(first: Promise<A>, second: Promise<B>): Promise<[A, B]> {
+  await Promise.allSettled([first, second]);
+  return [await first, await second];
+}
+
+async function foldJournal(
+  groups: AsyncGenerator<JournalGroup, JournalEnd | undefined>,
+  folds: ReadonlyMap<string, LogFold>,
   deleted: ReadonlyMap<string, string>,
-): Promise<JournalPosition | undefined> {
-  const firstFile = checkpoint?.journalFile ?? 0;
-  const folds = new Map<string, LogFold>();
-  for (const [key, state] of states) folds.set(key, new LogFold(state));
-  const groups = reader.groups(firstFile);
-  let journalGroups = 0;
-  let next = await groups.next();
-  for (; !next.done; next = await groups.next()) {
-    journalGroups++;
+  path: string,
+): Promise<{ readonly end: JournalEnd | undefined; readonly journalGroups: number }> {
+  for (let journalGroups = 0; ; journalGroups++) {
+    const next = await groups.next();
+    if (next.done) return { end: next.value, journalGroups };
     for (const record of next.value.records) {
       const key = logKey(record.topicId, record.partition);
       const fold = folds.get(key);
@@ -220,22 +232,41 @@ async function recoverLogs(
       fold.apply(record);
     }
   }
-  checkStarted(next.value, checkpoint, path);
-  const end = checkBeginning(next.value, checkpoint, path);
+}
+
+async function recoverLogs(
+  disk: Disk,
+  path: string,
+  { states, reports, listings }: Pick<StoreRecovery, 'states' | 'reports' | 'listings'>,
+  pageCacheSurvived: boolean,
+  reader: JournalReader,
+  checkpoint: Checkpoint | undefined,
+  deleted: ReadonlyMap<string, string>,
+): Promise<JournalPosition | undefined> {
+  const firstFile = checkpoint?.journalFile ?? 0;
+  const folds = new Map<string, LogFold>();
+  for (const [key, state] of states) folds.set(key, new LogFold(state));
+  const [folded] = await both(
+    foldJournal(reader.groups(firstFile), folds, deleted, path),
+    listLogs(disk, states, listings),
+  );
+  const { journalGroups } = folded;
+  checkStarted(folded.end, checkpoint, path);
+  const end = checkBeginning(folded.end, checkpoint, path);
   await syncLast(disk, end);
   crashPoint('recovery');
   const resolved = new Map<string, ResolvedFiles>();
   const plans = new Map<string, RewritePlan>();
   await inParallel(folds, PARALLEL_FILES, async ([key, fold]) => {
     const directory = directoryOf(fold.state);
-    const files = await resolveFiles(disk, directory, fold);
+    const files = await resolveFiles(disk, directory, listings.get(key)!, fold);
     const written =
       pageCacheSurvived && fold.relaxed ? await writeUnsurePages(disk, directory, fold, files) : undefined;
-    resolved.set(key, { ...files, ...(written && { written }) });
+    resolved.set(key, written === undefined ? files : { ...files, written });
     const paths = new Map(files.segments.map((segment) => [segment.base, `${directory}/${logFileName(segment)}`]));
     plans.set(key, { pieces: fold.pieces, paths });
   });
-  await rewriteJournalled(disk, reader.records(firstFile), plans, pageCacheSurvived);
+  const finishRewrite = await rewriteJournalled(disk, reader.groups(firstFile), plans, pageCacheSurvived);
   crashPoint('recovery');
   const ground = { pageCacheSurvived, checkpoint: checkpoint?.sequence ?? 0, journalGroups };
   const tails =
@@ -244,18 +275,21 @@ async function recoverLogs(
       : readTails(disk.volatileFile, checkpoint.directoryId, checkpoint.opening);
   await inParallel(folds, PARALLEL_FILES, async ([key, fold]) => {
     const witnessed = tails === undefined ? 'unsupported' : (tails.get(key) ?? 'missing');
-    const { state, report } = await recoverLog(
-      disk,
-      directoryOf(fold.state),
-      fold,
-      resolved.get(key)!,
-      ground,
-      witnessed,
-    );
+    const directory = directoryOf(fold.state);
+    await finishRewrite(key);
+    const { state, report } = await recoverLog(disk, directory, fold, resolved.get(key)!, ground, witnessed);
+    if (!hasSameNames(listings.get(key)!, state, report)) listings.set(key, await disk.readDirectory(directory));
     states.set(key, state);
     reports.set(key, report);
   });
   return end;
+}
+
+/** Recovery changes a directory in three ways: it sets files aside, writes indexes, and makes segments that were missing. */
+function hasSameNames(before: Listing, { segments }: LogState, { setAside, rebuiltIndexes }: RecoveryReport): boolean {
+  if (setAside.length > 0 || rebuiltIndexes > 0) return false;
+  const names = new Set(before.map(({ name }) => name));
+  return segments.every((segment) => names.has(logFileName(segment)));
 }
 
 /**
@@ -311,20 +345,23 @@ function lostJournal(what: string): VarveError {
   );
 }
 
-/** Files that were set aside, or half written, aliases, and what was made from segments that are gone. */
-async function findLeftOver(disk: Disk, states: ReadonlyMap<string, LogState>): Promise<string[]> {
+/** Takes out of the listings: files that were set aside, or half written, aliases, and what was made from segments that are gone. */
+function takeLeftOver(states: ReadonlyMap<string, LogState>, listings: Map<string, Listing>): string[] {
   const files: string[] = [];
-  await inParallel(states.values(), PARALLEL_FILES, async (state) => {
-    const directory = directoryOf(state);
+  for (const [key, state] of states) {
     const segments = new Set(state.segments.map(logFileName));
-    const entries = await disk.readDirectory(directory);
+    const entries = listings.get(key)!;
     const aliases = aliasesAmong(entries, state.segments);
-    for (const { name } of entries) {
+    const kept: DirectoryEntry[] = [];
+    for (const entry of entries) {
+      const { name } = entry;
       const source = sourceOfDerived(name);
       const isOrphan = source !== undefined && !segments.has(source);
-      if (isOrphan || aliases.has(name) || isDiscardedLogFile(name)) files.push(`${directory}/${name}`);
+      if (isOrphan || aliases.has(name) || isDiscardedLogFile(name)) files.push(`${directoryOf(state)}/${name}`);
+      else kept.push(entry);
     }
-  });
+    listings.set(key, kept);
+  }
   return files;
 }
 

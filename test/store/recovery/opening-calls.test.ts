@@ -1,0 +1,74 @@
+// What opening a store and its logs asks of the disk for each partition: with thousands of them, that is the time of a restart.
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { Trace } from '../../../src/disk/trace.js';
+import { PARALLEL_FILES } from '../../../src/in-parallel.js';
+import { openStore, type Store } from '../../../src/store/store.js';
+import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
+import { Faults, openFailing, pathText } from '../../log/failing-disk.js';
+
+const PARTITIONS = Array.from({ length: PARALLEL_FILES + 4 }, (_, partition) => partition);
+const OPTIONS = { journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 };
+
+/** Each log has one record that a checkpoint covers, and one that only the journal does. */
+async function directoryAfter(end: 'close' | 'kill'): Promise<string> {
+  const path = temporaryDirectory();
+  const store = await openStore(path, { ...OPTIONS, create: true });
+  onTestFinished(() => store.close());
+  const logs = await Promise.all(PARTITIONS.map((partition) => store.openLog('t', partition)));
+  await Promise.all(logs.map((log) => log.append([{ value: 'first' }])));
+  await store.checkpoint();
+  await Promise.all(logs.map((log) => log.append([{ value: 'second' }])));
+  if (end === 'kill') return crashImage(path);
+  await store.close();
+  return path;
+}
+
+async function openLogs(store: Store): Promise<void> {
+  onTestFinished(() => store.close());
+  for (const partition of PARTITIONS) expect((await store.openLog('t', partition)).end).toBe(2);
+}
+
+/** By partition, then by method. */
+async function callsOfOpening(path: string): Promise<Record<string, number>[]> {
+  const calls = PARTITIONS.map((): Record<string, number> => ({}));
+  const faults = new Faults();
+  faults.onCall = (method, argument) => {
+    const counts = calls[Number(/^t-(\d+)\./.exec(pathText(argument))?.[1])];
+    if (counts !== undefined) counts[method] = (counts[method] ?? 0) + 1;
+  };
+  await openLogs(await openFailing(path, faults, OPTIONS));
+  return calls;
+}
+
+test('after a clean stop a log costs one listing and one read, and no write or sync', async () => {
+  const calls = await callsOfOpening(await directoryAfter('close'));
+  expect(calls).toEqual(PARTITIONS.map(() => ({ readDirectory: 1, fileSize: 1, readFile: 1 })));
+});
+
+test('after a kill a log costs one listing too, one write and two syncs', async () => {
+  const calls = await callsOfOpening(await directoryAfter('kill'));
+  const reads = { readDirectory: 1, fileSize: 2, readFile: 3, hasBytes: 1, openSegment: 1 };
+  const writes = { writeFile: 1, truncateFile: 1, syncFile: 1, syncDirectory: 1 };
+  expect(calls).toEqual(PARTITIONS.map(() => ({ ...reads, ...writes })));
+});
+
+test('recovery syncs a segment once, also when there are more logs than files may stay open', async () => {
+  const path = await directoryAfter('kill');
+  const trace = new Trace();
+  // Fewer than the logs, but as many as are recovered at a time.
+  await openLogs(await openStore(path, { ...OPTIONS, maxOpenFiles: PARALLEL_FILES, trace }));
+  const synced = trace.take().filter((event) => event.kind === 'sync-begin' && event.path.endsWith('.log'));
+  expect(synced).toHaveLength(PARTITIONS.length);
+});
+
+test('a directory in which recovery has changed a name is listed again', async () => {
+  const path = await directoryAfter('kill');
+  const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
+  // Of a truncation that the journal never got: it is set aside, and then removed under its new name.
+  writeFileSync(join(directory, '00000000000000000001.7.log'), 'never counted');
+  const calls = await callsOfOpening(path);
+  expect(calls.map((counts) => counts['readDirectory'])).toEqual(PARTITIONS.map((each) => (each === 0 ? 2 : 1)));
+  expect(readdirSync(directory).sort()).toEqual(['00000000000000000000.log', 'leader-epoch-checkpoint']);
+});
