@@ -42,6 +42,8 @@ class DamagedMachine {
   #durable = 0;
   /** Offsets that may be unreadable. */
   readonly #rotten = new Set<number>();
+  /** Outlives a crash, which may come after a repair has become durable and before it is counted. */
+  #wasDamaged = false;
   readonly counts = { repairs: 0, cutRepairs: 0 };
 
   constructor(seed: number) {
@@ -172,7 +174,7 @@ class DamagedMachine {
 
   async #mend(log: Log, drive: <T>(promise: Promise<T>) => Promise<T>): Promise<void> {
     await drive(log.verify({ active: true }));
-    const isDamaged = log.health === 'damaged';
+    this.#wasDamaged ||= log.health === 'damaged';
     const source: BatchSource = {
       batches: async ({ offset, end }, refuse) => {
         const bytes = Buffer.concat(this.#history.slice(offset, Math.min(end, offset + 7)));
@@ -189,7 +191,8 @@ class DamagedMachine {
     this.counts.cutRepairs--;
     // From now on it must stay mended.
     this.#rotten.clear();
-    if (isDamaged) this.counts.repairs++;
+    if (this.#wasDamaged) this.counts.repairs++;
+    this.#wasDamaged = false;
   }
 }
 
