@@ -3,14 +3,14 @@
  * themselves are not kept: they were encoded as they came.
  */
 import { invariant, VarveError } from '../../errors.js';
+import type { BatchBuilder } from '../../record/batch-builder.js';
 import { stampProducer } from '../../record/batch-header.js';
 import type { BatchProducer } from '../../record/batch-producer.js';
 import { hasProducerAt } from '../../record/record-batch.js';
-import type { SendCallback, SendResult } from '../options.js';
-import type { BatchBuilder } from '../../record/batch-builder.js';
 import type { Compression, Record } from '../../record/types.js';
+import type { SendCallback, SendResult } from '../options.js';
 import { recordBytesMax } from './record-size.js';
-import { SendGroup } from './send-group.js';
+import { callbackOf, fulfillAll, promiseInto, type Resolve } from './send-promises.js';
 
 export class ProducerBatch {
   readonly partition: number;
@@ -31,8 +31,10 @@ export class ProducerBatch {
   /** Why it could not be encoded (its compression failed). */
   sealError: VarveError | undefined;
 
-  readonly #callbacks: SendCallback[] = [];
-  #sends: SendGroup | undefined;
+  /** One per record. Invariant: the first `#sends` are the `resolve` of a promise, and the others are callbacks. */
+  readonly #callbacks: (SendCallback | Resolve)[] = [];
+  #sends = 0;
+  #topic = '';
   #encoded: Buffer | undefined;
   #sealing: Promise<void> | undefined;
   #whenFinished: (() => void)[] | undefined;
@@ -91,9 +93,21 @@ export class ProducerBatch {
 
   /** Replaces the callback of the last record by a promise. */
   promiseLast(topic: string): Promise<SendResult> {
-    this.#sends ??= new SendGroup(topic, this.partition);
-    this.#callbacks[this.#callbacks.length - 1] = this.#sends.callback;
-    return this.#sends.add();
+    const callbacks = this.#callbacks;
+    const last = callbacks.length - 1;
+    const promise = promiseInto(callbacks);
+    this.#topic = topic;
+    if (last === this.#sends) this.#sends++;
+    else callbacks[last] = callbackOf(callbacks[last] as Resolve, topic);
+    return promise;
+  }
+
+  /** Gives every record a callback. */
+  #asCallbacks(): SendCallback[] {
+    const callbacks = this.#callbacks;
+    for (let i = 0; i < this.#sends; i++) callbacks[i] = callbackOf(callbacks[i] as Resolve, this.#topic);
+    this.#sends = 0;
+    return callbacks as SendCallback[];
   }
 
   /** Takes the bytes: a Buffer at once, or a promise of one while they are being compressed. */
@@ -126,7 +140,7 @@ export class ProducerBatch {
 
   /** The pieces of it take its place: whoever waits for it waits for all of them. */
   divide(pieces: readonly BatchPiece[]): ProducerBatch[] {
-    const callbacks = this.#sends?.separate(this.#callbacks) ?? this.#callbacks;
+    const callbacks = this.#asCallbacks();
     let first = 0;
     let recordBytes = this.recordBytes;
     let unfinished = pieces.length;
@@ -155,8 +169,11 @@ export class ProducerBatch {
   /** Runs the callbacks in order. One that throws does not keep the others from running: its error is thrown later. */
   finish(error: VarveError | undefined, baseOffset: number): void {
     const { partition } = this;
-    const callbacks = this.#callbacks;
-    for (let i = 0; i < callbacks.length; i++) {
+    const callbacks = error === undefined ? (this.#callbacks as SendCallback[]) : this.#asCallbacks();
+    if (this.#sends > 0) {
+      fulfillAll(this.#callbacks as Resolve[], this.#sends, { topic: this.#topic, partition, offset: baseOffset });
+    }
+    for (let i = this.#sends; i < callbacks.length; i++) {
       try {
         if (error === undefined) callbacks[i]!(null, baseOffset < 0 ? -1 : baseOffset + i, partition);
         else callbacks[i]!(error, -1, partition);

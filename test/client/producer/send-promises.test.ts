@@ -33,3 +33,26 @@ test('the pieces of a divided batch keep their outcomes apart, in whatever order
   expect(await outcomes).toStrictEqual([at(10), at(50), { status: 'rejected', reason }]);
   expect(called).toEqual([11]);
 });
+
+test('sends settle in the order of their outcomes, failures among successes, one microtask after their batch', async () => {
+  const settled: (number | string)[] = [];
+  const batches = [0, 1, 2].map(() => {
+    const batch = new ProducerBatch(7, 0);
+    for (const record of [0, 1, 2, 3]) {
+      batch.add(() => {});
+      if (record === 2) continue;
+      batch.promiseLast('t').then(
+        ({ offset }) => settled.push(offset),
+        ({ code }) => settled.push(code),
+      );
+    }
+    return batch;
+  });
+  batches[0]!.finish(undefined, 10);
+  batches[1]!.finish(new VarveError('TIMEOUT', 'too late'), -1);
+  batches[2]!.finish(undefined, -1);
+  // One to settle, and one for the handlers.
+  await undefined;
+  await undefined;
+  expect(settled).toEqual([10, 11, 13, 'TIMEOUT', 'TIMEOUT', 'TIMEOUT', -1, -1, -1]);
+});

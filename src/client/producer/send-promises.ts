@@ -1,0 +1,52 @@
+/**
+ * The promises of `send`. The garbage collector copies whatever a record in flight keeps alive, so a record keeps only the `resolve`
+ * of its promise: no callback of its own, and no `reject`.
+ *
+ * Rejecting through `resolve` takes a microtask. So every promise settles one microtask after its outcome is known, which keeps
+ * successes and failures in order.
+ */
+import type { SendCallback, SendResult } from '../options.js';
+import { plainClass } from '../plain-class.js';
+
+export type Resolve = (result: SendResult | Thenable) => void;
+
+interface Thenable {
+  then(fulfill: (result: SendResult) => void, reject: (error: Error) => void): void;
+}
+
+const Result = plainClass<SendResult, [string, number, number]>(function (topic, partition, offset) {
+  this.topic = topic;
+  this.partition = partition;
+  this.offset = offset;
+});
+
+let lastResolve: unknown;
+
+function keepResolve(resolve: unknown): void {
+  lastResolve = resolve;
+}
+
+/** Makes a promise, and puts its `resolve` in the place of the list's last entry. */
+export function promiseInto(list: (SendCallback | Resolve)[]): Promise<SendResult> {
+  const promise = new Promise<SendResult>(keepResolve);
+  list[list.length - 1] = lastResolve as Resolve;
+  return promise;
+}
+
+/** Fulfills the promises of a batch's first `count` records. @param baseOffset −1: unknown */
+export function fulfillAll(
+  resolves: readonly Resolve[],
+  count: number,
+  { topic, partition, offset: baseOffset }: SendResult,
+): void {
+  void Promise.resolve().then(() => {
+    for (let i = 0; i < count; i++) resolves[i]!(new Result(topic, partition, baseOffset < 0 ? -1 : baseOffset + i));
+  });
+}
+
+/** The slower way, for any one record and outcome. */
+export function callbackOf(resolve: Resolve, topic: string): SendCallback {
+  return (error, offset, partition) =>
+    // biome-ignore lint/suspicious/noThenProperty: a thenable can reject the promise
+    resolve({ then: (fulfill, reject) => (error ? reject(error) : fulfill(new Result(topic, partition, offset))) });
+}
