@@ -84,7 +84,7 @@ export class Checkpointer {
   #count = 0;
   #takenCount = 0;
   /** What was written last, by the log's directory. */
-  readonly #epochFiles = new Map<string, string>();
+  readonly #epochFiles = new Map<string, LogState['epochs']>();
   /** `stateKey` of each log when the last checkpoint took it. */
   readonly #stateKeys = new WeakMap<PartitionLog, string>();
   /** Up to where the row of each log covers it. Missing: as far as the last checkpoint does. */
@@ -228,7 +228,11 @@ export class Checkpointer {
       states.set(logKey(state.topicId, state.partition), state);
       this.#stateKeys.set(log, stateKey);
     }
-    for (const { log, work: done } of work) await log.segments.writeback.finish(done);
+    for (const { log, work: done } of work) {
+      const { writeback } = log.segments;
+      if (done.aside.length === 0) writeback.freeNames();
+      else await writeback.finish(done);
+    }
   }
 
   #isUnchanged(log: PartitionLog): boolean {
@@ -277,23 +281,29 @@ export class Checkpointer {
     await inParallel(work, closing ? CLOSING_LOGS : PARALLEL_LOGS, (each) => this.#makeDurable(each, closing));
   }
 
-  async #makeDurable({ log, work, snapshot }: LogWork, closing: boolean): Promise<void> {
+  #makeDurable({ log, work, state, snapshot }: LogWork, closing: boolean): Promise<void> {
+    // Written when the log was closed, or as soon as it holds something.
+    const needsEpochs =
+      (!log.isUntouched || !log.recovery.clean) && !sameEpochs(this.#epochFiles.get(log.directory), state.epochs);
+    // As a rule a log was only appended to, and there may be thousands.
+    if (!closing && !needsEpochs && snapshot === undefined) return log.segments.writeback.run(work);
     const steps = [() => log.segments.writeback.run(work)];
     if (snapshot !== undefined) steps.push(() => log.producers.write(snapshot));
     if (closing) steps.push(() => log.segments.saveActiveIndexes());
-    // Written when the log was closed, or as soon as it holds something.
-    if (!log.isUntouched || !log.recovery.clean) steps.push(() => this.#writeEpochs(log));
+    if (needsEpochs) steps.push(() => this.#writeEpochs(log));
     // Side by side, they share syncs of the directory.
-    await inParallel(steps, closing ? steps.length : 1, (step) => step());
+    return inParallel(steps, closing ? steps.length : 1, (step) => step());
   }
 
   async #writeEpochs(log: PartitionLog): Promise<void> {
-    const epochs = log.epochFile();
-    const text = epochs.toString('latin1');
-    if (this.#epochFiles.get(log.directory) === text) return;
-    await this.#parts.disk.replaceFile(`${log.directory}/${EPOCH_FILE}`, epochs);
-    this.#epochFiles.set(log.directory, text);
+    const { epochs } = log.state();
+    await this.#parts.disk.replaceFile(`${log.directory}/${EPOCH_FILE}`, log.epochFile());
+    this.#epochFiles.set(log.directory, epochs);
   }
+}
+
+function sameEpochs(a: LogState['epochs'] | undefined, b: LogState['epochs']): boolean {
+  return a?.length === b.length && a.every((entry, i) => entry[0] === b[i]![0] && entry[1] === b[i]![1]);
 }
 
 function keyOf({ topicId, partition }: PartitionLog): string {
