@@ -5,7 +5,9 @@
 import type { Abstention } from './abstention.js';
 import type { Configurations } from './configurations.js';
 import type { Cursors } from './cursors.js';
+import type { ElectionTimer } from './election.js';
 import { invariant, OtherHistoryError } from './invariant.js';
+import { SteadyFollower, type SteadyParts } from './steady.js';
 import type {
   AppendReply,
   AppendRequest,
@@ -36,20 +38,25 @@ export interface FollowerHost {
 export class Follower {
   readonly #host: FollowerHost;
   #following: Following;
-  /** Known to be committed, though the log may not have come that far yet. */
-  #committed: number;
 
   constructor(host: FollowerHost) {
     this.#host = host;
-    this.#following = new Following(host.cursors);
-    this.#committed = host.highWatermark();
+    this.#following = new Following(host.cursors, host.highWatermark());
   }
 
   /** Another term: nothing is known of its leader's log, which may lack what this one never came to (abstention.ts). */
   newTerm(): void {
-    this.#following = new Following(this.#host.cursors);
+    this.#following = new Following(this.#host.cursors, this.#host.highWatermark());
     this.#host.abstention.newTerm();
-    this.#committed = this.#host.highWatermark();
+  }
+
+  /** The short path for this leader's next appends, if nothing else is going on. */
+  steady(parts: SteadyParts, leader: Member, timer: ElectionTimer): SteadyFollower | undefined {
+    const { log, configurations, abstention } = this.#host;
+    if (this.#following.verified < log.end || log.lastEpoch !== this.#host.term()) return undefined;
+    if (abstention.isForgetful || abstention.isUncleanAllowed) return undefined;
+    if (configurations.last.offset >= this.#host.highWatermark()) return undefined;
+    return new SteadyFollower(parts, leader, this.#following, timer);
   }
 
   /** A message of this term's leader. */
@@ -81,8 +88,8 @@ export class Follower {
         if (start >= plan.from && configuration !== undefined) configurations.add({ offset: start, configuration });
       }
     }
-    this.#following.verified = Math.max(this.#following.verified, message.end);
-    this.#learnCommitted(message.highWatermark);
+    this.#following.verify(message.end);
+    this.#following.learnCommitted(message.highWatermark);
     // New bytes are answered when the log reports them. All else at once: the leader may be waiting for just this.
     if (plan.from >= 0) return;
     this.advance();
@@ -99,7 +106,7 @@ export class Follower {
     const { from, round, counted } = message;
     this.#checkMemory(counted);
     abstention.noteReport(message.recovery);
-    this.#learnCommitted(message.highWatermark);
+    this.#following.learnCommitted(message.highWatermark);
     this.advance();
     this.#recover(from);
     this.#answerHeartbeat(from, round);
@@ -123,10 +130,10 @@ export class Follower {
       configurations.reset(configuration);
       this.#host.write({ type: 'reset', logStart, prevEpoch, configuration, hiddenBelow });
     }
-    this.#following.verified = Math.max(this.#following.verified, logStart);
+    this.#following.verify(logStart);
     // The log start may lie inside a batch, a high watermark does not.
     const isInside = isHeld && logStart > log.start && logStart < log.end;
-    this.#committed = Math.max(this.#committed, (isInside ? log.baseOf(logStart) : logStart) ?? 0);
+    this.#following.learnCommitted((isInside ? log.baseOf(logStart) : logStart) ?? 0);
     if (!isHeld) return;
     this.advance();
     this.#acknowledge(from);
@@ -159,7 +166,7 @@ export class Follower {
   /** A batch that the log could not take is verified all the same, so the end of the log has the last word. */
   advance(): void {
     const { log } = this.#host;
-    this.#host.advanceHighWatermark(Math.max(this.#host.highWatermark(), Math.min(this.#committed, log.end)));
+    this.#host.advanceHighWatermark(Math.max(this.#host.highWatermark(), Math.min(this.#following.committed, log.end)));
   }
 
   #truncate(to: number): void {
@@ -170,11 +177,6 @@ export class Follower {
     this.#host.cursors.truncate(to);
     this.#host.configurations.truncateTo(to);
     this.#host.write({ type: 'truncate', to });
-  }
-
-  /** The leader's high watermark says something about our log only as far as ours is known to equal the leader's. */
-  #learnCommitted(leadersHighWatermark: number): void {
-    this.#committed = Math.max(this.#committed, Math.min(leadersHighWatermark, this.#following.verified));
   }
 
   #acknowledge(leader: Member): void {
@@ -191,16 +193,28 @@ const NOT_REJECTED = -1;
 const NO_HINT: EpochEnd = { epoch: -1, end: 0 };
 
 /** What a follower has learned from the leader of one term, and told it. */
-class Following {
+export class Following {
   readonly #cursors: Cursors;
   /** Our log equals the leader's up to here; 0 before its first append. */
   verified = 0;
+  /** Known to be committed, though the log may not have come that far yet. */
+  committed: number;
   /** The cursors that the leader was told last. */
   #reportedCounted = 0;
   #reportedDurable = 0;
 
-  constructor(cursors: Cursors) {
+  constructor(cursors: Cursors, highWatermark: number) {
     this.#cursors = cursors;
+    this.committed = highWatermark;
+  }
+
+  verify(end: number): void {
+    this.verified = Math.max(this.verified, end);
+  }
+
+  /** The leader's high watermark says something about our log only as far as ours is known to equal the leader's. */
+  learnCommitted(leadersHighWatermark: number): void {
+    this.committed = Math.max(this.committed, Math.min(leadersHighWatermark, this.verified));
   }
 
   /** How far this log counts for a commit of this leader. What lies beyond `verified` may be another history. */

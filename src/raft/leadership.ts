@@ -4,10 +4,11 @@
  */
 import type { Configurations } from './configurations.js';
 import type { Cursors } from './cursors.js';
-import { isVoter, sameMember } from './membership.js';
+import { isJoint, isVoter, sameMember } from './membership.js';
 import { MembershipChange, type ProposedMembership } from './membership-change.js';
 import { ReadIndex } from './read-index.js';
 import { Replication, type ReplicationOptions } from './replication.js';
+import { SteadyLeader, type SteadyParts } from './steady.js';
 import type {
   AppendReply,
   Configuration,
@@ -108,6 +109,21 @@ export class Leadership {
     return log.epochAt(this.#host.highWatermark() - 1) === term;
   }
 
+  /** The short path for the next appends and acknowledgements, if nothing else is going on. */
+  steady(parts: SteadyParts): SteadyLeader | undefined {
+    const peers = this.#replication.steadyPeers;
+    if (peers === undefined || !this.#isQuiet || this.#resigned || !this.hasCommitted) return undefined;
+    const { configurations, self } = this.#host;
+    const { offset, configuration } = configurations.last;
+    if (offset >= this.#host.highWatermark() || isJoint(configuration)) return undefined;
+    if (configuration.learners.length > 0 || !isVoter(configuration, self)) return undefined;
+    return new SteadyLeader(parts, peers, this.#options);
+  }
+
+  get #isQuiet(): boolean {
+    return this.#transfer === undefined && !this.#change.isWaiting && !this.#reads.isAsked;
+  }
+
   tick(): void {
     if (++this.#quorumElapsed >= this.#options.electionTicks) {
       this.#quorumElapsed = 0;
@@ -143,9 +159,8 @@ export class Leadership {
    * @param isAbsent whether nothing can be sent to this member at present
    */
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
-    const isQuiet = this.#transfer === undefined && !this.#change.isWaiting && !this.#reads.isAsked;
     const isCommitted = this.#host.highWatermark() === this.#host.log.end;
-    return isQuiet && isCommitted ? this.#replication.levelFollowers(isAbsent) : undefined;
+    return this.#isQuiet && isCommitted ? this.#replication.levelFollowers(isAbsent) : undefined;
   }
 
   /** Another one is to lead: the voter that has most. If it does not take over, whoever is elected. */

@@ -23,7 +23,6 @@ interface Told {
   role: Role;
   term: number;
   leader: NodeId;
-  highWatermark: number;
   offset: number;
   committed: boolean;
   isForgetful: boolean;
@@ -36,12 +35,14 @@ export class Output {
   #writes: LogWrite[] | undefined;
   #outcomes: Outcomes | undefined;
   readonly #told: Told;
+  #highWatermark: number;
 
   /** Begins with what the driver knows, since it gave it to the core. */
   constructor(outbox: Outbox, { role, term, leader, highWatermark, membership, isForgetful }: Standing) {
     this.#outbox = outbox;
     const { offset, committed } = membership;
-    this.#told = { role, term, leader, highWatermark, offset, committed, isForgetful };
+    this.#told = { role, term, leader, offset, committed, isForgetful };
+    this.#highWatermark = highWatermark;
   }
 
   write(write: LogWrite): void {
@@ -65,7 +66,7 @@ export class Output {
   /** @returns undefined: there is nothing to do */
   take({ role, term, leader, highWatermark, membership, isForgetful }: Standing): Ready | undefined {
     const told = this.#told;
-    const isCommitted = highWatermark !== told.highWatermark;
+    const isCommitted = highWatermark !== this.#highWatermark;
     const isLed = role !== told.role || term !== told.term || leader !== told.leader;
     const isConfigured = membership.offset !== told.offset || membership.committed !== told.committed;
     const isChanged = isCommitted || isLed || isConfigured || isForgetful !== told.isForgetful;
@@ -90,10 +91,32 @@ export class Output {
     told.role = role;
     told.term = term;
     told.leader = leader;
-    told.highWatermark = highWatermark;
+    this.#highWatermark = highWatermark;
     told.offset = membership.offset;
     told.committed = membership.committed;
     told.isForgetful = isForgetful;
+    return ready;
+  }
+
+  /** As `take`, when there can be nothing but writes, messages and a high watermark (steady.ts). */
+  takeSteady(highWatermark: number): Ready | undefined {
+    const isCommitted = highWatermark !== this.#highWatermark;
+    if (this.#writes === undefined && !this.#outbox.hasOutput && !isCommitted) return undefined;
+    const ready: Ready = {
+      writes: this.#writes ?? NO_WRITES,
+      messages: this.#outbox.takeMessages(),
+      hardState: undefined,
+      highWatermark: isCommitted ? highWatermark : undefined,
+      leadership: undefined,
+      membership: undefined,
+      forgetful: undefined,
+      changeFailed: undefined,
+      transferFailed: undefined,
+      unclean: undefined,
+      reads: undefined,
+    };
+    this.#writes = undefined;
+    this.#highWatermark = highWatermark;
     return ready;
   }
 }

@@ -30,8 +30,12 @@ const SMALL_BYTES = 64 * 1024;
 export class Inflight {
   readonly #limits: InflightLimits;
   readonly #budget: InflightBudget | undefined;
-  #sent: { readonly end: number; readonly bytes: number }[] = [];
+  #messages = 0;
   #bytes = 0;
+  /** Most groups have one message in flight at a time: the oldest needs no object. */
+  #oldestEnd = 0;
+  #oldestBytes = 0;
+  readonly #later: { readonly end: number; readonly bytes: number }[] = [];
 
   constructor(limits: InflightLimits, budget?: InflightBudget) {
     this.#limits = limits;
@@ -39,7 +43,7 @@ export class Inflight {
   }
 
   get messages(): number {
-    return this.#sent.length;
+    return this.#messages;
   }
 
   get bytes(): number {
@@ -48,9 +52,9 @@ export class Inflight {
 
   /** One message may always go, however large: a batch larger than the limit must not block for ever. */
   hasRoomFor(bytes: number): boolean {
-    if (this.#sent.length === 0) return bytes <= SMALL_BYTES || this.#isGranted(bytes);
+    if (this.#messages === 0) return bytes <= SMALL_BYTES || this.#isGranted(bytes);
     const { maxInflightMessages, maxInflightBytes } = this.#limits;
-    return this.#sent.length < maxInflightMessages && this.#bytes + bytes <= maxInflightBytes && this.#isGranted(bytes);
+    return this.#messages < maxInflightMessages && this.#bytes + bytes <= maxInflightBytes && this.#isGranted(bytes);
   }
 
   #isGranted(bytes: number): boolean {
@@ -58,27 +62,29 @@ export class Inflight {
   }
 
   add(end: number, bytes: number): void {
-    this.#sent.push({ end, bytes });
+    if (this.#messages++ > 0) {
+      this.#later.push({ end, bytes });
+    } else {
+      this.#oldestEnd = end;
+      this.#oldestBytes = bytes;
+    }
     this.#bytes += bytes;
     this.#budget?.add(1, bytes);
   }
 
   /** Acknowledgements are cumulative: everything up to `end` has arrived. */
   freeTo(end: number): void {
-    const before = this.#bytes;
-    let freed = 0;
-    while (freed < this.#sent.length && this.#sent[freed]!.end <= end) this.#bytes -= this.#sent[freed++]!.bytes;
-    if (freed === 0) return;
-    if (freed === this.#sent.length) this.#sent.length = 0;
-    else this.#sent.splice(0, freed);
-    this.#budget?.add(-freed, this.#bytes - before);
+    const messages = this.#messages;
+    const bytes = this.#bytes;
+    while (this.#messages > 0 && this.#oldestEnd <= end) {
+      this.#bytes -= this.#oldestBytes;
+      if (--this.#messages > 0) ({ end: this.#oldestEnd, bytes: this.#oldestBytes } = this.#later.shift()!);
+    }
+    if (this.#messages < messages) this.#budget?.add(this.#messages - messages, this.#bytes - bytes);
   }
 
   clear(): void {
-    if (this.#sent.length === 0) return;
-    this.#budget?.add(-this.#sent.length, -this.#bytes);
-    this.#sent = [];
-    this.#bytes = 0;
+    this.freeTo(Number.POSITIVE_INFINITY);
   }
 }
 

@@ -65,6 +65,7 @@ import type { ProposedMembership } from './membership-change.js';
 import { Outbox } from './outbox.js';
 import { Output } from './output.js';
 import { Roles } from './roles.js';
+import type { SteadyFollower, SteadyLeader, SteadyParts } from './steady.js';
 import { higherTerm, isHeard } from './terms.js';
 import type {
   Configuration,
@@ -96,6 +97,8 @@ export class Raft {
   readonly #roles: Roles;
   #highWatermark: number;
   readonly #output: Output;
+  /** From a `ready()` that had nothing to say until the next input that takes the general path. */
+  #steady: SteadyLeader | SteadyFollower | undefined;
 
   /** @throws RangeError for options that cannot work, RaftInvariantError for a start state that contradicts itself. */
   constructor(options: RaftOptions) {
@@ -178,7 +181,11 @@ export class Raft {
   }
 
   tick(): void {
-    this.#output.assertWritesTaken();
+    if (this.#steady?.leads && this.#steady.isBusy) {
+      this.#steady.skipTick();
+      return;
+    }
+    this.#enter();
     if (this.#leadership === undefined) this.#roles.tick();
     else this.#leadership.tick();
   }
@@ -189,6 +196,7 @@ export class Raft {
    * @param isAbsent whether nothing can be sent to this member at present: it is not waited for
    */
   quietFollowers(isAbsent: (member: Member) => boolean): readonly Member[] | undefined {
+    if (this.#steady?.leads && this.#steady.isBusy) return undefined;
     return this.#leadership?.quietFollowers(isAbsent);
   }
 
@@ -203,7 +211,7 @@ export class Raft {
    * @param turn the same on all replicas of a group: decides which voter asks first
    */
   leaderGone(id: NodeId, turn: number): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     this.#roles.leaderGone(id, turn);
   }
 
@@ -212,8 +220,15 @@ export class Raft {
     this.#output.assertWritesTaken();
     const { from, to } = message;
     invariant(to.id === this.#self.id, () => `node ${this.#self.id} was given a message for node ${to.id}`);
-    if (!sameMember(to, this.#self) || from.id === to.id || !isHeard(message, this.#configurations.current)) return;
+    if (!sameMember(to, this.#self) || from.id === to.id) return;
     const problem = malformed(message);
+    const highWatermark = problem === undefined ? this.#steady?.step(message, this.#highWatermark) : undefined;
+    if (highWatermark !== undefined) {
+      this.#highWatermark = highWatermark;
+      return;
+    }
+    if (!isHeard(message, this.#configurations.current)) return;
+    this.#enter();
     invariant(problem === undefined, () => `malformed message of node ${from.id}: ${problem}`);
     if (message.term < this.term) this.#onLowerTerm(message);
     else if (message.term === this.term || this.#onHigherTerm(message)) this.#dispatch(message);
@@ -221,7 +236,11 @@ export class Raft {
 
   /** Leader: the log's end moved, or it can answer what it could not (`LogView.span`). Replication goes on at once. */
   accepted(): void {
-    this.#output.assertWritesTaken();
+    if (this.#steady?.leads && this.#steady.covers(this.#highWatermark)) {
+      this.#steady.replicate(this.#highWatermark);
+      return;
+    }
+    this.#enter();
     invariant(this.#leadership !== undefined, () => `records were appended on node ${this.#self.id}, a ${this.role}`);
     this.#leadership.replicate();
   }
@@ -229,6 +248,12 @@ export class Raft {
   logProgress(progress: LogProgress): void {
     this.#output.assertWritesTaken();
     this.#cursors.update(progress, this.#log.end);
+    const highWatermark = this.#steady?.advance(this.#highWatermark);
+    if (highWatermark !== undefined) {
+      this.#highWatermark = highWatermark;
+      return;
+    }
+    this.#enter();
     // An append that the log could not take brought no configuration.
     this.#configurations.truncateTo(this.#log.end);
     if (this.#leadership !== undefined) {
@@ -240,19 +265,20 @@ export class Raft {
 
   /** `state` is on disk, and so is every one before it. */
   hardStateDurable(state: HardState): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     this.#outbox.durable(state);
     this.#roles.onHardStateDurable();
   }
 
   /** What was sent to this node may be lost. */
   peerUnreachable(id: NodeId): void {
+    this.#steady = undefined;
     this.#leadership?.unreachable(id);
   }
 
   /** A new connection, perhaps to a new incarnation of this peer: what it said before counts no more. */
   peerReset(peer: Sender): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     this.#leadership?.reset(peer);
   }
 
@@ -262,40 +288,40 @@ export class Raft {
    * @returns why it is refused, a sentence; undefined: it has begun
    */
   changeMembership(proposed: ProposedMembership): string | undefined {
-    this.#output.assertWritesTaken();
+    this.#enter();
     if (this.#leadership === undefined) return 'this node is not the leader';
     return this.#leadership.changeMembership(proposed);
   }
 
   /** Leader: asks this voter to lead. @returns why it is refused, a sentence; undefined: it has begun */
   transferTo(target: Member): string | undefined {
-    this.#output.assertWritesTaken();
+    this.#enter();
     if (this.#leadership === undefined) return 'this node is not the leader';
     return this.#leadership.transferTo(target);
   }
 
   /** Leader: another node is about to lead, and must have the whole log for that. Append nothing meanwhile. */
   get isTransferring(): boolean {
-    return this.#leadership?.isTransferring ?? false;
+    return this.#steady === undefined && this.#leadership?.isTransferring === true;
   }
 
   /** Asks how far one must have read to have seen everything that is acknowledged by now; `ready().reads` answers. */
   readIndex(id: number): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     if (this.#leadership === undefined) this.#output.answer({ id, highWatermark: -1 });
     else this.#leadership.readIndex(id);
   }
 
   /** Something that this node acknowledged is gone: it abstains until it holds a leader's whole log again. */
   forget(): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     if (this.role !== 'follower') this.#roles.becomeFollower(this.term);
     this.#abstention.mark();
   }
 
   /** A part of the log does not read back right, or does so again: such a replica votes and counts, but does not lead. */
   setDamaged(isDamaged: boolean): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     this.#roles.setDamaged(isDamaged);
   }
 
@@ -304,13 +330,22 @@ export class Raft {
    * until it has served, or for ten election timeouts; nothing changes while a leader is heard.
    */
   allowUnclean(longest: LogEnd): void {
-    this.#output.assertWritesTaken();
+    this.#enter();
     if (!this.#roles.hearsLeader) this.#abstention.allowUnclean(longest);
   }
 
   /** What to do now, or undefined. Each thing is given once. */
   ready(): Ready | undefined {
-    return this.#output.take(this);
+    if (this.#steady !== undefined) return this.#output.takeSteady(this.#highWatermark);
+    const ready = this.#output.take(this);
+    if (ready === undefined) this.#steady = this.#roles.steady(this.#steadyParts());
+    return ready;
+  }
+
+  /** An input takes the general path, after which nothing that the short one relies on may hold. */
+  #enter(): void {
+    this.#output.assertWritesTaken();
+    this.#steady = undefined;
   }
 
   // ---- messages ----
@@ -369,6 +404,10 @@ export class Raft {
   }
 
   // ---- what the parts need of each other ----
+
+  #steadyParts(): SteadyParts {
+    return { self: this.#self, log: this.#log, cursors: this.#cursors, outbox: this.#outbox, output: this.#output };
+  }
 
   #rolesHost(): ConstructorParameters<typeof Roles>[0] {
     return {

@@ -89,6 +89,15 @@ export class Replication {
     return this.#peers.map((peer) => peer.status(isVoter(current, peer.member)));
   }
 
+  /** The followers, if there are some, the driver speaks to all of them, and all that is committed is on its way to them. */
+  get steadyPeers(): readonly Progress[] | undefined {
+    for (const { isSpokenFor, state, forgetful, cautious, next } of this.#peers) {
+      if (!isSpokenFor || state !== 'replicate' || forgetful || cautious) return undefined;
+      if (next < this.#host.highWatermark()) return undefined;
+    }
+    return this.#peers.length > 0 ? this.#peers : undefined;
+  }
+
   /** What counts of this member; 0 for one that is not among the followers. */
   countedOf(member: Member): number {
     return this.#find(member)?.counted ?? 0;

@@ -18,6 +18,7 @@ import type { Leadership } from './leadership.js';
 import { isSoleVoter, isVoter, membersOf, sameMember } from './membership.js';
 import type { Outbox } from './outbox.js';
 import { Ballot, type BallotResult } from './quorum.js';
+import type { SteadyFollower, SteadyLeader, SteadyParts } from './steady.js';
 import type {
   Configuration,
   LogView,
@@ -84,6 +85,13 @@ export class Roles {
   /** The leader's process spoke so many ticks ago, for all groups that it had nothing to tell. */
   leaderHeard(ticksAgo: number): void {
     if (this.#leadership === undefined && this.#leader !== undefined) this.#timer.heard(ticksAgo);
+  }
+
+  /** The short path, if this node leads or follows a leader and nothing else is going on. */
+  steady(parts: SteadyParts): SteadyLeader | SteadyFollower | undefined {
+    if (this.#leadership !== undefined) return this.#leadership.steady(parts);
+    if (this.#leader === undefined || this.#candidacy !== undefined || this.#early !== undefined) return undefined;
+    return this.#host.follower.steady(parts, this.#leader, this.#timer);
   }
 
   /** Nobody has to be waited for: nobody else votes. */

@@ -11,10 +11,42 @@ const simulation = (countBy = 'durable', seeds = 150) => ({
   env: { RAFT_SEEDS: String(seeds) },
 });
 
+const steady = { files: ['test/raft/steady.test.ts'], env: { RAFT_SEEDS: '100' } };
+
 const scenarios = { files: ['test/raft/scenarios.test.ts'] };
 
 /** As storeMutants. @type {readonly { name: string, says: string, file: string, changes: readonly [string, string][], killer: { files: string[], test?: string, env?: object } }[]} */
 export const raftMutants = [
+  {
+    name: 'steady-minority-commits',
+    says: 'on the short path a leader commits what it alone holds',
+    file: 'src/raft/steady.ts',
+    changes: [['return holders >= majority(this.#peers.length + 1);', 'return holders >= 1;']],
+    killer: steady,
+  },
+  {
+    name: 'steady-counts-abstainers',
+    says: 'a leader stays on the short path when a follower says that it has forgotten',
+    file: 'src/raft/steady.ts',
+    changes: [['if (rejectedStart >= 0 || forgetful) return undefined;', 'if (rejectedStart >= 0) return undefined;']],
+    killer: steady,
+  },
+  {
+    name: 'steady-skips-configurations',
+    says: 'a follower on the short path stores a configuration without taking it up',
+    file: 'src/raft/steady.ts',
+    changes: [['if (configuration !== undefined) return false;', 'void configuration;']],
+    killer: steady,
+  },
+  {
+    name: 'steady-outlasts-other-input',
+    says: 'the short path goes on after an input that has changed what it relies on',
+    file: 'src/raft/raft.ts',
+    changes: [
+      ['    this.#output.assertWritesTaken();\n    this.#steady = undefined;', '    this.#output.assertWritesTaken();'],
+    ],
+    killer: steady,
+  },
   {
     name: 'early-election-without-pre-vote',
     says: 'one follower whose connection is refused deposes a leader that the others hear',
@@ -168,7 +200,7 @@ export const raftMutants = [
     file: 'src/raft/follower.ts',
     changes: [
       [
-        '    this.#following = new Following(this.#host.cursors);\n    this.#host.abstention.newTerm();',
+        '    this.#following = new Following(this.#host.cursors, this.#host.highWatermark());\n    this.#host.abstention.newTerm();',
         '    this.#host.abstention.newTerm();',
       ],
     ],
@@ -180,13 +212,13 @@ export const raftMutants = [
     file: 'src/raft/follower.ts',
     changes: [
       [
-        '    this.#following = new Following(this.#host.cursors);\n    this.#host.abstention.newTerm();',
+        '    this.#following = new Following(this.#host.cursors, this.#host.highWatermark());\n    this.#host.abstention.newTerm();',
         '    this.#host.abstention.newTerm();',
       ],
       [
         'on(message: AppendRequest | Heartbeat | ResetRequest): void {',
         `on(message: AppendRequest | Heartbeat | ResetRequest): void {
-    if (this.lastLeader !== message.from.id) this.#following = new Following(this.#host.cursors);
+    if (this.lastLeader !== message.from.id) this.#following = new Following(this.#host.cursors, this.#host.highWatermark());
     this.lastLeader = message.from.id;`,
       ],
     ],

@@ -68,9 +68,17 @@ export class Simulation {
   #values = 0;
   #weather: Weather = CALM;
   readonly trace: string[] = [];
+  readonly #createCore: (options: RaftOptions) => Raft;
 
   /** @param spares nodes that are no members at first, and know nobody */
-  constructor(seed: number, voters: number, spares: number, countBy: 'durable' | 'written') {
+  constructor(
+    seed: number,
+    voters: number,
+    spares: number,
+    countBy: 'durable' | 'written',
+    createCore = (options: RaftOptions): Raft => new Raft(options),
+  ) {
+    this.#createCore = createCore;
     this.#prng = new Prng(seed);
     this.#countBy = countBy;
     this.#founding = votersOf(...Array.from({ length: voters }, (_, i) => i + 1));
@@ -401,7 +409,7 @@ export class Simulation {
       random: () => this.#prng.next(),
     };
     this.#log(`start ${node.id} term ${store.image.state.term} end ${store.end} high watermark ${store.floor}`);
-    node.raft = new Raft(options);
+    node.raft = this.#createCore(options);
     this.#drain(node);
     this.#call(node, (raft) => raft.setDamaged(node.isDamaged));
   }

@@ -1,0 +1,107 @@
+/** The short path of steady groups (docs/RAFT.md) against the general one. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { Prng } from '../../harness/prng.js';
+import { Raft } from '../../src/raft/raft.js';
+import { SteadyFollower, SteadyLeader } from '../../src/raft/steady.js';
+import type { LogProgress, Message, RaftOptions, Ready } from '../../src/raft/types.js';
+import { Simulation } from './simulation.js';
+import { CALM, type Weather, weatherOf } from './weather.js';
+
+const SEEDS = Number(process.env['RAFT_SEEDS'] ?? 10);
+const BUSY: Weather = { ...CALM, propose: 0.8, tick: 0.3 };
+const NOBODY = 0;
+
+/** Writes down what it says. No tick is left out, and timeouts do not depend on how often they were drawn. */
+class Recorded extends Raft {
+  readonly #said: string[];
+
+  constructor(options: RaftOptions, said: string[]) {
+    super({ ...options, speaksFor: () => true, random: () => ((options.self.id * 3) % 8) / 8 });
+    this.#said = said;
+  }
+
+  override tick(): void {
+    this.peerUnreachable(NOBODY);
+    super.tick();
+  }
+
+  override ready(): Ready | undefined {
+    const ready = super.ready();
+    if (ready !== undefined) this.#said.push(JSON.stringify(ready));
+    return ready;
+  }
+}
+
+/** Any other input ends the short path. */
+class General extends Recorded {
+  override step(message: Message): void {
+    this.peerUnreachable(NOBODY);
+    super.step(message);
+  }
+
+  override accepted(): void {
+    this.peerUnreachable(NOBODY);
+    super.accepted();
+  }
+
+  override logProgress(progress: LogProgress): void {
+    this.peerUnreachable(NOBODY);
+    super.logProgress(progress);
+  }
+}
+
+function play(seed: number, countBy: 'durable' | 'written', Core: typeof Recorded): string[] {
+  const said: string[] = [];
+  const prng = new Prng(seed);
+  const simulation = new Simulation(
+    seed,
+    prng.pick([2, 3, 3, 5]),
+    prng.pick([0, 0, 1]),
+    countBy,
+    (options) => new Core(options, said),
+  );
+  for (let phase = 0; phase < 4; phase++) {
+    simulation.run(80, BUSY);
+    simulation.run(60, { ...weatherOf(prng), tick: BUSY.tick });
+  }
+  return said;
+}
+
+afterEach(() => vi.restoreAllMocks());
+
+test.each(['durable', 'written'] as const)('both paths say the same under faults, counting by %s', (countBy) => {
+  const steps = [vi.spyOn(SteadyLeader.prototype, 'step'), vi.spyOn(SteadyFollower.prototype, 'step')];
+  const taken = [0, 0];
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const general = play(seed, countBy, General);
+    for (const step of steps) expect(step).not.toHaveBeenCalled();
+    const short = play(seed, countBy, Recorded);
+    const differs = short.findIndex((ready, i) => ready !== general[i]);
+    expect(short[differs], `seed ${seed}`).toBe(general[differs]);
+    expect(short.length).toBe(general.length);
+    for (const [i, step] of steps.entries()) {
+      taken[i]! += step.mock.results.filter(({ value }) => value !== undefined).length;
+      step.mockClear();
+    }
+  }
+  expect(Math.min(...taken)).toBeGreaterThan(20 * SEEDS);
+});
+
+test('a busy leader leaves out ticks, and steps down all the same when it is cut off', () => {
+  const skipped = vi.spyOn(SteadyLeader.prototype, 'skipTick');
+  const cores: Raft[] = [];
+  const simulation = new Simulation(1, 3, 0, 'durable', (options) => {
+    cores.push(new Raft({ ...options, speaksFor: () => true }));
+    return cores.at(-1)!;
+  });
+  simulation.run(200, BUSY);
+  expect(skipped).toHaveBeenCalled();
+  const leader = cores.find(({ role }) => role === 'leader')!;
+  // Its clock alone goes on: a quarter of an election timeout left out, half of one waiting for answers, then two looks at the quorum.
+  let ticks = 0;
+  for (; leader.role === 'leader' && ticks < 100; ticks++) {
+    leader.tick();
+    while (leader.ready() !== undefined);
+  }
+  expect(ticks).toBeLessThanOrEqual(3 * 8);
+});
