@@ -35,7 +35,8 @@ import {
   snapshotFileName,
   type TxnFile,
 } from './producer-snapshot.js';
-import { type ProducerEntry, ProducerState } from './producer-state.js';
+import type { ProducerEntry } from './producer-history.js';
+import { ProducerState } from './producer-state.js';
 
 /** The newest, and the one before it should the newest not read back. */
 const KEPT_SNAPSHOTS = 2;
@@ -204,7 +205,7 @@ export class PartitionProducers implements LogProducers {
 
   /** False for a producer that was forgotten. */
   knows(producerId: number): boolean {
-    return this.#state.get(producerId) !== undefined;
+    return this.#state.has(producerId);
   }
 
   get hasAborted(): boolean {

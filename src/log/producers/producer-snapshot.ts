@@ -20,7 +20,7 @@
 import { crc32c } from '../../disk/addon.js';
 import { writeInt64 } from '../../record/record-batch.js';
 import { REMEMBERED_BATCHES } from '../compaction/producer-batches.js';
-import { NO_OFFSET, type ProducerBatch, type ProducerEntry } from './producer-state.js';
+import { NO_OFFSET, type ProducerBatch, type ProducerEntry } from './producer-history.js';
 
 const VERSION = 1;
 const CRC_AT = 2;

@@ -128,6 +128,7 @@ describe('a producer', () => {
     const partition = new Partition();
     partition.produce(first);
     partition.produce({ ...first, producerId: 8, transactional: true });
+    partition.commit(partition.end);
     partition.state.expire(0, 1000);
     partition.state.expire(999, 1000);
     expect(partition.state.size).toBe(2);
@@ -135,10 +136,18 @@ describe('a producer', () => {
     partition.state.expire(1000, 1000);
     expect([7, 8, 9].map((id) => partition.state.get(id) !== undefined)).toEqual([false, true, true]);
     partition.mark(8, 0, 'commit');
+    partition.commit(partition.end);
     partition.state.expire(2000, 1000);
     expect(partition.state.size).toBe(1);
     partition.state.expire(3000, 1000);
     expect(partition.state.size).toBe(0);
+  });
+
+  test('is not forgotten while its last batch is uncommitted', () => {
+    const partition = new Partition();
+    partition.produce(first);
+    for (const now of [0, 5000]) partition.state.expire(now, 1000);
+    expect(partition.produce(first)).toEqual([0, first.count - 1]);
   });
 });
 
