@@ -42,6 +42,8 @@ export class OffsetIndex {
   #relativeOffsets = NO_ENTRIES;
   #positions = NO_ENTRIES;
   #count = 0;
+  /** Every append asks for it. */
+  #lastPosition = 0;
 
   constructor(baseOffset: number) {
     this.baseOffset = baseOffset;
@@ -81,7 +83,7 @@ export class OffsetIndex {
 
   /** Position of the last entry; 0 when there is none: the next entry is due `indexIntervalBytes` after it. */
   get lastPosition(): number {
-    return this.#count === 0 ? 0 : this.#positions[this.#count - 1]!;
+    return this.#lastPosition;
   }
 
   /** The batch that holds this offset begins at this position. Both must be greater than those of the entry before. */
@@ -115,6 +117,7 @@ export class OffsetIndex {
   /** Removes entries of batches at or above `endOffset`. */
   truncateTo(endOffset: number): void {
     this.#count = this.entryFor(endOffset - 1) + 1;
+    this.#lastPosition = this.positionAt(this.#count - 1);
   }
 
   /** The first entry that lies behind `position`; −1 if there is none. */
@@ -150,6 +153,7 @@ export class OffsetIndex {
     }
     this.#relativeOffsets[this.#count] = relativeOffset;
     this.#positions[this.#count] = position;
+    this.#lastPosition = position;
     this.#count++;
   }
 }

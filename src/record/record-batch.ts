@@ -28,6 +28,7 @@
  */
 import { VarveError } from '../errors.js';
 import { COMPRESSIONS, type Compression } from './types.js';
+import { unboxed } from './unboxed.js';
 
 export const BASE_OFFSET_AT = 0;
 export const LENGTH_AT = 8;
@@ -240,7 +241,7 @@ function readSafeInt64(buf: Buffer, at: number, what: string): number {
   if (high < -HIGH_LIMIT || high >= HIGH_LIMIT) throw unrepresentable(buf, at, what);
   const value = high * TWO_32 + buf.readUInt32BE(at + 4);
   if (value < Number.MIN_SAFE_INTEGER) throw unrepresentable(buf, at, what);
-  return value;
+  return unboxed(value);
 }
 
 function unrepresentable(buf: Buffer, at: number, what: string): VarveError {

@@ -7,10 +7,13 @@ import type { Segment } from './segment.js';
 
 export class SegmentList {
   readonly #segments: Segment[];
+  /** The last of them, which every append asks for. */
+  #active: Segment | undefined;
   #version = 0;
 
   constructor(segments: Segment[]) {
     this.#segments = segments;
+    this.#active = segments.at(-1);
   }
 
   get all(): readonly Segment[] {
@@ -18,9 +21,8 @@ export class SegmentList {
   }
 
   get active(): Segment {
-    const last = this.#segments[this.#segments.length - 1];
-    invariant(last !== undefined, 'a log has at least one segment');
-    return last;
+    invariant(this.#active !== undefined, 'a log has at least one segment');
+    return this.#active;
   }
 
   /** Index of the segment that holds `offset`: the last one whose base is ≤ it. */
@@ -63,6 +65,7 @@ export class SegmentList {
       'segments join end to end',
     );
     this.#segments.push(segment);
+    this.#active = segment;
     this.#version++;
   }
 
@@ -97,7 +100,9 @@ export class SegmentList {
   removeFrom(offset: number): Segment[] {
     const first = this.#segments.findIndex((segment) => segment.base >= offset);
     this.#version++;
-    return first < 0 ? [] : this.#segments.splice(first);
+    const removed = first < 0 ? [] : this.#segments.splice(first);
+    this.#active = this.#segments.at(-1);
+    return removed;
   }
 
   /** Takes out the segments that lie wholly below `offset`; the last segment always stays. */

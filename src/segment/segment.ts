@@ -94,10 +94,11 @@ export class Segment implements SegmentName, Evictable {
   place: number;
   length: number;
   end: number;
-  maxTimestamp: number;
+  // Initialized with numbers, so that V8 updates them in place; otherwise each append allocates two.
+  maxTimestamp = -1;
   /** When bytes were stored in it, by this machine's clock. */
   firstAppend: number;
-  lastAppend: number;
+  lastAppend = 0;
   isActive: boolean;
   /** Its index files are on disk, and it ended: opening the log needs nothing of it but its checkpoint row. */
   sealed: boolean;

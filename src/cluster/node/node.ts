@@ -655,8 +655,8 @@ export class Node {
       now: this.#ground.environment.monotonic,
       random: this.#ground.environment.random,
       createCore: this.#ground.createCore,
-      send: (replica, message, bodies, bytes) => {
-        this.#links.get(message.to.id)?.send(replica.log.topicId, replica.log.partition, message, bodies, bytes);
+      send: ({ topicId, partition }, message, bodies, bytes) => {
+        this.#links.get(message.to.id)?.send(topicId, partition, message, bodies, bytes);
         this.#turns.schedulePass();
       },
       schedule: (replica) => this.#turns.schedule(replica),

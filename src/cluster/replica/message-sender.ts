@@ -8,6 +8,7 @@ import type { Log, ReadViewsResult } from '../../log/log.js';
 import type { Message, NodeId } from '../../raft/types.js';
 import { baseOffsetAt } from '../../record/record-batch.js';
 import { encodeConfiguration } from '../wire/control-batches.js';
+import type { ReplicaHost } from './replica-host.js';
 
 type AppendMessage = Extract<Message, { readonly type: 'append' }>;
 
@@ -15,19 +16,15 @@ const NO_BODIES: readonly Buffer[] = [];
 
 export class MessageSender {
   readonly #log: Log;
-  readonly #send: (message: Message, bodies: readonly Buffer[], bytes: number) => void;
+  readonly #host: Pick<ReplicaHost, 'send'>;
   readonly #later: (run: () => void) => void;
   /** Per peer: what is read from the disk for it. */
-  readonly #reading = new Map<NodeId, Promise<void>>();
+  #reading: Map<NodeId, Promise<void>> | undefined;
 
   /** @param later runs what a later turn of the event loop has to do, if it is still to be done */
-  constructor(
-    log: Log,
-    send: (message: Message, bodies: readonly Buffer[], bytes: number) => void,
-    later: (run: () => void) => void,
-  ) {
+  constructor(log: Log, host: Pick<ReplicaHost, 'send'>, later: (run: () => void) => void) {
     this.#log = log;
-    this.#send = send;
+    this.#host = host;
     this.#later = later;
   }
 
@@ -36,15 +33,15 @@ export class MessageSender {
       this.#sendAppend(message);
     } else if (message.type === 'reset') {
       const body = encodeConfiguration(message.configuration.configuration);
-      this.#send(message, [body], body.length);
+      this.#host.send(this.#log, message, [body], body.length);
     } else {
-      this.#send(message, NO_BODIES, 0);
+      this.#host.send(this.#log, message, NO_BODIES, 0);
     }
   }
 
   #sendAppend(message: AppendMessage): void {
     const to = message.to.id;
-    const before = this.#reading.get(to);
+    const before = this.#reading?.get(to);
     const cold = before ?? this.#warm(message);
     if (cold === undefined) {
       this.#sendNow(message);
@@ -56,12 +53,14 @@ export class MessageSender {
       .then(() => (before === undefined ? undefined : this.#warm(message)))
       .catch(() => undefined)
       .then(() => {
-        if (this.#reading.get(to) === turn) this.#reading.delete(to);
+        if (this.#reading?.get(to) === turn) this.#reading.delete(to);
+        if (this.#reading?.size === 0) this.#reading = undefined;
         this.#later(() => {
           // Deleted or cut off meanwhile, and perhaps others are in their place: as good as lost, which Raft is made for.
           if (message.start >= log.physicalStart && generation === log.generation) this.#sendNow(message);
         });
       });
+    this.#reading ??= new Map();
     this.#reading.set(to, turn);
   }
 
@@ -71,7 +70,7 @@ export class MessageSender {
 
   #sendNow(message: AppendMessage): void {
     if (message.end === message.start) {
-      this.#send(message, NO_BODIES, 0);
+      this.#host.send(this.#log, message, NO_BODIES, 0);
       return;
     }
     let read: ReadViewsResult;
@@ -87,6 +86,6 @@ export class MessageSender {
     for (const view of views) bytes += view.length;
     // Compacted since the core named them, or into one batch that begins before them, or corrupted: lost as well.
     if (nextOffset !== message.end || bytes !== message.bytes || baseOffsetAt(views[0]!, 0) !== message.start) return;
-    this.#send(message, views, bytes);
+    this.#host.send(this.#log, message, views, bytes);
   }
 }

@@ -60,6 +60,8 @@ export class PartitionLeader {
   #change: (Waiter & { readonly wanted: ProposedMembership }) | undefined;
   readonly #transfers: Waiter[] = [];
   #nextRetentionCheck = 0;
+  /** In this leadership the log was found to hold a configuration. */
+  #isMembershipRecorded = false;
   /** Undefined while this replica does not lead. */
   #inSync: InSyncReplicas | undefined;
   /** NEVER while no follower that is in sync lacks anything: an idle partition costs nothing. */
@@ -263,6 +265,7 @@ export class PartitionLeader {
   /** The leadership is over: nobody knows what becomes of what waits. */
   end(why: string): void {
     this.#inSync = undefined;
+    this.#isMembershipRecorded = false;
     this.#nextInSyncCheck = NEVER;
     this.#produces.fail(`${this.#replica.name}: ${why}`);
     this.#parts.deletion.failWaiting(why);
@@ -279,8 +282,10 @@ export class PartitionLeader {
    * @returns whether the core has something to do now
    */
   recordMembership(): boolean {
+    if (this.#isMembershipRecorded) return false;
     const { mayRead, name } = this.#replica;
-    if (!mayRead || this.#log.configurations.length > 0) return false;
+    this.#isMembershipRecorded = this.#log.configurations.length > 0;
+    if (!mayRead || this.#isMembershipRecorded) return false;
     const raft = this.#parts.core();
     // The next leader does it, or this one when the transfer has been given up.
     if (raft.isTransferring) return false;

@@ -75,7 +75,9 @@ export class ProduceQueue {
     const entry = { end, baseOffset, request, part };
     let at = entries.length;
     while (at > this.#head && entries[at - 1]!.end > end) at--;
-    if (at === entries.length) entries.push(entry);
+    // An array that grows gets room for 17.
+    if (at === 0 && entries.length === 0) this.#entries = [entry];
+    else if (at === entries.length) entries.push(entry);
     else entries.splice(at, 0, entry);
   }
 
@@ -132,6 +134,8 @@ export class WaitingProduces {
   readonly #forLeader = new ProduceQueue();
   readonly #forAll = new ProduceQueue();
   readonly #forMore = new ProduceQueue();
+  /** False while all parts have waited for a commit alone. */
+  #hasOthers = false;
 
   constructor(log: Log) {
     this.#log = log;
@@ -142,7 +146,7 @@ export class WaitingProduces {
   }
 
   get needsMoreReplicas(): boolean {
-    return this.#forMore.length > 0;
+    return this.#hasOthers && this.#forMore.length > 0;
   }
 
   /**
@@ -154,6 +158,7 @@ export class WaitingProduces {
     const baseOffset = range.baseOffset - (duplicate ? hiddenBelow : this.#log.hidden.count);
     const { acks } = request;
     const end = lastOffset + 1;
+    this.#hasOthers ||= needsMore || acks === 1;
     if (needsMore) {
       this.#forMore.push(request, part, baseOffset, end);
     } else if (acks === 0 || (duplicate && end <= (acks === 1 ? this.#storedEnd : highWatermark))) {
@@ -166,7 +171,7 @@ export class WaitingProduces {
 
   /** The leader's log may have come further. */
   completeStored(): void {
-    if (this.#forLeader.length > 0) this.#forLeader.completeTo(this.#storedEnd, this.#logStart);
+    if (this.#hasOthers && this.#forLeader.length > 0) this.#forLeader.completeTo(this.#storedEnd, this.#logStart);
   }
 
   completeCommitted(highWatermark: number): void {

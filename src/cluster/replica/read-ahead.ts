@@ -17,6 +17,8 @@ export class ReadAhead {
   /** By offset: how many bytes were read from there on. Oldest first. */
   readonly #read = new Map<number, number>();
   readonly #reading = new Set<number>();
+  /** False as long as every follower has kept up. */
+  #hasRead = false;
 
   /** @param onRead called when what `span` did not answer has been read */
   constructor(log: Pick<Log, 'span' | 'warm'>, onRead: () => void) {
@@ -26,7 +28,7 @@ export class ReadAhead {
 
   /** @see LogView.span */
   span(start: number, maxBytes: number): LogSpan | undefined {
-    const left = this.#read.get(start) ?? 0;
+    const left = this.#hasRead ? (this.#read.get(start) ?? 0) : 0;
     if (left < maxBytes && this.#isCold(start)) return undefined;
     const span = this.#log.span(start, maxBytes);
     if (left > span.bytes) this.#note(span.end, left - span.bytes);
@@ -35,9 +37,10 @@ export class ReadAhead {
 
   /** Begins to read if it is. */
   #isCold(start: number): boolean {
-    if (this.#reading.has(start)) return true;
+    if (this.#hasRead && this.#reading.has(start)) return true;
     const reading = this.#log.warm(start, READ_BYTES);
     if (reading === undefined) return false;
+    this.#hasRead = true;
     this.#reading.add(start);
     const done = (): void => {
       this.#reading.delete(start);

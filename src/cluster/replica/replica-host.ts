@@ -35,7 +35,7 @@ export interface ReplicaHost {
   /** Uniform in [0, 1). */
   readonly random: () => number;
   readonly createCore: (options: RaftOptions, log: Log) => Raft;
-  send(replica: Replica, message: Message, bodies: readonly Buffer[], bytes: number): void;
+  send(log: Log, message: Message, bodies: readonly Buffer[], bytes: number): void;
   /** Asks for `pass` at the end of this turn. */
   schedule(replica: Replica): void;
   /** Something happens to it: asks for `tick` until it may rest. */

@@ -78,7 +78,8 @@ export class Replica {
   #leaderChangeEnd = Number.POSITIVE_INFINITY;
   #appended = false;
   #healthChanged = false;
-  #reported: LogProgress = { generation: -1, written: 0, durable: 0 };
+  #reportedGeneration = -1;
+  #reportedWritten = 0;
   #pauseTicks = 0;
   #ticksBeforeFirstTerm = 0;
   #stopped: VarveError | undefined;
@@ -130,15 +131,11 @@ export class Replica {
       guard: (action) => this.#guard(action),
       drain: () => this.#drain(),
     });
-    this.#messages = new MessageSender(
-      log,
-      (message, bodies, bytes) => host.send(this, message, bodies, bytes),
-      (run) => {
-        if (this.#isOut) return;
-        this.#guard(run);
-        host.schedule(this);
-      },
-    );
+    this.#messages = new MessageSender(log, host, (run) => {
+      if (this.#isOut) return;
+      this.#guard(run);
+      host.schedule(this);
+    });
     this.#readAhead = new ReadAhead(log, lookAgain);
     const isLearner = (peer: NodeId): boolean =>
       this.#raft.membership.configuration.learners.some(({ id }) => id === peer);
@@ -512,9 +509,10 @@ export class Replica {
    */
   #takeProgress(): LogProgress {
     const { generation, written, durable, throttled } = this.log;
-    const reported = generation === this.#reported.generation ? this.#reported.written : 0;
-    this.#reported = { generation, written: throttled ? Math.max(reported, durable) : written, durable };
-    return this.#reported;
+    const reported = generation === this.#reportedGeneration ? this.#reportedWritten : 0;
+    this.#reportedGeneration = generation;
+    this.#reportedWritten = throttled ? Math.max(reported, durable) : written;
+    return { generation, written: this.#reportedWritten, durable };
   }
 
   /** Carries out what the core asks for, until it asks for nothing. */
@@ -522,7 +520,7 @@ export class Replica {
     for (;;) {
       const ready = this.#raft.ready();
       if (ready === undefined) {
-        if (this.#leading.recordMembership()) continue;
+        if (this.#role === 'leader' && this.#leading.recordMembership()) continue;
         return;
       }
       for (const write of ready.writes) this.#store(write);
@@ -536,7 +534,7 @@ export class Replica {
         this.#uncleanRecovery = uncleanRecoveryOf(this.log, ready.unclean, this.#raft.term);
         this.host.warn(this, 'unclean-recovery', new Error(describeLoss(this.#uncleanRecovery)));
       }
-      this.#leading.take(ready);
+      if (ready.membership ?? ready.changeFailed ?? ready.transferFailed ?? ready.reads) this.#leading.take(ready);
       if (ready.writes.length > 0) {
         if (ready.writes.some(({ type }) => type === 'leader-change' || type === 'configuration'))
           this.#raft.accepted();
@@ -622,8 +620,10 @@ export class Replica {
     this.#deletion.apply(to);
     log.advanceHighWatermark(to);
     this.#highWatermark = to;
-    this.#leading.completeCommitted(to);
-    this.#deletion.complete(to);
+    if (this.#role === 'leader') {
+      this.#leading.completeCommitted(to);
+      this.#deletion.complete(to);
+    }
     this.watchers.notify();
   }
 

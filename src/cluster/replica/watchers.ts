@@ -1,15 +1,17 @@
 /** Callbacks that are told of changes. They are called synchronously, possibly from inside Raft, and must only take note. */
 export class Watchers {
-  readonly #callbacks = new Set<() => void>();
+  /** Undefined until the first one is added: most replicas of a node are followers, which nobody watches. */
+  #callbacks: Set<() => void> | undefined;
 
   get size(): number {
-    return this.#callbacks.size;
+    return this.#callbacks?.size ?? 0;
   }
 
   /** @returns a function that removes it again */
   add(onChange: () => void): () => void {
+    this.#callbacks ??= new Set();
     this.#callbacks.add(onChange);
-    return () => void this.#callbacks.delete(onChange);
+    return () => void this.#callbacks?.delete(onChange);
   }
 
   /** For callbacks of users, which may do anything: one call in a microtask covers all changes so far. */
@@ -20,14 +22,14 @@ export class Watchers {
       isDue = true;
       queueMicrotask(() => {
         isDue = false;
-        if (this.#callbacks.has(note)) onChange();
+        if (this.#callbacks?.has(note)) onChange();
       });
     };
     return this.add(note);
   }
 
   notify(): void {
-    for (const onChange of this.#callbacks) onChange();
+    if (this.#callbacks !== undefined) for (const onChange of this.#callbacks) onChange();
   }
 }
 

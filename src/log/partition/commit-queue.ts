@@ -10,6 +10,7 @@
  */
 import type { FlushMode } from '../../disk/disk.js';
 import { invariant } from '../../errors.js';
+import { unboxed } from '../../record/unboxed.js';
 
 /** A log, as the queue knows it. */
 export interface CommitTarget {
@@ -172,7 +173,7 @@ export class CommitQueue {
       const target = this.#targets[at];
       if (target !== undefined) {
         this.#targets[at] = undefined;
-        if (target.durableUpTo(this.#ends[at]!, this.#generations[at]!) && !target.listedForCommit) {
+        if (target.durableUpTo(unboxed(this.#ends[at]!), this.#generations[at]!) && !target.listedForCommit) {
           target.listedForCommit = true;
           touched.push(target);
         }

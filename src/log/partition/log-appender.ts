@@ -180,7 +180,7 @@ export class LogAppender {
   #holdsLogStart(bytes: Buffer, at: number): boolean {
     const { list } = this.#segments;
     const { start, end } = this.#cursors;
-    const mayExtendBack = list.all.length === 1 && list.active.length === 0 && start === end;
+    const mayExtendBack = start === end && list.all.length === 1 && list.active.length === 0;
     return mayExtendBack && baseOffsetAt(bytes, at) < start && lastOffsetAt(bytes, at) >= start;
   }
 

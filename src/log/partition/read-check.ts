@@ -17,20 +17,16 @@ import type { LogParts } from './log-parts.js';
 /** The longest time for which an appended batch is trusted. It is trusted for at least half of it. */
 export const FRESH_MS = 200;
 const ALL_BATCHES = 0x7fff_ffff;
-
-/** Every batch from `offset` on was appended at `timeMs` or later. Truncations keep that true. */
-interface AppendMark {
-  readonly offset: number;
-  readonly timeMs: number;
-}
-
-const NO_MARK: AppendMark = { offset: Number.POSITIVE_INFINITY, timeMs: Number.NEGATIVE_INFINITY };
+const NEVER = Number.NEGATIVE_INFINITY;
 
 export class ReadCheck {
   readonly #log: LogParts;
   readonly #locator: BatchLocator;
-  #older = NO_MARK;
-  #newer = NO_MARK;
+  /** Two marks: every batch from the offset on was appended at the time or later. Truncations keep that true. */
+  #olderOffset = 0;
+  #olderMs = NEVER;
+  #newerOffset = 0;
+  #newerMs = NEVER;
 
   constructor(log: LogParts, locator: BatchLocator) {
     this.#log = log;
@@ -39,9 +35,11 @@ export class ReadCheck {
 
   noteAppend(baseOffset: number): void {
     const timeMs = this.#log.host.environment.monotonic();
-    if (timeMs - this.#newer.timeMs < FRESH_MS / 2) return;
-    this.#older = this.#newer;
-    this.#newer = { offset: baseOffset, timeMs };
+    if (timeMs - this.#newerMs < FRESH_MS / 2) return;
+    this.#olderOffset = this.#newerOffset;
+    this.#olderMs = this.#newerMs;
+    this.#newerOffset = baseOffset;
+    this.#newerMs = timeMs;
   }
 
   /**
@@ -74,8 +72,8 @@ export class ReadCheck {
 
   #isFresh(offset: number): boolean {
     const oldestMs = this.#log.host.environment.monotonic() - FRESH_MS;
-    const mark = this.#older.timeMs > oldestMs ? this.#older : this.#newer;
-    return mark.timeMs > oldestMs && offset >= mark.offset;
+    if (this.#olderMs > oldestMs) return offset >= this.#olderOffset;
+    return this.#newerMs > oldestMs && offset >= this.#newerOffset;
   }
 
   /** @param expected base offset of the first batch; −1: any. @returns how far the batches are intact, and why no further */

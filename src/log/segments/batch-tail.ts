@@ -5,14 +5,16 @@
  * A *place* is a position in the log as a whole: the bytes of all segments counted as one run, so that a boundary is one
  * number whichever segment it lies in.
  */
+import { unboxed } from '../../record/unboxed.js';
+
 const MAX_CAPACITY = 4096;
 /** Thousands of logs hold a batch or two: the ring begins with what V8 keeps on its own heap, and grows as it fills. */
 const INITIAL_CAPACITY = 8;
 
 export class BatchTail {
   #mask = INITIAL_CAPACITY - 1;
-  #offsets = new Float64Array(INITIAL_CAPACITY);
-  #places = new Float64Array(INITIAL_CAPACITY);
+  /** Base offset and place of each slot, side by side. */
+  #ring = new Float64Array(2 * INITIAL_CAPACITY);
   /** Slots [first, next) count up for ever; slot & mask is where one lies. */
   #first = 0;
   #next = 0;
@@ -22,21 +24,22 @@ export class BatchTail {
       if (this.#mask + 1 < MAX_CAPACITY) this.#grow();
       else this.#first++;
     }
-    const at = this.#next++ & this.#mask;
-    this.#offsets[at] = baseOffset;
-    this.#places[at] = place;
+    const at = 2 * (this.#next++ & this.#mask);
+    this.#ring[at] = baseOffset;
+    this.#ring[at + 1] = place;
   }
 
   /** Slot of the batch that holds `offset` (below the log end); −1 if that batch is no longer in the ring. */
   slotOf(offset: number): number {
     let low = this.#first;
     let high = this.#next - 1;
-    if (high < low || offset < this.#offsets[low & this.#mask]!) return -1;
+    if (high < low) return -1;
     // The newest batch is asked for most.
-    if (offset >= this.#offsets[high & this.#mask]!) return high;
+    if (offset >= this.offsetAt(high)) return high;
+    if (offset < this.offsetAt(low)) return -1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (this.#offsets[middle & this.#mask]! <= offset) low = middle;
+      if (this.offsetAt(middle) <= offset) low = middle;
       else high = middle - 1;
     }
     return low;
@@ -48,11 +51,11 @@ export class BatchTail {
   }
 
   offsetAt(slot: number): number {
-    return this.#offsets[slot & this.#mask]!;
+    return unboxed(this.#ring[2 * (slot & this.#mask)]!);
   }
 
   placeAt(slot: number): number {
-    return this.#places[slot & this.#mask]!;
+    return unboxed(this.#ring[2 * (slot & this.#mask) + 1]!);
   }
 
   /** The last slot after `from` whose place is ≤ `place`; `from` if there is none. */
@@ -61,7 +64,7 @@ export class BatchTail {
     let high = this.#next - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (this.#places[middle & this.#mask]! <= place) low = middle;
+      if (this.placeAt(middle) <= place) low = middle;
       else high = middle - 1;
     }
     return low;
@@ -69,25 +72,23 @@ export class BatchTail {
 
   /** Forgets the batches at `offset` and above. */
   truncate(offset: number): void {
-    while (this.#next > this.#first && this.#offsets[(this.#next - 1) & this.#mask]! >= offset) this.#next--;
+    while (this.#next > this.#first && this.offsetAt(this.#next - 1) >= offset) this.#next--;
   }
 
   /** The batches below `offset` lie elsewhere now, and those behind them moved by `shift`. */
   moved(offset: number, shift: number): void {
-    while (this.#first < this.#next && this.#offsets[this.#first & this.#mask]! < offset) this.#first++;
-    for (let slot = this.#first; slot < this.#next; slot++) this.#places[slot & this.#mask]! += shift;
+    while (this.#first < this.#next && this.offsetAt(this.#first) < offset) this.#first++;
+    for (let slot = this.#first; slot < this.#next; slot++) this.#ring[2 * (slot & this.#mask) + 1]! += shift;
   }
 
   #grow(): void {
     const capacity = 2 * (this.#mask + 1);
-    const offsets = new Float64Array(capacity);
-    const places = new Float64Array(capacity);
+    const ring = new Float64Array(2 * capacity);
     for (let slot = this.#first; slot < this.#next; slot++) {
-      offsets[slot & (capacity - 1)] = this.#offsets[slot & this.#mask]!;
-      places[slot & (capacity - 1)] = this.#places[slot & this.#mask]!;
+      ring[2 * (slot & (capacity - 1))] = this.offsetAt(slot);
+      ring[2 * (slot & (capacity - 1)) + 1] = this.placeAt(slot);
     }
     this.#mask = capacity - 1;
-    this.#offsets = offsets;
-    this.#places = places;
+    this.#ring = ring;
   }
 }

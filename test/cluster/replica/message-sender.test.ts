@@ -27,14 +27,10 @@ function appendOf(span: Pick<AppendRequest, 'start' | 'end' | 'bytes'>): AppendR
 function sentOf(log: Log, message: AppendRequest): Promise<readonly Message[]> {
   return new Promise((resolve) => {
     const sent: Message[] = [];
-    const messages = new MessageSender(
-      log,
-      (each) => sent.push(each),
-      (run) => {
-        run();
-        resolve(sent);
-      },
-    );
+    const messages = new MessageSender(log, { send: (_, each) => void sent.push(each) }, (run) => {
+      run();
+      resolve(sent);
+    });
     messages.send(message);
   });
 }
