@@ -103,6 +103,11 @@ export class GroupCluster {
     }
   }
 
+  /** The sum of all partitions' terms, which rises with every election. */
+  terms(): number {
+    return [...this.#elections().values()].reduce((sum, { term }) => sum + term, 0);
+  }
+
   /** The last election of each partition. */
   #elections(): Map<string, Election> {
     const leaders = new Map<string, Election>();

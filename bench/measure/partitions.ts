@@ -1,10 +1,12 @@
 /**
- * `npm run measure -- partitions <cost|pauses|restart>`: what many partitions cost three real nodes, and their producers. With
+ * `npm run measure -- partitions <cost|pauses|restart|crowded>`: what many partitions cost three real nodes, and their producers. With
  * `--base`, another build runs beside this one in alternating rounds. The client is this build's for both.
  */
 import { existsSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { Worker } from 'node:worker_threads';
 import { Argument } from 'commander';
 import { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';
@@ -24,6 +26,8 @@ const INTERVAL_MS = 20;
 /** Before and after a fault: long enough for a restarted node to get its leaderships back. */
 const CALM_MS = 3000;
 const STOP_MS = 30_000;
+const CROWDED_MS = 15_000;
+const BUSY_THREADS_PER_CORE = 8;
 
 interface Flags {
   readonly base?: string;
@@ -46,6 +50,7 @@ const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   cost: { partitions: 1000, rounds: 5, warmups: 1, round: cost },
   pauses: { partitions: 100, rounds: 20, warmups: 0, round: pauses },
   restart: { partitions: 3000, rounds: 3, warmups: 0, round: restart },
+  crowded: { partitions: 1000, rounds: 3, warmups: 0, round: crowded },
 };
 
 function cpuMs(pid: number): number {
@@ -131,6 +136,18 @@ async function restart(cluster: GroupCluster, producer: Producer, round: number)
   return figures;
 }
 
+async function crowded(cluster: GroupCluster, producer: Producer): Promise<Record<string, number>> {
+  const before = cluster.terms();
+  const length = BUSY_THREADS_PER_CORE * availableParallelism();
+  const threads = Array.from({ length }, () => new Worker('for (;;);', { eval: true }));
+  try {
+    const longestMs = await longestWait(cluster, producer, () => delay(CROWDED_MS));
+    return { elections: cluster.terms() - before, 'longest wait, ms': longestMs };
+  } finally {
+    await Promise.all(threads.map((thread) => thread.terminate()));
+  }
+}
+
 function programOf(folder: string): string {
   const program = join(folder, 'dist/src/cli/main.js');
   if (existsSync(program)) return program;
@@ -167,7 +184,8 @@ async function measure(name: string, flags: Flags): Promise<void> {
     console.log(`${figure}: ${spreadOf(spread(own!)!, 0)}`);
     if (base === undefined) continue;
     const ratios = own!.map((value, round) => value / base[round]!);
-    console.log(`  base: ${spreadOf(spread(base)!, 0)}; this build ÷ base: ${spreadOf(spread(ratios)!, 2)}`);
+    const ratio = base.includes(0) ? '' : `; this build ÷ base: ${spreadOf(spread(ratios)!, 2)}`;
+    console.log(`  base: ${spreadOf(spread(base)!, 0)}${ratio}`);
   }
 }
 
@@ -175,8 +193,12 @@ try {
   await script('measure partitions', 'what many partitions cost three nodes and their producers')
     .addArgument(new Argument('<name>', 'what to measure').choices(Object.keys(MEASUREMENTS)))
     .option('--base <folder>', 'a built checkout to compare with', argument(existingFolder))
-    .option('--partitions <n>', 'default: 1000 for cost, 100 for pauses, 3000 for restart', integerArgument(1, 99_999))
-    .option('--rounds <n>', 'default: 5 for cost, 20 for pauses, 3 for restart', integerArgument(1, 1000))
+    .option(
+      '--partitions <n>',
+      'default: 1000 for cost and crowded, 100 for pauses, 3000 for restart',
+      integerArgument(1, 99_999),
+    )
+    .option('--rounds <n>', 'default: 5 for cost, 20 for pauses, 3 for restart and crowded', integerArgument(1, 1000))
     .option('--records <n>', 'records in one round of cost', integerArgument(1, 10_000_000), 100_000)
     .option('--dir <folder>', 'data folder (default: the temporary folder)', argument(existingFolder))
     .addHelpText(
@@ -184,7 +206,8 @@ try {
       `
   cost      server CPU time when one record of 100 bytes goes to each partition, again and again
   pauses    the longest wait of a producer to all partitions while the nodes are restarted in turn
-  restart   time from the start of a node until it serves`,
+  restart   time from the start of a node until it serves
+  crowded   elections while eight busy threads per core compete with the nodes and a producer`,
     )
     .action(measure)
     .parseAsync();
