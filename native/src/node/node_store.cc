@@ -1,6 +1,7 @@
 #include "node/node_store.h"
 
 #include <fcntl.h>
+#include <unistd.h>
 
 #include <utility>
 
@@ -273,6 +274,19 @@ Napi::Value allocate_file_of(Call& call) {
   return handle->store->run([path = std::move(path), bytes] { return allocate_file(path, bytes); });
 }
 
+// A write past the cache takes the pages away, and recovery reads them next. From here that costs no further hand-over, which
+// is most of what a small file costs. Whoever reads it then is told of any error.
+void cache_if_small(const std::string& path, uint64_t position) {
+  constexpr uint64_t kSmallBytes = 128 * 1024;
+  FileDescriptor file;
+  uint64_t size = 0;
+  if (open_file(path, O_RDONLY, nullptr, file) != 0 || file_size(file, size) != 0 || size > kSmallBytes) return;
+  // Reading a byte waits for its page.
+  (void)::posix_fadvise(file.get(), 0, static_cast<off_t>(size), POSIX_FADV_WILLNEED);
+  uint8_t byte = 0;
+  [[maybe_unused]] const ssize_t count = ::pread(file.get(), &byte, 1, static_cast<off_t>(position));
+}
+
 // writeAnew(store, path, position, bytes) → promise
 Napi::Value write_anew_of(Call& call) {
   auto* handle = call.handle<StoreHandle>("store");
@@ -291,6 +305,7 @@ Napi::Value write_anew_of(Call& call) {
           return system_failure("open", path, error);
         }
         const int error = write_anew(file, *blocks, length, position);
+        if (error == 0) cache_if_small(path, position);
         return error == 0 ? std::nullopt : std::optional(system_failure("write", path, error));
       });
 }

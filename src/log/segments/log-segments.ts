@@ -371,7 +371,17 @@ export class LogSegments {
 
   async #openRow(row: SegmentState, place: number, end: number, isActive: boolean): Promise<Segment> {
     const { base, tag, length } = row;
-    const known = {
+    const path = this.path(row);
+    let indexes: SegmentIndexes | undefined;
+    let file: SegmentFile | undefined;
+    if (isActive && length === 0) {
+      indexes = new SegmentIndexes(base, this.#options.indexIntervalBytes);
+      // A segment that never held anything may have lost its name in a crash.
+      if (!this.#names.has(logFileName(row))) file = this.#createFile(row);
+    } else if (isActive && this.#isShort(row)) {
+      indexes = await this.#files.rebuildIndexes({ base, length, end, path });
+    }
+    const segment = this.#segment({
       name: { base, tag },
       place,
       length,
@@ -382,22 +392,11 @@ export class LogSegments {
       lastAppend: row.lastAppend ?? this.#environment.now(),
       isActive,
       sealed: !isActive && row.sealed === true,
-    };
-    if (!isActive) {
-      const segment = this.#segment(known);
-      if (row.maxTimestamp === undefined) await segment.findMaxTimestamp();
-      return segment;
-    }
-    // A segment that never held anything may have lost its name in a crash.
-    if (length === 0) {
-      const indexes = new SegmentIndexes(base, this.#options.indexIntervalBytes);
-      const file = this.#names.has(logFileName(row)) ? undefined : this.#createFile(row);
-      return this.#segment({ ...known, indexes, file });
-    }
-    const indexes = this.#isShort(row)
-      ? await this.#files.rebuildIndexes({ base, length, end, path: this.path(row) })
-      : undefined;
-    const segment = this.#segment({ ...known, indexes });
+      indexes,
+      file,
+    });
+    if (!isActive && row.maxTimestamp === undefined) await segment.findMaxTimestamp();
+    if (!isActive || length === 0) return segment;
     await segment.prepareLookup();
     // Where batches cannot be read, the indexes may not know all of them.
     segment.maxTimestamp = Math.max(row.maxTimestamp ?? -1, segment.indexes.maxTimestamp);
@@ -419,7 +418,7 @@ export class LogSegments {
   }
 
   #segment(parts: Omit<SegmentParts, 'path' | 'source'>): Segment {
-    const segment = new Segment({ ...parts, path: this.path(parts.name), source: this.#files });
+    const segment = new Segment({ path: this.path(parts.name), source: this.#files, ...parts });
     segment.prepareAt = PREPARE_FROM_BYTES;
     return segment;
   }

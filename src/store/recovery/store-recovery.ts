@@ -42,6 +42,10 @@ import { readTopicName } from './topic-name-file.js';
 import { writeUnsurePages } from './unsure-pages.js';
 import { cleanReport, type RecoveryReport } from '../../log/recovery-report.js';
 
+/** Such a log takes little memory, and waits for the disk several times: more of them at once keep the event loop busy. */
+export const PARALLEL_SMALL_LOGS = 32;
+const SMALL_BYTES = 1024 * 1024;
+
 /** A point in the journal's chain: where the next group starts, and the checksum of the one before it. */
 export interface JournalPosition {
   readonly lsn: number;
@@ -273,7 +277,7 @@ async function recoverLogs(
     checkpoint?.opening === undefined
       ? undefined
       : readTails(disk.volatileFile, checkpoint.directoryId, checkpoint.opening);
-  await inParallel(folds, PARALLEL_FILES, async ([key, fold]) => {
+  const recover = async ([key, fold]: readonly [string, LogFold]): Promise<void> => {
     const witnessed = tails === undefined ? 'unsupported' : (tails.get(key) ?? 'missing');
     const directory = directoryOf(fold.state);
     await finishRewrite(key);
@@ -281,8 +285,18 @@ async function recoverLogs(
     if (!hasSameNames(listings.get(key)!, state, report)) listings.set(key, await disk.readDirectory(directory));
     states.set(key, state);
     reports.set(key, report);
-  });
+  };
+  const small = [...folds].filter(([, fold]) => isSmall(fold));
+  const large = [...folds].filter(([, fold]) => !isSmall(fold));
+  await inParallel(small, PARALLEL_SMALL_LOGS, recover);
+  await inParallel(large, PARALLEL_FILES, recover);
   return end;
+}
+
+/** Little is to be scanned. Under a relaxed flush there may be any amount that the journal does not know of. */
+function isSmall({ relaxed, mark, durable }: LogFold): boolean {
+  if (relaxed) return false;
+  return durable === undefined || (durable.segmentBase === (mark?.segmentBase ?? 0) && durable.position <= SMALL_BYTES);
 }
 
 /** Recovery changes a directory in three ways: it sets files aside, writes indexes, and makes segments that were missing. */

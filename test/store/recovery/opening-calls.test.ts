@@ -3,12 +3,12 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Trace } from '../../../src/disk/trace.js';
-import { PARALLEL_FILES } from '../../../src/in-parallel.js';
+import { PARALLEL_SMALL_LOGS } from '../../../src/store/recovery/store-recovery.js';
 import { openStore, type Store } from '../../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../../log/crash-image.js';
 import { Faults, openFailing, pathText } from '../../log/failing-disk.js';
 
-const PARTITIONS = Array.from({ length: PARALLEL_FILES + 4 }, (_, partition) => partition);
+const PARTITIONS = Array.from({ length: PARALLEL_SMALL_LOGS + 4 }, (_, partition) => partition);
 const OPTIONS = { journalFileBytes: 256 * 1024, checkpointIntervalMs: 3_600_000 };
 
 /** Each log has one record that a checkpoint covers, and one that only the journal does. */
@@ -58,7 +58,7 @@ test('recovery syncs a segment once, also when there are more logs than files ma
   const path = await directoryAfter('kill');
   const trace = new Trace();
   // Fewer than the logs, but as many as are recovered at a time.
-  await openLogs(await openStore(path, { ...OPTIONS, maxOpenFiles: PARALLEL_FILES, trace }));
+  await openLogs(await openStore(path, { ...OPTIONS, maxOpenFiles: PARALLEL_SMALL_LOGS, trace }));
   const synced = trace.take().filter((event) => event.kind === 'sync-begin' && event.path.endsWith('.log'));
   expect(synced).toHaveLength(PARTITIONS.length);
 });
