@@ -399,6 +399,7 @@ std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> rec
   }
   for (size_t i = 0; i < count; i++) {
     const auto began = Clock::now();
+    ranges[i].segment->note_direct_flush();
     if ((failure = ranges[i].segment->sync_now())) return failure;
     // Zeros mapped over an unreadable page are not what was acknowledged.
     if (ranges[i].segment->poisoned()) return unreadable_page(*ranges[i].segment);

@@ -332,9 +332,10 @@ std::optional<Failure> MappedSegment::append(const uint8_t* source, size_t lengt
 // Into allocated space, at the end.
 std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length) {
   const bool is_scattered = ground_->note_append(*this);
-  touches_.store(length <= (is_scattered ? kScatteredBytes : kTouchToBytes), std::memory_order_relaxed);
+  const bool is_flushed = is_flushed_directly_.load(std::memory_order_relaxed);
+  touches_.store(!is_flushed && length <= (is_scattered ? kScatteredBytes : kTouchToBytes), std::memory_order_relaxed);
   PooledFile::Use file;
-  if (is_written_by_call(length, is_scattered ? kScatteredBytes : kCallFromBytes)) {
+  if (is_written_by_call(length, is_scattered || is_flushed ? kScatteredBytes : kCallFromBytes)) {
     const auto failure = file_.use(file);
     if (!failure) return write(file.descriptor(), source, length);
     // The mapping needs no descriptor.
@@ -439,6 +440,12 @@ std::optional<Failure> MappedSegment::sync_now() {
   }
   if (health.failed()) return health.failure();
   return std::nullopt;
+}
+
+// Each sync would write the pages that were touched ahead, and protect them again.
+void MappedSegment::note_direct_flush() {
+  is_flushed_directly_.store(true, std::memory_order_relaxed);
+  touched_to_.store(0, std::memory_order_relaxed);
 }
 
 bool MappedSegment::sync_entry(std::optional<Failure>& failure) {

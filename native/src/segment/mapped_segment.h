@@ -152,6 +152,8 @@ class MappedSegment {
   // Makes the file's entry in its directory durable, once. False when the directory cannot be opened now: nothing has
   // failed then, and the bytes have to go another way.
   bool sync_entry(std::optional<Failure>& failure);
+  // The journal syncs this segment instead of copying from it: from now on no pages are touched ahead.
+  void note_direct_flush();
   // Starts write-back, so that syncs of two segments run side by side. A courtesy.
   void start_writeback(uint64_t from, uint64_t to);
   // What was stored so far is on disk when this has returned.
@@ -224,6 +226,7 @@ class MappedSegment {
   std::atomic<bool> prepare_posted_{false};
   std::atomic<bool> touches_{true};       // pages ahead are worth touching for appends like the last one
   std::atomic<uint64_t> touched_to_{0};   // everything between what is stored and here was touched
+  std::atomic<bool> is_flushed_directly_{false};
   std::mutex populate_mutex_;  // no page is populated once the tail was released
 };
 
