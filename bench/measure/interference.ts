@@ -82,6 +82,7 @@ async function measure({ rounds, dir }: { readonly rounds: number; readonly dir?
   const [admin, producer] = [new Admin({ brokers }), new Producer({ brokers })];
   const reader = new Worker(new URL(import.meta.url), { workerData: brokers });
   const results: Record<'alone' | 'cold read' | 'catch-up', Disturbed>[] = [];
+  let elections = 0;
   try {
     await admin.createTopic(OLD_TOPIC);
     await fill(producer, OLD_TOPIC, (rounds + 1) * BACKLOG_RECORDS);
@@ -105,7 +106,9 @@ async function measure({ rounds, dir }: { readonly rounds: number; readonly dir?
       await fill(producer, TOPIC, BACKLOG_RECORDS);
       const { offset } = await admin.listOffsets(TOPIC, 0, 'latest');
       await cluster.restart(follower);
+      const terms = cluster.terms();
       const catchUp = await beside(producer, () => caughtUp(follower, offset));
+      elections += cluster.terms() - terms;
       if (round > 0) results.push({ alone, 'cold read': cold, 'catch-up': catchUp });
     }
   } finally {
@@ -121,6 +124,7 @@ async function measure({ rounds, dir }: { readonly rounds: number; readonly dir?
     const [p99, seconds] = [of((result) => result[name].p99Ms), of((result) => result[name].seconds)];
     console.log(`${name} of 256 MiB in ${seconds} s: p99 ${p99} ms; ÷ alone: ${ratio}`);
   }
+  console.log(`changes of leader during all catch-ups: ${elections}`);
 }
 
 /** In a thread of its own, so that it does not delay the producer: reads the next backlog whenever it is asked. */
