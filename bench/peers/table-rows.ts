@@ -15,8 +15,10 @@ const KAFKA_TOPIC = { replicas: 3, 'min.insync.replicas': 2 };
 const KAFKA_SYNC: Setup = { name: 'Kafka, fsync', system: 'kafka', options: { ...KAFKA_TOPIC, 'flush.messages': 1 } };
 const KAFKA: Setup = { name: 'Kafka', system: 'kafka', options: KAFKA_TOPIC };
 const VARVE_SYNC: Setup = { name: 'Varve, fsync', system: 'varve', options: { flush: 'sync' } };
-const VARVE: Setup = { name: 'Varve', system: 'varve', options: { flush: 'async' } };
-const LISTENER: Setup = { name: 'Varve, fsync, Java client', system: 'listener', options: KAFKA_TOPIC };
+const VARVE: Setup = { name: 'Varve', system: 'varve', options: { flush: 'none' } };
+/** The client's default of five requests in flight. Kafka serves one per connection at a time, and is no faster with more. */
+const PIPELINED = { ...KAFKA_TOPIC, 'max.in.flight.requests.per.connection': 5 };
+const LISTENER: Setup = { name: 'Varve, fsync, Java client', system: 'listener', options: PIPELINED };
 
 export interface Column {
   readonly title: string;

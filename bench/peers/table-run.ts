@@ -34,6 +34,8 @@ const CONSUMER_WARM_UP = 0.25;
 const VARVE_WARM_UP = 6;
 /** All servers together use no more `cores` for `ms`. That is awaited for at most `patience` times a measurement's length. */
 const IDLE = { cores: 0.4, ms: 120, patience: 5 };
+/** For Varve's client: about as large as that of the Java client's 512 MiB heap. */
+const YOUNG_GENERATION = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 /** Acknowledged records are readable within this time. */
 const STORED_MS = 20_000;
 
@@ -64,7 +66,7 @@ const varveClient: Broker = {
     toolchain: { programs: [], install: '' },
     client: `varve ${VERSION}`,
     build: () => {},
-    command: () => [process.execPath, compiled('bench/peers/varve-driver.js')],
+    command: () => [process.execPath, ...YOUNG_GENERATION, compiled('bench/peers/varve-driver.js')],
   }),
   warmUpFactor: VARVE_WARM_UP,
   async start(_, context) {

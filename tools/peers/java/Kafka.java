@@ -46,7 +46,7 @@ final class Kafka implements Client {
     options.remove("partitions");
     partitionCounts.put(topic, partitions);
     var producerConfig = new HashMap<>(options);
-    producerConfig.keySet().retainAll(List.of("acks", "linger.ms"));
+    producerConfig.keySet().retainAll(List.of("acks", "linger.ms", "max.in.flight.requests.per.connection"));
     options.keySet().removeAll(producerConfig.keySet());
     producerConfigs.put(topic, producerConfig);
     // The same broker leads every single partition, so each JVM keeps the role for which it has compiled its code.
@@ -71,6 +71,8 @@ final class Kafka implements Client {
       config.put("max.request.size", 8 << 20);
     }
     config.put("linger.ms", 0);
+    // The default of 128 KiB turns off the kernel's tuning.
+    config.put("send.buffer.bytes", -1);
     // A new topic has no leader for a moment.
     config.put("retry.backoff.ms", 10);
     config.putAll(producerConfigs.getOrDefault(topic, Map.of()));
