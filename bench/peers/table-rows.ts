@@ -9,6 +9,8 @@ export interface Setup {
   readonly name: string;
   readonly system: SystemName;
   readonly options: Fields;
+  /** Further options for a topic of one partition. */
+  readonly forOnePartition?: Fields;
 }
 
 const KAFKA_TOPIC = { replicas: 3, 'min.insync.replicas': 2 };
@@ -16,9 +18,13 @@ const KAFKA_SYNC: Setup = { name: 'Kafka, fsync', system: 'kafka', options: { ..
 const KAFKA: Setup = { name: 'Kafka', system: 'kafka', options: KAFKA_TOPIC };
 const VARVE_SYNC: Setup = { name: 'Varve, fsync', system: 'varve', options: { flush: 'sync' } };
 const VARVE: Setup = { name: 'Varve', system: 'varve', options: { flush: 'none' } };
-/** The client's default of five requests in flight. Kafka serves one per connection at a time, and is no faster with more. */
-const PIPELINED = { ...KAFKA_TOPIC, 'max.in.flight.requests.per.connection': 5 };
-const LISTENER: Setup = { name: 'Varve, fsync, Java client', system: 'listener', options: PIPELINED };
+const LISTENER: Setup = {
+  name: 'Varve, fsync, Java client',
+  system: 'listener',
+  options: KAFKA_TOPIC,
+  // The client's default. Kafka serves one request per connection at a time, and is no faster with five in flight than with one.
+  forOnePartition: { 'max.in.flight.requests.per.connection': 5 },
+};
 
 export interface Column {
   readonly title: string;

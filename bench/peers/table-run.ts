@@ -221,7 +221,8 @@ class TableRun {
     const { partitions, window, recordBytes } = work;
     const { payloadFile, seed } = this.#options.plan;
     const source = new RecordSource(makeTemplates(loadEvents(payloadFile), recordBytes), runIdentity(seed, 1));
-    const log = await this.#sessions.get(setup.system)!.open({ options: { ...setup.options, partitions } });
+    const options = { ...setup.options, ...(partitions === 1 && setup.forOnePartition), partitions };
+    const log = await this.#sessions.get(setup.system)!.open({ options });
     const shape = { producers: 1, window, ...(rate && { rate }), ...(call === 'send' && { call }) };
     return { log, load: await log.start(shape, source) };
   }
