@@ -74,7 +74,9 @@ export const raftMutants = [
     name: 'written-acknowledged-as-durable',
     says: 'a follower says durable of what is only written',
     file: 'src/raft/follower.ts',
-    changes: [['durable: Math.min(durable, this.verified),', 'durable: Math.min(written, this.verified),']],
+    changes: [
+      ['durable: Math.min(durable, this.verified),', 'durable: Math.min(this.#cursors.written, this.verified),'],
+    ],
     killer: simulation(),
   },
   {
@@ -94,7 +96,7 @@ export const raftMutants = [
         'return candidate.lastEpoch > log.lastEpoch || candidate.end > log.end;',
       ],
     ],
-    killer: simulation(),
+    killer: { ...scenarios, test: 'longer log of an older epoch' },
   },
   {
     name: 'vote-released-with-its-term',

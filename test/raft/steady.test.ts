@@ -61,7 +61,9 @@ function play(seed: number, countBy: 'durable' | 'written', Core: typeof Recorde
     (options) => new Core(options, said),
   );
   for (let phase = 0; phase < 4; phase++) {
-    simulation.run(80, BUSY);
+    simulation.run(60, BUSY);
+    // Between two ticks, while a short path lasts.
+    simulation.run(20, { ...BUSY, tick: 0, forget: 0.03 });
     simulation.run(60, { ...weatherOf(prng), tick: BUSY.tick });
   }
   return said;
