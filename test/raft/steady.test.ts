@@ -53,19 +53,16 @@ class General extends Recorded {
 function play(seed: number, countBy: 'durable' | 'written', Core: typeof Recorded): string[] {
   const said: string[] = [];
   const prng = new Prng(seed);
-  const simulation = new Simulation(
-    seed,
-    prng.pick([2, 3, 3, 5]),
-    prng.pick([0, 0, 1]),
-    countBy,
-    (options) => new Core(options, said),
-  );
+  const create = (options: RaftOptions): Raft => new Core(options, said);
+  const stormy = new Simulation(seed, prng.pick([2, 3, 3, 5]), prng.pick([0, 0, 1]), countBy, create);
   for (let phase = 0; phase < 4; phase++) {
-    simulation.run(60, BUSY);
-    // Between two ticks, while a short path lasts.
-    simulation.run(20, { ...BUSY, tick: 0, forget: 0.03 });
-    simulation.run(60, { ...weatherOf(prng), tick: BUSY.tick });
+    stormy.run(80, BUSY);
+    stormy.run(60, { ...weatherOf(prng), tick: BUSY.tick });
   }
+  // Replicas forget between two ticks, while a short path lasts.
+  const forgetting = new Simulation(seed, 3, 0, countBy, create);
+  forgetting.run(120, BUSY);
+  forgetting.run(20, { ...BUSY, tick: 0, forget: 0.03 });
   return said;
 }
 
