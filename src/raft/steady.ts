@@ -16,7 +16,7 @@ import { sameMember } from './membership.js';
 import type { Outbox } from './outbox.js';
 import type { Output } from './output.js';
 import type { Progress } from './progress.js';
-import { majority } from './quorum.js';
+import { majorityCursor } from './quorum.js';
 import type { AppendReply, AppendRequest, BatchSpan, LogView, Member, Message, Sender } from './types.js';
 
 export interface SteadyParts {
@@ -113,18 +113,12 @@ export class SteadyLeader {
 
   /** Whatever lies above the high watermark is of this term, so a majority commits it. */
   #commit(highWatermark: number): number {
-    const own = this.#cursors.counted;
-    let committed = own > highWatermark && this.#isHeldByMajority(own, own) ? own : highWatermark;
-    for (const { match } of this.#peers) if (match > committed && this.#isHeldByMajority(match, own)) committed = match;
+    const cursors = [this.#cursors.counted];
+    for (const { match } of this.#peers) cursors.push(match);
+    const committed = Math.max(highWatermark, majorityCursor(cursors));
     invariant(committed <= this.#log.end, () => `a majority reports end ${committed}, beyond the leader's log`);
     this.replicate(committed);
     return committed;
-  }
-
-  #isHeldByMajority(end: number, own: number): boolean {
-    let holders = own >= end ? 1 : 0;
-    for (const { match } of this.#peers) if (match >= end) holders++;
-    return holders >= majority(this.#peers.length + 1);
   }
 
   replicate(highWatermark: number): void {

@@ -21,7 +21,7 @@ export const raftMutants = [
     name: 'steady-minority-commits',
     says: 'on the short path a leader commits what it alone holds',
     file: 'src/raft/steady.ts',
-    changes: [['return holders >= majority(this.#peers.length + 1);', 'return holders >= 1;']],
+    changes: [['majorityCursor(cursors));', '...cursors);']],
     killer: steady,
   },
   {
