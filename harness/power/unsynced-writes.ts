@@ -41,7 +41,8 @@ export class UnsyncedWrites {
     } else if (kind === 'sync-end') {
       const began = this.#syncs.get(sync) ?? -1;
       this.#syncs.delete(sync);
-      if (known !== undefined && error === undefined) known.writes = known.writes.filter((one) => one.order > began);
+      const isLeft = (one: Write): boolean => one.order > began || (length > 0 && one.position + one.length > length);
+      if (known !== undefined && error === undefined) known.writes = known.writes.filter(isLeft);
     } else if (kind === 'rename') {
       for (const [number, replaced] of this.#files) if (replaced.path === text) this.#files.delete(number);
       if (known !== undefined) known.path = text;

@@ -41,7 +41,7 @@ namespace {
 constexpr uint64_t kKiB = 1024;
 constexpr uint64_t kMiB = 1024 * kKiB;
 
-const auto kNoPause = [](std::chrono::nanoseconds) {};
+const auto kNoPause = [](std::chrono::nanoseconds) { return true; };
 
 std::shared_ptr<SegmentGround> healthy() { return std::make_shared<SegmentGround>(std::make_shared<Health>()); }
 
@@ -334,12 +334,46 @@ TEST_CASE("a large sync is paced: it pauses after each of its pieces, and only f
   const auto segment = create(directory.file("0.log"), 16 * kMiB);
   append(segment, std::vector<uint8_t>(5 * kMiB, 1));
   int pauses = 0;
-  const auto count = [&](std::chrono::nanoseconds) { pauses++; };
+  const auto count = [&](std::chrono::nanoseconds) { return ++pauses > 0; };
   CHECK(!segment->sync(segment->size(), count));
   CHECK(pauses == 5);
   append(segment, std::vector<uint8_t>(1000, 1));
   CHECK(!segment->sync(segment->size(), count));
   CHECK(pauses == 5);
+}
+
+TEST_CASE("write-behind stays 2 MiB behind the end, and a sync writes back only the rest") {
+  const TemporaryDirectory directory;
+  const auto segment = create(directory.file("0.log"), 16 * kMiB);
+  int pieces = 0;
+  const auto count = [&](std::chrono::nanoseconds) { return ++pieces > 0; };
+  append(segment, std::vector<uint8_t>(2 * kMiB + kMiB / 4 - 1, 1));
+  CHECK(!segment->request_write_behind());
+  append(segment, std::vector<uint8_t>(2, 1));
+  CHECK(segment->request_write_behind());
+  append(segment, std::vector<uint8_t>(3 * kMiB + 3 * kMiB / 4, 1));
+  // The job that was asked for has not begun, and takes these too.
+  CHECK(!segment->request_write_behind());
+  segment->write_behind(count);
+  CHECK(pieces == 16);
+  CHECK(!segment->request_write_behind());
+  CHECK(!segment->sync(segment->size(), count));
+  CHECK(pieces == 16 + 3);
+}
+
+TEST_CASE("write-behind ends when its thread stops or the segment is closed") {
+  const TemporaryDirectory directory;
+  const auto segment = create(directory.file("0.log"), 16 * kMiB);
+  append(segment, std::vector<uint8_t>(4 * kMiB, 1));
+  REQUIRE(segment->request_write_behind());
+  int pieces = 0;
+  segment->write_behind([&](std::chrono::nanoseconds) { return ++pieces < 2; });
+  CHECK(pieces == 2);
+  segment->write_behind([&](std::chrono::nanoseconds) {
+    segment->close();
+    return ++pieces > 0;
+  });
+  CHECK(pieces == 3);
 }
 
 TEST_CASE("after a failure anywhere in the store, appends fail with the first one") {

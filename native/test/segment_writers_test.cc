@@ -1,6 +1,8 @@
 // How appends get into the page cache: through the mapping, or by system calls.
 #include "segment/mapped_segment.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
@@ -18,7 +20,7 @@ namespace {
 
 constexpr uint64_t kMiB = uint64_t{1} << 20;
 
-const auto kNoPause = [](std::chrono::nanoseconds) {};
+const auto kNoPause = [](std::chrono::nanoseconds) { return true; };
 
 // One segment of a traced store that keeps no descriptor open.
 struct Traced {
@@ -109,6 +111,26 @@ TEST_CASE("an append that follows one to another segment is written by a call fr
   CHECK(append_in_turn(10'000) == TraceKind::write);
   traced.touch_ahead();
   CHECK(append_in_turn(10'000) == TraceKind::write);
+}
+
+TEST_CASE("a segment that is flushed directly is written by a call from 8 KiB on: each sync would protect touched pages again") {
+  Traced traced(SegmentWriter::cheaper);
+  traced.touch_ahead();
+  CHECK(traced.append(10'000) == TraceKind::store);
+  traced.segment->note_direct_flush();
+  CHECK(traced.append(10'000) == TraceKind::write);
+  traced.touch_ahead();
+  CHECK(traced.append(10'000) == TraceKind::write);
+}
+
+TEST_CASE("a sync covers what was stored, and not the pages that were touched ahead") {
+  Traced traced(SegmentWriter::cheaper);
+  traced.append(1000);
+  traced.touch_ahead();
+  CHECK(!traced.segment->sync(traced.segment->size(), kNoPause));
+  const TraceEvent end = traced.trace->take().back();
+  CHECK(end.kind == TraceKind::sync_end);
+  CHECK(end.length == static_cast<uint64_t>(sysconf(_SC_PAGESIZE)));
 }
 
 TEST_CASE("a write that fails is final: nothing is stored, and the store takes nothing more") {

@@ -96,7 +96,7 @@ TEST_CASE("a store that stands before the begin of a sync happened before it") {
   const auto health = std::make_shared<Health>(trace);
   REQUIRE_FALSE(MappedSegment::create(directory.path() + "/0.log", uint64_t{1} << 20, std::make_shared<SegmentGround>(health), segment));
   std::thread syncing([&] {
-    for (int i = 0; i < 50; i++) CHECK_FALSE(segment->sync(0, [](std::chrono::nanoseconds) {}));
+    for (int i = 0; i < 50; i++) CHECK_FALSE(segment->sync(0, [](std::chrono::nanoseconds) { return true; }));
   });
   const uint8_t byte = 1;
   for (int i = 0; i < 5000; i++) {

@@ -59,6 +59,7 @@ export interface TraceEvent {
   readonly error: string | undefined;
   /** First byte of a write, store, allocation or write-back. Truncation: the new size. */
   readonly position: number;
+  /** Of a sync: it covers only the first so many bytes of the file, unless this is 0. */
   readonly length: number;
   /** What was written or stored; undefined when all of it is zero. */
   readonly bytes: Buffer | undefined;

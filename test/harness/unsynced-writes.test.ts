@@ -6,7 +6,7 @@ import { Trace, type TraceEvent } from '../../src/disk/trace.js';
 import { openStore } from '../../src/store/store.js';
 import { crashImage, temporaryDirectory } from '../log/crash-image.js';
 
-test('a write survives only if an fsync began after it and succeeded', () => {
+test('a write survives only if an fsync began after it, reached it and succeeded', () => {
   const root = temporaryDirectory();
   writeFileSync(join(root, 'renamed'), 'abcd');
   const unsynced = new UnsyncedWrites();
@@ -14,6 +14,10 @@ test('a write survives only if an fsync began after it and succeeded', () => {
   const events = [
     ...[write(0), { kind: 'sync-begin', sync: 1 }, write(1), { kind: 'sync-end', sync: 1 }],
     ...[write(2), { kind: 'sync-begin', sync: 2 }, { kind: 'sync-end', sync: 2, error: 'EIO' }],
+    ...[
+      { kind: 'sync-begin', sync: 4, length: 1 },
+      { kind: 'sync-end', sync: 4, length: 1 },
+    ],
     ...[{ kind: 'sync-begin', sync: 3 }, write(9), { kind: 'rename', text: 'renamed' }],
   ];
   for (const event of events) unsynced.apply({ file: 1, path: 'file', ...event } as TraceEvent);

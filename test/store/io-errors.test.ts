@@ -1,7 +1,7 @@
 // Failed syncs and writes, and running out of file descriptors.
 import { mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { PoweredDisk, whyNoPowerCut } from '../../harness/power/powered-disk.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { journalFileName } from '../../src/disk/journal-format.js';
@@ -207,7 +207,8 @@ describe('write back that failed oddly', () => {
     const trace = new Trace();
     const store = await openStore(directory, { create: true, trace, checkpointIntervalMs: 600_000 });
     const log = await store.openLog('events', 0);
-    for (let i = 0; i < 10; i++) await log.append([{ value: VALUE }]);
+    // Too little for write-behind, and enough for the checkpoint to pace itself.
+    for (let i = 0; i < 4; i++) await log.append([{ value: VALUE }]);
     trace.fail({ error: 'ENODATA', call: 1, kinds: ['write-back'] });
     await expect(store.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
     expect(trace.injected).toBe(1);
@@ -215,7 +216,25 @@ describe('write back that failed oddly', () => {
     const again = await openStore(directory);
     const found = await again.openLog('events', 0);
     expect(found.recovery.clean).toBe(false);
-    expect((await found.read(0, { maxBytes: 2 ** 24 })).records).toHaveLength(10);
+    expect((await found.read(0, { maxBytes: 2 ** 24 })).records).toHaveLength(4);
+    await again.close();
+  });
+
+  test('so does an error of write-behind, which nobody waits for', async () => {
+    const directory = temporaryDirectory();
+    const trace = new Trace();
+    const store = await openStore(directory, { create: true, trace, checkpointIntervalMs: 600_000 });
+    const log = await store.openLog('events', 0);
+    for (let i = 0; i < 4; i++) await log.append([{ value: VALUE }]);
+    trace.fail({ error: 'ENODATA', call: 1, kinds: ['write-back'], path: '.log' });
+    await Promise.allSettled([log.append([{ value: VALUE }])]);
+    await vi.waitUntil(() => trace.take().some(({ kind }) => kind === 'latch'), 20_000);
+    await expect(log.append([{ value: 'x' }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
+    await expect(store.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
+
+    const again = await openStore(directory);
+    const found = await again.openLog('events', 0);
+    expect((await found.read(0, { maxBytes: 2 ** 24 })).records.length).toBeGreaterThanOrEqual(4);
     await again.close();
   });
 });

@@ -44,6 +44,13 @@ export class ModelFile {
   }
 }
 
+/** A sync of a file's first `length` bytes is not credited with a write beyond them, nor with anything after that. 0: of all. */
+function coveredChanges(node: ModelNode, length: number): number {
+  if (length === 0 || !(node instanceof ModelFile)) return node.changes.length;
+  const beyond = node.changes.findIndex((change) => change.do === 'write' && change.position + change.length > length);
+  return beyond < 0 ? node.changes.length : beyond;
+}
+
 /** Bytes after a change; `owned`: may be altered. */
 export function applied(bytes: Buffer, change: DataChange, owned: boolean): Buffer {
   if (change.do === 'truncate') return resized(bytes, change.size);
@@ -169,7 +176,7 @@ export class DiskModel {
         return;
       case 'sync-begin': {
         const node = event.directory ? this.#directory(path) : this.#file(event);
-        this.#syncs.set(event.sync, { node, covers: node.settled + node.changes.length });
+        this.#syncs.set(event.sync, { node, covers: node.settled + coveredChanges(node, length) });
         return;
       }
       case 'sync-end':

@@ -56,6 +56,16 @@ Napi::Value open_segment_read_only(Call& call) {
   });
 }
 
+// Nobody waits for write-behind: it takes the disk for a quarter of the time at most, and gets less done the busier that is.
+constexpr int kBehindPauseRatio = 3;
+
+MappedSegment::Pause pausing(Background& thread, int ratio) {
+  return [&thread, ratio](std::chrono::nanoseconds took) {
+    thread.pause(ratio * took);
+    return !thread.stopping();
+  };
+}
+
 // appendSegment(segment, source, start, end) → position
 Napi::Value append_segment(Call& call) {
   auto* handle = open_segment_argument(call);
@@ -66,6 +76,10 @@ Napi::Value append_segment(Call& call) {
   if (start > end || end > source.size()) return call.invalid("append: [start, end) is out of bounds");
   uint64_t position = 0;
   if (auto failure = handle->segment->append(source.data() + start, end - start, position)) return call.fail(*failure);
+  if (handle->segment->request_write_behind()) {
+    Background& thread = handle->store->writer();
+    thread.post([&thread, held = handle->segment] { held->write_behind(pausing(thread, kBehindPauseRatio)); });
+  }
   return call.result(position);
 }
 
@@ -175,7 +189,7 @@ Napi::Value sync_segment(Call& call) {
   const SegmentRef& segment = handle->segment;
   Background& thread = handle->store->background();
   return handle->store->run([&thread, held = segment, stored = segment->size()] {
-    return held->sync(stored, [&thread](std::chrono::nanoseconds time) { thread.pause(time); });
+    return held->sync(stored, pausing(thread, 1));
   });
 }
 

@@ -111,6 +111,7 @@ Napi::Value Store::close() {
 
 void Store::stop_threads() {
   preparer_.stop();
+  writer_.stop();
   reader_.stop();
   journal_filer_.stop();
   background_.stop();

@@ -40,10 +40,12 @@ class Store : public std::enable_shared_from_this<Store> {
   // Runs `work` on the background thread; the promise settles with its result.
   Napi::Value run(Work work) { return run_on(background_, std::move(work)); }
   Background& background() { return background_; }
+  // For write-behind.
+  Background& writer() { return writer_; }
   // The same on the thread for reads, so that a reader never stands behind a sync. After `close` what still waits there
   // fails without having run.
   Napi::Value run_read(Work work);
-  // On one of several threads: an opening writes many files, and waits for the disk with each.
+  // On one of several threads: an opening writes many files, and waits for the disk with each. Later they free deleted ones.
   Napi::Value run_recovery(Work work);
   // Long reads look at this between their pieces.
   bool ends_reads() const { return ends_reads_.load(std::memory_order_relaxed); }
@@ -86,6 +88,7 @@ class Store : public std::enable_shared_from_this<Store> {
   DirectoryLock lock_;
   Background background_{"varve-sync"};
   Background preparer_{"varve-prepare"};
+  Background writer_{"varve-write"};
   Background reader_{"varve-read", Background::Manner::prompt};
   Background journal_filer_{"varve-journal-f"};
   static constexpr size_t kRecoverers = 4;

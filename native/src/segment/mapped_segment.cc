@@ -22,6 +22,11 @@ namespace {
 constexpr uint64_t kPopulatePieceBytes = uint64_t{1} << 20;
 constexpr uint64_t kSyncPieceBytes = uint64_t{1} << 20;
 
+// Write-behind stays the size of the largest folio behind the end. The kernel writes a folio as a whole, so one that is still
+// appended to would be written again and again.
+constexpr uint64_t kBehindBytes = uint64_t{2} << 20;
+constexpr uint64_t kBehindPieceBytes = uint64_t{256} << 10;
+
 // A page that is stored to costs a fault, on this thread or on the one that touches pages ahead, and more to sync than one that
 // is written by a call (docs/STORE.md has the figures). But where pages were touched in time, storing keeps
 // the appending thread for half as long. So appends up to this length, whose callers may wait for them, find pages touched
@@ -216,7 +221,8 @@ std::optional<Failure> MappedSegment::map_writable(FileDescriptor file, uint64_t
 
 void MappedSegment::begin(uint64_t size) {
   size_ = size;
-  synced_.store(size, std::memory_order_relaxed);
+  written_back_.store(size, std::memory_order_relaxed);
+  behind_target_.store(size, std::memory_order_relaxed);
   allocated_.store(size, std::memory_order_release);
   registered_ = true;
   ground_->mapped(*this, path_);
@@ -380,6 +386,7 @@ void MappedSegment::prepare(uint64_t from) {
   }
   if (writer_ == SegmentWriter::pwrite) return;
   // Populating only faults pages in; it changes no byte, so it may run beside the appending thread.
+  from = std::max(from, touched_to_.load(std::memory_order_relaxed));
   for (uint64_t at = from / page_bytes() * page_bytes(); at < target; at += kPopulatePieceBytes) {
     const std::lock_guard lock(populate_mutex_);
     if (ended_.load(std::memory_order_acquire)) return;
@@ -412,29 +419,39 @@ void MappedSegment::touch(uint64_t position, uint64_t length, const std::functio
   }
 }
 
-std::optional<Failure> MappedSegment::sync(uint64_t stored_bytes,
-                                           const std::function<void(std::chrono::nanoseconds)>& pause) {
+bool MappedSegment::request_write_behind() {
+  const uint64_t target = (size_ - std::min(size_, kBehindBytes)) / kBehindPieceBytes * kBehindPieceBytes;
+  if (target <= behind_target_.load(std::memory_order_relaxed)) return false;
+  behind_target_.store(target);
+  return !is_flushed_directly_.load(std::memory_order_relaxed) && !behind_posted_.exchange(true);
+}
+
+void MappedSegment::write_behind(const Pause& pause) {
+  behind_posted_.store(false);
+  // A failure is latched.
+  (void)write_back_paced(behind_target_.load(), kBehindPieceBytes, pause);
+}
+
+std::optional<Failure> MappedSegment::sync(uint64_t stored_bytes, const Pause& pause) {
   Health& health = ground_->health();
   if (health.failed()) return health.failure();
-  const uint64_t from = synced_.load(std::memory_order_relaxed);
-  if (stored_bytes > from + kSyncPieceBytes) {
-    if (auto failure = write_back_paced(from, stored_bytes, pause)) return failure;
+  if (stored_bytes > written_back_.load(std::memory_order_relaxed) + kSyncPieceBytes) {
+    if (auto failure = write_back_paced(stored_bytes, kSyncPieceBytes, pause)) return failure;
   }
-  if (auto failure = sync_now()) return failure;
-  // Another thread may have synced more.
-  for (uint64_t synced = from; synced < stored_bytes;) {
-    if (synced_.compare_exchange_weak(synced, stored_bytes, std::memory_order_relaxed)) break;
-  }
+  if (auto failure = sync_to(stored_bytes)) return failure;
+  const std::lock_guard lock(sync_mutex_);
+  written_back_.store(std::max(stored_bytes, written_back_.load(std::memory_order_relaxed)), std::memory_order_relaxed);
   return std::nullopt;
 }
 
-std::optional<Failure> MappedSegment::sync_now() {
+std::optional<Failure> MappedSegment::sync_now() { return sync_to(allocated_bytes()); }
+
+std::optional<Failure> MappedSegment::sync_to(uint64_t bytes) {
   const std::lock_guard lock(sync_mutex_);
   Health& health = ground_->health();
   if (!health.may_sync()) return health.failure();
   if (reserved_ == 0) return std::nullopt;
-  // Everything that was stored when it begins, as fdatasync would.
-  const uint64_t length = round_up(std::max<uint64_t>(allocated_bytes(), 1), page_bytes());
+  const uint64_t length = round_up(std::max<uint64_t>(bytes, 1), page_bytes());
   if (const int error = sync_mapping(base(), length, trace(), file_.number()); error != 0) {
     health.fail(final_failure("msync", path_, error));
   }
@@ -475,26 +492,27 @@ void MappedSegment::start_writeback(uint64_t from, uint64_t to) {
 // A courtesy, which is left out where the file cannot be opened. But whatever error is met on the way is one of writing back
 // (a device has many: ENODATA, ETIMEDOUT, ENOLINK …), and told here only: the descriptor may be the open file of the mapping,
 // and the next sync of that would be told that all is well. So it is latched before anybody else may sync.
-std::optional<Failure> MappedSegment::write_back_paced(uint64_t from, uint64_t to,
-                                                       const std::function<void(std::chrono::nanoseconds)>& pause) {
-  PooledFile::Use file;
-  if (file_.use(file)) return std::nullopt;
+std::optional<Failure> MappedSegment::write_back_paced(uint64_t to, uint64_t piece_bytes, const Pause& pause) {
   constexpr unsigned kWait = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-  for (uint64_t at = from; at < to; at += kSyncPieceBytes) {
+  for (;;) {
     const auto began = std::chrono::steady_clock::now();
     {
       const std::lock_guard lock(sync_mutex_);
-      const int error = write_back(file.descriptor(), at, std::min(kSyncPieceBytes, to - at), kWait);
+      const uint64_t at = written_back_.load(std::memory_order_relaxed);
+      PooledFile::Use file;
+      if (at >= to || closed() || ground_->health().failed() || file_.use(file)) return std::nullopt;
+      const uint64_t bytes = std::min(piece_bytes, to - at);
+      const int error = write_back(file.descriptor(), at, bytes, kWait);
       if (is_no_write_back(error)) return std::nullopt;
       if (error != 0) {
         const Failure failure = final_failure("write-back", path_, error);
         ground_->health().fail(failure);
         return failure;
       }
+      written_back_.store(at + bytes, std::memory_order_relaxed);
     }
-    pause(std::chrono::steady_clock::now() - began);
+    if (!pause(std::chrono::steady_clock::now() - began)) return std::nullopt;
   }
-  return std::nullopt;
 }
 
 }  // namespace varve

@@ -143,10 +143,17 @@ class MappedSegment {
   // wait for the disk. Any thread. `stop` is asked between the pieces. A page that cannot be read sets the mark.
   void touch(uint64_t position, uint64_t length, const std::function<bool()>& stop);
 
-  // What was stored so far is on disk when this has returned. Paced: what was stored since the last sync is written back
-  // 1 MiB at a time first, because one large sync would make every other sync on the device wait.
-  // `pause(time)` is called between the pieces with what the last one took.
-  std::optional<Failure> sync(uint64_t stored_bytes, const std::function<void(std::chrono::nanoseconds)>& pause);
+  // Called after each piece that was written back, with what it took. False: no further piece.
+  using Pause = std::function<bool(std::chrono::nanoseconds)>;
+
+  // The appending thread. True when a job that calls `write_behind` should be posted.
+  bool request_write_behind();
+  // Background: writes full pages back in small pieces, so that a sync finds little to do. It makes nothing durable.
+  void write_behind(const Pause& pause);
+
+  // The first `stored_bytes` are on disk when this has returned; pages that were touched ahead are left alone. What was not
+  // written back yet goes 1 MiB at a time first, because one large sync would make every other sync on the device wait.
+  std::optional<Failure> sync(uint64_t stored_bytes, const Pause& pause);
 
   // For the journal's thread, which acknowledges bytes by syncing them here.
   // Makes the file's entry in its directory durable, once. False when the directory cannot be opened now: nothing has
@@ -184,8 +191,8 @@ class MappedSegment {
   bool is_written_by_call(size_t length, size_t from_bytes) const;
   std::optional<Failure> write(const FileDescriptor& file, const uint8_t* source, size_t length);
   std::optional<Failure> extend_view(uint64_t to);
-  std::optional<Failure> write_back_paced(uint64_t from, uint64_t to,
-                                          const std::function<void(std::chrono::nanoseconds)>& pause);
+  std::optional<Failure> write_back_paced(uint64_t to, uint64_t piece_bytes, const Pause& pause);
+  std::optional<Failure> sync_to(uint64_t bytes);
   Trace* trace() const { return ground_->health().trace(); }
   void left_by_engine();
   void release();
@@ -217,7 +224,9 @@ class MappedSegment {
   uint64_t view_mapped_ = 0;  // whole pages of the file; under view_mutex_
   int view_guard_slot_ = -1;
 
-  std::atomic<uint64_t> synced_{0};
+  std::atomic<uint64_t> written_back_{0};  // changed under sync_mutex_; only a hint
+  std::atomic<uint64_t> behind_target_{0};
+  std::atomic<bool> behind_posted_{false};
   // The kernel tells an error of write-back to one call only, per open file. So one sync at a time, and its error is
   // latched before the next one: a sync that came second would be told that all is well.
   std::mutex sync_mutex_;

@@ -124,15 +124,16 @@ int Trace::ftruncate(uint32_t file, int fd, off_t size) {
 }
 
 int Trace::sync(uint32_t file, int fd, bool data_only) {
-  return sync_by(file, [&] { return data_only ? ::fdatasync(fd) : ::fsync(fd); });
+  return sync_by(file, 0, [&] { return data_only ? ::fdatasync(fd) : ::fsync(fd); });
 }
 
 int Trace::sync_mapping(uint32_t file, void* address, size_t length) {
-  return sync_by(file, [&] { return ::msync(address, length, MS_SYNC); });
+  return sync_by(file, length, [&] { return ::msync(address, length, MS_SYNC); });
 }
 
-int Trace::sync_by(uint32_t file, const std::function<int()>& call) {
+int Trace::sync_by(uint32_t file, uint64_t length, const std::function<int()>& call) {
   TraceEvent event;
+  event.length = length;
   {
     const std::lock_guard lock(mutex_);
     event.directory = nodes_[file - 1].directory;

@@ -61,7 +61,7 @@ struct TraceEvent {
   uint32_t sync = 0;          // begin and end of a sync have the same number
   int error = 0;              // errno; of a sync's end and of a fault
   uint64_t position = 0;      // truncate: the new size
-  uint64_t length = 0;
+  uint64_t length = 0;        // sync: it covers only the file's first so many bytes; 0: all
   std::string path;           // relative to the data directory, '' being that
   std::string text;           // rename: the new path; fault: name of the call that failed; note: its text
   std::vector<uint8_t> bytes;  // of a write or store, unless they are all zero
@@ -120,7 +120,7 @@ class Trace {
     bool directory;
   };
 
-  int sync_by(uint32_t file, const std::function<int()>& call);
+  int sync_by(uint32_t file, uint64_t length, const std::function<int()>& call);
 
   // All under the mutex.
   int ask_locked(TraceKind kind, const std::string& relative);

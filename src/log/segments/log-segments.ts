@@ -37,6 +37,8 @@ export const MAX_SEGMENT_OFFSETS = 0xffff_0000;
 /** From its first 256 KiB on, a segment gets as many bytes allocated and touched ahead as it holds, up to 8 MiB. */
 const PREPARE_FROM_BYTES = 256 * 1024;
 const PREPARE_BYTES = 8 * 1024 * 1024;
+/** How soon that is topped up. Touching megabytes at once takes a core for milliseconds, but each request wakes a thread. */
+const PREPARE_STEP = { bytes: 256 * 1024, appends: 8 };
 
 /** What compaction or a repair made of some segments. */
 export interface CompactedSegment {
@@ -170,7 +172,8 @@ export class LogSegments {
       const bytes = Math.min(PREPARE_BYTES, active.length + length);
       // Not beyond what the segment will hold: only the batch that rolls it may lie there.
       active.file.prepare(Math.min(length + bytes, Math.max(this.#options.segmentBytes - active.length - length, 0)));
-      active.prepareAt = active.length + bytes / 2;
+      active.prepareAt =
+        active.length + Math.min(bytes / 2, Math.max(PREPARE_STEP.bytes, PREPARE_STEP.appends * length));
     }
     return active;
   }

@@ -44,6 +44,11 @@ test('a sync makes durable what was written before it began, once it has ended',
   expect(text(makeImage(play([...events, end(1)], BASE), 'all', seeded(1)))).toBe('ab..');
 });
 
+test('a sync of the first bytes of a file leaves a write beyond them unsynced', () => {
+  const events = [write(0, 'a'), write(1, 'bc'), event('sync-begin', 'f', { sync: 1, length: 2 }), end(1)];
+  expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('a...');
+});
+
 test('of two syncs under way the slower one covers no more than it did at its begin', () => {
   const events = [write(0, 'a'), begin(1), write(1, 'b'), begin(2), end(2), write(2, 'c'), end(1)];
   expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('ab..');
