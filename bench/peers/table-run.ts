@@ -2,7 +2,7 @@
  * Measures the rows of the Kafka table. Three clusters run all the time: Kafka, Varve for its own client, and Varve for the Java
  * client. Each round of a work measures all its entries, and every second round runs backward.
  */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { compiled } from '../../harness/package-root.js';
@@ -32,7 +32,7 @@ const WARM_UP_SLICE_SECONDS = 4;
 const CONSUMER_WARM_UP = 0.25;
 /** A third of Kafka's. With large batches, a node's code runs so seldom that V8 takes half a minute to optimize it. */
 const VARVE_WARM_UP = 6;
-/** All servers together use no more `cores` for `ms`. That is awaited for at most `patience` times a measurement's length. */
+/** For `ms`, all servers together use no more `cores` and free no space. Awaited for at most `patience` times a measurement's length. */
 const IDLE = { cores: 0.4, ms: 120, patience: 5 };
 /** For Varve's client: about as large as that of the Java client's 512 MiB heap. */
 const YOUNG_GENERATION = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
@@ -195,14 +195,14 @@ class TableRun {
 
   /** Servers go on deleting a topic after they have answered, which must not fall on the next entry. */
   async #settle(): Promise<void> {
-    const { cleanup, plan } = this.#options;
+    const { cleanup, plan, folder } = this.#options;
     const servers = [...this.#sessions.values()].flatMap(({ deployment }) => deployment.servers);
     const pids = servers.flatMap((server) => server.pids);
     const deadline = performance.now() + IDLE.patience * plan.seconds * 1000;
-    for (let cores = 1; cores > IDLE.cores && performance.now() < deadline; ) {
-      const meter = cpuMeter(() => pids);
+    for (let isBusy = true; isBusy && performance.now() < deadline; ) {
+      const [meter, freeBlocks] = [cpuMeter(() => pids), statfsSync(folder).bfree];
       await delay(IDLE.ms);
-      cores = meter() ?? 0;
+      isBusy = (meter() ?? 0) > IDLE.cores || statfsSync(folder).bfree > freeBlocks;
     }
     await settleDisk(cleanup);
   }

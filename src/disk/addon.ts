@@ -70,6 +70,10 @@ interface Addon {
   /** −1: ask in the ordinary way (cached-files.ts). */
   cachedSize(path: string): number;
   readCached(path: string, position: number, length: number, into: Uint8Array): number;
+  /** 0: nobody else has this file open or mapped, in any process. EAGAIN: somebody does. Another errno: unknown. */
+  checkSoleUser(fd: number): number;
+  /** Punches a hole, where the file system can. Without a trace. */
+  releaseBlocks(store: NativeStoreHandle, fd: number, from: number, to: number): Promise<void>;
 
   createSegment(store: NativeStoreHandle, path: string, reserveBytes: number, writer: number): NativeSegmentHandle;
   openSegment(

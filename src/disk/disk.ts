@@ -109,7 +109,10 @@ export interface Disk {
   rename(from: string, to: string): Promise<void>;
   /** Gives a file a second name (a hard link), which must be free. Not synced. */
   link(existing: string, path: string): Promise<void>;
-  /** Removes files (not directories), then syncs each directory involved once. Missing files are no error. */
+  /**
+   * Removes files (not directories), then syncs each directory involved once. Missing files are no error. The space of a large
+   * segment comes back over the next seconds, unless the disk is nearly full.
+   */
   removeFiles(paths: readonly string[]): Promise<void>;
   /** Removes an empty directory, and syncs its parent. A missing one is no error. */
   removeDirectory(path: string): Promise<void>;
@@ -204,7 +207,7 @@ export interface SegmentFile {
    * and everything that was ever stored stays. Nothing happens to a segment that was opened read-only, or with `keepTail`.
    */
   releaseTail(): Promise<void>;
-  /** fdatasync of the file on the background thread. */
+  /** Makes what was stored before this call durable, on the background thread. */
   sync(): Promise<void>;
   /** Drops the engine's reference; the mapping lives on while views do. Idempotent. */
   close(): void;

@@ -12,6 +12,7 @@ import { setTimeout } from 'node:timers/promises';
 import { VarveError } from '../errors.js';
 import { addon, type NativeSegmentHandle, type NativeStoreHandle } from './addon.js';
 import { cachedBytes, cachedSize } from './cached-files.js';
+import { DeletedFiles } from './deleted-files.js';
 import type {
   DirectoryEntry,
   Disk,
@@ -91,6 +92,10 @@ class NativeDisk implements Disk {
   readonly #files: FileCalls;
   readonly #directorySyncs = new SharedCalls((directory) => this.#syncDirectory(directory));
   readonly #unsynced: UnsyncedFiles;
+  readonly #deleted = new DeletedFiles({
+    freeSpace: () => this.freeSpace(),
+    releaseBlocks: (fd, from, to) => this.#native.releaseBlocks(this.#store, fd, from, to),
+  });
   onShortage: Disk['onShortage'];
   #journal: NativeJournal | undefined;
   #closing: Promise<void> | undefined;
@@ -276,6 +281,10 @@ class NativeDisk implements Disk {
 
   async removeFiles(paths: readonly string[]): Promise<void> {
     const targets = paths.map((path) => this.#locate(path));
+    await this.#deleted.freeGradually(targets, () => this.#unlinkDurably(targets));
+  }
+
+  async #unlinkDurably(targets: readonly string[]): Promise<void> {
     for (const target of targets) {
       try {
         await this.#files.unlink(target);
@@ -377,6 +386,7 @@ class NativeDisk implements Disk {
 
   async #close(): Promise<void> {
     try {
+      await this.#deleted.close();
       await this.#unsynced.close();
       await this.#journal?.close();
     } finally {

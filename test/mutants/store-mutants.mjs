@@ -292,6 +292,20 @@ export const storeMutants = [
     killer: { files: ['test/disk/boot-id.test.ts'] },
   },
   {
+    name: 'checkpoint-syncs-a-part',
+    says: "a checkpoint syncs only the first half of a segment's bytes",
+    file: 'native/src/segment/mapped_segment.cc',
+    changes: [['sync_to(stored_bytes)', 'sync_to(stored_bytes / 2)']],
+    killer: images('checkpoint'),
+  },
+  {
+    name: 'empties-a-file-in-use',
+    says: 'a deleted segment is emptied while somebody still reads it',
+    file: 'src/disk/deleted-files.ts',
+    changes: [['if (refusal === 0) break;', 'break;']],
+    killer: { files: ['test/disk/deleted-files.test.ts'] },
+  },
+  {
     name: 'write-back-knows-one-error',
     says: 'a checkpoint takes no notice when a write-back fails with another error than EIO',
     file: 'native/src/segment/mapped_segment.cc',

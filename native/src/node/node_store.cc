@@ -319,6 +319,28 @@ Napi::Value cached_size_of(Call& call) {
   return call.result(cached_size(path, size) == 0 ? static_cast<double>(size) : -1.0);
 }
 
+// checkSoleUser(fd) → 0, or an errno value
+Napi::Value check_sole_user_of(Call& call) {
+  const uint64_t fd = call.natural("fd");
+  if (call.failed()) return {};
+  return call.result(static_cast<double>(check_sole_user(static_cast<int>(fd))));
+}
+
+// releaseBlocks(store, fd, from, to) → promise
+Napi::Value release_blocks_of(Call& call) {
+  auto* handle = call.handle<StoreHandle>("store");
+  const uint64_t fd = call.natural("fd");
+  const uint64_t from = call.natural("from");
+  const uint64_t to = call.natural("to");
+  if (call.failed()) return {};
+  // A copy: an environment that ends closes its descriptors, and the number may then be another file's.
+  auto file = std::make_shared<FileDescriptor>(::fcntl(static_cast<int>(fd), F_DUPFD_CLOEXEC, 0), nullptr, 0);
+  return handle->store->run_recovery([file, from, to]() -> std::optional<Failure> {
+    const int error = release_blocks(*file, from, to);
+    return error == 0 ? std::nullopt : std::optional(system_failure("fallocate", "a deleted file", error));
+  });
+}
+
 // readCached(path, position, length, into) → bytes read, or -1
 Napi::Value read_cached_of(Call& call) {
   const std::string path = call.string("path");
@@ -341,6 +363,8 @@ void export_store(Napi::Object exports) {
       {"allocateFile", allocate_file_of},
       {"writeAnew", write_anew_of},
       {"cachedSize", cached_size_of},
+      {"checkSoleUser", check_sole_user_of},
+      {"releaseBlocks", release_blocks_of},
       {"readCached", read_cached_of},
   });
 }

@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <csignal>
 #include <memory>
 
 namespace varve {
@@ -103,6 +104,13 @@ int read_cached(const std::string& path, uint64_t position, uint64_t length, std
   const long result = ::syscall(SYS_preadv2, file.get(), &piece, 1L, position, 0L, kReadNoWait);
   if (result < 0) return errno;
   return static_cast<uint64_t>(result) == count ? 0 : EAGAIN;
+}
+
+// The kernel grants a write lease on that condition.
+int check_sole_user(int fd) {
+  // Whoever opens the file during the lease causes a signal. SIGIO would end the process, and SIGURG is ignored.
+  if (::fcntl(fd, F_SETSIG, SIGURG) != 0 || ::fcntl(fd, F_SETLEASE, F_WRLCK) != 0) return errno;
+  return ::fcntl(fd, F_SETLEASE, F_UNLCK) == 0 ? 0 : errno;
 }
 
 int truncate_file(const FileDescriptor& file, uint64_t size) {

@@ -60,6 +60,9 @@ int file_size(const FileDescriptor& file, uint64_t& out);
 int cached_size(const std::string& path, uint64_t& out);
 // Reads `length` bytes from `position` on, or as many as the file has. Fails if they do not fit `into`.
 int read_cached(const std::string& path, uint64_t position, uint64_t length, std::span<uint8_t> into, uint64_t& count);
+// 0 if no other open file or mapping, in any process, refers to the file that `fd` has open for writing; EAGAIN if one does.
+// Another errno value: the system does not tell.
+int check_sole_user(int fd);
 int truncate_file(const FileDescriptor& file, uint64_t size);
 // Writes all of the pieces (which it alters) at `position`, in as few calls as the system allows.
 int write_all(const FileDescriptor& file, iovec* pieces, size_t count, uint64_t position);

@@ -1,0 +1,119 @@
+/**
+ * Frees the space of large deleted segments in small steps. Where the file system discards blocks, freeing a whole file at once can
+ * stall every fsync on the device for hundreds of milliseconds.
+ *
+ * A file is kept open across its deletion and then emptied step by step. That begins only when the deletion is durable and nothing
+ * else can reach the bytes: no hard link (backups make them), and no descriptor or mapping in any process (readers hold views).
+ * In every other case, and after any error, the file is just closed, and the kernel frees it when its last user has gone.
+ */
+import { type FileHandle, constants as flags, open, stat } from 'node:fs/promises';
+import { constants } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
+import { addon } from './addon.js';
+import { cachedSize } from './cached-files.js';
+import type { FreeSpace } from './disk.js';
+
+const STEP_BYTES = 4 * 1024 * 1024;
+const MIN_FILE_BYTES = 4 * STEP_BYTES;
+/** Bounds descriptors, and the space that waits. Further files are freed at once. */
+const MAX_FILES = 16;
+/** A disk with less than this part free gets its space at once. */
+const MIN_FREE_PART = 0.1;
+/** Views that are garbage are collected within seconds (store/reclaimer.ts). */
+const IN_USE = { pollMs: 100, maxMs: 30_000 };
+const BLOCK = Buffer.alloc(4096);
+
+export interface DeletedFilesDisk {
+  freeSpace(): Promise<FreeSpace>;
+  releaseBlocks(fd: number, from: number, to: number): Promise<void>;
+}
+
+export class DeletedFiles {
+  readonly #disk: DeletedFilesDisk;
+  readonly #closing = new AbortController();
+  readonly #freeing = new Set<Promise<void>>();
+  #openFiles = 0;
+  /** Files are emptied one at a time. Never rejects. */
+  #lastTurn: Promise<void> = Promise.resolve();
+
+  constructor(disk: DeletedFilesDisk) {
+    this.#disk = disk;
+  }
+
+  /** Settles as `remove` does, before the space is free. @param remove deletes the files durably, or rejects */
+  async freeGradually(paths: readonly string[], remove: () => Promise<void>): Promise<void> {
+    const files: FileHandle[] = [];
+    for (const path of paths) {
+      const file = path.includes('.log') ? await this.#openIfLarge(path).catch(() => undefined) : undefined;
+      if (file !== undefined) files.push(file);
+    }
+    try {
+      await remove();
+    } catch (error) {
+      for (const file of files) await this.#release(file);
+      throw error;
+    }
+    for (const file of files) {
+      const release = (): Promise<void> => this.#release(file);
+      const freeing = this.#emptyWhenUnused(file).then(release, release);
+      this.#freeing.add(freeing);
+      void freeing.then(() => this.#freeing.delete(freeing));
+    }
+  }
+
+  /** What is left is freed at once. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await Promise.all(this.#freeing);
+  }
+
+  async #openIfLarge(path: string): Promise<FileHandle | undefined> {
+    if ((cachedSize(path) ?? MIN_FILE_BYTES) < MIN_FILE_BYTES) return undefined;
+    const { size, nlink } = await stat(path);
+    if (size < MIN_FILE_BYTES || nlink > 1 || !(await this.#canWait()) || this.#openFiles >= MAX_FILES)
+      return undefined;
+    this.#openFiles++;
+    return open(path, flags.O_RDWR | flags.O_NOFOLLOW | flags.O_DSYNC).catch(() => void this.#openFiles--);
+  }
+
+  async #canWait(): Promise<boolean> {
+    if (this.#closing.signal.aborted) return false;
+    const { freeBytes, totalBytes } = await this.#disk.freeSpace();
+    return freeBytes >= MIN_FREE_PART * totalBytes;
+  }
+
+  async #emptyWhenUnused(file: FileHandle): Promise<void> {
+    if ((await file.stat()).nlink > 0) return;
+    for (let waitedMs = 0; ; waitedMs += IN_USE.pollMs) {
+      const refusal = addon().checkSoleUser(file.fd);
+      if (refusal === 0) break;
+      if (refusal !== constants.errno.EAGAIN || waitedMs >= IN_USE.maxMs || !(await this.#canWait())) return;
+      await this.#pause(IN_USE.pollMs);
+    }
+    this.#lastTurn = this.#lastTurn.then(() => this.#empty(file)).catch(() => {});
+    await this.#lastTurn;
+  }
+
+  /** Takes the device for half of the time. From the start, because ext4 discards again whatever is free behind a freed range. */
+  async #empty(file: FileHandle): Promise<void> {
+    const { size } = await file.stat();
+    for (let at = 0; at + STEP_BYTES < size && (await this.#canWait()); at += STEP_BYTES) {
+      const beganMs = performance.now();
+      await this.#disk.releaseBlocks(file.fd, at, at + STEP_BYTES);
+      // A journaling file system discards at its next commit, which would gather the steps again. This synchronous write commits
+      // now; an fsync would also write all of the file's dirty pages.
+      await file.write(BLOCK, 0, BLOCK.length, at + STEP_BYTES);
+      await this.#pause(performance.now() - beganMs);
+    }
+  }
+
+  /** Rejects at `close`, and keeps no process alive. */
+  #pause(ms: number): Promise<void> {
+    return delay(ms, undefined, { ref: false, signal: this.#closing.signal });
+  }
+
+  async #release(file: FileHandle): Promise<void> {
+    await file.close().catch(() => {});
+    this.#openFiles--;
+  }
+}
