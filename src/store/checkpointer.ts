@@ -33,6 +33,11 @@ const CLOSING_LOGS = 16;
 /** A checkpoint in part takes at least so many changed logs, and of more this part. */
 const PART_LOGS = 32;
 const PARTS = 8;
+/**
+ * Epoch files are for tools only, and cost two fsyncs each. A failover outdates thousands, so a checkpoint writes only this many. The
+ * others wait until their log has changed again, or is closed.
+ */
+const EPOCH_FILES = 32;
 /** How long a checkpoint of many logs keeps the event loop at a time. */
 const SLICE_MS = 2;
 
@@ -268,7 +273,7 @@ export class Checkpointer {
     const work = takeWork(log, log.captureProducers('now'));
     try {
       await this.#parts.journal.flush();
-      await this.#makeDurable(work, true);
+      await this.#makeDurable(work, true, this.#needsEpochs(work));
     } catch (error) {
       log.segments.writeback.giveBack(work.work);
       throw error;
@@ -278,13 +283,18 @@ export class Checkpointer {
 
   /** A few logs at a time: parallel syncs help, many of them would crowd out the journal's. */
   async #makeAllDurable(work: readonly LogWork[], closing: boolean): Promise<void> {
-    await inParallel(work, closing ? CLOSING_LOGS : PARALLEL_LOGS, (each) => this.#makeDurable(each, closing));
+    let epochFiles = closing ? work.length : EPOCH_FILES;
+    await inParallel(work, closing ? CLOSING_LOGS : PARALLEL_LOGS, (each) =>
+      this.#makeDurable(each, closing, this.#needsEpochs(each) && epochFiles-- > 0),
+    );
   }
 
-  #makeDurable({ log, work, state, snapshot }: LogWork, closing: boolean): Promise<void> {
-    // Written when the log was closed, or as soon as it holds something.
-    const needsEpochs =
-      (!log.isUntouched || !log.recovery.clean) && !sameEpochs(this.#epochFiles.get(log.directory), state.epochs);
+  /** Written when the log was closed, or as soon as it holds something. */
+  #needsEpochs({ log, state }: LogWork): boolean {
+    return (!log.isUntouched || !log.recovery.clean) && !sameEpochs(this.#epochFiles.get(log.directory), state.epochs);
+  }
+
+  #makeDurable({ log, work, snapshot }: LogWork, closing: boolean, needsEpochs: boolean): Promise<void> {
     // As a rule a log was only appended to, and there may be thousands.
     if (!closing && !needsEpochs && snapshot === undefined) return log.segments.writeback.run(work);
     const steps = [() => log.segments.writeback.run(work)];

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { CHECKPOINT_FILE, decodeCheckpoint } from '../../src/journal/checkpoint.js';
 import { openStore } from '../../src/store/store.js';
+import { producedBatch } from '../../torture/images/produced-batch.js';
 import { powerCutImage, temporaryDirectory } from '../log/crash-image.js';
 import { Faults, openFailing } from '../log/failing-disk.js';
 
@@ -122,6 +123,23 @@ test('async appends beyond their bound wait for the disk', async () => {
   await Promise.all(appends);
   expect(log.end).toBe(20);
   await store.close();
+});
+
+test('a checkpoint writes at most 32 epoch files and no snapshot of a first segment; closing writes the rest', async () => {
+  const path = temporaryDirectory();
+  const store = await openStore(path, OPTIONS);
+  const count = (suffix: string) =>
+    readdirSync(path, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith(suffix)).length;
+  const logs = await Promise.all(Array.from({ length: 70 }, (_, partition) => store.openLog('t', partition)));
+  for (const [sequence, files] of [32, 64].entries()) {
+    const bytes = producedBatch({ producerId: 7, epoch: 0, sequence, count: 1 });
+    for (const log of logs) log.appendProduced(Buffer.from(bytes), 0, bytes.length, 0);
+    await Promise.all(logs.map((log) => log.flush()));
+    await store.checkpoint();
+    expect([count('leader-epoch-checkpoint'), count('.snapshot')]).toEqual([files, 0]);
+  }
+  await store.close();
+  expect([count('leader-epoch-checkpoint'), count('.snapshot')]).toEqual([70, 70]);
 });
 
 test('leader epochs are written in the layout that Kafka uses', async () => {

@@ -291,7 +291,8 @@ export class PartitionProducers implements LogProducers {
     const offset = this.#highWatermark;
     const last = this.#snapshots.at(-1) ?? NO_SNAPSHOT;
     const { base } = this.#segments.all[this.#segments.indexOf(offset)]!;
-    const due = this.#aborted.hasRepairs || (need === 'now' ? offset > last : base > last);
+    // A log that has never rolled replays one segment without a snapshot too.
+    const due = this.#aborted.hasRepairs || (need === 'now' ? offset > last : base > Math.max(last, 0));
     if (!due || this.#gaps !== undefined || this.emptyBelow === offset) return undefined;
     const txnFiles = this.#aborted.capture(offset);
     const bytes = encodeSnapshot({
