@@ -10,9 +10,6 @@ import { Admin, Consumer, type ConsumerRecord, type FlushMode, Producer, type Se
 import { LatencyCounts } from '../load/latency-counts.js';
 import type { Fields, Reply } from './driver-process.js';
 
-/** As the Java producer's `batch.size`. */
-const ONE_PARTITION_BATCH_BYTES = 1_000_000;
-
 interface Topic {
   readonly brokers: readonly string[];
   readonly topic: string;
@@ -65,7 +62,7 @@ async function produce({ brokers, topic, partitions }: Topic, fields: Reply): Pr
   const [file, size] = [readFileSync(fields['records']!), Number(fields['recordBytes'])];
   const values = Array.from({ length: file.length / size }, (_, i) => file.subarray(i * size, (i + 1) * size));
   const window = Number(fields['window']);
-  const producer = new Producer({ brokers, ...(partitions === 1 && { batchBytes: ONE_PARTITION_BATCH_BYTES }) });
+  const producer = new Producer({ brokers });
   const load = new Load();
   let sent = 0;
   const next = () => ({ topic, partition: sent % partitions, value: values[sent++ % values.length]! });
