@@ -6,6 +6,7 @@
  * else can reach the bytes: no hard link (backups make them), and no descriptor or mapping in any process (readers hold views).
  * In every other case, and after any error, the file is just closed, and the kernel frees it when its last user has gone.
  */
+import { setMaxListeners } from 'node:events';
 import { type FileHandle, constants as flags, open, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -38,6 +39,7 @@ export class DeletedFiles {
 
   constructor(disk: DeletedFilesDisk) {
     this.#disk = disk;
+    setMaxListeners(MAX_FILES, this.#closing.signal);
   }
 
   /** Settles as `remove` does, before the space is free. @param remove deletes the files durably, or rejects */

@@ -115,18 +115,22 @@ test.each(['gets short of space', 'is closed'])('a disk that %s waits for no rea
   expect(disk.released).toEqual([]);
 });
 
-test('at most 16 files wait', async () => {
+test('at most 16 files wait, without a warning', async () => {
   const root = await temporaryDirectory();
   const paths = Array.from({ length: 20 }, (_, i) => join(root, `${i}.log`));
   for (const path of paths) {
     fs.writeFileSync(path, '');
     fs.truncateSync(path, BYTES.length);
+    const reader = fs.openSync(path, 'r');
+    onTestFinished(() => fs.closeSync(reader));
   }
-  let open = 0;
-  await deletedFiles().deleted.freeGradually(paths, async () => {
-    open = descriptorsIn(root);
-  });
-  expect(open).toBe(16);
+  const warn = vi.spyOn(process, 'emitWarning');
+  onTestFinished(() => warn.mockRestore());
+  const { disk, deleted } = deletedFiles();
+  await deleted.freeGradually(paths, async () => paths.forEach(fs.unlinkSync));
+  await until(() => disk.looks > 20 + 3 * 16);
+  expect(descriptorsIn(root)).toBe(20 + 16);
+  expect(warn).not.toHaveBeenCalled();
 });
 
 test('a disk frees its deleted segments that way', async (context) => {
