@@ -30,7 +30,8 @@ export function backupCommand(): Command {
     .addHelpText(
       'after',
       `
-The backup has everything that was committed when the command started. Every partition needs a leader.
+The backup has everything that was committed when the command started, except what retention deletes
+before its partition is copied. Every partition needs a leader.
 ${EXIT_CODES}
 
 Example:

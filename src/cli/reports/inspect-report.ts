@@ -88,7 +88,7 @@ function partitionLines(partition: PartitionInspection): string[] {
     ),
     row(
       'epochs',
-      `${epochs.map(([epoch, start]) => `${epoch} from ${start}`).join(', ') || 'none'}; its file is ${epochFile}`,
+      `${epochs.map(([epoch, start]) => `${epoch} from ${start}`).join(', ') || 'none'}; its file is ${epochFile}${epochFile === 'right' ? '' : ' (harmless: only tools read it)'}`,
     ),
   ];
   if (partition.snapshots + partition.txnIndexes > 0) {
