@@ -439,7 +439,11 @@ export class Simulation {
   }
 
   #drain(node: Node): void {
-    for (let ready = node.raft?.ready(); ready !== undefined; ready = node.raft?.ready()) this.#perform(node, ready);
+    let count = 0;
+    for (let ready = node.raft?.ready(); ready !== undefined; ready = node.raft?.ready()) {
+      if (++count > 1000) throw new Error('a core never runs out of work after one input');
+      this.#perform(node, ready);
+    }
   }
 
   #perform(node: Node, ready: Ready): void {
