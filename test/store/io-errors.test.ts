@@ -220,7 +220,21 @@ describe('write back that failed oddly', () => {
     await again.close();
   });
 
-  test('so does an error of write-behind, which nobody waits for', async () => {
+  test('write-behind leaves the disk to a journal that is behind', async () => {
+    const trace = new Trace();
+    const store = await openStore(temporaryDirectory(), { create: true, trace, checkpointIntervalMs: 600_000 });
+    onTestFinished(() => store.close());
+    const behind = await store.openLog('behind', 0, { flush: 'none' });
+    const calm = await store.openLog('calm', 0);
+    for (let i = 0; i < 6; i++) await behind.append([{ value: VALUE }]);
+    for (let i = 0; i < 6; i++) await calm.append([{ value: VALUE }]);
+    // One thread serves both logs, in order.
+    const isOfSegment = ({ kind, path }: TraceEvent) => kind === 'write-back' && path.endsWith('.log');
+    const first = await vi.waitUntil(() => trace.take().find(isOfSegment), 20_000);
+    expect(first.path).toMatch(/^calm-0/);
+  });
+
+  test('an error of write-behind ends the store too, though nobody waits for it', async () => {
     const directory = temporaryDirectory();
     const trace = new Trace();
     const store = await openStore(directory, { create: true, trace, checkpointIntervalMs: 600_000 });

@@ -20,6 +20,9 @@ constexpr uint64_t kWriteBytes = uint64_t{4} << 20;
 constexpr uint64_t kCopiedBytes = uint64_t{4} << 10;
 constexpr uint64_t kCopiesMaxBytes = uint64_t{1} << 20;
 
+// More than this is not yet durable only if the disk is behind, or if nobody waits for an fsync.
+constexpr uint64_t kBacklogBytes = uint64_t{512} << 10;
+
 // Of a file: its header, and the block that ends it.
 constexpr uint64_t kBesideGroups = 2 * kJournalBlockBytes;
 
@@ -92,6 +95,7 @@ std::optional<Failure> Journal::submit(PendingRecord&& record, uint64_t& ticket)
     queue_bytes_ += length;
     counters_.records++;
     counters_.payload_bytes += length;
+    note_backlog();
     if (mode == FlushMode::sync) {
       sync_ticket_ = requested_ticket_ = ticket;
     } else if (mode == FlushMode::async) {
@@ -564,6 +568,12 @@ void Journal::publish_durable() {
   if (written_ticket_ == collected_ticket_) taken_async_ = {};
   durable_ticket_ = written_ticket_;
   durable_payload_bytes_ = written_payload_bytes_;
+  note_backlog();
+}
+
+// Under the mutex.
+void Journal::note_backlog() {
+  has_backlog_.store(counters_.payload_bytes - durable_payload_bytes_ > kBacklogBytes, std::memory_order_relaxed);
 }
 
 // Under the mutex.

@@ -105,6 +105,8 @@ class Journal {
   void stop_waiting() { files_.stop_waiting(); }
   JournalProgress progress() const;
   JournalCounters counters() const;
+  // Any thread. Much of what was submitted is not durable yet.
+  bool has_backlog() const { return has_backlog_.load(std::memory_order_relaxed); }
 
   // Asks the thread to write and sync what is pending and to end; progress() tells when it has.
   void request_stop();
@@ -144,6 +146,7 @@ class Journal {
   std::optional<Failure> sync();
   std::optional<Failure> end_left_file();
   void publish_durable();
+  void note_backlog();
   void count_sync(Clock::time_point began);
   bool sync_is_due(bool group_asks) const;
   void finish(const std::optional<Failure>& failure);
@@ -175,6 +178,7 @@ class Journal {
   AsyncMark taken_async_;  // of what was taken over and is not durable
   uint64_t submitted_ticket_ = 0;
   std::atomic<uint64_t> arrivals_{0};  // of records, flushes and the end, to be looked at without the mutex
+  std::atomic<bool> has_backlog_{false};
   uint64_t sync_ticket_ = 0;      // everything up to it is to be synced
   uint64_t requested_ticket_ = 0;  // the same, and somebody waits for it
   uint64_t durable_ticket_ = 0;

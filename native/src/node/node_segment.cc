@@ -56,14 +56,19 @@ Napi::Value open_segment_read_only(Call& call) {
   });
 }
 
-// Nobody waits for write-behind: it takes the disk for a quarter of the time at most, and gets less done the busier that is.
-constexpr int kBehindPauseRatio = 3;
-
-MappedSegment::Pause pausing(Background& thread, int ratio) {
-  return [&thread, ratio](std::chrono::nanoseconds took) {
-    thread.pause(ratio * took);
-    return !thread.stopping();
-  };
+// Nobody waits for write-behind, so it takes the disk for a quarter of the time at most, and not at all from a journal that is
+// behind: a burst is then written once now, and a second time when it is over or at the checkpoint.
+void write_behind_if_due(Store& store, const SegmentRef& segment) {
+  static constexpr int kPauseRatio = 3;
+  const Journal* const journal = store.journal();
+  if (journal == nullptr || journal->has_backlog() || !segment->request_write_behind()) return;
+  Background& thread = store.writer();
+  thread.post([&thread, journal, held = segment] {
+    held->write_behind([&thread, journal](std::chrono::nanoseconds took) {
+      thread.pause(kPauseRatio * took);
+      return !thread.stopping() && !journal->has_backlog();
+    });
+  });
 }
 
 // appendSegment(segment, source, start, end) → position
@@ -76,10 +81,7 @@ Napi::Value append_segment(Call& call) {
   if (start > end || end > source.size()) return call.invalid("append: [start, end) is out of bounds");
   uint64_t position = 0;
   if (auto failure = handle->segment->append(source.data() + start, end - start, position)) return call.fail(*failure);
-  if (handle->segment->request_write_behind()) {
-    Background& thread = handle->store->writer();
-    thread.post([&thread, held = handle->segment] { held->write_behind(pausing(thread, kBehindPauseRatio)); });
-  }
+  write_behind_if_due(*handle->store, handle->segment);
   return call.result(position);
 }
 
@@ -189,7 +191,10 @@ Napi::Value sync_segment(Call& call) {
   const SegmentRef& segment = handle->segment;
   Background& thread = handle->store->background();
   return handle->store->run([&thread, held = segment, stored = segment->size()] {
-    return held->sync(stored, pausing(thread, 1));
+    return held->sync(stored, [&thread](std::chrono::nanoseconds took) {
+      thread.pause(took);
+      return true;
+    });
   });
 }
 
