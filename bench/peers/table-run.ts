@@ -76,11 +76,11 @@ const varveClient: Broker = {
   },
 };
 
-/** Kafka has two setups, each of which needs a row's warm-up. */
+/** Kafka has two setups, each of which needs a row's warm-up. The listener's Java client needs as long as Kafka's. */
 const SYSTEMS: Readonly<Record<SystemName, Broker>> = {
   kafka: { ...kafka, warmUpFactor: 2 * kafka.warmUpFactor },
   varve: varveClient,
-  listener: { ...varveKafka, warmUpFactor: VARVE_WARM_UP },
+  listener: { ...varveKafka, warmUpFactor: 2 * kafka.warmUpFactor },
 };
 
 class TableRun {
