@@ -235,7 +235,9 @@ export class Replication {
     const peer = this.#heard(reply.from);
     if (peer === undefined) return;
     peer.active = true;
-    peer.forgetful = reply.forgetful;
+    // Its cursors here were reported while it abstained, so it counts again only from its next acknowledgement on.
+    const hasRecovered = peer.forgetful && !reply.forgetful;
+    peer.forgetful ||= reply.forgetful;
     peer.readRound = Math.max(peer.readRound, reply.round);
     peer.knownHighWatermark = reply.highWatermark;
     const quiet = !peer.acknowledged;
@@ -246,7 +248,7 @@ export class Replication {
     } else if (peer.next < this.#host.log.start) {
       this.#fill(peer);
     } else {
-      if (quiet && this.#lacksAnswer(peer)) this.#append(peer, peer.next, 0);
+      if (hasRecovered || (quiet && this.#lacksAnswer(peer))) this.#append(peer, peer.next, 0);
       if (peer.next < this.#host.log.end) this.#fill(peer);
     }
   }
