@@ -551,7 +551,7 @@ export class Simulation {
       // What is meant for a process that is over reaches nobody.
       if (incarnation !== `${this.#node(to.id).incarnation}`) return;
       this.#observe(node, { did: 'report', peer: identity(to), end });
-    } else if (message.type === 'append-reply' && node.raft!.leader === to.id) {
+    } else if (message.type === 'append-reply' && this.#model.leaderOf(term) === identity(to)) {
       const { written, durable } = message;
       this.#observe(node, { did: 'acknowledge', term, leader: identity(to), written, durable });
     }

@@ -112,6 +112,10 @@ export class ReplicatedLogModel {
     return this.#committed.at(-1)?.batch.end ?? 0;
   }
 
+  leaderOf(term: number): NodeId | undefined {
+    return this.#leaders.get(term);
+  }
+
   /** Too many of those who vote have forgotten: nobody can be elected who is sure to have everything. */
   get isForgotten(): boolean {
     const remembers = (voter: NodeId): boolean => this.#replicas.get(voter)?.remembers ?? false;

@@ -272,7 +272,7 @@ export class ReplicaWatch {
     } else if ('recovery' in message && message.recovery !== undefined) {
       const { incarnation, end } = message.recovery;
       if (this.#partition.isPresent(to, incarnation)) this.#observe({ did: 'report', peer: identity(to), end });
-    } else if (message.type === 'append-reply' && this.#core!.leader === to.id) {
+    } else if (message.type === 'append-reply' && this.#partition.model.leaderOf(term) === identity(to)) {
       const { written, durable } = message;
       this.#observe({ did: 'acknowledge', term, leader: identity(to), written, durable });
     }
