@@ -48,7 +48,7 @@ export interface LeadershipOptions extends ReplicationOptions {
  * Leadership transfer (Raft dissertation §3.10): the leader takes no more records, waits until the target has the whole log,
  * and tells it to campaign at once. The target's vote request says so, and nobody refuses it for hearing a leader.
  *
- * Aborted after an election timeout: the leader goes on. A `timeout-now` that arrives later than that costs one election.
+ * Aborted after an election timeout, or when the target is gone: the leader goes on. A `timeout-now` that arrives later than that costs one election.
  */
 interface Transfer {
   readonly target: Member;
@@ -135,14 +135,8 @@ export class Leadership {
     }
     if (this.#transfer !== undefined && ++this.#transfer.elapsed >= this.#options.electionTicks) {
       const why = this.#transfer.sentTimeoutNow ? 'it was not elected' : 'it did not catch up';
-      this.#host.transferFailed(
-        `node ${this.#transfer.target.id} did not take over within an election timeout: ${why}`,
-      );
-      this.#transfer = undefined;
-      if (this.#resigned) {
-        this.#host.stepDown();
-        return;
-      }
+      this.#abortTransfer(`node ${this.#transfer.target.id} did not take over within an election timeout: ${why}`);
+      if (this.#isOver) return;
     }
     if (++this.#heartbeatElapsed >= this.#options.heartbeatTicks) {
       this.#heartbeatElapsed = 0;
@@ -248,6 +242,17 @@ export class Leadership {
     this.#host.send({ type: 'timeout-now', from, to: { id, directory }, term });
     // Nobody would tell it that somebody else leads.
     if (this.#isRemoved) this.#host.stepDown();
+  }
+
+  /** @see Raft.leaderGone */
+  gone(id: number): void {
+    if (this.#transfer?.target.id === id) this.#abortTransfer(`node ${id} stopped before it took over`);
+  }
+
+  #abortTransfer(reason: string): void {
+    this.#host.transferFailed(reason);
+    this.#transfer = undefined;
+    if (this.#resigned) this.#host.stepDown();
   }
 
   /** The leadership is over: whoever waits for a read is told. */

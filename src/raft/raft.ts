@@ -206,8 +206,9 @@ export class Raft {
   }
 
   /**
-   * This node's process seems to be gone. If it is the leader, this follower grants pre-votes from now on, and asks for them without
-   * waiting for its clock. A wrong hint costs at most an election, and only if a majority gets it: nothing else depends on it.
+   * This node's process seems to be gone. If it is the leader, or the candidate that has our vote, this follower grants pre-votes from
+   * now on, and asks for them without waiting for its clock. If it is the target of a transfer, this leader aborts the transfer.
+   * A wrong hint costs at most an election: nothing else depends on it.
    * @param turn the same on all replicas of a group: decides which voter asks first
    */
   leaderGone(id: NodeId, turn: number): void {

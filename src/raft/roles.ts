@@ -106,7 +106,12 @@ export class Roles {
 
   /** @see Raft.leaderGone */
   leaderGone(id: NodeId, turn: number): void {
-    if (this.#leadership !== undefined || this.#leader?.id !== id) return;
+    if (this.#leadership !== undefined) {
+      this.#leadership.gone(id);
+      return;
+    }
+    // A candidate that has our vote has deposed the leader, and nobody else can have that vote in this term.
+    if ((this.#leader ?? this.#voter.votedFor)?.id !== id) return;
     this.#leader = undefined;
     const { self, configurations } = this.#host;
     const others = configurations.current.voters.filter((voter) => voter.id !== id);
@@ -356,6 +361,10 @@ export class Voter {
   constructor(outbox: Outbox, abstention: Abstention) {
     this.#outbox = outbox;
     this.#abstention = abstention;
+  }
+
+  get votedFor(): Member | undefined {
+    return this.#votedFor;
   }
 
   /** Enters a term without a vote. */

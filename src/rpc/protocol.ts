@@ -73,6 +73,8 @@ export const FrameType = {
   Leaderships: 33,
   /** As Raft, in a binary table: cluster/wire/raft-frames.ts. Feature level 4. */
   RaftTable: 34,
+  /** Between nodes: the sender is about to stop, and is not to be handed back its partitions. No reply. Feature level 4. */
+  Stopping: 35,
   /** What one node's replica of a partition says about itself; any node answers. */
   DescribeReplica: 40,
   DescribeReplicaReply: 41,

@@ -319,7 +319,12 @@ export class Simulation {
     while (node.reports.length > 0 && this.#prng.chance(weather.report)) this.#report(node, node.reports.shift()!);
     if (this.#prng.chance(weather.tick)) this.#call(node, (raft) => raft.tick());
     if (this.#prng.chance(weather.read)) this.#read(node);
-    if (this.#prng.chance(weather.gone)) this.#call(node, (raft) => raft.leaderGone(raft.leader, this.#prng.below(4)));
+    if (this.#prng.chance(weather.gone)) {
+      // Who leads, or knows no leader, hears it of anybody: perhaps of a transfer's target, or of a candidate.
+      const { leader } = node.raft;
+      const gone = leader === 0 || leader === node.id ? this.#prng.pick(this.#nodes).id : leader;
+      this.#call(node, (raft) => raft.leaderGone(gone, this.#prng.below(4)));
+    }
     if (this.#prng.chance(weather.forget) && !this.#isAlone(node)) {
       this.#call(node, (raft) => raft.forget());
       // What it lost is lost, also if it crashes before it has written that down: then it is found out again.

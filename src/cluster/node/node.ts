@@ -35,7 +35,7 @@ import {
 } from '../wire/founding.js';
 import { GroupClock, TICKS_PER_HEARTBEAT } from '../clock/group-clock.js';
 import { LeaderBalance } from '../control/leader-balance.js';
-import { FullDiskHandover, handOver } from '../replica/leadership-handover.js';
+import { FullDiskHandover, handOverAll } from '../replica/leadership-handover.js';
 import { LogCare } from '../repair/log-care.js';
 import {
   type CommittedOffset,
@@ -303,7 +303,8 @@ export class Node {
    * over. Clients then wait for no election.
    */
   handOver(): Promise<void> {
-    return handOver(this.#partitions.replicas);
+    for (const link of this.#links.values()) link.sendStopping();
+    return handOverAll(this.#partitions, this.#ground.environment, this.options.electionMs);
   }
 
   /**

@@ -202,13 +202,17 @@ export class Peers {
 
   /** Messages of many groups. What is wrong with one of them is that group's matter, the rest goes on. */
   #onFrame(link: PeerLink, frame: Frame, connection: Connection): void {
-    const { partitions, clock, care, founding, plane, isOut } = this.#parts;
+    const { partitions, clock, balance, care, founding, plane, isOut } = this.#parts;
     if (frame.type === FrameType.Founding) {
       founding().peerSaid(link.peer!, unpackMembers(unpackHeader(frame.header)));
       return;
     }
     if (frame.type === FrameType.Heartbeat) {
       clock.onHeartbeat(link, heartbeatHeader(frame.header));
+      return;
+    }
+    if (frame.type === FrameType.Stopping) {
+      balance.peerDown(link.id);
       return;
     }
     if (care.onFrame(link, frame, connection) || plane().onFrame(link, frame, connection)) return;

@@ -2,9 +2,39 @@
  * Who leads well now hands over by itself: before a planned stop, so that nobody waits for an election timeout, and when the
  * disk is full, since another's may have room. One attempt each, which ends within an election timeout.
  */
+import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import type { NodeId, PeerStatus } from '../../raft/types.js';
 import type { Replica } from './replica.js';
+
+const LOOK_MS = 5;
+
+/**
+ * Before a planned stop. A transfer to this node may be under way, so what it is elected for meanwhile is handed on too. Ends when
+ * the new leaders are known, since they may need this node's votes, or after `limitMs`.
+ */
+export async function handOverAll(
+  partitions: { readonly replicas: readonly Replica[] },
+  environment: Environment,
+  limitMs: number,
+): Promise<void> {
+  const deadline = environment.monotonic() + limitMs;
+  // Once each, or nodes that stop together would pass a partition round.
+  const tried = new Set<Replica>();
+  const isPending = (replica: Replica): boolean => {
+    if (replica.stopped !== undefined) return false;
+    if (tried.has(replica)) return replica.isTransferring || replica.leader === 0;
+    return replica.isLeader || replica.role === 'candidate';
+  };
+  do {
+    // Before its first commit, a leader does not know who could take over.
+    const led = partitions.replicas.filter((replica) => replica.mayRead && !tried.has(replica));
+    for (const replica of led) tried.add(replica);
+    void handOver(led);
+    if (!partitions.replicas.some(isPending)) return;
+    await sleep(environment, LOOK_MS);
+  } while (environment.monotonic() < deadline);
+}
 
 /** @param attempt each further one chooses another node */
 export async function handOver(replicas: readonly Replica[], attempt = 0): Promise<void> {

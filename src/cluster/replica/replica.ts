@@ -187,6 +187,11 @@ export class Replica {
     return this.#role === 'leader' && this.#highWatermark >= this.#leaderChangeEnd;
   }
 
+  /** It leads, and is handing over. */
+  get isTransferring(): boolean {
+    return this.#raft.isTransferring;
+  }
+
   /** Who the replicas are, as far as this one knows. */
   get membership(): Membership {
     return this.#raft.membership;
@@ -318,7 +323,7 @@ export class Replica {
 
   /** The peer's address refuses connections. @see Raft.leaderGone */
   peerGone(peer: NodeId): void {
-    if (this.#isOut || this.#leader !== peer) return;
+    if (this.#isOut || (this.#leader !== peer && this.#leader !== 0 && !this.#raft.isTransferring)) return;
     this.#guard(() => {
       this.#raft.leaderGone(peer, turnOf(this.log.topicId, this.log.partition));
       this.#drain();

@@ -232,6 +232,11 @@ export class PeerLink {
     this.#connections.control?.send(FrameType.Leaderships, entries);
   }
 
+  /** Tells the peer that this node is about to stop, if its release understands that. */
+  sendStopping(): void {
+    if (this.#featureLevel >= PARTITION_API_LEVEL) this.#connections.control?.send(FrameType.Stopping, NO_HEADER);
+  }
+
   /** One small question, or order. @returns the header of the reply; @throws VarveError as `Connection.request` */
   async ask(type: FrameType, header: readonly unknown[], timeoutMs: number): Promise<unknown[]> {
     const { control } = this.#connections;

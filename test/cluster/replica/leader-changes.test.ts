@@ -1,9 +1,9 @@
 // Leadership transfers, and requests that overlap them.
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
 import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
 import type { NodeEvent } from '../../../src/cluster/node-options.js';
-import { handOver } from '../../../src/cluster/replica/leadership-handover.js';
+import { handOver, handOverAll } from '../../../src/cluster/replica/leadership-handover.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { type Environment, systemEnvironment } from '../../../src/environment.js';
 import { producedBatch } from '../../../torture/images/produced-batch.js';
@@ -90,6 +90,56 @@ describe('leader to be that lacks much', () => {
     const asked: number[] = [];
     await handOver([partitionOf(asked) as unknown as Replica]);
     expect(asked).toEqual([3]);
+  });
+});
+
+describe('a planned stop', () => {
+  test('hands on a partition that the node is being elected for, and ends when the next leader is known', async () => {
+    let onCandidate: ((id: number) => void) | undefined;
+    const cluster = await startCluster(3, (id) => ({
+      onEvent: ({ event, details }) => {
+        if (event === 'leadership' && details['partition'] === 'events-0' && details['role'] === 'candidate') {
+          onCandidate?.(id);
+        }
+      },
+    }));
+    const leader = await cluster.leader();
+    await cluster.settled();
+    const candidate = new Promise<number>((resolve) => {
+      onCandidate = resolve;
+    });
+    void handOver([cluster.node(leader).replica('events', 0)]);
+    const stopping = await candidate;
+    const replica = cluster.node(stopping).replica('events', 0);
+    expect(replica.role).toBe('candidate');
+    await handOverAll({ replicas: [replica] }, systemEnvironment, 60_000);
+    expect([1, 2, 3].filter((id) => id !== stopping)).toContain(replica.leader);
+  });
+
+  test('waits no longer than its limit for an election that nobody can win', async () => {
+    const candidate = { role: 'candidate' } as Replica;
+    await expect(handOverAll({ replicas: [candidate] }, systemEnvironment, 20)).resolves.toBeUndefined();
+  });
+
+  test('tells the other nodes to hand nothing back', async () => {
+    const cluster = await startCluster(3);
+    await cluster.leader();
+    await cluster.settled();
+    const peerDown = vi.spyOn(LeaderBalance.prototype, 'peerDown');
+    onTestFinished(() => peerDown.mockRestore());
+    await cluster.node(2).handOver();
+    await until('both have heard it', () => peerDown.mock.calls.length >= 2);
+    expect(peerDown.mock.calls).toEqual([[2], [2]]);
+  });
+
+  test('ends a transfer to that node before the election timeout', async () => {
+    const cluster = await startCluster(3, { electionMs: 2000 });
+    const leader = await cluster.leader();
+    await cluster.settled();
+    const heir = (leader % 3) + 1;
+    const transfer = cluster.node(leader).replica('events', 0).transferLeadership(heir);
+    void cluster.stopNode(heir);
+    await expect(transfer).rejects.toThrow(`node ${heir} stopped before it took over`);
   });
 });
 
