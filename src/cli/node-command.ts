@@ -15,6 +15,7 @@ import { argument } from '../input/argument.js';
 import { shellWord } from '../input/terminal-text.js';
 import type { RunningListener } from './brokers/table.js';
 import { readConfigFile } from './config-file.js';
+import { compileEagerlyUnderLoad } from './eager-compilation.js';
 import { ExitError } from './exit.js';
 import { withLegacyNames } from './legacy-names.js';
 import { addCommand, drainCommand, removeCommand } from './membership-command.js';
@@ -84,14 +85,6 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
  */
 export const HEAP_GROWING_PERCENT = 1000;
 
-/**
- * With batches of a megabyte, a busy node runs its request path a hundred times a second. The V8 of Node.js 20 has no middle tier,
- * and would take minutes to optimize that code; until then it needs twice the CPU time. Later versions do not have this flag.
- */
-function optimizeSooner(): void {
-  if (process.versions.v8.startsWith('11.')) setFlagsFromString('--interrupt-budget=12000');
-}
-
 /** Finds what the listeners would refuse, without a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
 async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
   for (const { row, options } of brokers) {
@@ -152,7 +145,7 @@ async function runNode(values: Map<string, unknown>): Promise<void> {
   const ready = { event: 'ready', nodeId, clusterId, host: options.listen.host, port: node.port, pid: process.pid };
   process.stdout.write(`${JSON.stringify({ ...ready, ...ports, directoryId, incarnation: node.incarnation })}\n`);
   log.info({ port: node.port, ...ports }, 'ready');
-  optimizeSooner();
+  compileEagerlyUnderLoad();
 
   const ended = await Promise.race([signalled, node.stopped]);
   if (typeof ended === 'string') {

@@ -1,0 +1,41 @@
+/**
+ * With batches of a megabyte, a busy node runs its request path a hundred times a second. The V8 of Node.js 20 has no middle tier,
+ * and would take minutes to optimize that code; until then it needs twice the CPU time.
+ *
+ * A lower threshold also has V8 compile what runs only during an election or a catch-up, in threads that compete with it. On few
+ * cores that doubles the time of a failover. So the threshold stays until a node has run for a while and carries bulk traffic.
+ */
+import { readFileSync } from 'node:fs';
+import { setFlagsFromString } from 'node:v8';
+
+const LOOK_MS = 10_000;
+const BULK_BYTES = 100 * 2 ** 20;
+
+/** Through all sockets and files of this process; 0 where the system does not tell. */
+export function transferredBytes(): number {
+  try {
+    const counters = readFileSync('/proc/self/io', 'latin1').matchAll(/^[rw]char: (\d+)$/gm);
+    return Array.from(counters).reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+  } catch {
+    return 0;
+  }
+}
+
+/** Calls `onBulk` once, after the first interval with bulk traffic. */
+export function whenBulk(transferred: () => number, onBulk: () => void): void {
+  let before = transferred();
+  const timer = setInterval(() => {
+    const now = transferred();
+    if (now - before >= BULK_BYTES) {
+      clearInterval(timer);
+      onBulk();
+    }
+    before = now;
+  }, LOOK_MS).unref();
+}
+
+export function compileEagerlyUnderLoad(): void {
+  // Later versions do not have this flag.
+  if (!process.versions.v8.startsWith('11.')) return;
+  whenBulk(transferredBytes, () => setFlagsFromString('--interrupt-budget=12000'));
+}

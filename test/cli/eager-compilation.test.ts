@@ -1,0 +1,30 @@
+import { writeFileSync } from 'node:fs';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { transferredBytes, whenBulk } from '../../src/cli/eager-compilation.js';
+
+const MIB = 2 ** 20;
+
+test('traffic counts as bulk by its rate, after a whole interval, and once', () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  let bytes = 500 * MIB;
+  const onBulk = vi.fn();
+  whenBulk(() => bytes, onBulk);
+  const run = (mibPerSecond: number, seconds: number) => {
+    for (let i = 0; i < seconds; i++) {
+      bytes += mibPerSecond * MIB;
+      vi.advanceTimersByTime(1000);
+    }
+  };
+  run(5, 60);
+  run(100, 9);
+  expect(onBulk).not.toHaveBeenCalled();
+  run(100, 30);
+  expect(onBulk).toHaveBeenCalledOnce();
+});
+
+test.runIf(process.platform === 'linux')('what the process writes is counted', () => {
+  const before = transferredBytes();
+  writeFileSync('/dev/null', Buffer.alloc(MIB));
+  expect(transferredBytes() - before).toBeGreaterThanOrEqual(MIB);
+});
