@@ -247,4 +247,11 @@ export const raftMutants = [
     changes: [['if (!isEmpty || start >= log.end || end <= log.end) return false;', 'if (end > 0) return false;']],
     killer: { files: ['test/cluster/replica/followers.test.ts'] },
   },
+  {
+    name: 'heartbeat-reply-ends-abstention',
+    says: 'a leader counts what a follower reported while it abstained, once a heartbeat reply says that it is whole',
+    file: 'src/raft/replication.ts',
+    changes: [['peer.forgetful ||= reply.forgetful;', 'peer.forgetful = reply.forgetful;']],
+    killer: { files: ['test/raft/scenarios.test.ts'], test: 'recovered replica counts from its next acknowledgement' },
+  },
 ];
