@@ -67,7 +67,7 @@ export const raftMutants = [
     name: 'any-refusal-ends-the-lease',
     says: 'a follower gives up its leader when another node is gone',
     file: 'src/raft/roles.ts',
-    changes: [[' || this.#leader?.id !== id) return;', ') return;']],
+    changes: [['    if ((this.#leader ?? this.#voter.votedFor)?.id !== id) return;\n', '']],
     killer: scenarios,
   },
   {
