@@ -124,7 +124,7 @@ function whyItEnds(block: Buffer, fileNumber: number, lsn: number): string {
   if (block.length === 0) return 'the file is full';
   if (block.every((byte) => byte === 0)) return 'zeros follow: nothing was written there';
   const header = peekGroupHeader(block, 0);
-  if (header === undefined) return 'invalid bytes follow: a torn write, or old contents of a reused file';
+  if (header === undefined) return 'no group follows: old contents of a reused file or, after a crash, a torn write';
   if (header.fileNumber !== fileNumber || header.lsn !== lsn) return 'a group from an earlier use of the file follows';
   return 'a group with a bad checksum follows: a torn write, dropped whole';
 }
