@@ -37,6 +37,8 @@ export interface BackupOptions extends ClientOptions {
   readonly directory: string;
   /** Called when a partition has been copied. */
   readonly onProgress?: (log: BackupLog) => void;
+  /** Called for a partition whose oldest records were deleted before they could be copied. */
+  readonly onOvertaken?: (log: BackupLog) => void;
   /** Leaves an incomplete backup. */
   readonly signal?: AbortSignal;
 }
@@ -63,7 +65,7 @@ const MAX_ATTEMPTS = 10;
  *   DISK_FAILED; the signal's reason
  */
 export async function createBackup(options: BackupOptions): Promise<BackupManifest> {
-  const { directory, onProgress, signal, ...client } = options;
+  const { directory, onProgress, onOvertaken, signal, ...client } = options;
   const cluster = new ClusterClient(resolveClientOptions(client));
   try {
     signal?.throwIfAborted();
@@ -84,6 +86,7 @@ export async function createBackup(options: BackupOptions): Promise<BackupManife
         unlessDeleted(cluster, source, async () => {
           const log = await copyLog(cluster, source, first, options);
           logs.push(log);
+          if (log.start > first.start) onOvertaken?.(log);
           onProgress?.(log);
         }),
       );

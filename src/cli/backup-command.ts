@@ -74,11 +74,22 @@ Example:
 }
 
 async function create(directory: string, flags: BrokerFlags): Promise<void> {
+  const overtaken: BackupLog[] = [];
   const manifest = await withProgress((onProgress) =>
-    createBackup({ brokers: flags.broker, ...tlsOf(flags), directory, onProgress }),
+    createBackup({
+      brokers: flags.broker,
+      ...tlsOf(flags),
+      directory,
+      onProgress,
+      onOvertaken: (log) => overtaken.push(log),
+    }),
   ).catch((error: unknown) => {
     throw error instanceof VarveError ? explained(error, flags) : error;
   });
+  for (const { topic, partition } of overtaken.filter((log) => !isInternalTopic(log.topic))) {
+    const what = 'its oldest records were deleted during the backup, and are not in it';
+    process.stderr.write(`varve: warning: ${topic}-${partition}: ${what}\n`);
+  }
   print(flags.json === true ? manifest : `created ${summaryOf(manifest)}`);
 }
 

@@ -192,7 +192,9 @@ describe('changes during the backup', () => {
       await admin.createTopic('gone', { partitions: 2 });
       await produce(node, records('gone', 'y'));
     });
-    const { directory, manifest } = await backUp(original);
+    const overtaken: string[] = [];
+    const { directory, manifest } = await backUp(original, { onOvertaken: ({ topic }) => overtaken.push(topic) });
+    expect(overtaken).toEqual(['events']);
     expect(readdirSync(directory).sort()).toEqual([...manifest.logs.map(fileOf), 'manifest.json'].sort());
     const restored = (await restore(directory)).node(1);
     expect(values(await consume(restored, 'events'))).toEqual(['b']);
