@@ -51,7 +51,7 @@ export class ElectionTimer {
 const HEAD_START_TICKS = 3;
 
 /**
- * When a follower asks for pre-votes ahead of its election clock, because its leader's process seems to be gone. Voters take turns.
+ * When a follower asks for pre-votes ahead of its election clock, because the group seems to have no leader. Voters take turns.
  * Each asks again after 1, 2, 4 … ticks, since the others may not have noticed yet, and stops after an election timeout.
  */
 export class EarlyElection {

@@ -355,6 +355,8 @@ export class Raft {
   #onHigherTerm(message: Message): boolean {
     const what = higherTerm(message, this.#roles.hearsLeader);
     if (what === 'follow') this.#roles.becomeFollower(message.term, message.from);
+    else if (message.type === 'append-reply' || message.type === 'heartbeat-reply')
+      this.#roles.onOutdated(message.term);
     else if (what === 'enter') this.#roles.becomeFollower(message.term);
     return what !== 'ignore';
   }

@@ -52,7 +52,7 @@ export class Roles {
   readonly #timer: ElectionTimer;
   readonly #electionTicks: number;
   #leader: Member | undefined;
-  /** From `leaderGone` until a leader speaks, the term ends, or this node gives way to another one. */
+  /** From `leaderGone` or `onOutdated` until a leader speaks, the term ends, or this node gives way to another one. */
   #early: EarlyElection | undefined;
   /** At most one of these two: who has neither follows. */
   #candidacy: Candidacy | undefined;
@@ -121,6 +121,19 @@ export class Roles {
     this.#askEarly();
   }
 
+  /**
+   * A follower's reply has a higher term. It may have been a candidate that nobody heard before it was killed: then no election is
+   * going on, and this node is the first to know that the group has no leader.
+   */
+  onOutdated(term: number): void {
+    const { self, configurations } = this.#host;
+    const mayAsk = this.#leadership?.isTransferring === false && configurations.mayCampaign(self);
+    this.becomeFollower(term);
+    if (!mayAsk) return;
+    this.#early = new EarlyElection(this.#electionTicks, 0);
+    this.#askEarly();
+  }
+
   /** Only by a pre-vote, which whoever still hears the leader refuses. The election clock runs on beside it. */
   #askEarly(): void {
     const { abstention } = this.#host;
@@ -186,6 +199,10 @@ export class Roles {
 
   onVoteRequest(request: VoteRequest): void {
     const { self, outbox } = this.#host;
+    // A leader that asks for a later term has stepped down.
+    if (this.#leader !== undefined && sameMember(this.#leader, request.from) && request.term > outbox.term) {
+      this.#leader = undefined;
+    }
     const granted = request.type === 'pre-vote' ? this.#wouldVote(request) : this.#vote(request);
     this.answer(request, granted);
     // Of two that ask each other at the same time one gives way, or both would campaign, and neither win.
