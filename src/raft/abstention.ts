@@ -4,6 +4,8 @@
  * keeps its place in the denominator and keeps check-quorum alive, but counts for no commit and no read, and does not
  * campaign.
  *
+ * - A replica has also forgotten if its log is empty from some offset on and the epoch before that is unknown, as after a reset by a
+ *   leader whose epoch index was rebuilt. Any log would compare better than its own, also one that lacks what it acknowledged.
  * - The flag is durable, with the term it stood in when it forgot. A further cut while forgetful leaves that.
  * - It votes only for a candidate that led a term ≥ that one and has neither restarted nor forgotten since: such a leader
  *   holds everything that was counted. Its log is not compared: what the voter appended since counted for nothing. The
@@ -96,6 +98,11 @@ export class Abstention {
     if (!this.isForgetful && outbox.term > 0) outbox.setState({ ...outbox.state, forgot: outbox.term });
   }
 
+  /** At the start, and after each change of a follower's log. */
+  markIfEpochUnknown(): void {
+    if (isEpochUnknown(this.#parts.log)) this.mark();
+  }
+
   /** Nobody who knows more can be asked: what it has is what there is. */
   goOn(isAlone: boolean, highWatermark: number): UncleanStart {
     const { end, lastEpoch } = this.#parts.log;
@@ -128,7 +135,7 @@ export class Abstention {
 
   /** @param verified up to here our log equals the leader's */
   recoverIfWhole(verified: number): void {
-    if (!this.isForgetful || this.#recoverTo < 0) return;
+    if (!this.isForgetful || this.#recoverTo < 0 || isEpochUnknown(this.#parts.log)) return;
     if (Math.min(verified, this.#parts.cursors.durable) >= this.#recoverTo) this.end();
   }
 
@@ -160,4 +167,8 @@ export class Abstention {
   get #allowsUnclean(): boolean {
     return this.#longest !== undefined || this.#parts.allowsUnclean();
   }
+}
+
+function isEpochUnknown({ lastEpoch, end }: LogEnd): boolean {
+  return lastEpoch < 0 && end > 0;
 }

@@ -141,6 +141,7 @@ export class Follower {
 
   /** The log reported progress. */
   onProgress(leader: Member | undefined): void {
+    this.#host.abstention.markIfEpochUnknown();
     this.advance();
     this.#recover(leader);
     // A configuration counts by durable cursors, whatever the flush mode.

@@ -130,6 +130,7 @@ export class Raft {
       membership: this.membership,
       isForgetful: this.isForgetful,
     });
+    this.#abstention.markIfEpochUnknown();
     this.#roles.start();
   }
 

@@ -254,4 +254,11 @@ export const raftMutants = [
     changes: [['peer.forgetful ||= reply.forgetful;', 'peer.forgetful = reply.forgetful;']],
     killer: { files: ['test/raft/scenarios.test.ts'], test: 'recovered replica counts from its next acknowledgement' },
   },
+  {
+    name: 'votes-without-an-epoch',
+    says: 'a replica that was reset without learning the last epoch takes any log for better than its own',
+    file: 'src/raft/follower.ts',
+    changes: [['    this.#host.abstention.markIfEpochUnknown();\n', '']],
+    killer: { files: ['test/raft/scenarios.test.ts'], test: 'reset without an epoch abstains' },
+  },
 ];

@@ -303,3 +303,13 @@ describe('a core stops the node', () => {
     expect(() => raft.step(append(1, 1, [3], { term: 3 }))).toThrow(/below 3 where this leader's log was found equal/);
   });
 });
+
+it.each([
+  [-1, true],
+  [1, false],
+])('a core whose empty log follows a record of epoch %i abstains from the start: %s', (prevEpoch, abstains) => {
+  const store = new MemoryStore();
+  store.reset(3, prevEpoch, { offset: -1, configuration: votersOf(1, 2, 3) });
+  store.sync(1);
+  expect(coreOf(store).isForgetful).toBe(abstains);
+});

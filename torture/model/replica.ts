@@ -103,6 +103,8 @@ export class Replica {
    * here or later.
    */
   givenUpEnd: number | undefined;
+  /** It abstains only because it `lacksEpoch`, and its disk does not say so yet. After a crash its log decides anew. */
+  isMarkPending = false;
   isLost = false;
   byLogs = false;
   /** It forgot, and leads with what it has: nobody else was asked, or an operator said so. */
@@ -116,6 +118,11 @@ export class Replica {
 
   get end(): number {
     return endOf(this.#image);
+  }
+
+  /** Its log is empty from some offset on, and the epoch before that is unknown. */
+  get lacksEpoch(): boolean {
+    return this.lastEpoch < 0 && this.end > 0;
   }
 
   get lastEpoch(): number {

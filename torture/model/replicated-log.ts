@@ -169,6 +169,7 @@ export class ReplicatedLogModel {
         break;
       case 'decided':
         replica.givenUpEnd = undefined;
+        replica.isMarkPending = false;
         replica.stateDurable(step);
         break;
       case 'append':
@@ -214,6 +215,7 @@ export class ReplicatedLogModel {
         this.#report(replica, step.peer, step.end, permit);
         break;
       case 'forget':
+        replica.isMarkPending = replica.forgot === undefined && replica.lacksEpoch;
         replica.forgot ??= replica.term;
         replica.leads = false;
         replica.led = 0;
@@ -258,8 +260,9 @@ export class ReplicatedLogModel {
   #start(replica: Replica, found: Found, permit: Permit): void {
     const forgetful = found.forgetful ?? false;
     const hasItsLog = replica.givenUpEnd !== undefined && found.end >= replica.givenUpEnd;
-    if (hasItsLog && !forgetful) replica.forgot = undefined;
+    if ((hasItsLog || replica.isMarkPending) && !forgetful) replica.forgot = undefined;
     replica.givenUpEnd = undefined;
+    replica.isMarkPending = false;
     permit(forgetful || replica.forgot === undefined, 'it had durably noted that it may have lost unflushed data');
     // Whoever was in no term has acknowledged nothing.
     const hasForgotten = replica.mustForget && found.term > 0;
@@ -332,6 +335,7 @@ export class ReplicatedLogModel {
     } else if (vote !== 0 && voted !== vote) {
       const candidate = this.#candidates.get(`${term}:${vote}`);
       permit(candidate !== undefined, `node ${vote} is no candidate of that term`);
+      permit(replica.forgot !== undefined || !replica.lacksEpoch, 'it cannot compare logs without its last epoch');
       this.#judge(term, replica, candidate!, permit);
     }
     if (term > replica.term) replica.leads = false;
