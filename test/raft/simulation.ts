@@ -458,8 +458,11 @@ export class Simulation {
     if (node.leads !== undefined) this.#commit(node, ready);
     const isLeader = ready.leadership?.role === 'leader';
     if (ready.unclean !== undefined) this.#observe(node, { did: 'go-on' });
+    const resigns = ready.leadership !== undefined && !isLeader;
+    // A leader that has removed itself may still send appends before it steps down.
+    const reports = ready.messages.some((message) => 'recovery' in message && message.recovery !== undefined);
     if (isLeader) this.#observe(node, { did: 'lead', term: raft.term });
-    else if (ready.leadership !== undefined) this.#observe(node, { did: 'resign' });
+    else if (resigns && !reports) this.#observe(node, { did: 'resign' });
     for (const write of ready.writes) {
       if (write.type === 'reset') {
         this.happened.resets++;
@@ -502,6 +505,7 @@ export class Simulation {
       this.#log(`${node.id} ${ready.forgetful ? 'abstains' : 'abstains no more'}`);
     }
     for (const message of ready.messages) this.#send(node, message);
+    if (resigns && reports) this.#observe(node, { did: 'resign' });
     if (isLeader) {
       this.happened.elections++;
       this.#log(`elected ${node.id} term ${raft.term}`);

@@ -231,8 +231,11 @@ export class ReplicaWatch {
     if (unclean !== undefined) this.#observe({ did: 'go-on' });
     // What a leader commits stands in its log; what it writes now may follow from that.
     if (led && highWatermark !== undefined) this.#observe({ did: 'commit', end: highWatermark });
+    const resigns = leadership !== undefined && leadership.role !== 'leader' && led;
+    // A leader that has removed itself may still send appends before it steps down.
+    const reports = messages.some((message) => 'recovery' in message && message.recovery !== undefined);
     if (leadership?.role === 'leader' && !led) this.#observe({ did: 'lead', term: leadership.term });
-    else if (leadership !== undefined && leadership.role !== 'leader' && led) this.#observe({ did: 'resign' });
+    else if (resigns && !reports) this.#observe({ did: 'resign' });
     // As the only voter it says so when it becomes a candidate, and leads a moment later.
     if (losses !== this.#partition.happened.losses && !this.#hasSaidWhatIsLost) {
       throw new Error(`node ${this.#node} leads without committed records, and does not say so`);
@@ -262,6 +265,7 @@ export class ReplicaWatch {
       if (unclean === undefined) this.#observe({ did: forgetful ? 'forget' : 'recover' });
     }
     for (const message of messages) this.#sent(message);
+    if (resigns && reports) this.#observe({ did: 'resign' });
     if (!led && highWatermark !== undefined) this.#observe({ did: 'commit', end: highWatermark });
   }
 
