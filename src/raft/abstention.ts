@@ -5,7 +5,7 @@
  * campaign.
  *
  * - A replica has also forgotten if its log is empty from some offset on and the epoch before that is unknown, as after a reset by a
- *   leader whose epoch index was rebuilt. Any log would compare better than its own, also one that lacks what it acknowledged.
+ *   leader that was restored from a backup. Any log would compare better than its own, also one that lacks what it acknowledged.
  * - The flag is durable, with the term it stood in when it forgot. A further cut while forgetful leaves that.
  * - It votes only for a candidate that led a term ≥ that one and has neither restarted nor forgotten since: such a leader
  *   holds everything that was counted. Its log is not compared: what the voter appended since counted for nothing. The

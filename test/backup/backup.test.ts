@@ -106,6 +106,9 @@ test('a restore has the records, offsets, timestamps, settings, committed offset
   for (const topic of ['__controller', '__positions', 'events', 'dense', 'ledger'])
     await untilVoters(restored, [1, 2, 3], topic);
   await untilVoters(restored, [1, 2, 3], 'dense', 1);
+  // A restored log does not know the epoch before its start, so a new replica cannot vote until it has some records.
+  const ofDense = restored.events.filter(({ node, details }) => node === 2 && details['partition'] === 'dense-0');
+  expect(ofDense.map(({ event }) => event)).toEqual(expect.arrayContaining(['reset', 'forgetful', 'whole-again']));
   await restored.stopNode(1);
   expect(values(await consume(restored.node(2), 'dense'))).toEqual(['d', 'e', 'f']);
   expect(values(await consume(first, 'dense'))).toEqual(['d', 'e']);
