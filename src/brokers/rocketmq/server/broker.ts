@@ -10,7 +10,7 @@ import { CheckBacks } from './check-backs.js';
 import type { Client } from './client.js';
 import type { ResolvedRocketmqSettings } from './options.js';
 
-export const ROCKETMQ_LISTENER = 'rocketmq';
+export { ROCKETMQ_LISTENER } from './name-server.js';
 
 /** Answers one kind of request. @throws Refusal, VarveError */
 export type Handler = (

@@ -84,10 +84,20 @@ export class Client {
       this.#lastTopic = { topic, group: groupOf(topic), resource: { type: 'topic', name: varveName(topic) } };
     }
     const { topic, group, resource } = this.#lastTopic;
-    if (group !== undefined && operation !== 'admin' && access.allows('consume', { type: 'group', name: group }))
-      return topic;
+    if (group !== undefined && operation !== 'admin' && this.mayConsumeAs(group)) return topic;
     if (operation === undefined ? access.mayKnow(resource) : access.allows(operation, resource)) return topic;
     throw denied(access, operation ?? 'any', resource);
+  }
+
+  /** Whether listings show it this topic. */
+  mayKnow(topic: string): boolean {
+    const group = groupOf(topic);
+    if (group !== undefined && this.mayConsumeAs(group)) return true;
+    return this.transport.access.mayKnow({ type: 'topic', name: varveName(topic) });
+  }
+
+  mayConsumeAs(group: string): boolean {
+    return this.transport.access.allows('consume', { type: 'group', name: group });
   }
 
   /** Checks a consumer group's name and the client's right. @throws Refusal */

@@ -18,7 +18,7 @@ import {
   unregister,
   updateOffset,
 } from './membership.js';
-import { createTopic, deleteTopic, route } from './name-server.js';
+import { clusterInfo, createTopic, deleteTopic, route, topicList } from './name-server.js';
 import { endTransaction, send, sendBack } from './producing.js';
 import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
 
@@ -26,6 +26,10 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.Route, route],
   [Request.CreateTopic, createTopic],
   [Request.DeleteTopic, deleteTopic],
+  [Request.DeleteRoute, deleteTopic],
+  [Request.ClusterInfo, clusterInfo],
+  [Request.TopicList, topicList],
+  [Request.TopicsOfCluster, topicList],
   [Request.Send, send],
   [Request.SendV2, send],
   [Request.SendBatch, send],

@@ -1,42 +1,104 @@
 /**
- * Routes and topics. The cluster appears as one broker whose master is the node that answers, so a queue keeps its name through
- * elections, and a client that moves to another name server moves there with all its requests.
+ * Routes and topics. Any node serves any queue, so the broker "varve" is the node that was asked, and a queue keeps its name through
+ * elections. Consumers read only from that broker.
+ *
+ * A producer retries on another broker of its route, so the other nodes appear as standby brokers, with the same queues for writing
+ * only. Its list of queues then repeats 0 to n - 1, and a selector that takes a hash modulo the length still finds the same queue.
+ * Standbys are named by position, not by node: a client has one address for each name, from whichever node it asked last, and the
+ * names must stand for different nodes.
  */
-import { VarveError } from '../../../main.js';
+import { type Address, type NodeView, VarveError } from '../../../main.js';
 import { quote, Refusal, Status } from '../protocol/codes.js';
-import type { Handler } from './broker.js';
+import { type Content, jsonBody } from '../protocol/command.js';
+import { isUpgraded } from '../storage/groups.js';
+import type { Broker, Handler } from './broker.js';
 
+export const ROCKETMQ_LISTENER = 'rocketmq';
 /** Broadcasting consumers store their offsets under this name. */
 export const BROKER_NAME = 'varve';
-const CLUSTER_NAME = 'DefaultCluster';
+export const CLUSTER_NAME = 'DefaultCluster';
 /** Producers ask for its route when their topic has none. */
 export const TEMPLATE_TOPIC = 'TBW102';
 export const TEMPLATE_QUEUES = 8;
+/** Replies are sent to it. It has a route, and stores nothing. */
+export const REPLY_TOPIC = `${CLUSTER_NAME}_REPLY_TOPIC`;
+/** Clients send their message trace here by default. */
+export const TRACE_TOPIC = 'RMQ_SYS_TRACE_TOPIC';
+/** The topic property for the attribute `message.type`. */
+export const MESSAGE_TYPE = 'rocketmq.message.type';
 /** Removals, RocketMQ's defaults, and types of messages, of which every topic takes all. */
 const HONOURED_ATTRIBUTE =
-  /^(?:|-.*|\+message\.type=(?:UNSPECIFIED|NORMAL|FIFO|DELAY|TRANSACTION|MIXED)|\+cleanup\.policy=DELETE|\+queue\.type=SimpleCQ)$/;
-const Permission = { ReadWrite: 6, Inherit: 1 };
+  /^(?:|-.*|\+message\.type=(?:UNSPECIFIED|NORMAL|FIFO|DELAY|PRIORITY|TRANSACTION|MIXED)|\+cleanup\.policy=DELETE|\+queue\.type=SimpleCQ)$/;
+export const Permission = { Write: 2, ReadWrite: 6, Inherit: 1 };
 
-export const route: Handler = async ({ node, topics, settings, address }, client, request) => {
+/** A node in a route. */
+export interface RoutedBroker {
+  readonly name: string;
+  readonly nodeId: number;
+  readonly address: Address;
+}
+
+/** This node, and then the others that are up. Before feature level 5, a consumer can be a member through only one. */
+export function routedBrokers({ node, address }: Broker): RoutedBroker[] {
+  const { nodes, nodeId } = node.cluster.view;
+  const serves = ({ isUp, advertised }: NodeView): boolean => isUp && ROCKETMQ_LISTENER in advertised;
+  const others = [...nodes.filter(({ id }) => id > nodeId), ...nodes.filter(({ id }) => id < nodeId)];
+  const standbys = (isUpgraded(node) ? others.filter(serves) : []).map(({ id, advertised }, i) => ({
+    name: `${BROKER_NAME}-standby-${i + 1}`,
+    nodeId: id,
+    address: advertised[ROCKETMQ_LISTENER]!,
+  }));
+  return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
+}
+
+/** Not JSON: the Go client cuts the addresses apart by hand, and expects the broker id without quotes. */
+function brokerData({ name, address: { host, port } }: RoutedBroker): string {
+  return `{"brokerAddrs":{0:${JSON.stringify(`${host}:${port}`)}},"brokerName":"${name}","cluster":"${CLUSTER_NAME}"}`;
+}
+
+export const route: Handler = async (broker, client, request) => {
+  const { node, topics, settings } = broker;
   const { nodes } = node.cluster.view;
   if (2 * nodes.filter(({ isUp }) => isUp).length <= nodes.length) {
     // Only a lost connection makes a client try its next name server.
     client.transport.close(new VarveError('NOT_ENOUGH_NODES', 'this node is cut off from the majority'));
   }
   const name = request.text('topic');
-  const isTemplate = name === CLUSTER_NAME || (name === TEMPLATE_TOPIC && settings.autoCreateTopics);
-  const queues = isTemplate ? TEMPLATE_QUEUES : (await topics.require(client.topic(undefined, name))).partitions.length;
-  const perm = Permission.ReadWrite | (isTemplate ? Permission.Inherit : 0);
-  const { host, port } = address;
-  // Not JSON: the Go client cuts the addresses apart by hand, and expects the broker id without quotes.
-  const broker = `{"brokerAddrs":{0:${JSON.stringify(`${host}:${port}`)}},"brokerName":"${BROKER_NAME}","cluster":"${CLUSTER_NAME}"}`;
-  const queueDatas = [
-    { brokerName: BROKER_NAME, perm, readQueueNums: queues, topicSysFlag: 0, writeQueueNums: queues },
-  ];
-  return {
-    body: Buffer.from(`{"brokerDatas":[${broker}],"filterServerTable":{},"queueDatas":${JSON.stringify(queueDatas)}}`),
-  };
+  if (name === CLUSTER_NAME || (name === TEMPLATE_TOPIC && settings.autoCreateTopics))
+    return routeOf(broker, TEMPLATE_QUEUES, Permission.ReadWrite | Permission.Inherit);
+  if (name === REPLY_TOPIC) return routeOf(broker, 1, Permission.ReadWrite);
+  // The Go client's tracer does not fall back on the template.
+  if (name === TRACE_TOPIC && settings.autoCreateTopics && (await topics.find(name)) === undefined)
+    await broker.ensureTopic(client, client.topic('admin', name), 1);
+  const topic = await topics.require(client.topic(undefined, name));
+  return routeOf(broker, topic.partitions.length, Permission.ReadWrite);
 };
+
+function routeOf(broker: Broker, queues: number, perm: number): Content {
+  const brokers = routedBrokers(broker);
+  const queueDatas = brokers.map(({ name }, i) => ({
+    brokerName: name,
+    perm: i === 0 ? perm : Permission.Write,
+    // For a new topic, clients take the template's number of readable queues as that of writable ones too.
+    readQueueNums: queues,
+    topicSysFlag: 0,
+    writeQueueNums: queues,
+  }));
+  const brokerDatas = brokers.map(brokerData).join(',');
+  return {
+    body: Buffer.from(`{"brokerDatas":[${brokerDatas}],"filterServerTable":{},"queueDatas":${JSON.stringify(queueDatas)}}`),
+  };
+}
+
+export const clusterInfo: Handler = (broker) => {
+  const brokers = routedBrokers(broker);
+  const table = brokers.map((each) => `"${each.name}":${brokerData(each)}`).join(',');
+  const clusters = JSON.stringify({ [CLUSTER_NAME]: brokers.map(({ name }) => name) });
+  return { body: Buffer.from(`{"brokerAddrTable":{${table}},"clusterAddrTable":${clusters}}`) };
+};
+
+export const topicList: Handler = async ({ topics }, client) =>
+  jsonBody({ topicList: (await topics.names()).filter((name) => client.mayKnow(name)) });
 
 /** Creates a topic, or adds queues to it. */
 export const createTopic: Handler = async (broker, client, request) => {
@@ -48,22 +110,28 @@ export const createTopic: Handler = async (broker, client, request) => {
   ) {
     throw new Refusal(Status.InvalidParameter, 'all queues of a topic are both readable and writable');
   }
-  const unsupported = request
-    .optional('attributes')
-    ?.split(',')
-    .find((attribute) => !HONOURED_ATTRIBUTE.test(attribute));
+  const attributes = request.optional('attributes')?.split(',') ?? [];
+  const unsupported = attributes.find((attribute) => !HONOURED_ATTRIBUTE.test(attribute));
   if (unsupported !== undefined)
     throw new Refusal(
       Status.NotSupported,
       `the attribute ${quote(unsupported)} is not supported: use "varve topic alter"`,
     );
+  const { cluster } = broker.node;
+  // mqadmin repeats the request on every node.
+  await cluster.sync();
   const topic = await broker.ensureTopic(client, name, queues);
-  if (topic.partitions.length !== queues) await broker.node.cluster.addPartitions(topic.name, queues);
+  if (topic.partitions.length !== queues) await cluster.addPartitions(topic.name, queues);
+  const type = attributes.find((attribute) => attribute.startsWith('+message.type='))?.split('=')[1];
+  if (type !== undefined && type !== topic.properties[MESSAGE_TYPE])
+    await cluster.alterTopic(topic.name, { properties: { [MESSAGE_TYPE]: type } });
   return {};
 };
 
 export const deleteTopic: Handler = async ({ node, topics }, client, request) => {
-  const topic = await topics.find(client.topic('admin', request.text('topic')));
+  const name = client.topic('admin', request.text('topic'));
+  await node.cluster.sync();
+  const topic = topics.known(name);
   if (topic !== undefined) await node.cluster.deleteTopic(topic.name);
   return {};
 };

@@ -1,6 +1,6 @@
 /**
- * What RocketMQ's brokers keep about consumer groups, as a state machine that all nodes share: members, committed offsets and queue
- * locks. It also numbers the queues for physical offsets. Clients divide a group's queues among themselves.
+ * What RocketMQ's brokers keep about consumer groups, as a state machine that all nodes share: members, committed offsets, queue
+ * locks and settings. It also numbers the queues for physical offsets. Clients divide a group's queues among themselves.
  */
 import { type Entry, invariant, type SessionInfo, type StateMachine } from '../../../main.js';
 import { QUEUE_NUMBERS } from '../protocol/message.js';
@@ -17,9 +17,24 @@ const TICK_MS = 10_000;
 export type QueueRef = readonly [topic: string, topicId: string, partition: number];
 export type Committed = readonly [queue: QueueRef, offset: number];
 
+/** What an operator has set for a subscription group. Only consumers whose retries the broker manages, those on gRPC, are affected. */
+export interface GroupSettings {
+  readonly isOrdered: boolean;
+  readonly maxRetries: number;
+  /** The wait before the first, second, … retry. The last one repeats. */
+  readonly backoffMs?: readonly number[] | undefined;
+}
+
 export type GroupCommand =
   /** Both answer with the nodes whose members must rebalance. A `leave` with a connection spares a client that has reconnected. */
-  | { readonly type: 'join'; readonly group: string; readonly client: string; readonly connection: number }
+  | {
+      readonly type: 'join';
+      readonly group: string;
+      readonly client: string;
+      readonly connection: number;
+      /** The client keeps its connections to other nodes, and is a member until the last one ends. It needs feature level 5. */
+      readonly keepsOthers?: boolean;
+    }
   | { readonly type: 'leave'; readonly group: string; readonly client: string; readonly connection: number | null }
   /** `lock` answers with the indexes of the queues that the client holds. */
   | {
@@ -33,17 +48,22 @@ export type GroupCommand =
   /** `reset` and `delete` answer false, and do nothing, while the group has members. */
   | { readonly type: 'commit' | 'reset'; readonly group: string; readonly offsets: readonly Committed[] }
   | { readonly type: 'delete'; readonly group: string }
+  /** It needs feature level 5. */
+  | { readonly type: 'configure'; readonly group: string; readonly settings: GroupSettings | null }
   | { readonly type: 'number'; readonly queue: QueueRef }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
 
 export type GroupQuestion =
   | { readonly type: 'names' }
-  | { readonly type: 'members' | 'offsets'; readonly group: string }
+  | { readonly type: 'members' | 'offsets' | 'settings'; readonly group: string }
+  | { readonly type: 'configured' }
+  | { readonly type: 'readers'; readonly topicId: string }
   | { readonly type: 'offset'; readonly group: string; readonly queue: QueueRef; readonly formerIds: readonly string[] }
   | { readonly type: 'has-locks'; readonly group: string; readonly now: number }
   | { readonly type: 'queue'; readonly number: number };
 
-interface Member {
+/** A member's connection to one node. */
+interface Link {
   readonly node: number;
   readonly session: number;
   readonly connection: number;
@@ -56,14 +76,15 @@ interface Lock {
 }
 
 interface Group {
-  /** By client id. */
-  readonly members: Map<string, Member>;
+  /** By client id. Each has at least one link, and at most one to a node. */
+  readonly members: Map<string, readonly Link[]>;
   readonly offsets: Map<string, Committed>;
   readonly locks: Map<string, Lock>;
+  settings?: GroupSettings | undefined;
 }
 
 interface Snapshot {
-  readonly groups: [name: string, members: [string, Member][], offsets: Committed[], locks: Lock[]][];
+  readonly groups: [name: string, links: [string, Link][], offsets: Committed[], locks: Lock[], settings?: GroupSettings][];
   readonly queues: [number, QueueRef][];
   readonly lastNumber: number;
   readonly tickAt?: number | undefined;
@@ -104,7 +125,7 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
 
   sessionEnded({ id }: SessionInfo): void {
     for (const [name, group] of this.#groups) {
-      for (const [client, { session }] of group.members) if (session === id) group.members.delete(client);
+      for (const client of group.members.keys()) unlink(group, client, ({ session }) => session === id);
       this.#keep(name, group);
     }
   }
@@ -112,8 +133,14 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
   answer(question: GroupQuestion): unknown {
     if (question.type === 'names') return this.names();
     if (question.type === 'queue') return this.#queues.get(question.number);
+    if (question.type === 'configured')
+      return [...this.#groups].flatMap(([name, { settings }]) => (settings === undefined ? [] : [[name, settings]]));
+    if (question.type === 'readers')
+      return this.names().filter((name) => this.offsets(name).some(([queue]) => queue[1] === question.topicId));
     const group = this.#groups.get(question.group);
     switch (question.type) {
+      case 'settings':
+        return group?.settings;
       case 'members':
         return [...(group?.members.keys() ?? [])];
       case 'offsets':
@@ -155,12 +182,11 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
 
   snapshot(): Snapshot {
     return {
-      groups: Array.from(this.#groups, ([name, { members, offsets, locks }]) => [
-        name,
-        [...members],
-        [...offsets.values()],
-        [...locks.values()],
-      ]),
+      groups: Array.from(this.#groups, ([name, { members, offsets, locks, settings }]) => {
+        const links = [...members].flatMap(([client, each]) => each.map((link): [string, Link] => [client, link]));
+        const state = [name, links, [...offsets.values()], [...locks.values()]] satisfies Snapshot['groups'][number];
+        return settings === undefined ? state : [...state, settings];
+      }),
       queues: [...this.#queues],
       lastNumber: this.#lastNumber,
       tickAt: this.#tickAt,
@@ -169,9 +195,12 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
 
   restore({ groups, queues, lastNumber, tickAt }: Snapshot): void {
     this.#groups = new Map();
-    for (const [name, members, offsets, locks] of groups) {
+    for (const [name, links, offsets, locks, settings] of groups) {
+      const members = new Map<string, Link[]>();
+      for (const [client, link] of links) members.set(client, [...(members.get(client) ?? []), link]);
       this.#groups.set(name, {
-        members: new Map(members),
+        members,
+        settings,
         offsets: new Map(offsets.map((committed) => [keyOf(committed[0]), committed])),
         locks: new Map(locks.map((lock) => [keyOf(lock.queue), lock])),
       });
@@ -184,7 +213,8 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
   }
 
   #keep(name: string, group: Group): void {
-    if (group.members.size + group.offsets.size + group.locks.size > 0) this.#groups.set(name, group);
+    const { members, offsets, locks, settings } = group;
+    if (members.size + offsets.size + locks.size > 0 || settings !== undefined) this.#groups.set(name, group);
     else this.#groups.delete(name);
   }
 
@@ -226,27 +256,25 @@ export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapsho
   }
 }
 
-function applyTo(
-  { members, offsets, locks }: Group,
-  command: Extract<GroupCommand, { group: string }>,
-  entry: Entry,
-): unknown {
-  const nodes = (): number[] => [...new Set(Array.from(members.values(), ({ node }) => node))];
+function applyTo(group: Group, command: Extract<GroupCommand, { group: string }>, entry: Entry): unknown {
+  const { members, offsets, locks } = group;
+  const nodes = (): number[] => [...new Set([...members.values()].flat().map(({ node }) => node))];
   const { id: session = 0, node = 0 } = entry.session ?? {};
   if ((command.type === 'reset' || command.type === 'delete') && members.size > 0) return false;
   switch (command.type) {
     case 'join': {
       invariant(entry.session !== undefined, 'a member belongs to a session, whose end removes it');
       const { client, connection } = command;
-      const old = members.get(client);
-      members.set(client, { node, session, connection });
-      return old?.session === session && old.connection === connection ? [] : nodes();
+      const old = members.get(client) ?? [];
+      const others = command.keepsOthers === true ? old.filter((link) => link.node !== node) : [];
+      members.set(client, [...others, { node, session, connection }]);
+      const isKnown = others.length > 0 || old.some((link) => link.session === session && link.connection === connection);
+      return isKnown ? [] : nodes();
     }
     case 'leave': {
-      const member = members.get(command.client);
-      const isSame =
-        command.connection === null || (member?.session === session && member.connection === command.connection);
-      return isSame && members.delete(command.client) ? nodes() : [];
+      const isMeant = (link: Link): boolean =>
+        command.connection === null || (link.session === session && link.connection === command.connection);
+      return unlink(group, command.client, isMeant) ? nodes() : [];
     }
     case 'lock':
       return command.queues.flatMap((queue, index) => {
@@ -265,8 +293,20 @@ function applyTo(
     case 'delete':
       offsets.clear();
       locks.clear();
+      group.settings = undefined;
+      return true;
+    case 'configure':
+      group.settings = command.settings ?? undefined;
       return true;
   }
+}
+
+/** @returns whether the client was a member, and has lost its last link */
+function unlink({ members }: Group, client: string, isLost: (link: Link) => boolean): boolean {
+  const kept = members.get(client)?.filter((link) => !isLost(link)) ?? [];
+  if (kept.length === 0) return members.delete(client);
+  members.set(client, kept);
+  return false;
 }
 
 function keyOf([, topicId, partition]: QueueRef): string {

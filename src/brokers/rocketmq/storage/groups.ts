@@ -18,7 +18,7 @@ import {
 } from '../../../main.js';
 import { storedTopic } from '../../shared/stored-topic.js';
 import { Refusal, Status } from '../protocol/codes.js';
-import type { Committed, GroupCommand, GroupMachine, GroupQuestion, QueueRef } from './group-machine.js';
+import type { Committed, GroupCommand, GroupMachine, GroupQuestion, GroupSettings, QueueRef } from './group-machine.js';
 import type { MessageQueue } from './message-queue.js';
 
 export const GROUP_MACHINE = 'rocketmq-groups';
@@ -28,6 +28,8 @@ const COMMIT_MS = 200;
 const PRUNE_MS = 60_000;
 /** Their names fit one answer of the machine. */
 const MAX_GROUPS = 50_000;
+/** RocketMQ's. */
+export const DEFAULT_SETTINGS: GroupSettings = { isOrdered: false, maxRetries: 16 };
 const ignore = (): void => {};
 
 export class Groups implements GroupStore {
@@ -79,17 +81,42 @@ export class Groups implements GroupStore {
   }
 
   async changeMembers(command: Extract<GroupCommand, { type: 'join' | 'leave' }>): Promise<void> {
+    const nodes = await this.#submit<number[]>(
+      command.type === 'join' && isUpgraded(this.#node) ? { ...command, keepsOthers: true } : command,
+    );
     // A client that misses this rebalances by itself within 20 s.
-    for (const node of await this.#submit<number[]>(command)) this.#changes.request(node, command.group).catch(ignore);
+    for (const node of nodes) this.#changes.request(node, command.group).catch(ignore);
   }
 
   members(group: string): Promise<string[]> {
     return this.#ask({ type: 'members', group });
   }
 
+  async settings(group: string): Promise<GroupSettings> {
+    if (!isUpgraded(this.#node)) return DEFAULT_SETTINGS;
+    return (await this.#ask<GroupSettings | undefined>({ type: 'settings', group })) ?? DEFAULT_SETTINGS;
+  }
+
+  /** The groups that have been given settings. */
+  async configured(): Promise<Map<string, GroupSettings>> {
+    return new Map(isUpgraded(this.#node) ? await this.#ask<[string, GroupSettings][]>({ type: 'configured' }) : []);
+  }
+
+  /** @param settings null: remove them @throws Refusal */
+  async configure(group: string, settings: GroupSettings | null): Promise<void> {
+    if (isUpgraded(this.#node)) await this.#submit({ type: 'configure', group, settings });
+    else if (settings !== null) throw notUpgraded();
+  }
+
+  /** The groups that have an offset in this topic. @throws Refusal */
+  readers({ topicId }: TopicView): Promise<string[]> {
+    if (!isUpgraded(this.#node)) throw notUpgraded();
+    return this.#ask({ type: 'readers', topicId });
+  }
+
   /** @returns the indexes of the partitions that the client holds */
   lock(group: string, client: string, partitions: readonly Partition[]): Promise<number[]> {
-    const ticks = this.#node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
+    const ticks = isUpgraded(this.#node);
     return this.#submit({ type: 'lock', group, client, queues: partitions.map(refOf), ticks });
   }
 
@@ -216,6 +243,15 @@ export class Groups implements GroupStore {
     await this.#lastCommand;
     return this.#handle.ask(question) as Promise<Answer>;
   }
+}
+
+/** Every node supports feature level 5. */
+export function isUpgraded({ cluster }: Node): boolean {
+  return cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
+}
+
+function notUpgraded(): Refusal {
+  return new Refusal(Status.NotSupported, `this needs feature level ${BROKER_SAFETY_LEVEL}: upgrade every node`);
 }
 
 function refOf({ topic, topicId, index }: Partition): QueueRef {

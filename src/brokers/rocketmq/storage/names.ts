@@ -5,10 +5,15 @@ export const RETRY_PREFIX = '%RETRY%';
 export const DLQ_PREFIX = '%DLQ%';
 /** RocketMQ's limits. */
 const MAX_LENGTH = { topic: 127, group: 120 };
+const NAME = /^[\w%|-]+$/;
+
+export function isTopicName(name: string): boolean {
+  return name.length <= MAX_LENGTH.topic && NAME.test(name);
+}
 
 /** @throws Refusal */
 export function checkName(kind: 'topic' | 'group', name: unknown): string {
-  if (typeof name === 'string' && name.length <= MAX_LENGTH[kind] && /^[\w%|-]+$/.test(name)) return name;
+  if (typeof name === 'string' && name.length <= MAX_LENGTH[kind] && NAME.test(name)) return name;
   const rule = `use 1 to ${MAX_LENGTH[kind]} characters of a-z, A-Z, 0-9, "_", "-", "%" and "|"`;
   throw new Refusal(
     Status.InvalidParameter,

@@ -10,7 +10,7 @@ import {
 import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { quote, Refusal, Status } from '../protocol/codes.js';
 import { MessageQueue, ReadAhead } from './message-queue.js';
-import { varveName } from './names.js';
+import { isTopicName, rocketmqName, varveName } from './names.js';
 
 const REPLICAS = 3;
 /** The most that a log accepts, and RocketMQ's limit for a body. */
@@ -35,6 +35,14 @@ export class Topics {
   known(name: string): TopicView | undefined {
     const topic = this.#node.cluster.view.topic(varveName(name));
     return topic?.settings.machine === undefined ? topic : undefined;
+  }
+
+  /** Of the topics that clients can name. */
+  async names(): Promise<string[]> {
+    const { cluster } = this.#node;
+    await cluster.sync({ timeoutMs: CATCH_UP_MS });
+    const shown = cluster.view.topics.filter(({ isInternal, settings }) => !isInternal && settings.machine === undefined);
+    return shown.map(({ name }) => rocketmqName(name)).filter(isTopicName);
   }
 
   /** Catches up first if the topic, or this queue of it, is not known here. */
