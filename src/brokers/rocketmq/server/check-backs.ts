@@ -3,17 +3,22 @@
  * connected to it, so checks are counted only when somebody can answer them.
  */
 import type { Delivery, QueueConsumer } from '../../../queue/main.js';
-import { Request } from '../protocol/codes.js';
-import { encodeDelivered, messageId } from '../protocol/message.js';
-import { HALF_PREFIX, type HeldMessages, unpack } from '../storage/held-messages.js';
-import type { Client } from './client.js';
-import { BROKER_NAME } from './name-server.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import { HALF_PREFIX, type HeldMessage, type HeldMessages, unpack } from '../storage/held-messages.js';
 
 const PREFETCH = 64;
 
+/** A producer of either protocol. */
+export interface CheckedProducer {
+  readonly transport: BrokerConnection;
+  readonly producerGroups: Set<string>;
+  /** Asks it about a half message. @returns false if the ACLs no longer allow that */
+  check(group: string, half: HeldMessage, delivery: Delivery): boolean;
+}
+
 interface ProducerGroup {
   /** The one that was asked longest ago comes first. */
-  readonly clients: Set<Client>;
+  readonly clients: Set<CheckedProducer>;
   consumer: Promise<QueueConsumer | undefined> | undefined;
 }
 
@@ -33,7 +38,7 @@ export class CheckBacks {
   }
 
   /** Heartbeats repeat this, which also replaces a consumer that was lost. */
-  register(client: Client, name: string): void {
+  register(client: CheckedProducer, name: string): void {
     if (client.transport.closed) return;
     const group = this.#groups.get(name) ?? { clients: new Set(), consumer: undefined };
     this.#groups.set(name, group);
@@ -42,7 +47,7 @@ export class CheckBacks {
     this.#consume(name);
   }
 
-  unregister(client: Client, name: string): void {
+  unregister(client: CheckedProducer, name: string): void {
     const group = this.#groups.get(name);
     client.producerGroups.delete(name);
     if (group === undefined || !group.clients.delete(client) || group.clients.size > 0) return;
@@ -64,7 +69,7 @@ export class CheckBacks {
   }
 
   async #check(name: string, { clients, consumer }: ProducerGroup, delivery: Delivery): Promise<void> {
-    const { queue, redeliveries, storedAt } = delivery;
+    const { queue, redeliveries } = delivery;
     const [client] = clients;
     if (client === undefined) return void delivery.requeue();
     if (redeliveries + 1 < queue.settings.maxDeliveries! && delivery.message.protocol === 'rocketmq') {
@@ -76,23 +81,7 @@ export class CheckBacks {
         while (!client.transport.writable) await client.transport.whenWritable();
         paused?.resume();
       }
-      const { message, topic, partition } = unpack(delivery.message);
-      const { storeHost } = client;
-      const ticket = delivery.ticket!;
-      message.properties.set('PGROUP', name).set('TRANSACTION_CHECK_TIMES', String(redeliveries + 1));
-      const offsetMsgId = messageId(storeHost, 0, ticket);
-      const msgId = message.properties.get('UNIQ_KEY') ?? offsetMsgId;
-      const ids = { commitLogOffset: String(ticket), tranStateTableOffset: String(queue.id) };
-      if (client.transport.access.allows('produce', { type: 'transactionalId', name })) {
-        this.count++;
-        client.notify({
-          code: Request.CheckTransaction,
-          fields: { topic, bname: BROKER_NAME, msgId, offsetMsgId, transactionId: msgId, ...ids },
-          body: encodeDelivered({ topic, queueId: partition.index, number: 0, storeHost }, [
-            { message, offset: ticket, storedAt },
-          ]),
-        });
-      }
+      if (client.check(name, unpack(delivery.message), delivery)) this.count++;
     }
     await delivery.release();
   }

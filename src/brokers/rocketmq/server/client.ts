@@ -1,12 +1,15 @@
 /** One connection as the request handlers see it: its rights, and the groups that it has registered. */
 import type { ClientAccess, Operation, Resource } from '../../../main.js';
+import type { Delivery } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { quote, Refusal, Request, Status } from '../protocol/codes.js';
 import { type Content, encodeHead, Flag } from '../protocol/command.js';
-import { encodeHost } from '../protocol/message.js';
+import { encodeDelivered, encodeHost, messageId } from '../protocol/message.js';
+import type { HeldMessage } from '../storage/held-messages.js';
 import { checkName, groupOf, varveName } from '../storage/names.js';
 import type { Subscription } from './filters.js';
 import { Gate } from './gate.js';
+import { BROKER_NAME } from './name-server.js';
 
 /** A consumer in one group. */
 export interface Membership {
@@ -47,10 +50,34 @@ export class Client {
     this.storeHost = encodeHost(transport.local);
   }
 
+  get access(): ClientAccess {
+    return this.transport.access;
+  }
+
   /** Sends a request that has no response. */
   notify(content: Content): void {
     this.#requests = (this.#requests + 1) | 0;
     this.write(content, this.#requests, Flag.OneWay, false);
+  }
+
+  /** As in `CheckedProducer`. */
+  check(group: string, { message, topic, partition }: HeldMessage, delivery: Delivery): boolean {
+    if (!this.access.allows('produce', { type: 'transactionalId', name: group })) return false;
+    const { storeHost } = this;
+    const { queue, redeliveries, storedAt } = delivery;
+    const ticket = delivery.ticket!;
+    message.properties.set('PGROUP', group).set('TRANSACTION_CHECK_TIMES', String(redeliveries + 1));
+    const offsetMsgId = messageId(storeHost, 0, ticket);
+    const msgId = message.properties.get('UNIQ_KEY') ?? offsetMsgId;
+    const ids = { commitLogOffset: String(ticket), tranStateTableOffset: String(queue.id) };
+    this.notify({
+      code: Request.CheckTransaction,
+      fields: { topic, bname: BROKER_NAME, msgId, offsetMsgId, transactionId: msgId, ...ids },
+      body: encodeDelivered({ topic, queueId: partition.index, number: 0, storeHost }, [
+        { message, offset: ticket, storedAt },
+      ]),
+    });
+    return true;
   }
 
   /** Tells the client that a group has changed: once, however often it changes while the client does not read. */
@@ -78,7 +105,7 @@ export class Client {
    * @throws Refusal
    */
   topic(operation: Operation | undefined, given: unknown): string {
-    const { access } = this.transport;
+    const { access } = this;
     if (this.#lastTopic === undefined || given !== this.#lastTopic.topic) {
       const topic = checkName('topic', given);
       this.#lastTopic = { topic, group: groupOf(topic), resource: { type: 'topic', name: varveName(topic) } };
@@ -93,11 +120,11 @@ export class Client {
   mayKnow(topic: string): boolean {
     const group = groupOf(topic);
     if (group !== undefined && this.mayConsumeAs(group)) return true;
-    return this.transport.access.mayKnow({ type: 'topic', name: varveName(topic) });
+    return this.access.mayKnow({ type: 'topic', name: varveName(topic) });
   }
 
   mayConsumeAs(group: string): boolean {
-    return this.transport.access.allows('consume', { type: 'group', name: group });
+    return this.access.allows('consume', { type: 'group', name: group });
   }
 
   /** Checks a consumer group's name and the client's right. @throws Refusal */
@@ -111,7 +138,7 @@ export class Client {
   }
 
   #require(operation: Operation, resource: Resource): string {
-    if (!this.transport.access.allows(operation, resource)) throw denied(this.transport.access, operation, resource);
+    if (!this.access.allows(operation, resource)) throw denied(this.access, operation, resource);
     return resource.name;
   }
 }

@@ -18,7 +18,7 @@ const COMMAND = { bytes: 2048, steps: 20 };
 const QUEUE = { bytes: 512, steps: 4 };
 const MAX_CLIENT_ID_LENGTH = 255;
 /** RocketMQ's default retention. */
-const RECENT_MS = 72 * 3_600_000;
+export const RECENT_MS = 72 * 3_600_000;
 
 export const heartbeat: Handler = async (broker, client, request, budget) => {
   const body = request.json(budget);

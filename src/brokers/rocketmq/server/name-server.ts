@@ -86,7 +86,9 @@ function routeOf(broker: Broker, queues: number, perm: number): Content {
   }));
   const brokerDatas = brokers.map(brokerData).join(',');
   return {
-    body: Buffer.from(`{"brokerDatas":[${brokerDatas}],"filterServerTable":{},"queueDatas":${JSON.stringify(queueDatas)}}`),
+    body: Buffer.from(
+      `{"brokerDatas":[${brokerDatas}],"filterServerTable":{},"queueDatas":${JSON.stringify(queueDatas)}}`,
+    ),
   };
 }
 

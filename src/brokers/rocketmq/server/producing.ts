@@ -52,9 +52,9 @@ const SHORT_NAMES: typeof LONG_NAMES = {
 
 const DEFAULT_MAX_RETRIES = 16;
 const FIRST_RETRY_LEVEL = 3;
-const MAX_DELAY_MS = 3650 * 86_400_000;
+export const MAX_DELAY_MS = 3650 * 86_400_000;
 /** Left free in a message's properties and its batch for those that retries and checks add. */
-const RESERVED_BYTES = 512;
+export const RESERVED_BYTES = 512;
 const RELATIVE_DELAYS = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
 /** The properties that ask the broker for a feature that it lacks. */
 const UNSUPPORTED = [
@@ -220,7 +220,7 @@ export const endTransaction: Handler = async ({ held }, client, request) => {
 };
 
 /** Stores a message in a group's retry topic. @param delayMs undefined: in its dead-letter topic */
-async function retry(
+export async function retry(
   broker: Broker,
   client: Client,
   group: string,
@@ -261,7 +261,10 @@ function autoCreate(broker: Broker, client: Client, name: string, queues: number
 }
 
 /** Stops reading from a producer until the disk, or the way to the leader, has caught up. */
-function slowDown({ transport }: Client, target: { readonly throttled: boolean; whenWritable(): Promise<void> }): void {
+export function slowDown(
+  { transport }: Client,
+  target: { readonly throttled: boolean; whenWritable(): Promise<void> },
+): void {
   if (!target.throttled) return;
   const resume = (): void => transport.resume();
   transport.pause();
@@ -321,7 +324,7 @@ function checkSupported(properties: Properties): void {
   }
 }
 
-function checkProperties(properties: Properties, reservedBytes: number): void {
+export function checkProperties(properties: Properties, reservedBytes: number): void {
   let length = 0;
   for (const [name, value] of properties) length += name.length + value.length + 2;
   const limit = MAX_PROPERTIES_BYTES - RESERVED_BYTES / 4 - reservedBytes;
@@ -333,7 +336,7 @@ function checkProperties(properties: Properties, reservedBytes: number): void {
 const mostBytes = (text: string): number => 3 * text.length;
 
 /** @returns at least their size as records */
-function checkSize({ name, settings }: TopicView, messages: readonly Message[], reservedBytes: number): number {
+export function checkSize({ name, settings }: TopicView, messages: readonly Message[], reservedBytes: number): number {
   const bound = storedBytes(messages, mostBytes);
   const bytes = bound + reservedBytes <= settings.maxBatchBytes ? bound : storedBytes(messages);
   if (bytes + reservedBytes <= settings.maxBatchBytes) return bytes;
@@ -343,7 +346,7 @@ function checkSize({ name, settings }: TopicView, messages: readonly Message[], 
 }
 
 /** The delay that the properties ask for. Relative ones are removed, so that a consumer can forward the message as it is. */
-function takeDelay(properties: Properties, { node, settings }: Broker): number {
+export function takeDelay(properties: Properties, { node, settings }: Broker): number {
   if (!properties.has('TIMER_DELIVER_MS') && !RELATIVE_DELAYS.some((name) => properties.has(name))) return 0;
   const number = (name: string): number | undefined => {
     const text = properties.get(name);

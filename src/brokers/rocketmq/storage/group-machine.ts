@@ -84,7 +84,13 @@ interface Group {
 }
 
 interface Snapshot {
-  readonly groups: [name: string, links: [string, Link][], offsets: Committed[], locks: Lock[], settings?: GroupSettings][];
+  readonly groups: [
+    name: string,
+    links: [string, Link][],
+    offsets: Committed[],
+    locks: Lock[],
+    settings?: GroupSettings,
+  ][];
   readonly queues: [number, QueueRef][];
   readonly lastNumber: number;
   readonly tickAt?: number | undefined;
@@ -268,7 +274,8 @@ function applyTo(group: Group, command: Extract<GroupCommand, { group: string }>
       const old = members.get(client) ?? [];
       const others = command.keepsOthers === true ? old.filter((link) => link.node !== node) : [];
       members.set(client, [...others, { node, session, connection }]);
-      const isKnown = others.length > 0 || old.some((link) => link.session === session && link.connection === connection);
+      const isKnown =
+        others.length > 0 || old.some((link) => link.session === session && link.connection === connection);
       return isKnown ? [] : nodes();
     }
     case 'leave': {

@@ -41,7 +41,9 @@ export class Topics {
   async names(): Promise<string[]> {
     const { cluster } = this.#node;
     await cluster.sync({ timeoutMs: CATCH_UP_MS });
-    const shown = cluster.view.topics.filter(({ isInternal, settings }) => !isInternal && settings.machine === undefined);
+    const shown = cluster.view.topics.filter(
+      ({ isInternal, settings }) => !isInternal && settings.machine === undefined,
+    );
     return shown.map(({ name }) => rocketmqName(name)).filter(isTopicName);
   }
 
