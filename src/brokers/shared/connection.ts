@@ -52,6 +52,8 @@ export interface Protocol {
   readonly maxFrameBytes: number;
   /** Frames carry their own credentials, so a client's first one may be of any size. */
   readonly signsFrames?: boolean;
+  /** What it calls itself in a TLS handshake, for clients that ask. */
+  readonly alpn?: readonly string[];
   /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
   readonly idleMs: number;
   accept(connection: BrokerConnection): FrameHandler;
@@ -212,6 +214,13 @@ export class BrokerConnection {
     this.#retained ??= new RequestBudget({ ...this.#account, pool: this.#host.retained, bytes: 0 });
     if (this.#closed) this.#retained.end();
     return this.#retained;
+  }
+
+  /** For a request that the handler has put together from several frames: it counts as an unanswered frame until `answer` settles. */
+  serve(bytes: number, answer: (budget: RequestBudget) => Promise<unknown>): void {
+    const budget = new RequestBudget(this.#account);
+    this.#pacer.add(FRAME_STEPS);
+    this.#holdUntil(answer(budget), bytes, budget);
   }
 
   /** As `RequestBudget.pace`, for work outside a request, such as deliveries. */

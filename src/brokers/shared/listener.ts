@@ -120,13 +120,19 @@ export class BrokerListener {
     try {
       this.#server = await (options.tls === undefined
         ? this.#node.listen(options.listen, (socket) => this.#acceptPlain(socket), onError)
-        : listenTls(options.listen, options.tls, security, {
-            admit: (socket) => this.#accept(socket) !== undefined,
-            onSecured: (socket) => this.#onSecured(socket),
-            onHandshakeFailed: (socket, code) =>
-              this.#refuse(socket, 'PROTOCOL_ERROR', `TLS handshake failed (${code})`),
-            onError,
-          }));
+        : listenTls(
+            options.listen,
+            options.tls,
+            security,
+            {
+              admit: (socket) => this.#accept(socket) !== undefined,
+              onSecured: (socket) => this.#onSecured(socket),
+              onHandshakeFailed: (socket, code) =>
+                this.#refuse(socket, 'PROTOCOL_ERROR', `TLS handshake failed (${code})`),
+              onError,
+            },
+            protocol.alpn,
+          ));
     } catch (cause) {
       if (cause instanceof VarveError) throw cause;
       const { code } = cause as NodeJS.ErrnoException;

@@ -21,8 +21,13 @@ export async function listenTls(
   files: ServerTlsOptions,
   security: BrokerSecurity,
   events: TlsEvents,
+  alpn?: readonly string[],
 ): Promise<StreamServer> {
-  const tls = createTlsServer({ requestCert: files.caFile !== undefined, rejectUnauthorized: false });
+  const tls = createTlsServer({
+    requestCert: files.caFile !== undefined,
+    rejectUnauthorized: false,
+    ...(alpn && { ALPNProtocols: [...alpn] }),
+  });
   // A resumed session would outlive the CA that its certificate was checked against.
   const context = { minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_TICKET } as const;
   const unwatch = security.watchCertificates(files, (pem) => tls.setSecureContext({ ...pem, ...context }));
