@@ -4,6 +4,7 @@
  */
 import type { ListenerOptions } from '../brokers/shared/options.js';
 import { type Address, NATIVE_LISTENER, type NodeOptions, type PeerOptions } from '../cluster/node-options.js';
+import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import { VarveError } from '../errors.js';
 import { parseAddress } from '../input/address.js';
 import {
@@ -194,6 +195,12 @@ export const SETTINGS: readonly Setting[] = [
     ...duration(),
   },
   {
+    key: 'queueShards',
+    flag: '--queue-shards <n>',
+    help: 'Raft groups that hold the queues of a new cluster; "varve queue shards" adds more later (default: 4)',
+    ...integer([1, MAX_QUEUE_SHARDS]),
+  },
+  {
     key: 'replicaLagMs',
     flag: '--replica-lag-ms <duration>',
     help: 'a follower that has not caught up with its leader for this long is not in sync (default: 30s)',
@@ -335,6 +342,7 @@ const OPTIONAL = [
   'electionMs',
   'uncleanRecovery',
   'balanceAfterMs',
+  'queueShards',
   'replicaLagMs',
   'featureLevel',
   'scrubIntervalMs',

@@ -3,6 +3,7 @@
  * The lists of peers and topics are where a cluster begins; the controller knows what has changed since.
  */
 import { CONTROLLER_TOPIC, FEATURE_LEVEL } from '../controller/controller-state.js';
+import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import { isLongTopic, MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../topic-name.js';
 import { POSITIONS_TOPIC } from '../controller/position-state.js';
 import type { FlushMode } from '../disk/disk.js';
@@ -98,6 +99,8 @@ export interface NodeOptions {
    * replica of each. Default 30,000; 0: never.
    */
   readonly balanceAfterMs?: number;
+  /** The number of shards, up to 256, if this node is the first of its cluster to open the queue engine. Default 4. */
+  readonly queueShards?: number;
   /** A follower is in sync while it has caught up with its leader within this time (Kafka's `replica.lag.time.max.ms`). Default 30,000. */
   readonly replicaLagMs?: number;
   /**
@@ -152,7 +155,7 @@ export interface ResolvedTopic {
 }
 
 /** What has no default. */
-type Unset = 'tls' | 'accessFile' | 'usersFile' | 'authorize' | 'featureLevel';
+type Unset = 'tls' | 'accessFile' | 'usersFile' | 'authorize' | 'featureLevel' | 'queueShards';
 
 /** `NodeOptions` with the defaults filled in. */
 export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics' | 'onEvent' | Unset>> {
@@ -164,6 +167,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
   readonly usersFile?: string | undefined;
   readonly authorize: Authorizer | undefined;
   readonly featureLevel: number | undefined;
+  readonly queueShards?: number | undefined;
 }
 
 /** The listener name of the native protocol. */
@@ -221,6 +225,8 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     );
   }
 
+  const { queueShards } = options;
+  if (queueShards !== undefined) checkInteger('queueShards', queueShards, 1, MAX_QUEUE_SHARDS);
   const rack = options.rack ?? '';
   if (typeof rack !== 'string' || rack.length > MAX_RACK)
     throw invalid(`the rack name is longer than ${MAX_RACK} characters`);
@@ -304,6 +310,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     electionMs,
     uncleanRecovery,
     balanceAfterMs,
+    queueShards,
     replicaLagMs,
     featureLevel,
     replicationMaxInflightBytes,

@@ -16,6 +16,7 @@ import { isLongTopic } from '../topic-name.js';
 import type { StateMachine } from '../machine/state-machine.js';
 import type { StoredChange } from './access-model.js';
 import { type AccessSnapshot, AccessState } from './access-state.js';
+import { shardCounts } from './internal-topics.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
 import { type ReassignmentRecord, Reassignments } from './reassignments.js';
@@ -172,7 +173,9 @@ export type ControllerCommand =
       /** Of the new partitions. */
       readonly assignments?: Assignments;
       readonly nodes?: KnownNodes;
-    };
+    }
+  /** Raises the number of queue shards, and appends it to their topic's property `addedShards`: see queue/shards.ts. */
+  | { readonly type: 'add-shards'; readonly topicId: string; readonly shards: number; readonly nodes?: KnownNodes };
 
 /** An error: the command was refused, and changed nothing. */
 export type ControllerAnswer = number | null | VarveError;
@@ -206,6 +209,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'end-reassignment': 4,
   'begin-level-5': BROKER_SAFETY_LEVEL,
   'change-access': BROKER_SAFETY_LEVEL,
+  'add-shards': BROKER_SAFETY_LEVEL,
 };
 
 const LEVEL_4_SETTINGS = [
@@ -427,6 +431,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return this.#alter(command);
       case 'add-partitions':
         return this.#addPartitions(command);
+      case 'add-shards':
+        return this.#addShards(command);
     }
   }
 
@@ -616,6 +622,22 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       : this.#place(length, partitions, Math.max(first!.length, this.#towardsTarget(topic.settings, nodes)), nodes);
     if (initialVoters instanceof VarveError) return initialVoters;
     return this.#set({ ...topic, partitions: [...topic.partitions, ...initialVoters] });
+  }
+
+  #addShards({ topicId, shards, nodes = NOBODY }: ControllerCommand & { type: 'add-shards' }): ControllerAnswer {
+    const topic = this.topicOf(topicId);
+    if (topic === undefined) return unknownTopic(topicId);
+    const counts = shardCounts(topic.properties ?? {});
+    const present = counts.at(-1)!;
+    if (shards === present) return null;
+    if (shards < present)
+      return new VarveError('INVALID_ARGUMENT', `the queues have ${present} shards: that number cannot be reduced`);
+    // Earlier releases let clients add partitions that were no shards.
+    const partitions = Math.max(shards, topic.partitions.length);
+    const refusal = this.#addPartitions({ type: 'add-partitions', topicId, partitions, nodes });
+    if (refusal !== null) return refusal;
+    const properties = { ...topic.properties, addedShards: [...counts.slice(1), shards].join(' ') };
+    return this.#set({ ...this.topicOf(topicId)!, properties });
   }
 
   /** As many of a topic's target replicas as the registered nodes allow; 0 if it has no target. */

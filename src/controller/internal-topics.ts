@@ -6,7 +6,7 @@
  * Commands are checked before they enter the controller's log, and never in `apply`, so old logs replay as they always did.
  */
 import { VarveError } from '../errors.js';
-import type { ControllerCommand, ControllerState, TopicRecord } from './controller-state.js';
+import type { ControllerCommand, ControllerState, TopicProperties, TopicRecord } from './controller-state.js';
 
 interface Owner {
   readonly machine: string;
@@ -16,12 +16,16 @@ interface Owner {
   readonly countProperty?: string;
 }
 
+export const SHARD_TOPIC = '__queue_shards';
+/** As in queue/shard/shard-commands.ts. */
+export const MAX_QUEUE_SHARDS = 256;
+
 const QUEUES = 'To remove messages, use "varve queue purge", or delete the queue with a client of its protocol';
 const GROUPS = 'To change or remove a group, use "varve group"';
 
 const OWNERS: ReadonlyMap<string, Owner> = new Map([
   [
-    '__queue_shards',
+    SHARD_TOPIC,
     { machine: 'queue-shard', holds: 'the messages of all queues', instead: QUEUES, countProperty: 'shards' },
   ],
   ['__queue_topology', { machine: 'queue-topology', holds: 'the definitions of all queues', instead: QUEUES }],
@@ -46,6 +50,11 @@ export function isInternal(name: string, machine: unknown): boolean {
   return machine !== undefined && OWNERS.get(name)?.machine === machine;
 }
 
+/** Every number of shards that the queues have had, the present one last. */
+export function shardCounts({ shards, addedShards }: TopicProperties): number[] {
+  return [shards, ...(addedShards?.split(' ') ?? [])].map(Number);
+}
+
 /**
  * @param from a node may be the owner, which creates its topic and keeps properties in it
  * @throws VarveError INVALID_TOPIC
@@ -58,10 +67,18 @@ export function guardInternal(command: ControllerCommand, state: ControllerState
     throw new VarveError('INVALID_TOPIC', `"${name}" ${why}: choose another name`);
   }
   const topic = 'topicId' in command ? state.topicOf(command.topicId) : undefined;
-  if (topic === undefined || !isInternal(topic.name, topic.settings['machine'])) return;
+  if (topic === undefined) return;
+  const isOwned = isInternal(topic.name, topic.settings['machine']);
+  if (command.type === 'add-shards' && !(isOwned && topic.name === SHARD_TOPIC))
+    throw new VarveError('INVALID_TOPIC', `topic "${topic.name}" does not hold the shards of the queues`);
+  if (!isOwned) return;
   if (command.type === 'delete-topic') throw internalRefusal(topic.name, 'it cannot be deleted');
   if (command.type === 'add-partitions' && command.partitions !== topic.partitions.length)
-    throw internalRefusal(topic.name, 'its partition count cannot be changed');
+    throw internalRefusal(
+      topic.name,
+      'its partition count cannot be changed',
+      topic.name === SHARD_TOPIC ? 'To add shards, use "varve queue shards"' : undefined,
+    );
   if (command.type !== 'alter-topic') return;
   const [setting] = Object.entries(command.settings).find((change) => !isHarmless(...change)) ?? [];
   if (setting !== undefined) {

@@ -1,6 +1,6 @@
 /** Real nodes with the queue engine and default timeouts on simulated time, where a test can freeze them and measure exactly. */
 import { Prng } from '../../harness/prng.js';
-import type { Node, NodeEvent, NodeOptions } from '../../src/main.js';
+import { Admin, type Node, type NodeEvent, type NodeOptions } from '../../src/main.js';
 import { openQueues, type QueueEngine, queueMachines } from '../../src/queue/main.js';
 import { EventKind, EventLoop } from '../../torture/sim/event-loop.js';
 import { runToEnd } from '../../torture/sim/microtasks.js';
@@ -15,6 +15,7 @@ export class SimulatedCluster {
   readonly nodes: SimNode[];
   readonly #loop = new EventLoop();
   readonly #network: SimNetwork;
+  readonly #client: SimMachine;
   readonly #engines = new Map<Node, QueueEngine>();
 
   constructor(seed: number, overrides: Partial<NodeOptions>) {
@@ -43,6 +44,8 @@ export class SimulatedCluster {
         onEnd: () => {},
       });
     });
+    this.#client = new SimMachine(this.#loop, 'client', 0, fork());
+    this.#network.add(this.#client);
   }
 
   /** Starts three nodes, and runs the simulation until the scenario has ended. */
@@ -73,6 +76,12 @@ export class SimulatedCluster {
 
   engine(id: number): QueueEngine {
     return this.#engines.get(this.sim(id).node);
+  }
+
+  admin(): Admin {
+    const process = this.#client.startProcess();
+    const runtime = { environment: process.environment, transport: this.#network.transportOf(process) };
+    return new Admin({ brokers: this.nodes.map(({ machine }) => `${machine.host}:1000`) }, runtime);
   }
 
   sleep(ms: number): Promise<void> {

@@ -4,7 +4,8 @@ import { VarveError } from '../../errors.js';
 import { integerArgument } from '../../input/argument.js';
 import { quoted } from '../../input/terminal-text.js';
 import { type NewQueue, PEEK_BODY_BYTES, PEEK_MAX, type QueueSummary } from '../../queue/administration.js';
-import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from '../broker-command.js';
+import { MAX_SHARDS } from '../../queue/shard/shard-commands.js';
+import { ask, type BrokerFlags, explained, print, tellIfNobodyAnswers, withBroker } from '../broker-command.js';
 import { QueueClient } from './queue-client.js';
 import { plural } from '../reports/plural.js';
 import { messageJson, queueJson, renderMessages, renderQueue, renderQueues } from './queue-report.js';
@@ -70,6 +71,15 @@ export function queueCommand(): Command {
     .argument('<body>')
     .option('--content-type <type>', 'the media type of the body, such as application/json')
     .action(publish);
+  command
+    .command('shards')
+    .description('show or raise the number of Raft groups that hold the queues')
+    .argument('[count]', `how many there are to be, up to ${MAX_SHARDS}`, integerArgument(1, MAX_SHARDS))
+    .addHelpText(
+      'after',
+      '\nNew queues are spread over all shards; existing ones stay where they are. The number cannot be reduced.\n\nExample:\n  $ varve queue shards 16',
+    )
+    .action(shards);
   for (const each of command.commands) withBroker(each);
   return command;
 }
@@ -154,6 +164,14 @@ async function redrive(
     throw error;
   });
   report();
+}
+
+async function shards(count: number | undefined, flags: BrokerFlags): Promise<void> {
+  const shards = await ask(flags, async (admin) => {
+    if (count !== undefined) await admin.addQueueShards(count);
+    return admin.queueShards();
+  });
+  print(flags.json === true ? { shards } : `the queues have ${plural(shards, 'shard')}`);
 }
 
 async function withQueues<T>(flags: BrokerFlags, action: (client: QueueClient) => Promise<T>): Promise<T> {

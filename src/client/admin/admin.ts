@@ -25,7 +25,7 @@ import {
   measureRates,
   type Rates,
 } from './activity.js';
-import { type CreateQueueOptions, changeQueue, publishToQueue, type QueuePublication } from './queues.js';
+import { type CreateQueueOptions, changeQueue, publishToQueue, type QueuePublication, queueShards } from './queues.js';
 import { addNode, drainNode, removeNode } from './cluster-nodes.js';
 import {
   deleteGroup,
@@ -487,6 +487,20 @@ export class Admin {
    */
   publishToQueue(name: string, message: QueuePublication): Promise<void> {
     return publishToQueue(this.#cluster, name, message);
+  }
+
+  /** The number of Raft groups that hold the queues. @throws VarveError UNKNOWN_QUEUE if the cluster has no queues; TIMEOUT, CLOSED */
+  queueShards(): Promise<number> {
+    return queueShards(this.#cluster);
+  }
+
+  /**
+   * Raises the number of queue shards. New queues are spread over all of them; existing ones stay where they are.
+   * @param shards how many there are to be in all, up to 256
+   * @throws VarveError INVALID_ARGUMENT for fewer than there are; UNKNOWN_QUEUE, UNSUPPORTED_VERSION, NOT_ENOUGH_NODES, TIMEOUT, CLOSED
+   */
+  async addQueueShards(shards: number): Promise<void> {
+    await queueShards(this.#cluster, checkOffset('shards', shards));
   }
 
   /** Disconnects. */

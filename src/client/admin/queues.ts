@@ -1,11 +1,14 @@
 /** Changes of queues, through the channel that the queue engine serves to administrators (queue/administration.ts). */
 import { responseOf } from '../../cluster/machine/channels.js';
+import { BROKER_SAFETY_LEVEL } from '../../controller/controller-state.js';
+import { SHARD_TOPIC, shardCounts } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
+import { describeCluster, listTopics } from './topics.js';
 
 const CHANNEL = 'queue-admin';
-const SHARD_TOPIC = '__queue_shards';
+const NO_QUEUES = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
 /** Longer than the engine waits for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
 /** The request travels in the header of a frame. */
@@ -50,8 +53,7 @@ export async function changeQueue<Answer>(cluster: ClusterClient, request: reado
   // A cluster that has no queues would be asked until the timeout.
   await cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
     if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
-    const message = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
-    throw new VarveError('UNKNOWN_QUEUE', message, { cause });
+    throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES, { cause });
   });
   const node = responseOf(
     await cluster.requestAny('the queue engine', FrameType.ChannelCall, [CHANNEL, 0, ['node']]),
@@ -60,6 +62,22 @@ export async function changeQueue<Answer>(cluster: ClusterClient, request: reado
   return responseOf(
     await cluster.link(node).request(FrameType.ChannelCall, [CHANNEL, 0, request], CHANGE_TIMEOUT_MS),
   ) as Answer;
+}
+
+/** @param shards the number to raise them to @returns how many there are */
+export async function queueShards(cluster: ClusterClient, shards?: number): Promise<number> {
+  const [topic] = await listTopics(cluster, [SHARD_TOPIC]);
+  if (topic === undefined) throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES);
+  if (shards === undefined) return shardCounts(topic.properties).at(-1)!;
+  const { featureLevel } = await describeCluster(cluster);
+  if (featureLevel < BROKER_SAFETY_LEVEL) {
+    const message = `adding shards needs feature level ${BROKER_SAFETY_LEVEL}, and the cluster is at ${featureLevel}: finish the upgrade`;
+    throw new VarveError('UNSUPPORTED_VERSION', message);
+  }
+  await cluster.requestAny('the controller', FrameType.Command, [
+    { type: 'add-shards', topicId: topic.topicId, shards },
+  ]);
+  return shards;
 }
 
 export async function publishToQueue(cluster: ClusterClient, queue: string, message: QueuePublication): Promise<void> {

@@ -3,6 +3,7 @@
  * is in the log is applied on every node.
  */
 import { type ControllerCommand, MAX_PROPERTIES, type TopicChanges } from '../../controller/controller-state.js';
+import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
 import type { LogOptions } from '../../log/options.js';
 import { DEFAULT_LOG_OPTIONS, resolveLogOptions } from '../../log/resolved-options.js';
@@ -20,6 +21,7 @@ const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
   'delete-topic',
   'alter-topic',
   'add-partitions',
+  'add-shards',
   'add-node',
   'remove-node',
 ]);
@@ -93,6 +95,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
     properties: (value) => properties(value, true),
   },
   'add-partitions': { topicId: id, partitions: integer(1, MAX_PARTITIONS, 'partitions'), assignments },
+  'add-shards': { topicId: id, shards: integer(1, MAX_QUEUE_SHARDS, 'shards') },
 };
 
 /**

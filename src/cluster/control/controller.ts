@@ -183,8 +183,8 @@ export class Controller {
       this.#checkMayBecomeDense(command.topicId);
     if ('settings' in command && Number(command.settings['maxBatchBytes']) > this.maxBatchBytes)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // An older node that is down now would come back and enforce nothing.
-    if (command.type === 'change-access' && !this.isAtLevel5)
+    // An older node that is down now would come back and enforce nothing, or put queues on the wrong shards.
+    if ((command.type === 'change-access' || command.type === 'add-shards') && !this.isAtLevel5)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
     await this.#raiseTo(levelOf(command));
     if (command.type === 'alter-topic') {
@@ -195,7 +195,8 @@ export class Controller {
     if (command.type === 'remove-node') this.#checkMayGo(command.node);
     if (command.type === 'create-topic') this.#checkIsFree(command);
     if (command.type === 'add-partitions') this.#checkInitialVoters(command);
-    const places = command.type === 'create-topic' || command.type === 'add-partitions';
+    const places =
+      command.type === 'create-topic' || command.type === 'add-partitions' || command.type === 'add-shards';
     if (places) this.#checkRegistered();
     return this.#submit(places ? { ...command, nodes: this.#nodes() } : command);
   }
