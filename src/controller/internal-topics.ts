@@ -39,6 +39,14 @@ const OWNERS: ReadonlyMap<string, Owner> = new Map([
     },
   ],
   ['__rocketmq_groups', { machine: 'rocketmq-groups', holds: "RocketMQ's consumer groups", instead: GROUPS }],
+  [
+    '__mqtt',
+    {
+      machine: 'mqtt',
+      holds: "MQTT's sessions and retained messages",
+      instead: 'To remove one, connect with a clean session, or publish an empty retained message',
+    },
+  ],
 ]);
 
 /** Whether the name is that of an internal topic, which only its owner can create. */
