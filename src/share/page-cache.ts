@@ -1,0 +1,57 @@
+/** A consumer takes a few records of a batch that may hold thousands. The page is kept for a moment, so that it is decoded once. */
+import type { DecodedPage, Environment, Isolation, Partition } from '../main.js';
+
+const MAX_BYTES = 32 * 1024 * 1024;
+/** A page may keep a whole read alive. */
+const PAGE_BYTES_MIN = 256 * 1024;
+const KEEP_MS = 2000;
+
+interface Kept {
+  readonly page: DecodedPage;
+  readonly isolation: Isolation;
+  readonly from: number;
+  readonly bytes: number;
+  readonly at: number;
+}
+
+export class PageCache {
+  /** One page for each partition, oldest first. */
+  readonly #pages = new Map<Partition, Kept>();
+  readonly #environment: Environment;
+  #bytes = 0;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  /** A page that begins at or before the offset, and has at least this many records from there on. */
+  find(partition: Partition, isolation: Isolation, offset: number, records: number): DecodedPage | undefined {
+    const kept = this.#pages.get(partition);
+    if (kept?.isolation !== isolation || offset < kept.from || offset < partition.start) return undefined;
+    const isFresh = this.#environment.monotonic() - kept.at < KEEP_MS;
+    return isFresh && (kept.page.records.at(-records)?.offset ?? -1) >= offset ? kept.page : undefined;
+  }
+
+  keep(partition: Partition, isolation: Isolation, from: number, page: DecodedPage): DecodedPage {
+    if (page.records.length < 2) return page;
+    this.#drop(partition);
+    const bytes = Math.max(page.bytes, PAGE_BYTES_MIN);
+    this.#pages.set(partition, { page, isolation, from, bytes, at: this.#environment.monotonic() });
+    this.#bytes += bytes;
+    this.trim();
+    return page;
+  }
+
+  trim(): void {
+    const now = this.#environment.monotonic();
+    for (const [partition, { at }] of this.#pages) {
+      if (this.#bytes <= MAX_BYTES && now - at < KEEP_MS) return;
+      this.#drop(partition);
+    }
+  }
+
+  #drop(partition: Partition): void {
+    this.#bytes -= this.#pages.get(partition)?.bytes ?? 0;
+    this.#pages.delete(partition);
+  }
+}

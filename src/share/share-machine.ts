@@ -1,0 +1,278 @@
+/** The replicated state of the groups of one shard: a `ShareState` for each partition that they consume, and its timers. */
+import type { Entry, PartedStateMachine } from '../main.js';
+import {
+  type Claim,
+  type Delivery,
+  type Settlement,
+  ShareState,
+  type ShareView,
+  type StoredShare,
+  type Stretch,
+} from './share-state.js';
+
+/**
+ * Estimates of memory. Room runs out first for new partitions, then for new records of partitions that have many runs, and last for
+ * settlements that split a run, so consumers that keep up outlast a flood. These are rules of `apply`: a change needs a new version.
+ */
+const RUN_BYTES = 160;
+const SHARE_BYTES = 512;
+const MAX_BYTES = { open: 32 << 20, acquire: 48 << 20, settle: 64 << 20 };
+const FEW_RUNS = 4;
+
+export type ShareKey = readonly [group: string, topicId: string, partition: number];
+
+export interface Position {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export type ShareCommand =
+  /** A topic gets a new id when a backup is restored: its state continues from that under a former one. */
+  | { readonly type: 'open'; readonly group: string; readonly at: Position; readonly formerIds: readonly string[] }
+  | { readonly type: 'acquire'; readonly key: ShareKey; readonly stretch: Stretch; readonly claim: Claim }
+  | {
+      readonly type: 'settle';
+      readonly key: ShareKey;
+      readonly holder: string;
+      readonly settlements: readonly Settlement[];
+    }
+  | { readonly type: 'abandon'; readonly key: ShareKey; readonly holder: string }
+  | { readonly type: 'fence'; readonly key: ShareKey; readonly epoch: number }
+  | { readonly type: 'truncate'; readonly key: ShareKey; readonly end: number }
+  | { readonly type: 'reset'; readonly group: string; readonly positions: readonly Position[] }
+  | { readonly type: 'delete'; readonly group: string; readonly topic: string | null }
+  | { readonly type: 'forget'; readonly topicIds: readonly string[] };
+
+/** A share as of an offset of the machine's log. */
+export interface Sighting {
+  readonly asOf: number;
+  readonly view: ShareView | undefined;
+  /** It takes no new records. */
+  readonly isFull: boolean;
+}
+
+export interface ShareAnswer {
+  readonly outcome: 'done' | 'not-held' | 'full';
+  readonly granted?: readonly Delivery[];
+  readonly time?: number;
+  readonly sighting?: Sighting;
+}
+
+export type ShareQuestion =
+  | { readonly type: 'sighting'; readonly key: ShareKey }
+  | { readonly type: 'is-finished'; readonly key: ShareKey; readonly offset: number }
+  | { readonly type: 'groups'; readonly prefix: string }
+  | { readonly type: 'describe'; readonly group: string };
+
+export type ShareRow = Omit<Position, 'offset'> & Pick<ShareView, 'start' | 'end' | 'pending' | 'held'>;
+
+interface Share extends Omit<Position, 'offset'> {
+  readonly group: string;
+  readonly state: ShareState;
+}
+
+type Part =
+  | { readonly asOf: number; readonly wakeAt: number | null }
+  | (Omit<Share, 'state'> & StoredShare & { readonly expiresAt: number | null });
+
+export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswer, Part> {
+  /** By group, then by `nameOf`. */
+  readonly #groups = new Map<string, Map<string, Share>>();
+  /** Those with a finite `expiresAt`. */
+  readonly #expiring = new Set<Share>();
+  /** No hold expires before this. */
+  #wakeAt = Number.POSITIVE_INFINITY;
+  #bytes = 0;
+  #asOf = -1;
+  /** No part of the state. By group and `nameOf`. */
+  readonly #watchers = new Map<string, Set<() => void>>();
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  apply(command: ShareCommand, { offset, time }: Entry): ShareAnswer {
+    this.#asOf = offset;
+    switch (command.type) {
+      case 'open':
+        return this.#open(command.group, command.at, command.formerIds);
+      case 'reset':
+        return this.#reset(command.group, command.positions);
+      case 'delete':
+        for (const share of this.#groups.get(command.group)?.values() ?? [])
+          if (command.topic === null || command.topic === share.topic) this.#remove(share);
+        return { outcome: 'done' };
+      case 'forget': {
+        const topicIds = new Set(command.topicIds);
+        for (const share of this.shares()) if (topicIds.has(share.topicId)) this.#remove(share);
+        return { outcome: 'done' };
+      }
+    }
+    const share = this.#find(command.key);
+    if (command.type === 'settle') {
+      const mayGrow = this.#bytes < MAX_BYTES.settle;
+      const outcome =
+        share && this.#change(share, (state) => state.settle(command.holder, command.settlements, time, mayGrow));
+      return { outcome: outcome ?? 'not-held' };
+    }
+    const granted =
+      share &&
+      this.#change(share, (state) => {
+        if (command.type === 'acquire') return state.acquire(command.stretch, command.claim, time);
+        if (command.type === 'abandon') state.abandon(command.holder);
+        else if (command.type === 'fence') state.fence(command.epoch);
+        else state.truncate(command.end);
+        return [];
+      });
+    return { outcome: 'done', granted: granted ?? [], time, sighting: this.sighting(command.key) };
+  }
+
+  wakeAt(): number | undefined {
+    return Number.isFinite(this.#wakeAt) ? this.#wakeAt : undefined;
+  }
+
+  wake({ offset, time }: Entry): void {
+    this.#asOf = offset;
+    this.#wakeAt = Number.POSITIVE_INFINITY;
+    for (const share of this.#expiring) {
+      if (share.state.expiresAt <= time) this.#change(share, (state) => state.expire(time));
+      this.#wakeAt = Math.min(this.#wakeAt, share.state.expiresAt);
+    }
+  }
+
+  answer(question: ShareQuestion): Sighting | boolean | string[] | ShareRow[] {
+    if (question.type === 'sighting') return this.sighting(question.key);
+    if (question.type === 'is-finished') return this.#find(question.key)?.state.isFinished(question.offset) === true;
+    return question.type === 'groups' ? this.groups(question.prefix) : this.describe(question.group);
+  }
+
+  sighting(key: ShareKey): Sighting {
+    const state = this.#find(key)?.state;
+    const isFull = this.#bytes >= MAX_BYTES.acquire && (state?.runCount ?? 0) >= FEW_RUNS;
+    return { asOf: this.#asOf, view: state?.view, isFull };
+  }
+
+  groups(prefix: string): string[] {
+    return [...this.#groups.keys()].filter((group) => group.startsWith(prefix));
+  }
+
+  describe(group: string): ShareRow[] {
+    return Array.from(this.#groups.get(group)?.values() ?? [], ({ topic, topicId, partition, state }) => {
+      const { start, end, pending, held } = state.view;
+      return { topic, topicId, partition, start, end, pending, held };
+    });
+  }
+
+  *shares(): Iterable<Share> {
+    for (const shares of this.#groups.values()) yield* shares.values();
+  }
+
+  /** Calls back from inside `apply` when a share has changed on this replica. @returns a function that ends the watch */
+  watch([group, topicId, partition]: ShareKey, onChange: () => void): () => void {
+    const name = nameOf(topicId, partition) + group;
+    const watchers = this.#watchers.get(name) ?? new Set();
+    this.#watchers.set(name, watchers.add(onChange));
+    return () => {
+      if (watchers.delete(onChange) && watchers.size === 0) this.#watchers.delete(name);
+    };
+  }
+
+  /** The timers are lower bounds that depend on the past, and every replica must wake at the same entries: so they are stored. */
+  *snapshotParts(): Iterable<Part> {
+    const finite = (time: number): number | null => (Number.isFinite(time) ? time : null);
+    for (const { state, ...share } of this.shares())
+      yield { ...share, ...state.stored, expiresAt: finite(state.expiresAt) };
+    yield { asOf: this.#asOf, wakeAt: finite(this.#wakeAt) };
+  }
+
+  async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
+    this.#asOf = -1;
+    for (const share of this.shares()) this.#remove(share);
+    for await (const part of parts) {
+      if ('asOf' in part) {
+        this.#asOf = part.asOf;
+        this.#wakeAt = part.wakeAt ?? Number.POSITIVE_INFINITY;
+        continue;
+      }
+      const state = new ShareState(part);
+      state.expiresAt = part.expiresAt ?? Number.POSITIVE_INFINITY;
+      this.#add(part.group, part, state);
+    }
+  }
+
+  #open(group: string, at: Position, formerIds: readonly string[]): ShareAnswer {
+    const key = [group, at.topicId, at.partition] as const;
+    if (this.#find(key) === undefined) {
+      const former = formerIds
+        .map((id) => this.#find([group, id, at.partition]))
+        .findLast((share) => share !== undefined);
+      if (former !== undefined) this.#remove(former);
+      else if (this.#bytes >= MAX_BYTES.open) return { outcome: 'full' };
+      this.#add(group, at, former?.state ?? stateAt(at.offset));
+    }
+    return { outcome: 'done', sighting: this.sighting(key) };
+  }
+
+  #reset(group: string, positions: readonly Position[]): ShareAnswer {
+    const found = positions.map(({ topicId, partition }) => this.#find([group, topicId, partition]));
+    const added = found.filter((share) => share === undefined).length;
+    if (added > 0 && this.#bytes + added * bytesOf(group) > MAX_BYTES.open) return { outcome: 'full' };
+    for (const at of positions) {
+      const before = this.#find([group, at.topicId, at.partition]);
+      if (before !== undefined) this.#remove(before);
+      this.#add(group, at, stateAt(at.offset));
+    }
+    return { outcome: 'done' };
+  }
+
+  #find([group, topicId, partition]: ShareKey): Share | undefined {
+    return this.#groups.get(group)?.get(nameOf(topicId, partition));
+  }
+
+  #add(group: string, { topic, topicId, partition }: Omit<Position, 'offset'>, state: ShareState): void {
+    const share = { group, topic, topicId, partition, state };
+    this.#groups.set(group, (this.#groups.get(group) ?? new Map()).set(nameOf(topicId, partition), share));
+    this.#bytes += bytesOf(group) + RUN_BYTES * state.runCount;
+    this.#changed(share);
+  }
+
+  #remove(share: Share): void {
+    const shares = this.#groups.get(share.group)!;
+    shares.delete(nameOf(share.topicId, share.partition));
+    if (shares.size === 0) this.#groups.delete(share.group);
+    this.#bytes -= bytesOf(share.group) + RUN_BYTES * share.state.runCount;
+    this.#changed(share);
+    this.#expiring.delete(share);
+  }
+
+  #change<T>(share: Share, change: (state: ShareState) => T): T {
+    const before = share.state.runCount;
+    const result = change(share.state);
+    this.#bytes += RUN_BYTES * (share.state.runCount - before);
+    this.#changed(share);
+    return result;
+  }
+
+  #changed(share: Share): void {
+    const { expiresAt } = share.state;
+    this.#wakeAt = Math.min(this.#wakeAt, expiresAt);
+    if (Number.isFinite(expiresAt)) this.#expiring.add(share);
+    else this.#expiring.delete(share);
+    if (this.#watchers.size === 0) return;
+    for (const onChange of this.#watchers.get(nameOf(share.topicId, share.partition) + share.group) ?? []) onChange();
+  }
+}
+
+function nameOf(topicId: string, partition: number): string {
+  return `${topicId}${partition} `;
+}
+
+function bytesOf(group: string): number {
+  return SHARE_BYTES + 2 * group.length;
+}
+
+function stateAt(end: number): ShareState {
+  return new ShareState({ end, epoch: -1, runs: [] });
+}

@@ -1,0 +1,395 @@
+/**
+ * One group's consumption of one partition, from any node. An acquisition reads the log first and then claims what it has read, so
+ * records are never held without a reader that has them. What this node knows of the state only chooses where to read: if that is
+ * out of date the claim gets less, and its answer has the news.
+ */
+import {
+  decodePage,
+  type Isolation,
+  type Node,
+  type Partition,
+  type PartitionRead,
+  type Record,
+  sleep,
+  VarveError,
+} from '../main.js';
+import { Offer } from './offer.js';
+import type { ShareAnswer, ShareCommand, ShareKey, Sighting } from './share-machine.js';
+import { hashOf, type ShareShard } from './share-shard.js';
+import { type Delivery, NO_KEY, type Settlement } from './share-state.js';
+import type { PageCache } from './page-cache.js';
+
+const DEFAULT_MAX_PENDING = 10_000;
+const DEFAULT_MAX_BYTES = 1024 * 1024;
+const PAGE_BYTES = 256 * 1024;
+/** Reads in one call that find nothing to deliver. */
+const MAX_ROUNDS = 8;
+/** How often the state is asked for, where no change of it would be noticed. */
+const POLL_MS = 200;
+const REMOTE_WAIT_MS = 5000;
+
+/** Where a group begins in a partition. */
+export type Start = 'start' | 'end' | { readonly time: number } | { readonly offset: number };
+
+export interface AcquireOptions {
+  /** Only the same text can settle the records, from any node. */
+  readonly holder: string;
+  /** After this long they are released. */
+  readonly durationMs: number;
+  readonly maxRecords: number;
+  /** At least one record is returned. Default 1 MiB. */
+  readonly maxBytes?: number;
+  /** Used if the group has no state in this partition. */
+  readonly start: Start | (() => Promise<Start>);
+  /** No new record is given out while this many are unfinished. Default 10,000. */
+  readonly maxPending?: number;
+  /** A record that comes back after this many deliveries is dropped. Default: never, so that the caller can dead-letter it. */
+  readonly maxDeliveries?: number;
+  /** Default 'read_committed'. */
+  readonly isolation?: Isolation;
+  /** What was acquired in another epoch is released first. */
+  readonly epoch?: number;
+  /** No two records with the same order key are given out together. Default false. */
+  readonly onePerKey?: boolean;
+}
+
+export interface ReceiveOptions extends AcquireOptions {
+  /** A record that it rejects is finished for the whole group. */
+  readonly filter?: (record: Record) => boolean | Promise<boolean>;
+  /** A record is not given out while an earlier one with its key is unfinished, except together with that. */
+  readonly orderKey?: (record: Record) => string | undefined;
+}
+
+export interface Received {
+  readonly record: Record;
+  /** Including this one. */
+  readonly deliveries: number;
+  /** When the hold ends, in milliseconds since 1970. */
+  readonly until: number;
+}
+
+export interface Acquisition<Read> {
+  /** What the reader returned. */
+  readonly read: Read;
+  readonly granted: readonly Delivery[];
+  readonly until: number;
+}
+
+/** Records by what happened to them through this node. */
+export type ShareCounts = { [Event in 'acquire' | 'redeliver' | Settlement['action']]: number };
+
+export interface ShareHost {
+  readonly node: Node;
+  readonly counts: ShareCounts;
+  readonly pages: PageCache;
+}
+
+export class SharedPartition {
+  /** Forwards to the leader. */
+  readonly partition: Partition;
+  readonly #host: ShareHost;
+  readonly #shard: ShareShard;
+  readonly #key: ShareKey;
+  /** The latest answer, which the local replica may not have applied yet. */
+  #answered: { readonly sighting: Sighting; readonly at: number } | undefined;
+  /** Acquisitions take turns: at the same time they would read the same records. */
+  #turn: Promise<unknown> = Promise.resolve();
+  /** As in the last acquisition. */
+  #maxPending = DEFAULT_MAX_PENDING;
+  #isolation: Isolation = 'read_committed';
+  /** The state promised records that the log did not have. */
+  #isStuck = false;
+  /** What a long poll of another node's log has shown, and the offset at which one is waiting. */
+  #remoteEnd = 0;
+  #pollingAt: number | undefined;
+  readonly #watchers = new Set<() => void>();
+
+  constructor(host: ShareHost, shard: ShareShard, group: string, partition: Partition) {
+    this.#host = host;
+    this.#shard = shard;
+    this.#key = [group, partition.topicId, partition.index];
+    this.partition = partition;
+  }
+
+  /** Acquires and decodes records. Does not wait for any. @throws VarveError those of `acquire`; CORRUPT_BATCH, UNSUPPORTED_CODEC */
+  async receive(options: ReceiveOptions): Promise<Received[]> {
+    const { filter, orderKey, maxBytes = DEFAULT_MAX_BYTES, isolation = 'read_committed' } = options;
+    const acquired = await this.acquire(options, async (offer) => {
+      const { pages } = this.#host;
+      const page =
+        pages.find(this.partition, isolation, offer.from, options.maxRecords) ??
+        pages.keep(
+          this.partition,
+          isolation,
+          offer.from,
+          decodePage(await this.#read(offer.from, isolation), PAGE_BYTES),
+        );
+      const offered = new Map<number, Record>();
+      let bytes = 0;
+      for (const record of page.records) {
+        if (record.offset < offer.from) continue;
+        if (offer.isFull) break;
+        const matches = filter?.(record) ?? true;
+        if (!(typeof matches === 'boolean' ? matches : await matches)) {
+          offer.skipTo(record.offset + 1);
+          continue;
+        }
+        bytes += (record.key?.length ?? 0) + (record.value?.length ?? 0);
+        if (bytes > maxBytes && offer.count > 0) return offered;
+        const key = orderKey?.(record);
+        offer.add(record.offset, record.offset, key === undefined ? NO_KEY : hashOf(key));
+        offered.set(record.offset, record);
+      }
+      offer.skipTo(page.nextOffset);
+      return offered;
+    });
+    if (acquired === undefined) return [];
+    const { read, granted, until } = acquired;
+    return granted.flatMap(([first, last, deliveries]) =>
+      Array.from({ length: last - first + 1 }, (_, i) => ({ record: read.get(first + i)!, deliveries, until })),
+    );
+  }
+
+  /**
+   * Acquires records for a caller that reads the log itself. Does not wait for any.
+   * @param reader reads from `offer.from` on, and adds what it finds
+   * @throws VarveError OVERLOADED if the state is full; UNSUPPORTED_VERSION below feature level 5; those of a read and of a session
+   */
+  acquire<Read>(
+    options: AcquireOptions,
+    reader: (offer: Offer) => Promise<Read>,
+  ): Promise<Acquisition<Read> | undefined> {
+    const acquisition = this.#turn.then(() => this.#acquire(options, reader));
+    this.#turn = acquisition.then(ignore, ignore);
+    return acquisition;
+  }
+
+  /**
+   * Resolves when the settlements are replicated.
+   * @param settlements ordered and disjoint
+   * @returns false, and nothing has changed, unless the holder has all of the records
+   * @throws VarveError INVALID_ARGUMENT, OVERLOADED; those of a session
+   */
+  async settle(holder: string, settlements: readonly Settlement[]): Promise<boolean> {
+    let next = 0;
+    for (const { first, last, durationMs = 0 } of settlements) {
+      if (
+        ![first, last, last + 1, durationMs].every(Number.isSafeInteger) ||
+        first < next ||
+        last < first ||
+        durationMs < 0
+      )
+        throw new VarveError(
+          'INVALID_ARGUMENT',
+          `cannot settle offsets ${first} to ${last}: expected ascending ranges`,
+        );
+      next = last + 1;
+    }
+    const { outcome } = await this.#submit({ type: 'settle', key: this.#key, holder, settlements });
+    if (outcome !== 'done') return false;
+    for (const { first, last, action } of settlements) this.#host.counts[action] += last - first + 1;
+    return true;
+  }
+
+  /** Releases all that a holder has, including what it is about to acquire. */
+  async abandon(holder: string): Promise<void> {
+    await this.#turn;
+    await this.#submit({ type: 'abandon', key: this.#key, holder });
+  }
+
+  /** Creates the group's state in this partition, unless it exists. */
+  async open(start: AcquireOptions['start']): Promise<void> {
+    if ((await this.#sighting())?.view === undefined) await this.#open(start);
+  }
+
+  /** Whether the record was accepted, rejected, dropped or skipped. */
+  async isFinished(offset: number): Promise<boolean> {
+    return (await this.#shard.ask({ type: 'is-finished', key: this.#key, offset })) === true;
+  }
+
+  /** One record, whatever its state. Undefined if the log does not have it. */
+  async read(offset: number): Promise<Record | undefined> {
+    try {
+      const [record] = decodePage(await this.#read(offset, 'read_committed', 1), 1).records;
+      return record?.offset === offset ? record : undefined;
+    } catch (error) {
+      if (isOutOfRange(error)) return undefined;
+      throw error;
+    }
+  }
+
+  /** Calls back once, in a later task, when an acquisition may succeed. @returns a function that ends the watch */
+  watch(onReady: () => void): () => void {
+    const { environment } = this.#host.node;
+    let isDue = false;
+    const check = (): void => {
+      if (isDue) return;
+      isDue = true;
+      // Not from inside `apply`, and once for a batch of commands.
+      queueMicrotask(() => {
+        isDue = false;
+        if (this.#watchers.has(check) && this.#mayHaveRecords()) ready();
+      });
+    };
+    const ready = (): void => {
+      stop();
+      onReady();
+    };
+    const { local } = this.#shard;
+    const mustPoll = this.#isStuck || (local === undefined && this.#known?.view?.pending !== 0);
+    const timer = mustPoll ? environment.after(POLL_MS, ready) : undefined;
+    const stops = [this.partition.watch(check), local?.watch(this.#key, check)];
+    const stop = (): void => {
+      this.#watchers.delete(check);
+      environment.cancel(timer);
+      for (const each of stops.splice(0)) each?.();
+    };
+    this.#watchers.add(check);
+    check();
+    return stop;
+  }
+
+  async #acquire<Read>(
+    options: AcquireOptions,
+    reader: (offer: Offer) => Promise<Read>,
+  ): Promise<Acquisition<Read> | undefined> {
+    const { holder, durationMs, maxDeliveries = 0, onePerKey = false, epoch } = options;
+    if (![durationMs, options.maxRecords].every((number) => Number.isSafeInteger(number) && number > 0))
+      throw new VarveError('INVALID_ARGUMENT', 'the duration and the number of records must be positive integers');
+    this.#maxPending = options.maxPending ?? DEFAULT_MAX_PENDING;
+    this.#isolation = options.isolation ?? 'read_committed';
+    this.#isStuck = false;
+    const key = this.#key;
+    let sighting = await this.#sighting();
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      if (sighting?.view === undefined) {
+        sighting = await this.#open(options.start);
+        continue;
+      }
+      const { view } = sighting;
+      if (epoch !== undefined && epoch !== view.epoch) {
+        ({ sighting } = await this.#submit({ type: 'fence', key, epoch }));
+        continue;
+      }
+      const offer = Offer.of(view, this.#roomOf(sighting), options.maxRecords);
+      if (offer === undefined || (offer.from === this.#pollingAt && !this.#isLeader)) return undefined;
+      let read: Read | undefined;
+      try {
+        read = await reader(offer);
+      } catch (error) {
+        if (!isOutOfRange(error)) throw error;
+        const [start, end] = await Promise.all([this.partition.offsetFor('start'), this.partition.offsetFor('end')]);
+        offer.skipTo(start.offset);
+        if (end.offset < offer.from) {
+          ({ sighting } = await this.#submit({ type: 'truncate', key, end: end.offset }));
+          continue;
+        }
+      }
+      if (offer.to === offer.from) {
+        this.#remoteEnd = 0;
+        this.#isStuck = offer.from < view.end;
+        return undefined;
+      }
+      const stretch = { from: offer.from, to: offer.to, records: offer.records };
+      const claim = { holder, durationMs, maxRecords: offer.count, maxDeliveries, onePerKey };
+      const { granted = [], time = 0, sighting: after } = await this.#submit({ type: 'acquire', key, stretch, claim });
+      for (const [first, last, deliveries] of granted)
+        this.#host.counts[deliveries > 1 ? 'redeliver' : 'acquire'] += last - first + 1;
+      if (granted.length > 0) return { read: read!, granted, until: time + durationMs };
+      sighting = after;
+    }
+    return undefined;
+  }
+
+  async #open(given: AcquireOptions['start']): Promise<Sighting | undefined> {
+    const { partition } = this;
+    const start = typeof given === 'function' ? await given() : given;
+    const found =
+      typeof start === 'string'
+        ? await partition.offsetFor(start, this.#isolation)
+        : 'offset' in start
+          ? start
+          : await partition.offsetFor(Math.max(0, start.time), this.#isolation);
+    const { offset } = found ?? (await partition.offsetFor('end', this.#isolation));
+    const { topic, topicId, index } = partition;
+    const formerIds = this.#host.node.cluster.view.topic(topic)?.properties['formerIds']?.split(' ') ?? [];
+    const at = { topic, topicId, partition: index, offset };
+    return (await this.#submit({ type: 'open', group: this.#key[0], at, formerIds })).sighting;
+  }
+
+  #read(offset: number, isolation: Isolation, maxBytes = PAGE_BYTES): Promise<PartitionRead> {
+    return this.partition.read(offset, { maxBytes, isolation });
+  }
+
+  async #submit(command: ShareCommand): Promise<ShareAnswer> {
+    const answer = await this.#shard.submit(command);
+    if (answer.sighting !== undefined) this.#note(answer.sighting);
+    // A settlement is answered without the state, which only the local replica can supply.
+    else if (this.#shard.local === undefined) this.#note(undefined);
+    return answer;
+  }
+
+  #note(sighting: Sighting | undefined): void {
+    this.#answered = sighting && { sighting, at: this.#host.node.environment.monotonic() };
+    for (const check of this.#watchers) check();
+  }
+
+  get #known(): Sighting | undefined {
+    const [local, answered] = [this.#shard.local?.sighting(this.#key), this.#answered?.sighting];
+    return local === undefined || (answered !== undefined && answered.asOf > local.asOf) ? answered : local;
+  }
+
+  /** Asks the leader, unless the local replica is up to date as far as this node can tell, or it has just had an answer. */
+  async #sighting(): Promise<Sighting | undefined> {
+    const known = this.#known;
+    if (known !== this.#answered?.sighting) return known;
+    if (this.#answered !== undefined && this.#host.node.environment.monotonic() - this.#answered.at < POLL_MS)
+      return known;
+    const sighting = await this.#shard.ask<Sighting>({ type: 'sighting', key: this.#key });
+    this.#note(sighting);
+    return sighting;
+  }
+
+  get #isLeader(): boolean {
+    return this.partition.leader === this.#host.node.options.nodeId;
+  }
+
+  #roomOf({ view, isFull }: Sighting): number {
+    return isFull ? 0 : this.#maxPending - view!.pending;
+  }
+
+  #mayHaveRecords(): boolean {
+    if (this.#isStuck) return false;
+    const { partition } = this;
+    const sighting = this.#known;
+    if (sighting?.view === undefined || sighting.view.ready.length > 0 || partition.isDeleted) return true;
+    if (this.#roomOf(sighting) <= 0) return false;
+    const { end } = sighting.view;
+    if (this.#isLeader)
+      return (this.#isolation === 'read_committed' ? partition.lastStableOffset : partition.highWatermark) > end;
+    if (this.#remoteEnd > end) return true;
+    if (this.#pollingAt === undefined) void this.#pollRemote(end);
+    return false;
+  }
+
+  /** One long poll of the leader serves all who wait here. */
+  async #pollRemote(offset: number): Promise<void> {
+    this.#pollingAt = offset;
+    try {
+      const options = { maxBytes: 1, isolation: this.#isolation, maxWaitMs: REMOTE_WAIT_MS };
+      this.#remoteEnd = (await this.partition.read(offset, options)).nextOffset;
+    } catch {
+      // The next acquisition meets the error itself.
+      await sleep(this.#host.node.environment, POLL_MS);
+      this.#remoteEnd = Number.POSITIVE_INFINITY;
+    }
+    this.#pollingAt = undefined;
+    for (const check of this.#watchers) check();
+  }
+}
+
+function ignore(): void {}
+
+function isOutOfRange(error: unknown): boolean {
+  return error instanceof VarveError && error.code === 'OFFSET_OUT_OF_RANGE';
+}
