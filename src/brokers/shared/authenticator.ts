@@ -32,6 +32,11 @@ export class Authenticator {
   readonly #secret = randomBytes(32);
   /** For users with a password in plain text. */
   readonly #derived = new WeakMap<User, Partial<Record<ScramMechanism, ScramCredential>>>();
+  /**
+   * A keyed hash of the password that each user last logged in with, so that only the first login costs a key derivation. A wrong
+   * password always does. Any change of a user replaces the object.
+   */
+  readonly #proved = new WeakMap<User, Buffer>();
   #lastDerivation: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
@@ -53,12 +58,17 @@ export class Authenticator {
   /** @param from the client's IP address @throws VarveError AUTHENTICATION_FAILED, OVERLOADED */
   async checkPassword(name: string, password: string, from = ''): Promise<void> {
     const user = this.user(name);
+    const proof = createHmac('sha256', this.#secret).update(`password ${name}\0${password}`).digest();
+    const proved = user && this.#proved.get(user);
+    // Where the user is not admitted, a quick refusal would tell that the password is right.
+    if (proved !== undefined && timingSafeEqual(proof, proved) && isAdmitted(user, from)) return;
     const [mechanism = 'SCRAM-SHA-256'] = Object.keys(user?.scram ?? {}) as ScramMechanism[];
     const { salt, iterations, storedKey } = await this.#credential(name, mechanism);
     // Also for a user with a hash, so that the answer takes as long.
     const given = await this.#derive(mechanism, password, salt, iterations);
     if (!timingSafeEqual(given.storedKey, storedKey) && !matchesHash(user, password)) throw wrongPassword();
     this.#confirm(name, user, from);
+    this.#proved.set(user!, proof);
   }
 
   /**
