@@ -4,6 +4,7 @@ import { type Node, qualifyName, VarveError } from '../main.js';
 import { check, checkFields, firstBySize, integer, invalid, NAME } from './contract/arguments.js';
 import type { Message, Queue, QueuedMessage, QueueSettings, QueueStats } from './contract/types.js';
 import type { Engine } from './engine.js';
+import { Redrive } from './redrive.js';
 import type { QueueUsage } from './shard/shard-machine.js';
 
 export const ADMIN_CHANNEL = 'queue-admin';
@@ -147,29 +148,25 @@ class Administration implements AdminRequests {
     return publishTo(this.#engine, this.#clientsQueue(name), message);
   }
 
-  /** It looks before it takes, so that consumers do not miss messages that are going to stay. */
+  /** It stops before a message without a target. One that cannot be moved is reported by the call that moves no other. */
   async redrive(name: string, to: string | null, limit: number): Promise<number> {
     check('limit', limit, integer(1));
-    const engine = this.#engine;
     const source = this.#queue(name);
-    const given = to === null ? undefined : this.#queue(to);
-    const targetOf = ({ message }: QueuedMessage): Queue | undefined =>
-      given ?? engine.topology.queue(message.deadLetterQueue ?? '');
-    const head = await engine.peek(source, Math.min(limit, REDRIVE_MESSAGES));
-    const end = head.findIndex((each) => targetOf(each) === undefined);
+    if (to !== null) this.#queue(to);
+    const head = await this.#engine.head(source, Math.min(limit, REDRIVE_MESSAGES));
+    const end = head.findIndex(({ message }) => !this.#engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
     if (end === 0) throw noTarget(name, head[0]!.message);
-    const taken = await Promise.all((end < 0 ? head : head.slice(0, end)).map(() => engine.get(source)));
-    const deliveries = taken.flatMap((each) => each?.delivery ?? []);
-    const moves = deliveries.filter(targetOf).map((delivery) => ({ delivery, target: targetOf(delivery)! }));
-    const copies = moves.map(({ delivery: { message }, target }) => ({ message, target }));
-    try {
-      await storeCopies(engine, source, copies);
-      await Promise.all(moves.map(({ delivery }) => delivery.ack()));
-      return moves.length;
-    } finally {
-      // Those without a target, or all if one was too large to publish. For the settled ones it has no effect.
-      await Promise.all(deliveries.map((delivery) => delivery.requeue()));
+    const redrive = new Redrive(this.#engine, source);
+    await redrive.move(end < 0 ? head : head.slice(0, end), to ?? undefined, (target) => this.#queue(target));
+    const { moved, kept, skipped } = redrive;
+    // The next call might copy them again.
+    if (kept > 0) {
+      const what = `${moved} more messages were copied, but ${kept} of them could not be removed from ${JSON.stringify(name)}`;
+      throw new VarveError('QUEUE_IN_USE', `${what}: stop its consumers`);
     }
+    const refusal = skipped.find(({ error }) => error !== undefined)?.error;
+    if (moved === 0 && refusal !== undefined) throw refusal;
+    return moved;
   }
 
   #queue(name: string): Queue {
@@ -194,27 +191,6 @@ class Administration implements AdminRequests {
       ...stats,
     };
   }
-}
-
-/**
- * The first half of a redrive: the originals may be acknowledged once this has resolved. One transaction for both halves could lose
- * them, since it skips a deleted target, and its abort counts as a failed delivery.
- * @throws VarveError TRANSACTION_ABORTED, UNKNOWN_QUEUE
- */
-export async function storeCopies(
-  engine: Engine,
-  source: Queue,
-  copies: readonly { readonly message: Message; readonly target: Queue }[],
-): Promise<void> {
-  const publish = copies.map(({ message, target }) => ({ queues: [target], message: redriven(message, source.name) }));
-  await engine.commit({ publish });
-  // Ids are never reused, so a queue that its shard still has was there at the commit.
-  await Promise.all([...new Set(copies.map(({ target }) => target))].map((target) => engine.touch(target)));
-}
-
-/** A message on its way back from a dead-letter queue. With `deadLetterQueue` it is exempt from deduplication, which would lose it. */
-function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
-  return { ...message, deadLetterQueue: deadLetterQueue ?? source };
 }
 
 /** @returns false if it existed @throws VarveError INVALID_ARGUMENT, also if it exists with other settings */

@@ -10,6 +10,8 @@ import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/t
 /** As many small messages, or 8 MiB. */
 const CREDITS = 2048;
 const PREFETCH = integer(0);
+/** A consumer that is paused only briefly keeps its messages, since giving them back costs two commands and a second read. */
+const YIELD_MS = 50;
 
 export class LocalConsumer implements QueueConsumer, Receiver {
   readonly queue: Queue;
@@ -25,6 +27,11 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   #lastSeen = 0;
   #isStarted = false;
   #isPaused = false;
+  /** That of the current pause. */
+  #onYield: Parameters<QueueConsumer['pause']>[0];
+  #isYieldTimerSet = false;
+  /** Deliveries up to this number have gone back. */
+  #yieldedUpTo = 0;
   #ended: 'cancelled' | 'deleted' | 'lost' | undefined;
   #cancelling: Promise<void> | undefined;
 
@@ -73,8 +80,10 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   }
 
   receive(delivery: HeldDelivery): void {
+    if (delivery.number <= this.#yieldedUpTo) return;
     this.#waiting.push(delivery);
     this.#handOn();
+    this.#watchWaiting();
   }
 
   end(reason: 'deleted' | 'lost'): void {
@@ -83,12 +92,15 @@ export class LocalConsumer implements QueueConsumer, Receiver {
     if (this.#isStarted) this.#call(() => this.#options.onCancel?.(reason));
   }
 
-  pause(): void {
+  pause(onYield?: (reclaim: () => Promise<void>) => void): void {
     this.#isPaused = true;
+    this.#onYield = onYield;
+    this.#watchWaiting();
   }
 
   resume(): void {
     this.#isPaused = false;
+    this.#onYield = undefined;
     queueMicrotask(() => this.#handOn());
   }
 
@@ -132,6 +144,35 @@ export class LocalConsumer implements QueueConsumer, Receiver {
       }
       this.#call(() => this.#options.onDelivery(delivery));
     }
+  }
+
+  #watchWaiting(): void {
+    if (this.#onYield === undefined || this.#isYieldTimerSet || this.#waiting.length === 0) return;
+    const { number } = this.#waiting.at(-1)!;
+    const look = (): void => {
+      this.#isYieldTimerSet = false;
+      const hasWaited = (this.#waiting[0]?.number ?? Infinity) <= number;
+      if (hasWaited && this.#onYield !== undefined && this.#session.isUpgraded()) this.#yield(this.#onYield);
+      else this.#watchWaiting();
+    };
+    this.#isYieldTimerSet = true;
+    this.#session.lifetime.environment.after(YIELD_MS, look).unref();
+  }
+
+  /** A session that fails takes its consumers with it. */
+  #yield(onYield: (reclaim: () => Promise<void>) => void): void {
+    const session = this.#session;
+    this.#waiting = [];
+    // Only the answer tells which of the deliveries on their way have gone back, so `resume` waits for it.
+    this.#yieldedUpTo = Infinity;
+    const yielded = session.submit<'yield'>(['yield', this.#id, this.#lastSeen]);
+    yielded.catch(() => {});
+    const reclaim = async (): Promise<void> => {
+      this.#yieldedUpTo = await yielded;
+      await session.whenReceived(await session.submit<'resume'>(['resume', this.#id]));
+    };
+    let reclaimed: Promise<void> | undefined;
+    this.#call(() => onYield(() => (reclaimed ??= reclaim().catch(() => {}))));
   }
 
   /** A filter that throws does not want that message. */

@@ -7,12 +7,12 @@
  * only after its last one is complete.
  *
  * The letters of each queue are moved on their own, so a target that is unavailable holds up only the queues that send to it. No single
- * letter holds up its queue: one without a target waits apart (waiting-letters.ts), and one that cannot be processed is set aside.
+ * letter holds up its queue: one without a target or room waits apart (waiting-letters.ts), and one that cannot be processed is set aside.
  */
 import { inspect } from 'node:util';
 import { BatchBuilder, type Node, type Partition, type RecordInput, type RunningMachine, VarveError } from '../main.js';
 import { checkMessage, invalid } from './contract/arguments.js';
-import { decodeMessage, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
+import { decodeMessage, MAX_BODY_BYTES, MAX_DEAD_LETTER_HEAD_BYTES } from './contract/message-format.js';
 import type { DiskAlarm } from './disk-alarm.js';
 import { type MessageRef, piecesOf } from './shard/message-ref.js';
 import { reasonOf, type Source } from './shard/outbox.js';
@@ -20,6 +20,7 @@ import type { LetterTag, Round } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { encode } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
+import { type LimitedQueues, TargetRoom } from './target-room.js';
 import type { DeadLetter, DeadLetterRoute, DeadLetterRouter, Queue, QueueEngine } from './contract/types.js';
 import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
@@ -49,7 +50,7 @@ const REFUSED: ReadonlySet<string> = new Set([
 
 export interface MoverOptions {
   readonly node: Node;
-  readonly engine: Pick<QueueEngine, 'topology' | 'declare'>;
+  readonly engine: Pick<QueueEngine, 'topology' | 'declare'> & LimitedQueues;
   readonly shards: Shards;
   readonly alarm: DiskAlarm;
   readonly lifetime: Lifetime;
@@ -139,15 +140,21 @@ export class LetterMover {
     if (this.#options.alarm.reaches('low')) await this.#options.alarm.whenMeasured();
   }
 
+  newRoom(): TargetRoom {
+    return new TargetRoom(this.#options.engine);
+  }
+
   /** The numbers of those waiting letters that need wait no longer. The outbox deals with one whose router fails. */
-  async routable(queue: Queue, waiting: readonly MessageRef[], running: Running): Promise<number[]> {
+  async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
     const numbers: number[] = [];
     for (const stored of letters) {
       const letter = takeLetter(queue, stored, pieces);
       try {
-        if (this.#hasNoTarget(await (await this.#routerOf(queue))(letter))) continue;
+        const route = await (await this.#routerOf(queue))(letter);
+        if (this.#hasNoTarget(route) || (waitsForRoom(route) && !(await room.take(route.queues, route.message))))
+          continue;
       } catch (error) {
         if (isRecoverable(error)) throw error;
       }
@@ -185,6 +192,7 @@ export class LetterMover {
     const batches = new Map<Partition, Batch>();
     const unroutable: Routed[] = [];
     const failed: Routed[] = [];
+    const room = this.newRoom();
     let failure: unknown;
     for (const stored of letters) {
       const letter = takeLetter(queue, stored, pieces);
@@ -200,11 +208,14 @@ export class LetterMover {
           batch.builder.append(timestamp, key, value, headers);
           batch.letters.push(routed);
           batches.set(route.partition, batch);
-        } else if (this.#hasNoTarget(route)) {
+        } else if (
+          this.#hasNoTarget(route) ||
+          (this.#needsCount(route) && !(await room.take(route.queues, route.message)))
+        ) {
           unroutable.push(routed);
         } else {
           checkMessage(route.message);
-          const move = this.#prepareMove(route, routed.tag, MAX_DEAD_LETTER_HEAD_BYTES);
+          const move = this.#prepareMove(route, routed, MAX_DEAD_LETTER_HEAD_BYTES);
           moves.push(async () => (await move()) || unroutable.push(routed));
         }
       } catch (error) {
@@ -235,7 +246,7 @@ export class LetterMover {
     const { session } = this.#shard;
     if (unroutable.length > 0 && running.machine.state.queues.has(queue.id)) {
       const what = `dead letters of queue ${JSON.stringify(queue.name)} are waiting for a target`;
-      const error = new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, or purge the queue`);
+      const error = new VarveError('UNKNOWN_QUEUE', `${what}: declare or bind it, make room in it, or purge the queue`);
       // Under the old rules they can wait only in the outbox.
       if (running.version < 2) throw error;
       await session.submit<'defer'>(['defer', queue.id, last, unroutable.map(({ tag }) => tag[1])]);
@@ -273,6 +284,11 @@ export class LetterMover {
     return 'queues' in route && route.atLeastOnce === true && !route.queues.some(({ id }) => topology.queueById(id));
   }
 
+  /** One shard refuses a letter for all of its queues. Several cannot agree on that, so their room is counted beforehand. */
+  #needsCount(route: QueueRoute): boolean {
+    return waitsForRoom(route) && this.#options.shards.group(route.queues).length > 1;
+  }
+
   /** After a router has thrown, or returned what cannot be stored. */
   #deservesRetry(queue: Queue, error: unknown): boolean {
     const missesTopic = isRecoverable(error) && error.code === 'UNKNOWN_TOPIC';
@@ -296,19 +312,22 @@ export class LetterMover {
     return engine.topology.queue(name) ?? (await engine.declare(name)).queue;
   }
 
-  /** @returns what moves the letter, and resolves with false if it needs a queue and all of them have been deleted */
-  #prepareMove(
-    { queues, message, atLeastOnce }: QueueRoute,
-    tag: LetterTag,
-    maxHeadBytes: number,
-  ): () => Promise<boolean> {
-    const targets = this.#options.shards.group(queues);
-    const encoded = encode(message, maxHeadBytes);
-    const needsQueue = atLeastOnce === true;
+  /** @returns what moves the letter, and resolves with false if it has to wait: its queues are deleted, or one is full */
+  #prepareMove(route: QueueRoute, { tag, letter }: Routed, headBytes: number): () => Promise<boolean> {
+    const targets = this.#options.shards.group(route.queues);
+    const encoded = encode(route.message, {
+      headBytes,
+      bodyBytes: Math.max(MAX_BODY_BYTES, letter.message.body.length),
+    });
+    const needsQueue = route.atLeastOnce === true;
+    const withinLimits = route.withinLimits === true && !this.#needsCount(route);
     return async () => {
       const answers = await Promise.all(
         targets.map(([{ session }, ids]) =>
-          session.submit<'move'>(['move', ids, encoded.envelope, tag, needsQueue], session.sendChunks(encoded)),
+          session.submit<'move'>(
+            ['move', ids, encoded.envelope, tag, needsQueue, withinLimits],
+            session.sendChunks(encoded),
+          ),
         ),
       );
       if (answers.includes(false)) throw new Error('a shard refused a piece of a dead letter');
@@ -345,8 +364,8 @@ export class LetterMover {
   async #setAside(letters: readonly Routed[], cause: unknown): Promise<void> {
     const name = `${letters[0]!.letter.queue.name.slice(0, 1000).replace(/\p{Surrogate}$/u, '')}/refused`;
     const queues = [await this.#queue(name)];
-    const moves = letters.map(({ tag, letter: { message } }) =>
-      this.#prepareMove({ queues, message, atLeastOnce: true }, tag, Infinity),
+    const moves = letters.map((routed) =>
+      this.#prepareMove({ queues, message: routed.letter.message, atLeastOnce: true }, routed, Infinity),
     );
     const stored = await Promise.all(moves.map((move) => move()));
     if (stored.includes(false)) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} has been deleted`);
@@ -355,6 +374,10 @@ export class LetterMover {
       new Error(`${letters.length} dead letters were moved to queue ${JSON.stringify(name)}: ${why}`, { cause }),
     );
   }
+}
+
+function waitsForRoom(route: DeadLetterRoute): route is QueueRoute {
+  return 'queues' in route && route.atLeastOnce === true && route.withinLimits === true;
 }
 
 function storedLetter(message: MessageRef): StoredLetter {

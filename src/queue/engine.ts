@@ -13,10 +13,12 @@ import {
   NAME,
   oneOf,
 } from './contract/arguments.js';
+import { BODY_BYTES_CEILING, LIMITS } from './contract/message-format.js';
 import { Adjustments } from './adjustments.js';
 import { LocalConsumer } from './consumer.js';
 import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Owner } from './owner.js';
+import type { Candidate } from './redrive.js';
 import type { MessageRow, Place, Refusal } from './shard/shard-commands.js';
 import type { BrowsePage, BrowsePosition, InspectedPage, Inspection, ShardQuestion } from './shard/shard-machine.js';
 import { ShardDuties } from './shard-duties.js';
@@ -73,6 +75,7 @@ export class Engine implements QueueEngine {
   #adjuster: QueueAdjuster | undefined;
   readonly #drained = new Signal();
   #unconfirmedBytes = 0;
+  #limits = LIMITS;
   /** For encoding a message, which its session copies at once. Undefined while it is in use. */
   #room: Buffer | undefined = Buffer.allocUnsafeSlow(ROOM_BYTES);
 
@@ -153,6 +156,11 @@ export class Engine implements QueueEngine {
     }
   }
 
+  allowBodyBytes(bytes: number): void {
+    check('bytes', bytes, integer(0, BODY_BYTES_CEILING));
+    this.#limits = { ...LIMITS, bodyBytes: Math.max(bytes, this.#limits.bodyBytes) };
+  }
+
   get throttled(): boolean {
     return this.#unconfirmedBytes > UNCONFIRMED_BYTES;
   }
@@ -218,6 +226,12 @@ export class Engine implements QueueEngine {
     return page as InspectedPage & typeof page;
   }
 
+  /** For operators: as `peek`, with the place of each message. */
+  async head(queue: Queue, count: number): Promise<Candidate[]> {
+    const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count]);
+    return rows.map(([, , , priority, seq], i) => ({ ...messageAt(i), key: [priority, seq] }));
+  }
+
   /** For operators: takes this ready message, unless it is gone or a consumer has its group. */
   async take(queue: Queue, place: Place): Promise<Delivery | undefined> {
     return (await this.#get(queue, place))?.delivery;
@@ -227,7 +241,7 @@ export class Engine implements QueueEngine {
     checkMessage(message);
     const { session } = this.#shardWithTickets(queue);
     if (this.alarm.reaches('short')) throw this.#diskFull();
-    const encoded = encode(message);
+    const encoded = encode(message, this.#limits);
     const answer = session.submit<'deposit'>(['deposit', queue.id, encoded.envelope], session.sendChunks(encoded));
     const ticket = accepted(queue, await this.#confirm(encoded.bytes.length + PUBLISH_BYTES, answer));
     if (ticket > 0) return ticket;
@@ -257,7 +271,7 @@ export class Engine implements QueueEngine {
   async commit(transaction: QueueTransaction): Promise<void> {
     try {
       if (transaction?.publish?.length && this.alarm.reaches('short')) throw this.#diskFull();
-      await commitTransaction(transaction, this.shards, this.topology, this.#lifetime);
+      await commitTransaction(transaction, this.shards, this.topology, this.#lifetime, this.#limits);
     } catch (error) {
       if (['DISK_FULL', 'TRANSACTION_ABORTED'].includes((error as VarveError).code)) {
         for (const { queues, message } of transaction.publish ?? []) this.#noteRefusal(queues, message);
@@ -317,13 +331,13 @@ export class Engine implements QueueEngine {
         const shard = this.shards.of(queues[0]);
         const { id, settings }: Queue = queues[0];
         const needsId = settings === undefined || settings.deduplicationMs !== undefined;
-        return this.#store(shard, [id], encode(message, undefined, room, needsId));
+        return this.#store(shard, [id], encode(message, this.#limits, room, needsId));
       } finally {
         this.#room = room;
       }
     }
     const targets = this.shards.group(queues);
-    const encoded = encode(message);
+    const encoded = encode(message, this.#limits);
     const answers = targets.map(([shard, ids]) => this.#store(shard, ids, encoded));
     if (answers.length === 1) return answers[0]!;
     const answer = Promise.all(answers).then((all) => all.every(Boolean));

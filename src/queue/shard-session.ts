@@ -6,7 +6,7 @@
  */
 import { invariant, type MachineHandle, type MachineSession, VarveError } from '../main.js';
 import { check, DURATION } from './contract/arguments.js';
-import { encodeMessage } from './contract/message-format.js';
+import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import {
   type AnswerOf,
   CHUNK_BYTES,
@@ -73,6 +73,10 @@ export class HeldDelivery implements Delivery {
     return this.#session.settle(delayMs ?? 'release', this.number);
   }
 
+  postpone(): Promise<boolean> {
+    return this.#session.settle(this.#session.isUpgraded() ? 'postpone' : 'release', this.number);
+  }
+
   requeue(): Promise<boolean> {
     return this.#session.settle('unseen', this.number);
   }
@@ -85,6 +89,8 @@ export class HeldDelivery implements Delivery {
 export class ShardSession {
   readonly lifetime: Lifetime;
   readonly onError: (error: Error) => void;
+  /** Every node knows the commands of version 2. */
+  readonly isUpgraded: () => boolean;
   readonly receivers = new Map<number, Receiver>();
   /** As the shard knows it; undefined until it has a receiver. */
   id: number | undefined;
@@ -105,7 +111,9 @@ export class ShardSession {
     reader: ShardReader,
     lifetime: Lifetime,
     onError: (error: Error) => void,
+    isUpgraded: () => boolean,
   ) {
+    this.isUpgraded = isUpgraded;
     this.#session = handle.session();
     this.#reader = reader;
     this.lifetime = lifetime;
@@ -260,8 +268,8 @@ export class ShardSession {
 }
 
 /** As `encodeMessage`. @param needsId false if none of its queues deduplicates */
-export function encode(message: Message, maxHeadBytes?: number, room?: Buffer, needsId = true): Encoded {
-  const bytes = encodeMessage(message, maxHeadBytes, room);
+export function encode(message: Message, limits?: MessageLimits, room?: Buffer, needsId = true): Encoded {
+  const bytes = encodeMessage(message, limits, room);
   const chunks = Math.ceil(bytes.length / CHUNK_BYTES) - 1;
   const { body, priority = 0, ttlMs = null, delayMs = 0, group, producer = '', sequence = 0 } = message;
   // A dead letter that comes back is no duplicate of its earlier self.

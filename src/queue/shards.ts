@@ -1,5 +1,5 @@
 /** This node's way to each shard. */
-import type { MachineHandle, Node } from '../main.js';
+import { BROKER_SAFETY_LEVEL, type MachineHandle, type Node } from '../main.js';
 import { idOf, invalid } from './contract/arguments.js';
 import { hashOf, shardOf } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
@@ -14,6 +14,8 @@ export class Shard {
   readonly reader: ShardReader;
   /** The last one that was opened. */
   lastSession: ShardSession | undefined;
+  /** Every node knows the commands of version 2. */
+  readonly isUpgraded: () => boolean;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
 
@@ -21,6 +23,7 @@ export class Shard {
     this.index = index;
     this.handle = node.machine(SHARD_TOPIC, index);
     this.reader = new ShardReader(node, index, lifetime);
+    this.isUpgraded = () => node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
     this.#lifetime = lifetime;
     this.#onError = onError;
   }
@@ -29,7 +32,7 @@ export class Shard {
   get session(): ShardSession {
     if (this.lastSession === undefined || this.lastSession.isEnded) {
       this.#lifetime.check();
-      this.lastSession = new ShardSession(this.handle, this.reader, this.#lifetime, this.#onError);
+      this.lastSession = new ShardSession(this.handle, this.reader, this.#lifetime, this.#onError, this.isUpgraded);
     }
     return this.lastSession;
   }

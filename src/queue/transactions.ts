@@ -11,6 +11,7 @@
  */
 import { invariant, VarveError } from '../main.js';
 import { checkFields, checkMessage, invalid, type Rule } from './contract/arguments.js';
+import type { MessageLimits } from './contract/message-format.js';
 import type { Settlement } from './shard/shard-commands.js';
 import { type Encoded, encode, HeldDelivery } from './shard-session.js';
 import type { Shard, Shards } from './shards.js';
@@ -23,7 +24,7 @@ const MAX_ITEMS = 100_000;
 const TURN_BYTES = 4 * 1024 * 1024;
 const MESSAGE_BYTES = 512;
 const LIST: Rule = { expected: 'an array', test: Array.isArray };
-const OUTCOMES = ['ack', 'release', 'reject'] as const;
+const OUTCOMES = ['ack', 'release', 'postpone', 'reject'] as const;
 
 interface Part {
   readonly shard: Shard;
@@ -36,8 +37,9 @@ export async function commitTransaction(
   shards: Shards,
   topology: Topology,
   lifetime: Lifetime,
+  limits: MessageLimits,
 ): Promise<void> {
-  const encoding = partsOf(transaction, shards, topology);
+  const encoding = partsOf(transaction, shards, topology, limits);
   let step = encoding.next();
   for (; !step.done; step = encoding.next()) await new Promise<void>(lifetime.environment.nextTurn);
   const parts = step.value;
@@ -84,8 +86,13 @@ export async function completeTransaction(
 }
 
 /** Yields where the event loop should have a turn. */
-function* partsOf(transaction: QueueTransaction, shards: Shards, topology: Topology): Generator<void, Part[]> {
-  checkFields('a transaction', transaction, { publish: LIST, ack: LIST, release: LIST, reject: LIST });
+function* partsOf(
+  transaction: QueueTransaction,
+  shards: Shards,
+  topology: Topology,
+  limits: MessageLimits,
+): Generator<void, Part[]> {
+  checkFields('a transaction', transaction, { publish: LIST, ack: LIST, release: LIST, postpone: LIST, reject: LIST });
   const items = Object.values(transaction).reduce((sum, list) => sum + (list?.length ?? 0), 0);
   if (items > MAX_ITEMS) throw invalid('transaction size', items, `at most ${MAX_ITEMS} messages and deliveries`);
   const parts = new Map<Shard, Part>();
@@ -100,7 +107,7 @@ function* partsOf(transaction: QueueTransaction, shards: Shards, topology: Topol
       yield;
     }
     checkMessage(message);
-    const encoded = encode(message);
+    const encoded = encode(message, limits);
     bytes += encoded.bytes.length + MESSAGE_BYTES;
     for (const [shard, ids] of shards.group(queues)) partOf(shard).messages.push([ids, encoded]);
   }
@@ -109,8 +116,9 @@ function* partsOf(transaction: QueueTransaction, shards: Shards, topology: Topol
       if (!(delivery instanceof HeldDelivery)) throw invalid('delivery', delivery, 'one from consume() or get()');
       // It went with its queue.
       if (topology.queueById(delivery.queue.id) === undefined) continue;
-      const { settlements } = partOf(shards.of(delivery.queue));
-      if (settlements.at(-1)?.[0] !== outcome) settlements.push([outcome, []]);
+      const { shard, settlements } = partOf(shards.of(delivery.queue));
+      const known = outcome === 'postpone' && !shard.isUpgraded() ? 'release' : outcome;
+      if (settlements.at(-1)?.[0] !== known) settlements.push([known, []]);
       settlements.at(-1)![1].push(delivery.number);
     }
   }

@@ -1,6 +1,7 @@
 /**
  * Finds the waiting dead letters that have a target by now, and returns them to the outbox. It asks the routers again after each
- * change of the topology, and now and then without one. Letters that must go on waiting cost no write.
+ * change of the topology, and now and then without one. While letters wait for room, it also makes a brief pass every second, which
+ * ends at the first page that finds none. Letters that must go on waiting cost no write.
  */
 import type { RunningMachine } from '../main.js';
 import type { Topology } from './contract/types.js';
@@ -10,9 +11,11 @@ import type { MessageRef } from './shard/message-ref.js';
 import type { QueueState } from './shard/queue-state.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import type { Shard } from './shards.js';
+import type { TargetRoom } from './target-room.js';
 
 const PAGE = { messages: 256, bytes: 4 * 1024 * 1024 };
 const AGAIN_MS = 30_000;
+const ROOM_MS = 500;
 /** A pass is repeated no sooner than after this many times its duration. */
 const REST = 5;
 
@@ -25,6 +28,11 @@ interface Pass {
   after: number;
   end: number;
   busyMs: number;
+  /** Of the part that is under way. Letters that it has returned may not have arrived yet, so it does not ask again. */
+  room: TargetRoom;
+  /** When a letter last lacked room; undefined if none has since the last look from the start. */
+  fullAt: number | undefined;
+  isBrief: boolean;
 }
 
 export class WaitingLetters {
@@ -50,10 +58,22 @@ export class WaitingLetters {
       const end = queue.waiting.blocks.at(-1)!.lastSeq;
       let pass = this.#passes.get(queue);
       if (pass === undefined || (pass.after >= pass.end && this.#isStale(pass, now))) {
-        pass = { changes: this.#changes, began: now, after: 0, end, busyMs: 0 };
+        const room = this.#mover.newRoom();
+        pass = {
+          changes: this.#changes,
+          began: now,
+          after: 0,
+          end,
+          busyMs: 0,
+          room,
+          fullAt: undefined,
+          isBrief: false,
+        };
         this.#passes.set(queue, pass);
-      } else if (pass.after >= pass.end && pass.changes === this.#changes) {
-        pass.end = end;
+      } else if (pass.after >= pass.end && now - (pass.fullAt ?? now) >= ROOM_MS) {
+        Object.assign(pass, { after: 0, isBrief: true, fullAt: undefined, room: this.#mover.newRoom() });
+      } else if (pass.after >= pass.end && pass.changes === this.#changes && end > pass.end) {
+        Object.assign(pass, { end, room: this.#mover.newRoom() });
       }
       if (pass.after < pass.end) due.push(queue);
     }
@@ -68,11 +88,16 @@ export class WaitingLetters {
       const began = environment.monotonic();
       const letters = firstAfter(state, pass.after);
       const end = letters.at(-1)?.seq ?? pass.end;
-      const numbers = await this.#mover.routable(state.queue, letters, running);
+      const { refusals } = pass.room;
+      const numbers = await this.#mover.routable(state.queue, letters, pass.room, running);
       if (numbers.length > 0) await this.#shard.session.submit<'retry'>(['retry', state.queue.id, numbers]);
       await this.#lifetime.wait(0);
-      pass.after = end;
-      pass.busyMs += environment.monotonic() - began;
+      const now = environment.monotonic();
+      const lacksRoom = pass.room.refusals > refusals;
+      if (lacksRoom) pass.fullAt = now;
+      pass.after = pass.isBrief && lacksRoom && numbers.length === 0 ? Math.max(end, pass.end) : end;
+      if (!pass.isBrief) pass.busyMs += now - began;
+      if (pass.after >= pass.end) pass.isBrief = false;
     }
   }
 

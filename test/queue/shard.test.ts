@@ -114,7 +114,7 @@ test('random commands have the effect that the model says, also after snapshots'
           Math.max(0, step - random.below(30)),
         ] as const;
       const own = [...state.holds.values()].filter((hold) => hold.session === session || random.chance(0.05));
-      const outcome = () => random.pick(['ack', 'ack', 'release', 'reject', 'unseen', 40] as const);
+      const outcome = () => random.pick(['ack', 'ack', 'release', 'postpone', 'reject', 'unseen', 40] as const);
       const settlements = () => some(own).map(({ number }) => [outcome(), [number]] as [never, number[]]);
       const transaction = () => random.pick(['none', ...state.transactions.keys()]);
       const body = Buffer.alloc(random.pick([10, 10, 5000]));
@@ -122,7 +122,17 @@ test('random commands have the effect that the model says, also after snapshots'
       const move = () => {
         // A new entry of another outbox, or one that was sent before.
         const number = moves === 0 || random.chance(0.5) ? ++moves : moves - random.below(Math.min(moves, 6));
-        return run(['move', [queue()], envelope(), [1 + 256 * (number % 3), number, number - 2, number - 4]], body)();
+        return run(
+          [
+            'move',
+            [queue()],
+            envelope(),
+            [1 + 256 * (number % 3), number, number - 2, number - 4],
+            false,
+            random.chance(0.5),
+          ],
+          body,
+        )();
       };
       const scan = () => {
         const filtered = [...(state.sessions.get(session)?.consumers.values() ?? [])].filter((each) => each.selection);
@@ -141,6 +151,8 @@ test('random commands have the effect that the model says, also after snapshots'
       const from = queue();
       const source = random.pick([0, ...state.outbox.sources.keys()]);
       const numbers = (letters: Iterable<MessageRef> = []) => some(letters).map(({ seq }) => seq);
+      const pinned = own.filter((hold) => hold.isPinned).map((hold) => hold.number);
+      const lastSeen = Math.max(state.last.delivery - random.below(4), ...pinned);
       const weighted: [number, () => unknown][] = [
         [30, run(['publish', some(state.queues.keys()), envelope()], body)],
         [10, scan],
@@ -160,24 +172,16 @@ test('random commands have the effect that the model says, also after snapshots'
               prefetch: random.below(4),
               priority: maybe(2),
               isExclusive: random.chance(0.1),
-              isSingle: random.chance(0.1),
+              isSingle: random.chance(0.2),
               isFiltered: random.chance(0.4),
               limit: 9,
             },
           ]),
         ],
         [4, run(['flow', consumer(), random.below(4), random.below(99)])],
-        [
-          2,
-          run([
-            'cancel',
-            consumer(),
-            Math.max(
-              state.last.delivery - random.below(4),
-              ...own.filter((hold) => hold.isPinned).map((hold) => hold.number),
-            ),
-          ]),
-        ],
+        [2, run(['cancel', consumer(), lastSeen])],
+        [2, run(['yield', consumer(), lastSeen])],
+        [4, run(['resume', consumer()])],
         [4, run(['get', queue(), ++consumers])],
         [
           1,
@@ -190,7 +194,13 @@ test('random commands have the effect that the model says, also after snapshots'
           ),
         ],
         [3, move],
-        [1, run(['move', [queue()], envelope(), [2, step + 1, 0, 0], true], body)],
+        [
+          3,
+          run(
+            ['move', some(state.queues.keys()), envelope(), [2, 1 + (step >> 4), 0, 0], true, random.chance(0.7)],
+            body,
+          ),
+        ],
         [3, run(['stage', [queue()], envelope()], body)],
         [
           3,

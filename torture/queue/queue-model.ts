@@ -21,7 +21,7 @@ export interface ModelMessage {
   failures: number;
   readonly size: number;
   readonly bodySize: number;
-  readonly priority: number;
+  priority: number;
   readonly group: number;
   /** "session/consumer" */
   holder: string | undefined;
@@ -57,6 +57,7 @@ export interface ModelConsumer extends ConsumerSettings {
   prefetch: number;
   limit: number;
   spent: number;
+  hasYielded?: boolean;
 }
 
 export class ModelQueue {
@@ -99,6 +100,10 @@ export class ModelQueue {
     const { overflow = 'drop-head' } = this.settings;
     const withWaiting = this.waiting.reduce((sum, { bodySize }) => sum + bodySize, bytes);
     return overflow !== 'drop-head' && this.#exceeds(count + this.waiting.length, withWaiting);
+  }
+
+  lacksRoom(bytes: number): boolean {
+    return (this.settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(1, bytes);
   }
 
   publish(offset: number, size: number, envelope: Envelope, origin: Origin, force: boolean): boolean {
@@ -175,7 +180,9 @@ export class ModelQueue {
     const { maxDeliveries = Infinity, backoffMs = [0] } = this.settings;
     Object.assign(message, { holder: undefined, deadline: Infinity, isPinned: false });
     if (outcome !== 'unseen') message.failures++;
-    const backoff = outcome === 'release' ? (backoffMs[message.failures - 1] ?? backoffMs.at(-1)!) : 0;
+    if (outcome === 'postpone' && !this.settings.tickets) Object.assign(message, { seq: ++this.seq, priority: 0 });
+    const backoff =
+      outcome === 'release' || outcome === 'postpone' ? (backoffMs[message.failures - 1] ?? backoffMs.at(-1)!) : 0;
     const delayMs = typeof outcome === 'number' ? outcome : backoff;
     if (outcome === 'ack') this.#remove(message);
     else if (outcome === 'reject') this.#remove(message, 'rejected');
@@ -215,6 +222,7 @@ export class ModelQueue {
     for (const consumer of order) {
       const held = this.held.filter(({ holder }) => holder === consumer.holder).length;
       if (isSingle && held < this.held.length) return false;
+      if (consumer.hasYielded) continue;
       if (held >= (consumer.prefetch || Infinity) || (held > 0 && consumer.spent >= consumer.limit)) continue;
       const message = this.take(consumer.holder, now);
       if (message === undefined) continue;

@@ -5,6 +5,7 @@
 import type { Entry } from '../../src/main.js';
 import {
   CHUNK_BYTES,
+  CREDIT_BYTES,
   type Envelope,
   MAX_SHARDS,
   type Outcome,
@@ -16,7 +17,7 @@ import type { ShardState } from '../../src/queue/shard/shard-state.js';
 import { type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
 
 /** Undefined: the model does not say. */
-export type Answer = boolean | number | 'UNKNOWN_QUEUE' | undefined;
+export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | undefined;
 
 interface Published {
   readonly queues: readonly number[];
@@ -88,7 +89,11 @@ export class ShardModel {
       if (command[0] === 'stage') return void this.#staged.set(session!.id, [...staged, published]);
       if (this.#origin.version >= 2 && command[4] && !queues.some((id) => this.queues.has(id))) return 'UNKNOWN_QUEUE';
       const key = `${command[3][0]}/${command[3][1]}`;
-      if (!this.#moved.has(key)) this.#publish(published, true);
+      const isLimited = this.#origin.version >= 2 && command[5];
+      if (this.#moved.has(key)) return true;
+      if (isLimited && command[4] && queues.some((id) => this.queues.get(id)?.lacksRoom(envelope[1])))
+        return 'QUEUE_FULL';
+      this.#publish(published, !isLimited || command[4] === true);
       this.#moved.add(key);
       return true;
     }
@@ -144,16 +149,30 @@ export class ShardModel {
       const consumers = this.queues.get(command[1])?.consumers;
       const added = { ...command[3], holder: `${session}/${command[2]}`, spent: 0 };
       if (consumers?.every(({ isExclusive }) => !isExclusive && !added.isExclusive)) {
-        consumers.push(added);
-        if (added.isSingle) this.queues.get(command[1])!.sticky.clear();
+        const { settings, sticky } = this.queues.get(command[1])!;
+        const takesOver = settings.singleActiveConsumer && added.isSingle && this.#origin.version >= 2;
+        const lower = takesOver ? consumers.findIndex(({ priority }) => priority < added.priority) : -1;
+        consumers.splice(lower < 0 ? consumers.length : lower, 0, added);
+        if (added.isSingle) sticky.clear();
       }
     }
-    if (command[0] !== 'flow' && command[0] !== 'cancel' && command[0] !== 'select') return;
+    if (
+      command[0] !== 'flow' &&
+      command[0] !== 'cancel' &&
+      command[0] !== 'select' &&
+      command[0] !== 'yield' &&
+      command[0] !== 'resume'
+    )
+      return;
     for (const [id, queue] of this.queues) {
       const consumer = queue.consumers.find(({ holder }) => holder === `${session}/${command[1]}`);
       if (consumer === undefined) continue;
       if (command[0] === 'flow') {
         Object.assign(consumer, { prefetch: command[2], limit: command[3] });
+        continue;
+      }
+      if (command[0] === 'resume') {
+        consumer.hasYielded = false;
         continue;
       }
       if (command[0] === 'select') {
@@ -163,9 +182,12 @@ export class ShardModel {
       }
       const unseen = Array.from(engine.holds.values(), ({ number }) => number).filter((number) => number > command[2]);
       for (const { message } of this.#held([['ack', unseen]], session, engine)) {
-        if (message.holder === consumer.holder) queue.settle(message, 'unseen', now);
+        if (message.holder !== consumer.holder) continue;
+        queue.settle(message, 'unseen', now);
+        consumer.spent -= 1 + Math.floor(message.size / CREDIT_BYTES);
       }
-      this.#cancel(id, (holder) => holder === consumer.holder);
+      if (command[0] === 'yield') consumer.hasYielded = true;
+      else this.#cancel(id, (holder) => holder === consumer.holder);
     }
   }
 

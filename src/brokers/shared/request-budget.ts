@@ -25,12 +25,14 @@ export interface Account {
 
 export class RequestBudget {
   readonly #account: Account;
+  readonly #maxBytes: number;
   #bytes = 0;
   #steps = 0;
   #hasEnded = false;
 
-  constructor(account: Account) {
+  constructor(account: Account, maxBytes = MAX_REQUEST_BYTES) {
     this.#account = account;
+    this.#maxBytes = maxBytes;
   }
 
   get chargedBytes(): number {
@@ -39,7 +41,7 @@ export class RequestBudget {
 
   /** What may still be charged, for a decompressor's output limit. */
   get remainingBytes(): number {
-    return MAX_REQUEST_BYTES - this.#bytes;
+    return this.#maxBytes - this.#bytes;
   }
 
   /**
@@ -116,7 +118,7 @@ export class RequestBudget {
 
   #check(bytes: number, what: string): void {
     if (bytes >= 0 && bytes <= this.remainingBytes) return;
-    const limit = `${MAX_REQUEST_BYTES / 2 ** 20} MiB`;
+    const limit = `${Math.floor(this.#maxBytes / 2 ** 20)} MiB`;
     throw this.#refusal('INVALID_ARGUMENT', `${what} would take more than ${limit} of memory; send less at once`);
   }
 

@@ -19,11 +19,14 @@
 import { VarveError } from '../../main.js';
 import type { DeadLetterReason, Message, PropertyValue } from './types.js';
 
-/** The limit of the body of a message: 16 MiB. */
+/** The default limit of the body of a message: 16 MiB. */
 export const MAX_BODY_BYTES = 16 * 1024 * 1024;
+/** How far `allowBodyBytes` can raise it: 128 MiB. A message is copied in one turn of the event loop. */
+export const BODY_BYTES_CEILING = 128 * 1024 * 1024;
 /** A shard's outbox stores them by index. */
 export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
 const MAX_HEAD_BYTES = 1024 * 1024;
+export const LIMITS: MessageLimits = { headBytes: MAX_HEAD_BYTES, bodyBytes: MAX_BODY_BYTES };
 /** A dead letter has grown by its annotations, and there is nobody to refuse it to. */
 export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
 const VERSION = 1;
@@ -53,6 +56,11 @@ const Tag = {
 const SHORT_TEXT_LENGTH = 12;
 const NO_ROOM: Buffer = Buffer.alloc(0);
 
+export interface MessageLimits {
+  readonly headBytes: number;
+  readonly bodyBytes: number;
+}
+
 type Value = PropertyValue | Uint8Array;
 
 /**
@@ -60,11 +68,11 @@ type Value = PropertyValue | Uint8Array;
  * @param room used instead of new memory if the message fits
  * @throws VarveError BATCH_TOO_LARGE
  */
-export function encodeMessage(message: Message, maxHeadBytes = MAX_HEAD_BYTES, room = NO_ROOM): Buffer {
+export function encodeMessage(message: Message, limits = LIMITS, room = NO_ROOM): Buffer {
   const { body } = message;
-  if (body.length > MAX_BODY_BYTES) throw tooLarge('body', body.length, MAX_BODY_BYTES);
+  if (body.length > limits.bodyBytes) throw tooLarge('body', body.length, limits.bodyBytes);
   const bodyAt = writeFields(room, message);
-  if (bodyAt > maxHeadBytes) throw tooLarge('metadata', bodyAt, maxHeadBytes);
+  if (bodyAt > limits.headBytes) throw tooLarge('metadata', bodyAt, limits.headBytes);
   const length = bodyAt + body.length;
   const bytes = length <= room.length ? room.subarray(0, length) : Buffer.allocUnsafe(length);
   if (length > room.length) writeFields(bytes, message);

@@ -18,7 +18,7 @@ export type DeadLetterReason = 'rejected' | 'expired' | 'overflow' | 'delivery-l
 
 /** A message as it is published, stored and delivered. Delivered buffers are views of the log: never write to them. */
 export interface Message {
-  /** The payload, up to 16 MiB. */
+  /** The payload, up to 16 MiB unless `allowBodyBytes` has raised that. */
   readonly body: Buffer;
   /** The protocol that published it, such as 'amqp'. It says how to read `header`. */
   readonly protocol?: string | undefined;
@@ -77,7 +77,10 @@ export interface QueueSettings {
   readonly maxDeliveries?: number | undefined;
   /** Dead letters go to the queue of this name, or where the router of this name says. Default: they are dropped. */
   readonly deadLetter?: { readonly queue: string } | { readonly router: string } | undefined;
-  /** Only the oldest consumer gets messages. The next one takes over once that one is cancelled and holds none. */
+  /**
+   * Only the oldest consumer gets messages. The next one takes over once that one is cancelled and holds none. A consumer with `single`
+   * takes over from those of a lower priority, once they hold none.
+   */
   readonly singleActiveConsumer?: boolean | undefined;
   /** A group also stays with its consumer while that holds none of it, until it is cancelled. For the last 1,024 groups. */
   readonly stickyGroups?: boolean | undefined;
@@ -172,6 +175,8 @@ export interface Delivery extends QueuedMessage {
   ack(): Promise<boolean>;
   /** Puts it back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
   release(delayMs?: number): Promise<boolean>;
+  /** As `release`, but it goes behind all other messages, with priority 0. In a queue with `tickets` it keeps its place. */
+  postpone(): Promise<boolean>;
   /** Puts it back in its place at once, uncounted: the application has never seen it. */
   requeue(): Promise<boolean>;
   /** Dead-letters it. */
@@ -209,8 +214,12 @@ export interface ConsumeOptions {
 
 /** A subscription to one queue. Consumers of a queue take turns. */
 export interface QueueConsumer {
-  /** Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the consumer. */
-  pause(): void;
+  /**
+   * Stops calls of `onDelivery` at once, for example while a socket is full. About 8 MiB may stay assigned to the consumer.
+   * @param onYield with this, messages that have waited for 50 to 100 ms go back to the queue uncounted, and it is called. The consumer
+   *   is then assigned nothing until `reclaim`, which resolves once it has received what was ready, and never rejects.
+   */
+  pause(onYield?: (reclaim: () => Promise<void>) => void): void;
   /** Continues after `pause`. */
   resume(): void;
   /** Changes `prefetch`. */
@@ -227,6 +236,8 @@ export interface QueueTransaction {
   readonly ack?: readonly Delivery[] | undefined;
   /** To release. */
   readonly release?: readonly Delivery[] | undefined;
+  /** To postpone. */
+  readonly postpone?: readonly Delivery[] | undefined;
   /** To reject. */
   readonly reject?: readonly Delivery[] | undefined;
 }
@@ -243,10 +254,16 @@ export interface DeadLetter {
 
 /**
  * Where a dead letter goes, and in what form. With no queues it is dropped, unless `atLeastOnce` is set: then it waits, and is routed
- * again until a queue has stored it. Get the partition with `{ forward: true }`.
+ * again until a queue has stored it. With `withinLimits`, a full queue that rejects on overflow does not take it; with both, it waits
+ * until all of its queues have room. Get the partition with `{ forward: true }`.
  */
 export type DeadLetterRoute =
-  | { readonly queues: readonly Queue[]; readonly message: Message; readonly atLeastOnce?: boolean | undefined }
+  | {
+      readonly queues: readonly Queue[];
+      readonly message: Message;
+      readonly atLeastOnce?: boolean | undefined;
+      readonly withinLimits?: boolean | undefined;
+    }
   | { readonly partition: Partition; readonly record: RecordInput };
 
 /**
@@ -326,6 +343,11 @@ export interface QueueEngine {
    * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, DISK_FULL: nothing was stored
    */
   publish(queues: readonly Queue[], message: Message): Promise<boolean>;
+  /**
+   * Raises the limit of the bodies that this node publishes, up to 128 MiB. It is never lowered.
+   * @throws VarveError INVALID_ARGUMENT
+   */
+  allowBodyBytes(bytes: number): void;
   /** Too many published bytes are unconfirmed: stop reading from publishers. */
   readonly throttled: boolean;
   /** Resolves when `throttled` is false. */

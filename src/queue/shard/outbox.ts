@@ -87,6 +87,12 @@ export class Outbox {
     if (source.letters.length > 0) this.sources.set(queue, source);
   }
 
+  /** Whether this letter was applied here before. */
+  has([queue, number]: LetterTag): boolean {
+    const known = this.arrived.get(queue);
+    return number < Math.max(this.floors.get(shardOf(queue)) ?? 0, known?.floor ?? 0) || !!known?.numbers.has(number);
+  }
+
   /** @returns false if this letter was applied here before */
   admit([queue, number, queueFloor, shardFloor]: LetterTag): boolean {
     if (number < this.#raiseFloor(shardOf(queue), shardFloor)) return false;

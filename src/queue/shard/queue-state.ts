@@ -52,6 +52,8 @@ export interface Consumer extends Holder {
   limit: number;
   spent: number;
   held: number;
+  /** From `yield` to `resume`. */
+  hasYielded?: boolean;
 }
 
 /** An unsettled delivery. A class for the same reason as `MessageRef`. */
@@ -185,8 +187,12 @@ export class QueueState implements HeapItem {
 
   /** Whether it refuses so many more messages. Waiting dead letters count, so that the limits bound them too. */
   refuses(count: number, bodySize: number): boolean {
-    if ((this.#settings.overflow ?? 'drop-head') === 'drop-head') return false;
-    return this.#exceeds(count + this.waiting.length, bodySize + this.waiting.bodySize);
+    return this.lacksRoom(count + this.waiting.length, bodySize + this.waiting.bodySize);
+  }
+
+  /** As `refuses`, by ready messages alone: two queues whose dead letters wait for each other must not block each other. */
+  lacksRoom(count: number, bodySize: number): boolean {
+    return (this.#settings.overflow ?? 'drop-head') !== 'drop-head' && this.#exceeds(count, bodySize);
   }
 
   /** @param force it is taken beyond a limit; @returns false if it is refused */
@@ -224,7 +230,8 @@ export class QueueState implements HeapItem {
 
   addConsumer(consumer: Consumer): void {
     const { consumers } = this;
-    const at = this.#settings.singleActiveConsumer ? -1 : consumers.findIndex((c) => c.priority < consumer.priority);
+    const isRanked = !this.#settings.singleActiveConsumer || (consumer.isSingle && this.#host.version >= 2);
+    const at = isRanked ? consumers.findIndex((c) => c.priority < consumer.priority) : -1;
     consumers.splice(at < 0 ? consumers.length : at, 0, consumer);
     if (consumer.selection !== undefined) this.selections.add(consumer.selection);
     // Their consumers may stand by from now on.
@@ -238,6 +245,17 @@ export class QueueState implements HeapItem {
     this.counters.usedAt = now;
     if (consumer.selection !== undefined) this.selections.delete(consumer.selection);
     for (const [group, holder] of this.sticky) if (isSame(holder, consumer)) this.sticky.delete(group);
+  }
+
+  /** Takes back what a consumer was given after this delivery. @returns the credits that it had cost */
+  recall(consumer: Consumer, lastSeen: number, now: number): number {
+    let credits = 0;
+    for (const hold of this.holds.values(lastSeen + 1)) {
+      if (!isSame(hold, consumer)) continue;
+      credits += creditsOf(hold.message);
+      this.endHold(hold, 'unseen', now);
+    }
+    return credits;
   }
 
   restoreDelayed(block: BlockSnapshot): void {
@@ -301,7 +319,7 @@ export class QueueState implements HeapItem {
     if (outcome === 'ack') this.acknowledged++;
     else if (outcome === 'reject') this.#host.deadLetter(this.queue, message, 'rejected');
     else if (outcome === 'unseen') this.#requeue(message, 0, now);
-    else this.#fail(message, outcome === 'release' ? undefined : outcome, now);
+    else this.#fail(message, outcome, now);
   }
 
   /** @returns how many messages were dropped */
@@ -381,11 +399,11 @@ export class QueueState implements HeapItem {
     for (let at = Math.max(single, 0); at < (isSingle ? single + 1 : consumers.length); at++) {
       const consumer = consumers[at]!;
       const { held, prefetch, spent, limit, priority } = consumer;
-      if (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch))) continue;
+      if (consumer.hasYielded || (held > 0 && (spent >= limit || (prefetch > 0 && held >= prefetch)))) continue;
       const message = this.#take(consumer, consumer.selection);
       if (message === undefined) continue;
       consumer.held++;
-      consumer.spent += 1 + Math.floor(message.size / CREDIT_BYTES);
+      consumer.spent += creditsOf(message);
       this.#deliver(consumer, consumer.spent, message, now);
       if (this.#settings.stickyGroups && message.group !== 0) {
         setLast(this.sticky, message.group, { session: consumer.session, id: consumer.id });
@@ -436,8 +454,14 @@ export class QueueState implements HeapItem {
     return number;
   }
 
-  #fail(message: MessageRef, delayMs: number | undefined, now: number): void {
-    const { maxDeliveries = Infinity, backoffMs } = this.#settings;
+  #fail(message: MessageRef, outcome: 'release' | 'postpone' | number, now: number): void {
+    const { maxDeliveries = Infinity, backoffMs, tickets } = this.#settings;
+    const delayMs = typeof outcome === 'number' ? outcome : undefined;
+    // A ticket is the message's place.
+    if (outcome === 'postpone' && !tickets) {
+      message.seq = this.counters.nextSeq++;
+      message.priority = 0;
+    }
     if (++message.failures >= maxDeliveries) this.#host.deadLetter(this.queue, message, 'delivery-limit');
     else this.#requeue(message, delayMs ?? backoffMs?.[Math.min(message.failures, backoffMs.length) - 1] ?? 0, now);
   }
@@ -527,6 +551,10 @@ export class QueueState implements HeapItem {
       this.ids.delete(id);
     }
   }
+}
+
+function creditsOf({ size }: MessageRef): number {
+  return 1 + Math.floor(size / CREDIT_BYTES);
 }
 
 function isSame(a: Holder, b: Holder): boolean {

@@ -4,7 +4,10 @@
  */
 import type { Queue, QueueAdjustment, QueueSettings, QueueStats } from '../contract/types.js';
 
-/** Version 2 added `refuse`, `defer`, `retry`, `adjust`, the last arguments of `move` and `declare`, and the rules of producers.ts. */
+/**
+ * Version 2 added `refuse`, `defer`, `retry`, `adjust`, `yield`, `resume`, the outcome 'postpone', the last arguments of `move` and
+ * `declare`, priorities among single active consumers, and the rules of producers.ts.
+ */
 export const SHARD_VERSION = 2;
 /** A queue's id modulo this is its shard. */
 export const MAX_SHARDS = 256;
@@ -28,7 +31,7 @@ export type Envelope = readonly [
 ];
 
 /** A number is a release after that delay. 'unseen': it never reached the application, so it has not failed. */
-export type Outcome = 'ack' | 'reject' | 'release' | 'unseen' | number;
+export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | number;
 export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
 
 export interface ConsumerSettings {
@@ -58,8 +61,17 @@ export interface ShardCommands {
   publish(queues: readonly number[], envelope: Envelope): boolean;
   /** @returns its ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | Refusal;
-  /** Publishes a letter of a shard's outbox, once. With `needsQueue`, it is refused if all of the queues have been deleted. */
-  move(queues: readonly number[], envelope: Envelope, letter: LetterTag, needsQueue?: boolean): boolean | Refusal;
+  /**
+   * Publishes a letter of a shard's outbox, once. With `needsQueue`, it is refused if all of the queues have been deleted.
+   * With `withinLimits`, a full queue does not take it; with both, none of the queues does then.
+   */
+  move(
+    queues: readonly number[],
+    envelope: Envelope,
+    letter: LetterTag,
+    needsQueue?: boolean,
+    withinLimits?: boolean,
+  ): boolean | 'UNKNOWN_QUEUE' | 'QUEUE_FULL';
   /** A message of this producer was refused before the log, so its repeat must be stored. */
   refuse(queues: readonly number[], producer: string, sequence: number): void;
 
@@ -69,6 +81,9 @@ export interface ShardCommands {
   flow(consumer: number, prefetch: number, limit: number): void;
   /** Deliveries after `lastSeen` go back uncounted. @returns a notice if that deleted the queue, or 0 */
   cancel(consumer: number, lastSeen: number): number;
+  /** Deliveries after `lastSeen` go back uncounted, and it gets none until `resume`. Both answer the shard's last delivery. */
+  yield(consumer: number, lastSeen: number): number;
+  resume(consumer: number): number;
   /** The messages of one priority that were checked, and those of them that match. @returns the offset of the command */
   select(consumer: number, priority: number, checked: readonly number[], matches: readonly number[]): number;
   /** @param place of the only message that will do */

@@ -126,11 +126,15 @@ export class ShardState implements QueueHost {
         return publication && state.enqueue({ ...publication, id: '', producer: '' }, entry.time, true) ? ticket : 0;
       });
     },
-    move: ([, queues, envelope, letter, needsQueue], session, entry) => {
+    move: ([, queues, envelope, letter, needsQueue, withinLimits], session, entry) => {
       const publication = publicationOf(session, queues, envelope, entry);
       if (publication === undefined) return false;
       if (entry.version >= 2 && needsQueue && !queues.some((id) => this.queues.has(id))) return 'UNKNOWN_QUEUE';
-      return !this.outbox.admit(letter) || this.#publish(publication, true);
+      const isLimited = entry.version >= 2 && withinLimits === true;
+      const isFull = (id: number): boolean => this.queues.get(id)?.lacksRoom(1, publication.bodySize) === true;
+      if (isLimited && needsQueue && queues.some(isFull) && !this.outbox.has(letter)) return 'QUEUE_FULL';
+      if (this.outbox.admit(letter)) this.#publish(publication, !isLimited || needsQueue === true);
+      return true;
     },
     refuse: ([, queues, producer, sequence]) => this.#refuse(queues, producer, sequence),
 
@@ -139,6 +143,8 @@ export class ShardState implements QueueHost {
       this.#change(queue, (state) => this.#consume(state, session, consumer, settings)),
     flow: ([, consumer, prefetch, limit], session) => this.#flow(session.consumers.get(consumer), prefetch, limit),
     cancel: ([, consumer, lastSeen], session) => this.#cancel(session, consumer, lastSeen),
+    yield: ([, consumer, lastSeen], session) => this.#yield(session.consumers.get(consumer), lastSeen),
+    resume: ([, consumer], session) => this.#resume(session.consumers.get(consumer)),
     select: ([, consumer, priority, checked, matches], session, { offset }) => {
       this.#select(session.consumers.get(consumer), priority, checked, matches);
       return offset;
@@ -394,6 +400,24 @@ export class ShardState implements QueueHost {
     this.#changed(this.queues.get(consumer.queue)!);
   }
 
+  #yield(consumer: Consumer | undefined, lastSeen: number): number {
+    if (consumer !== undefined) {
+      const state = this.queues.get(consumer.queue)!;
+      consumer.hasYielded = true;
+      consumer.spent -= state.recall(consumer, lastSeen, this.#now);
+      this.#changed(state);
+    }
+    return this.last.delivery;
+  }
+
+  #resume(consumer: Consumer | undefined): number {
+    if (consumer !== undefined) {
+      consumer.hasYielded = false;
+      this.#changed(this.queues.get(consumer.queue)!);
+    }
+    return this.last.delivery;
+  }
+
   #select(
     consumer: Consumer | undefined,
     priority: number,
@@ -410,10 +434,7 @@ export class ShardState implements QueueHost {
     const consumer = session.consumers.get(id);
     if (consumer === undefined) return 0;
     const state = this.queues.get(consumer.queue)!;
-    for (const hold of state.holds.values()) {
-      if (hold.session === session.id && hold.id === id && hold.number > lastSeen)
-        state.endHold(hold, 'unseen', this.#now);
-    }
+    state.recall(consumer, lastSeen, this.#now);
     this.#removeConsumer(state, consumer);
     this.#changed(state);
     return this.queues.has(consumer.queue) ? 0 : this.last.notice;

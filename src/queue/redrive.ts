@@ -1,0 +1,163 @@
+/**
+ * Moves ready messages from one queue to another, for operators. A message is taken only once its target is known to have room, and
+ * leaves its queue only after the target has stored it. A failure in between leaves it in both.
+ */
+import { VarveError } from '../main.js';
+import { encodeMessage } from './contract/message-format.js';
+import type { Message, Queue } from './contract/types.js';
+import type { Engine } from './engine.js';
+import type { Place } from './shard/shard-commands.js';
+
+const REFUSALS = ['NOT_AUTHORIZED', 'UNKNOWN_QUEUE', 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE', 'TRANSACTION_ABORTED'];
+const NO_BODY = Buffer.alloc(0);
+
+export interface Candidate {
+  readonly key: Place;
+  readonly message: Message;
+  readonly redeliveries: number;
+}
+
+export class Redrive {
+  /** How many messages their targets have stored. */
+  moved = 0;
+  /** How many of these could not be removed afterwards, since a consumer had them or their group. */
+  kept = 0;
+  /** Without an error, it was no longer ready, or a consumer had its group. */
+  readonly skipped: { readonly key: Place; readonly error: VarveError | undefined }[] = [];
+  readonly #engine: Engine;
+  readonly #source: Queue;
+
+  constructor(engine: Engine, source: Queue) {
+    this.#engine = engine;
+    this.#source = source;
+  }
+
+  /**
+   * @param targetOf may refuse a name with a VarveError
+   * @throws any error after which it is unknown what has happened
+   */
+  async move(
+    candidates: readonly Candidate[],
+    to: string | undefined,
+    targetOf: (name: string) => Queue | Promise<Queue>,
+  ): Promise<void> {
+    const byTarget = new Map<string | undefined, Candidate[]>();
+    for (const candidate of candidates) {
+      const name = to ?? candidate.message.deadLetterQueue;
+      if (!byTarget.get(name)?.push(candidate)) byTarget.set(name, [candidate]);
+    }
+    for (const [name, list] of byTarget) {
+      if (name === undefined) {
+        this.skip(list, new VarveError('UNKNOWN_QUEUE', 'it is not a dead letter: name a queue to move it to'));
+        continue;
+      }
+      const target = await Promise.resolve(name)
+        .then(targetOf)
+        .catch((error: unknown) => this.#skipIfRefused(list, error));
+      if (target !== undefined) await this.#moveTo(target, await this.#thatFit(target, this.#publishable(list)));
+    }
+  }
+
+  skip(candidates: readonly Pick<Candidate, 'key'>[], error?: VarveError): void {
+    for (const { key } of candidates) this.skipped.push({ key, error });
+  }
+
+  /** A dead letter's metadata may have grown beyond what can be published. It must not hold up the others. */
+  #publishable(candidates: readonly Candidate[]): Candidate[] {
+    return candidates.filter((candidate) => {
+      try {
+        return encodeMessage({ ...candidate.message, body: NO_BODY });
+      } catch (error) {
+        return this.#skipIfRefused([candidate], error);
+      }
+    });
+  }
+
+  /** A full queue would drop its oldest messages, or refuse all of them. */
+  async #thatFit(target: Queue, candidates: readonly Candidate[]): Promise<readonly Candidate[]> {
+    const { maxLength = Infinity, maxBytes = Infinity } = this.#engine.settingsInForce(target);
+    if (maxLength === Infinity && maxBytes === Infinity) return candidates;
+    let { ready, readyBytes } = await this.#engine.stats(target);
+    const firstOver = candidates.findIndex(({ message }) => {
+      readyBytes += message.body.length;
+      return ++ready > maxLength || readyBytes > maxBytes;
+    });
+    if (firstOver < 0) return candidates;
+    this.skip(
+      candidates.slice(firstOver),
+      new VarveError('TRANSACTION_ABORTED', `queue ${JSON.stringify(target.name)} is full`),
+    );
+    return candidates.slice(0, firstOver);
+  }
+
+  /** The engine hands out one message of a group at a time, so those take several rounds. */
+  async #moveTo(target: Queue, candidates: readonly Candidate[]): Promise<void> {
+    const { maxDeliveries = Infinity } = this.#engine.settingsInForce(this.#source);
+    for (let rest = candidates; rest.length > 0; ) {
+      const groups = new Set<string>();
+      const round = new Set(
+        rest.filter(({ message: { group } }) => group === undefined || (!groups.has(group) && groups.add(group))),
+      );
+      rest = rest.filter((each) => !round.has(each));
+      const isLast = [...round].some(({ redeliveries }) => redeliveries + 1 >= maxDeliveries);
+      await (isLast ? this.#copyAndTake(target, [...round]) : this.#takeAndCopy(target, [...round]));
+    }
+  }
+
+  /** Taking a message first keeps consumers and other redrives from getting it too. */
+  async #takeAndCopy(target: Queue, candidates: readonly Candidate[]): Promise<void> {
+    const takes = await Promise.allSettled(candidates.map(({ key }) => this.#engine.take(this.#source, key)));
+    const deliveries = takes.map((take) => (take.status === 'fulfilled' ? take.value : undefined));
+    const held = deliveries.filter((each) => each !== undefined);
+    const taken = candidates.filter((_, i) => deliveries[i] !== undefined);
+    try {
+      for (const take of takes) if (take.status === 'rejected') throw take.reason;
+      this.skip(candidates.filter((_, i) => deliveries[i] === undefined));
+      await this.#copy(target, taken);
+      await Promise.all(held.map((delivery) => delivery.ack()));
+      this.moved += held.length;
+    } catch (error) {
+      await Promise.all(held.map((delivery) => delivery.requeue()));
+      this.#skipIfRefused(taken, error);
+    }
+  }
+
+  /** For a last allowed delivery, which the queue would drop if it timed out or this node failed. */
+  async #copyAndTake(target: Queue, candidates: readonly Candidate[]): Promise<void> {
+    try {
+      await this.#copy(target, candidates);
+    } catch (error) {
+      return this.#skipIfRefused(candidates, error);
+    }
+    const removed = await Promise.all(
+      candidates.map(async ({ key }) => (await this.#engine.take(this.#source, key))?.ack()),
+    );
+    this.moved += candidates.length;
+    this.kept += removed.filter((isRemoved) => !isRemoved).length;
+  }
+
+  /**
+   * One transaction with the acknowledgements could lose the messages, since it skips a deleted target, and its abort counts as a
+   * failed delivery.
+   * @throws VarveError TRANSACTION_ABORTED, UNKNOWN_QUEUE
+   */
+  async #copy(target: Queue, candidates: readonly Candidate[]): Promise<void> {
+    const publish = candidates.map(({ message }) => ({
+      queues: [target],
+      message: redriven(message, this.#source.name),
+    }));
+    await this.#engine.commit({ publish });
+    // Ids are never reused, so a queue that its shard still has was there at the commit.
+    await this.#engine.touch(target);
+  }
+
+  #skipIfRefused(candidates: readonly Candidate[], error: unknown): undefined {
+    if (!(error instanceof VarveError && REFUSALS.includes(error.code))) throw error;
+    this.skip(candidates, error);
+  }
+}
+
+/** A message on its way back from a dead-letter queue. With `deadLetterQueue` it is exempt from deduplication, which would lose it. */
+function redriven({ deadLetterQueue, delayMs, ...message }: Message, source: string): Message {
+  return { ...message, deadLetterQueue: deadLetterQueue ?? source };
+}
