@@ -65,7 +65,7 @@ export const BROKERS: readonly BrokerRow[] = [
     clients: 'RabbitMQ clients (AMQP 0-9-1)',
     settings: [
       ['vhosts', 'names', 'virtual hosts that clients may open (default: /)'],
-      ['maxMessageBytes', 'size', 'largest message body (default and maximum: 16MiB)'],
+      ['maxMessageBytes', 'size', 'largest message body (default: 16MiB; at most 128MiB)'],
       [
         'consumerTimeoutMs',
         'duration',

@@ -306,7 +306,7 @@ test('damaged conversations never cause an internal error, and lose no message',
   expect(events.filter(({ level, details }) => level === 'error' && details.listener === 'amqp')).toEqual([]);
 });
 
-test.each([{ vhosts: [] }, { vhosts: 'a' }, { maxMessageBytes: 2 ** 24 + 1 }, { consumerTimeoutMs: -1 }])(
+test.each([{ vhosts: [] }, { vhosts: 'a' }, { maxMessageBytes: 2 ** 27 + 1 }, { consumerTimeoutMs: -1 }])(
   '%j is refused',
   async (options) => {
     const message = expect.stringContaining(Object.keys(options)[0]);

@@ -118,8 +118,7 @@ test('what would have no effect, or cannot be stored as it is, is refused with a
     header(1, 0, encodeProperties({ headers: tableOf({ 'x-delay': delay }) })),
   ];
   const client = await raw();
-  const single = { 'x-queue-type': text('quorum'), 'x-single-active-consumer': Field.boolean(true) };
-  client.send(call('queue.declare', { queue: 'q', durable: true, noWait: true }, single));
+  client.send(call('queue.declare', { queue: 'q', durable: true, noWait: true }, {}));
   client.send(
     call('exchange.declare', { exchange: 'later', type: 'x-delayed-message' }, { 'x-delayed-type': text('direct') }),
   );
@@ -132,7 +131,6 @@ test('what would have no effect, or cannot be stored as it is, is refused with a
     ['too large', queue({ note: text('x'.repeat(20_000)) })],
     ['too large', call('queue.bind', { queue: 'q', exchange: 'amq.match' }, many)],
     ['streams', call('basic.consume', { queue: 'q' }, { 'x-stream-offset': text('first') })],
-    ['x-single-active-consumer', call('basic.consume', { queue: 'q' }, { 'x-priority': Field.long(5) })],
     ['x-delay', delayed(text('soon'))],
     ['x-delay', delayed(Field.double(Number.POSITIVE_INFINITY))],
   ]) {

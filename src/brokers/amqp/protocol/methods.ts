@@ -52,6 +52,7 @@ export const METHODS = {
   'connection.blocked': [10, 60, { reason: 'text' }],
   'connection.unblocked': [10, 61, {}],
   'connection.update-secret': [10, 70, { secret: 'longstr', reason: 'text' }],
+  'connection.update-secret-ok': [10, 71, {}],
 
   'channel.open': [20, 10, { outOfBand: 'text' }],
   'channel.open-ok': [20, 11, { channelId: 'longstr' }],

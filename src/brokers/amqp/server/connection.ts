@@ -22,6 +22,7 @@ import { qualify } from '../routing/names.js';
 import type { Router } from '../routing/router.js';
 import { Allowance, type MemoryShortage } from './allowance.js';
 import { Channel } from './channel.js';
+import { DirectReplies } from './direct-replies.js';
 import { checkTuning, greeting, logIn, TUNE } from './handshake.js';
 import { Link } from './link.js';
 import type { ResolvedAmqpSettings } from './options.js';
@@ -31,7 +32,7 @@ import { VirtualHost } from './virtual-host.js';
 const TICK_MS = 500;
 /** Consumers are checked every so many ticks. */
 const CHECK_TICKS = 4;
-/** For the client to finish the handshake or to answer `connection.close`. */
+/** For the client to finish the handshake, to answer `connection.close`, or to close its socket after `connection.close-ok`. */
 const ANSWER_TIMEOUT_MS = 10_000;
 /** After this long without a quorum, the client is better off on another node. */
 const QUORUM_WAIT_MS = 30_000;
@@ -77,6 +78,8 @@ export class AmqpConnection implements FrameHandler {
   #heardAtMs = 0;
   #sentAtMs = 0;
   #finished: Promise<void> | undefined;
+  /** When `connection.close-ok` was sent. The client closes the socket: the Go client reports an error if the broker is first. */
+  #closedAtMs: number | undefined;
   /** Why the broker is closing the connection, for the log. */
   #failure: unknown;
 
@@ -92,6 +95,10 @@ export class AmqpConnection implements FrameHandler {
 
   get isOpen(): boolean {
     return this.#state === 'frames';
+  }
+
+  get replies(): DirectReplies {
+    return DirectReplies.of(this.#broker.node);
   }
 
   get identity(): ClientIdentity {
@@ -225,12 +232,13 @@ export class AmqpConnection implements FrameHandler {
     if (name === 'connection.close') {
       void this.#finish().then(() => {
         this.link.send(0, 'connection.close-ok');
-        this.#close();
+        this.#closedAtMs = this.nowMs;
       });
     } else if (name === this.#state) {
       this.link.pauseUntil(this.#handshake(method)).catch((error: unknown) => this.fail(error, name));
-    } else if (name === 'connection.update-secret') {
-      this.fail(new AmqpError('NOT_IMPLEMENTED', 'secrets cannot be updated: reconnect'), name);
+    } else if (name === 'connection.update-secret' && this.isOpen) {
+      // Only a token has to be renewed. As for RabbitMQ's own users, the login stays as it is.
+      this.link.send(0, 'connection.update-secret-ok');
     } else this.fail(new AmqpError('CHANNEL_ERROR', `unexpected method ${name} on channel 0`), name);
   }
 
@@ -283,6 +291,10 @@ export class AmqpConnection implements FrameHandler {
   #tick(): void {
     this.nowMs += TICK_MS;
     const { nowMs, link } = this;
+    if (this.#closedAtMs !== undefined) {
+      if (nowMs - this.#closedAtMs > ANSWER_TIMEOUT_MS) this.#close();
+      return;
+    }
     const heartbeatMs = this.#tuning.heartbeat * 1000;
     if (link.isPaused || (this.#state === 'end' && !this.hasFailed)) this.#heardAtMs = nowMs;
     if (link.hasSent) this.#sentAtMs = nowMs - TICK_MS;

@@ -2,7 +2,8 @@
  * A channel's consumers, and the deliveries that its client has not settled.
  *
  * The engine enforces each consumer's prefetch. A limit for the whole channel and a full socket are enforced here, by pausing.
- * A direct reply-to consumer has an exclusive queue of its own, which any node reaches through the default exchange.
+ * A consumer that the channel's limit keeps paused yields its messages to other clients. When the channel has room again, the one
+ * that yielded first is served first: the others have messages at hand, and would always be faster.
  */
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
@@ -11,15 +12,16 @@ import { Field, type Table } from '../protocol/field-table.js';
 import type { Arguments } from '../protocol/methods.js';
 import { decodeProperties, encodeProperties } from '../protocol/properties.js';
 import { changed, type Envelope, toEnvelope } from '../routing/envelope.js';
-import { qualify, REPLY_TO } from '../routing/names.js';
+import { REPLY_TO } from '../routing/names.js';
 import { argumentsInForce } from '../routing/policies.js';
 import { declarationOf, queueTypeOf } from '../routing/queue-declaration.js';
 import type { Channel } from './channel.js';
+import { ReplyConsumer } from './reply-consumer.js';
 import { hasCode } from './virtual-host.js';
 
 const STREAM_ARGUMENTS = ['x-stream-offset', 'x-stream-filter', 'x-stream-match-unfiltered'];
 
-export type Outcome = 'ack' | 'release' | 'reject';
+export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
 
 export interface Unacknowledged {
   readonly tag: number;
@@ -37,7 +39,8 @@ interface Consumer {
   readonly noAck: boolean;
   readonly prefetch: number;
   readonly subscription: QueueConsumer;
-  isPaused: boolean;
+  /** 'limited': by the channel's prefetch. */
+  flow: 'running' | 'stopped' | 'limited';
 }
 
 export class Consumers {
@@ -51,7 +54,11 @@ export class Consumers {
   #channelPrefetch = 0;
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
-  #reply: { readonly tag: string; readonly address: string } | undefined;
+  #reply: ReplyConsumer | undefined;
+  /** The consumers that have yielded, in that order, and what lets each get messages again. */
+  readonly #yielded = new Map<Consumer, () => Promise<void>>();
+  /** It has yielded before, and the others wait until it has had its messages. */
+  #preferred: Consumer | undefined;
 
   constructor(channel: Channel) {
     this.#channel = channel;
@@ -83,7 +90,7 @@ export class Consumers {
     if (this.#consumers.has(tag)) throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${tag}'`);
     this.#channel.connection.allowance.checkConsumers();
     const queue = name === REPLY_TO ? await this.#declareReplyQueue(tag, noAck) : this.#readable(name);
-    const priority = priorityOf(request.arguments, queue, host.describe('queue', name));
+    const priority = priorityOf(request.arguments, host.describe('queue', name));
     const prefetch = this.#consumerPrefetch;
     const starting = host.engine.consume(queue, {
       onDelivery: (delivery) => this.#push(tag, noAck, delivery),
@@ -91,13 +98,15 @@ export class Consumers {
       prefetch: noAck ? 0 : this.#limit(prefetch),
       priority: Math.max(-(2 ** 31), Math.min(priority, 2 ** 31 - 1)),
       exclusive,
+      // RabbitMQ ignores the priority for the single active consumer of a classic queue.
+      single: queue.settings.singleActiveConsumer === true && isQuorum(queue),
       origin: { client: this.#channel.connection.identity, tag },
     });
     const subscription = await host.on(queue, starting).catch((error: unknown) => {
       if (!hasCode(error, 'QUEUE_IN_USE')) throw error;
       throw new AmqpError('ACCESS_REFUSED', `${host.describe('queue', name)} in exclusive use`);
     });
-    this.#consumers.set(tag, { tag, name, noAck, prefetch, subscription, isPaused: false });
+    this.#consumers.set(tag, { tag, name, noAck, prefetch, subscription, flow: 'running' });
     this.#channel.connection.allowance.countConsumers(1);
     if (!request.noWait) this.#channel.send('basic.consume-ok', { consumerTag: tag });
     this.updateFlow();
@@ -133,12 +142,15 @@ export class Consumers {
   settle(tag: number, multiple: boolean, outcome: Outcome): void {
     const entries = this.#take(tag, multiple);
     const { transaction } = this.#channel;
-    if (transaction === undefined) this.#apply(entries, outcome);
-    else transaction.settle(entries, outcome);
+    const settle = (some: readonly Unacknowledged[], how: Outcome): void =>
+      transaction === undefined ? this.#apply(some, how) : transaction.settle(some, how);
+    if (outcome === 'release') this.#requeue(entries, settle);
+    else settle(entries, outcome);
   }
 
+  /** `basic.recover`. */
   requeueAll(): void {
-    this.#apply(this.#take(0, true), 'release');
+    this.#requeue(this.#take(0, true), (some, how) => this.#apply(some, how));
   }
 
   /** These deliveries no longer count against the channel's prefetch. */
@@ -159,14 +171,17 @@ export class Consumers {
   /** Pauses and resumes the consumers after a change of the socket, the channel or its prefetch. */
   updateFlow(): void {
     const isStopped = !this.#channel.canDeliver || this.#channel.connection.link.isFull;
-    const isAtLimit = this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch;
+    const isAtLimit = this.#isAtLimit;
     this.#count(this.#consumers.size >> 2);
+    if (this.#yielded.size > 0 && this.#preferred === undefined && !isStopped && !isAtLimit) this.#preferNext();
     for (const consumer of this.#consumers.values()) {
-      const isPaused = isStopped || (isAtLimit && !consumer.noAck);
-      if (isPaused === consumer.isPaused) continue;
-      consumer.isPaused = isPaused;
-      if (isPaused) consumer.subscription.pause();
-      else consumer.subscription.resume();
+      const hasNoRoom = !consumer.noAck && (isAtLimit || (this.#preferred ?? consumer) !== consumer);
+      const flow = hasNoRoom ? 'limited' : isStopped ? 'stopped' : 'running';
+      if (flow === consumer.flow) continue;
+      consumer.flow = flow;
+      if (flow === 'running') consumer.subscription.resume();
+      else if (flow === 'stopped') consumer.subscription.pause();
+      else consumer.subscription.pause((reclaim) => this.#yielded.set(consumer, reclaim));
     }
   }
 
@@ -188,8 +203,42 @@ export class Consumers {
 
   /** Cancels all consumers first, so that they are not given the requeued messages. */
   close(): void {
+    this.#closeReply();
     for (const tag of this.#consumers.keys()) this.#channel.track(this.cancel(tag));
-    this.requeueAll();
+    this.#apply(this.#take(0, true), 'release');
+  }
+
+  get #isAtLimit(): boolean {
+    return this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch;
+  }
+
+  /** If that consumer leaves room, all the others go on together. */
+  #preferNext(): void {
+    const [consumer, reclaim] = this.#yielded.entries().next().value!;
+    this.#yielded.delete(consumer);
+    this.#preferred = consumer;
+    void reclaim().then(() => {
+      this.#preferred = undefined;
+      if (!this.#isAtLimit) {
+        for (const each of this.#yielded.values()) void each();
+        this.#yielded.clear();
+      }
+      this.updateFlow();
+    });
+  }
+
+  /** A quorum queue without a delivery limit puts them at its back, so that one that always fails does not block it. */
+  #requeue(entries: readonly Unacknowledged[], settle: (some: readonly Unacknowledged[], how: Outcome) => void): void {
+    const { access } = this.#channel.host.router;
+    const hasNoLimit = (queue: Queue): boolean =>
+      isQuorum(queue) && (argumentsInForce(queue, access).get('x-delivery-limit')?.integer ?? 0) < 0;
+    const unlimited = new Set([...new Set(entries.map(({ delivery }) => delivery.queue))].filter(hasNoLimit));
+    const isPostponed = ({ delivery }: Unacknowledged): boolean => unlimited.has(delivery.queue);
+    if (unlimited.size > 0) settle(entries.filter(isPostponed), 'postpone');
+    settle(
+      entries.filter((each) => !isPostponed(each)),
+      'release',
+    );
   }
 
   #count(steps: number): void {
@@ -209,16 +258,23 @@ export class Consumers {
   async #declareReplyQueue(tag: string, noAck: boolean): Promise<Queue> {
     if (!noAck) throw new AmqpError('PRECONDITION_FAILED', 'reply consumer cannot acknowledge');
     if (this.#reply !== undefined) throw new AmqpError('PRECONDITION_FAILED', 'reply consumer already set');
-    const { engine, name: vhost, owner } = this.#channel.host;
-    this.#reply = { tag, address: this.#channel.host.generatedName(`${REPLY_TO}.`) };
-    return (await engine.declare(qualify(vhost, this.#reply.address), { autoDelete: true }, owner)).queue;
+    this.#reply = new ReplyConsumer(this.#channel, tag, (envelope) =>
+      this.#send(tag, ++this.#lastTag, false, envelope),
+    );
+    return this.#reply.open();
   }
 
   #remove(tag: string): Consumer | undefined {
     const consumer = this.#consumers.get(tag);
     if (this.#consumers.delete(tag)) this.#channel.connection.allowance.countConsumers(-1);
-    if (this.#reply?.tag === tag) this.#reply = undefined;
+    if (consumer !== undefined) this.#yielded.delete(consumer);
+    if (this.#reply?.tag === tag) this.#closeReply();
     return consumer;
+  }
+
+  #closeReply(): void {
+    this.#reply?.close();
+    this.#reply = undefined;
   }
 
   #onCancel(tag: string, reason: 'deleted' | 'lost'): void {
@@ -234,13 +290,17 @@ export class Consumers {
     const deliveryTag = this.#record(delivery, noAck, true);
     try {
       const envelope = envelopeOf(delivery);
-      const { exchange, routingKey } = envelope;
-      const redelivered = delivery.redeliveries > 0;
-      this.#channel.send('basic.deliver', { consumerTag, deliveryTag, redelivered, exchange, routingKey }, envelope);
+      if (this.#reply?.tag === consumerTag) this.#reply.onStored(envelope);
+      this.#send(consumerTag, deliveryTag, delivery.redeliveries > 0, envelope);
     } catch (error) {
       this.#channel.fail(error);
     }
-    if (this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch) this.updateFlow();
+    if (this.#isAtLimit) this.updateFlow();
+  }
+
+  #send(consumerTag: string, deliveryTag: number, redelivered: boolean, envelope: Envelope): void {
+    const { exchange, routingKey } = envelope;
+    this.#channel.send('basic.deliver', { consumerTag, deliveryTag, redelivered, exchange, routingKey }, envelope);
   }
 
   /** @returns the delivery tag */
@@ -283,7 +343,7 @@ export class Consumers {
 }
 
 /** @throws AmqpError PRECONDITION_FAILED for arguments of `basic.consume` that would have no effect here */
-function priorityOf(args: Table, queue: Queue, where: string): number {
+function priorityOf(args: Table, where: string): number {
   const refuse = (name: string, why: string): AmqpError =>
     new AmqpError('PRECONDITION_FAILED', `invalid arg '${name}' for ${where}: ${why}`);
   const ofStreams = STREAM_ARGUMENTS.find((name) => args.has(name));
@@ -291,16 +351,17 @@ function priorityOf(args: Table, queue: Queue, where: string): number {
   const field = args.get('x-priority');
   const priority = field === undefined ? 0 : field.integer;
   if (priority === undefined) throw refuse('x-priority', `expected an integer, got ${field!.typeName}`);
-  // RabbitMQ ignores it for the single active consumer of a classic queue.
-  if (priority !== 0 && queue.settings.singleActiveConsumer && queueTypeOf(declarationOf(queue).arguments) === 'quorum')
-    throw refuse('x-priority', 'not supported with x-single-active-consumer, where the oldest consumer is active');
   return priority;
+}
+
+function isQuorum(queue: Queue): boolean {
+  return queueTypeOf(declarationOf(queue).arguments) === 'quorum';
 }
 
 /** A quorum queue counts redeliveries in a header. */
 function envelopeOf({ message, queue, redeliveries }: Delivery): Envelope {
   const envelope = toEnvelope(message, queue.name);
-  if (redeliveries === 0 || queueTypeOf(declarationOf(queue).arguments) !== 'quorum') return envelope;
+  if (redeliveries === 0 || !isQuorum(queue)) return envelope;
   const properties = decodeProperties(envelope.properties);
   const headers = changed(properties.headers, { 'x-delivery-count': Field.long(redeliveries) });
   return { ...envelope, properties: encodeProperties({ ...properties, headers }) };

@@ -1,16 +1,16 @@
 /** The options of an AMQP listener. */
 import { VarveError } from '../../../main.js';
+import { BODY_BYTES_CEILING, MAX_BODY_BYTES } from '../../../queue/main.js';
 import { isLoopback, type ListenerOptions } from '../../shared/options.js';
+import { DEFAULT_TOTAL_BYTES } from '../../shared/resources.js';
 import { SHORT_STRING_BYTES_MAX } from '../protocol/bytes.js';
 import { DEFAULT_VHOST } from '../routing/names.js';
-
-const MESSAGE_BYTES_MAX = 16 * 2 ** 20;
 
 /** Settings of the AMQP protocol. Give every node the same. */
 export interface AmqpSettings {
   /** The virtual hosts that clients may open. Default: `['/']`. */
   readonly vhosts?: readonly string[];
-  /** The largest message body. Default and maximum: 16 MiB. */
+  /** The largest message body, up to 128 MiB. Above the default of 16 MiB, the listener's memory limits grow in proportion. */
   readonly maxMessageBytes?: number;
   /** A channel that leaves a delivery unacknowledged for this long is closed; 0: never. Default: 30 minutes. */
   readonly consumerTimeoutMs?: number;
@@ -28,15 +28,15 @@ export type ResolvedAmqpSettings = Required<AmqpSettings>;
 
 /** @throws VarveError INVALID_CONFIG */
 export function resolveAmqpSettings(options: AmqpOptions): ResolvedAmqpSettings {
-  const { vhosts = [DEFAULT_VHOST], maxMessageBytes = MESSAGE_BYTES_MAX, consumerTimeoutMs = 1_800_000 } = options;
+  const { vhosts = [DEFAULT_VHOST], maxMessageBytes = MAX_BODY_BYTES, consumerTimeoutMs = 1_800_000 } = options;
   const invalid = (message: string): VarveError => new VarveError('INVALID_CONFIG', `amqp listener: ${message}`);
   const isName = (name: unknown): boolean =>
     typeof name === 'string' && name !== '' && Buffer.byteLength(name) <= SHORT_STRING_BYTES_MAX;
   if (!Array.isArray(vhosts) || vhosts.length === 0 || !vhosts.every(isName)) {
     throw invalid(`vhosts must be a list of names of 1 to ${SHORT_STRING_BYTES_MAX} bytes, such as ['/', 'staging']`);
   }
-  if (!Number.isInteger(maxMessageBytes) || maxMessageBytes < 1 || maxMessageBytes > MESSAGE_BYTES_MAX) {
-    throw invalid(`maxMessageBytes is ${maxMessageBytes}; it must be from 1 to ${MESSAGE_BYTES_MAX}`);
+  if (!Number.isInteger(maxMessageBytes) || maxMessageBytes < 1 || maxMessageBytes > BODY_BYTES_CEILING) {
+    throw invalid(`maxMessageBytes is ${maxMessageBytes}; it must be from 1 to ${BODY_BYTES_CEILING}`);
   }
   if (!Number.isSafeInteger(consumerTimeoutMs) || consumerTimeoutMs < 0) {
     throw invalid(`consumerTimeoutMs is ${consumerTimeoutMs}; it must be 0 or a positive integer`);
@@ -51,8 +51,19 @@ export function resolveAmqpSettings(options: AmqpOptions): ResolvedAmqpSettings 
   return { vhosts: [...vhosts], maxMessageBytes, consumerTimeoutMs, guest };
 }
 
+/** The memory limits of listeners are made for bodies of the default size. */
+export function memoryFactorOf({ maxMessageBytes = MAX_BODY_BYTES }: AmqpSettings): number {
+  return Math.ceil(maxMessageBytes / MAX_BODY_BYTES);
+}
+
 /** The options that all listeners have. AMQP clients always send a password, so none is ignored unless that is asked for. */
 export function listenerOptionsOf(options: AmqpOptions): ListenerOptions {
   const { vhosts, maxMessageBytes, consumerTimeoutMs, guest, allowAnonymous = false, ...rest } = options;
-  return { ...rest, allowAnonymous, ...(guest && { users: { guest: 'guest', ...rest.users } }) };
+  const factor = memoryFactorOf(options);
+  return {
+    ...(factor > 1 && { maxTotalBytes: factor * DEFAULT_TOTAL_BYTES }),
+    ...rest,
+    allowAnonymous,
+    ...(guest && { users: { guest: 'guest', ...rest.users } }),
+  };
 }

@@ -1,4 +1,5 @@
 /** `basic.publish`: checks and routes a message, and stores it or adds it to the channel's transaction. */
+import type { Queue } from '../../../queue/main.js';
 import { AmqpError, REPLY_CODES } from '../protocol/errors.js';
 import { NO_FIELDS } from '../protocol/field-table.js';
 import { keyOf, textOf } from '../protocol/methods.js';
@@ -9,6 +10,7 @@ import { REPLY_TO } from '../routing/names.js';
 import type { Publication } from '../routing/router.js';
 import type { Channel } from './channel.js';
 import type { IncomingContent } from './content.js';
+import { replyNodeOf } from './direct-replies.js';
 import type { VirtualHost } from './virtual-host.js';
 
 const KEY_HEADERS = ['CC', 'BCC'];
@@ -46,14 +48,46 @@ export function checkDelay(exchange: Exchange, { headers }: Properties): void {
   }
 }
 
-function dispose(channel: Channel, envelope: Envelope, publications: readonly Publication[], mandatory: boolean): void {
+function dispose(
+  channel: Channel,
+  envelope: Envelope,
+  publications: readonly Publication[],
+  mandatory: boolean,
+): void | Promise<void> {
   const isReturned = mandatory && publications.length === 0;
   if (channel.transaction !== undefined) {
     channel.transaction.publish(publications, envelope, isReturned);
     return;
   }
   if (isReturned) sendReturn(channel, envelope);
+  const only =
+    publications.length === 1 && publications[0]!.queues.length === 1 ? publications[0]!.queues[0] : undefined;
+  if (only !== undefined && replyNodeOf(only) !== undefined) return reply(channel, only, envelope, publications);
   store(channel, publications);
+}
+
+/** A reply that its requester's node has not taken gets a nack. Without confirms it is lost, like its requester's connection. */
+function reply(
+  channel: Channel,
+  queue: Queue,
+  envelope: Envelope,
+  publications: readonly Publication[],
+): void | Promise<void> {
+  const { confirms, connection } = channel;
+  const { replies, link } = connection;
+  const taken = replies.send(queue, envelope);
+  if (taken === undefined) {
+    const earlier = replies.whenSent(queue);
+    return earlier === undefined
+      ? store(channel, publications)
+      : link.pauseUntil(earlier).then(() => store(channel, publications));
+  }
+  if (confirms !== undefined) {
+    const tag = confirms.next();
+    channel.track(taken.then((isTaken) => confirms.record(tag, isTaken)));
+  }
+  if (replies.isThrottled(queue)) void link.pauseUntil(taken);
+  else if (channel.host.engine.throttled) connection.waitUntilWritable();
 }
 
 export function sendReturn(channel: Channel, envelope: Envelope): void {

@@ -18,7 +18,7 @@ export class Transaction {
   readonly #channel: Channel;
   #publications: Publication[] = [];
   #returns: Envelope[] = [];
-  #settled: Record<Outcome, Unacknowledged[]> = { ack: [], release: [], reject: [] };
+  #settled: Record<Outcome, Unacknowledged[]> = { ack: [], release: [], postpone: [], reject: [] };
   #bytes = 0;
 
   constructor(channel: Channel) {
@@ -54,6 +54,7 @@ export class Transaction {
         publish,
         ack: deliveries('ack'),
         release: deliveries('release'),
+        postpone: deliveries('postpone'),
         reject: deliveries('reject'),
       });
     } catch (error) {
@@ -75,7 +76,7 @@ export class Transaction {
     this.#channel.connection.allowance.release(this.#bytes);
     this.#publications = [];
     this.#returns = [];
-    this.#settled = { ack: [], release: [], reject: [] };
+    this.#settled = { ack: [], release: [], postpone: [], reject: [] };
     this.#bytes = 0;
     return entries;
   }

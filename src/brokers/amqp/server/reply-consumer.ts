@@ -1,0 +1,55 @@
+/** A channel's consumer of direct replies: see direct-replies.ts. While its socket is full, replies wait in its queue. */
+import type { Queue } from '../../../queue/main.js';
+import { Field, tableOf } from '../protocol/field-table.js';
+import { decodeProperties } from '../protocol/properties.js';
+import { type Envelope, toMessage } from '../routing/envelope.js';
+import { qualify, REPLY_TO } from '../routing/names.js';
+import type { Channel } from './channel.js';
+
+/** The annotation of a reply that this consumer has put into its queue. */
+const DIVERTED = 'diverted';
+
+export class ReplyConsumer {
+  readonly tag: string;
+  readonly address: string;
+  readonly #channel: Channel;
+  readonly #deliver: (envelope: Envelope) => void;
+  #queue: Queue | undefined;
+  /** Replies that it has put into the queue and not got back. Later ones must follow them. */
+  #divertedCount = 0;
+
+  constructor(channel: Channel, tag: string, deliver: (envelope: Envelope) => void) {
+    this.tag = tag;
+    this.address = channel.host.generatedName(`${REPLY_TO}.`);
+    this.#channel = channel;
+    this.#deliver = deliver;
+  }
+
+  /** @returns the queue, which the caller consumes */
+  async open(): Promise<Queue> {
+    const { engine, name: vhost, owner } = this.#channel.host;
+    const { replies } = this.#channel.connection;
+    const { queue } = await engine.declare(qualify(vhost, this.address), replies.queueSettings, owner);
+    this.#queue = queue;
+    replies.receivers.set(queue.id, (envelope) => this.#receive(queue, envelope));
+    return queue;
+  }
+
+  /** For each reply that comes out of the queue. */
+  onStored({ annotations }: Envelope): void {
+    if (annotations.has(DIVERTED)) this.#divertedCount--;
+  }
+
+  close(): void {
+    if (this.#queue !== undefined) this.#channel.connection.replies.receivers.delete(this.#queue.id);
+  }
+
+  #receive(queue: Queue, envelope: Envelope): Promise<boolean> | undefined {
+    if (this.#divertedCount === 0 && !this.#channel.connection.link.isFull) return void this.#deliver(envelope);
+    const annotations = tableOf({ [DIVERTED]: Field.boolean(true) });
+    const message = toMessage({ ...envelope, annotations }, decodeProperties(envelope.properties));
+    // One that expires or fails stays counted, which only costs speed.
+    this.#divertedCount++;
+    return this.#channel.host.engine.publish([queue], message).catch(() => false);
+  }
+}
