@@ -6,6 +6,7 @@ const PROGRAMS = {
   partitions: 'idle cost, CPU per record, producer pauses and restart time with many partitions',
   'queue-size': 'memory and disk of a backlog, of delayed messages, of many queues and of one old message',
   'amqp-perftest': "RabbitMQ's PerfTest on RabbitMQ and on Varve: rate, server CPU per message and p99",
+  'amqp-calls': 'server CPU per direct reply-to call and per short connection, on RabbitMQ and on Varve',
 };
 
 const help = Object.entries(PROGRAMS).map(([name, about]) => `  ${name.padEnd(14)} ${about}`);
