@@ -97,7 +97,7 @@ export const routingRoutes = {
       const pacer = new Pacer(new Turns(data.node.environment), { steps: 0, peakTurnSteps: 0 });
       try {
         const from = [router.exchanges.get(vhost, name)!];
-        const route = await router.exchanges.route(from, [keyOf(routingKey)], table, false, (steps) =>
+        const route = await router.exchanges.route(from, [keyOf(routingKey)], { headers: table }, false, (steps) =>
           pacer.pace(steps),
         );
         const names = route.queues

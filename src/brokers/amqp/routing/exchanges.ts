@@ -7,15 +7,17 @@ import { createHash } from 'node:crypto';
 import type { Queue, Topology, TopologyEntry } from '../../../queue/main.js';
 import { decodeFields, encodeTable, NO_FIELDS, type Table } from '../protocol/field-table.js';
 import { keyOf, textOf } from '../protocol/methods.js';
+import type { Properties } from '../protocol/properties.js';
+import { HASH_ARGUMENTS } from './hash-matchers.js';
 import { MATCHERS, type Matcher, type MatcherType, type Pattern } from './matchers.js';
 import { qualify } from './names.js';
 import { type Pace, runSearch, type Search } from './pacing.js';
 
 export const DELAYED_TYPE = 'x-delayed-message';
+export const EXCHANGE_ARGUMENTS: readonly string[] = ['alternate-exchange', 'x-delayed-type', ...HASH_ARGUMENTS];
 
 const EXCHANGE_PREFIX = 'amqp/exchange/';
 const BINDING_PREFIX = 'amqp/binding/';
-const ARGUMENTS = ['alternate-exchange', 'x-delayed-type'];
 /** Routes and their queues. */
 const ROUTE_CACHE_SIZE = 20_000;
 const PREDECLARED: ReadonlyMap<string, MatcherType> = new Map([
@@ -62,6 +64,7 @@ interface StoredBinding {
   readonly destination: string | null;
   readonly routingKey: string;
   readonly arguments: Uint8Array;
+  readonly position?: number;
 }
 
 export interface Route {
@@ -78,6 +81,8 @@ export class Exchanges {
   /** By exchange and routing key, for messages whose route depends on nothing else. Any change of the topology clears it. */
   #routes = new Map<Exchange, Map<string, Route>>();
   #routeSize = 0;
+  /** The highest `position` of a binding that this node has seen or given. */
+  #lastPosition = 0;
 
   constructor(topology: Topology, access: ClusterAccess) {
     this.#topology = topology;
@@ -132,6 +137,7 @@ export class Exchanges {
       destination: isExchange(destination) ? destination.name : null,
       routingKey,
       arguments: encodeTable(binding.arguments),
+      ...(matcherTypeOf(source) === 'x-consistent-hash' && { position: ++this.#lastPosition }),
     };
     const entry: TopologyEntry = {
       key: bindingKey(binding),
@@ -152,13 +158,13 @@ export class Exchanges {
   route(
     from: readonly Exchange[],
     routingKeys: readonly string[],
-    headers: Table,
+    properties: Properties,
     isDelayed: boolean,
     pace: Pace,
   ): Route | Promise<Route> {
     const isPlain = from.length === 1 && routingKeys.length === 1 && !isDelayed;
     const known = isPlain ? this.#routes.get(from[0]!)?.get(routingKeys[0]!) : undefined;
-    return known ?? runSearch(this.#search(from, routingKeys, headers, isDelayed, isPlain), pace);
+    return known ?? runSearch(this.#search(from, routingKeys, properties, isDelayed, isPlain), pace);
   }
 
   #remember(exchange: Exchange, key: string, route: Route): void {
@@ -184,7 +190,7 @@ export class Exchanges {
   *#search(
     from: readonly Exchange[],
     routingKeys: readonly string[],
-    headers: Table,
+    properties: Properties,
     isDelayed: boolean,
     isPlain: boolean,
   ): Search<Route> {
@@ -193,7 +199,7 @@ export class Exchanges {
     const exchanges = new Set(from);
     const queues = new Set<Queue>();
     const delayedBy: Exchange[] = [];
-    let usesHeaders = false;
+    let usesProperties = false;
     if (!isPlain) yield routingKeys.length;
     for (const exchange of exchanges) {
       if (exchange.name === '') {
@@ -207,9 +213,10 @@ export class Exchanges {
       } else {
         const type = matcherTypeOf(exchange);
         const found = new Set<Binding>();
-        usesHeaders ||= type === 'headers';
-        for (const key of type === 'direct' || type === 'topic' ? keys : [''])
-          yield* exchange.matcher.match(key, headers, found);
+        usesProperties ||= exchange.matcher.usesProperties === true;
+        // `CC` and `BCC` count only where keys are matched.
+        for (const key of type === 'direct' || type === 'topic' ? keys : [keys[0]!])
+          yield* exchange.matcher.match(key, properties, found);
         for (const { destination } of found) {
           if (isExchange(destination)) exchanges.add(destination);
           else queues.add(destination);
@@ -221,12 +228,12 @@ export class Exchanges {
     }
     const route = { queues: [...queues], delayedBy };
     // The topology may have changed while the search waited.
-    if (isPlain && !usesHeaders && routes === this.#routes) this.#remember(from[0]!, keys[0]!, route);
+    if (isPlain && !usesProperties && routes === this.#routes) this.#remember(from[0]!, keys[0]!, route);
     return route;
   }
 
   #index(definition: ExchangeDefinition): Exchange {
-    const exchange = { ...definition, matcher: MATCHERS[matcherTypeOf(definition)]<Binding>() };
+    const exchange = { ...definition, matcher: MATCHERS[matcherTypeOf(definition)]<Binding>(definition.arguments) };
     this.#exchanges.set(qualify(definition.vhost, definition.name), exchange);
     return exchange;
   }
@@ -234,13 +241,15 @@ export class Exchanges {
   #onAdded(entry: TopologyEntry): void {
     if (entry.key.startsWith(EXCHANGE_PREFIX)) this.#index(definitionOf(entry));
     if (!entry.key.startsWith(BINDING_PREFIX)) return;
-    const { vhost, source, destination, routingKey, arguments: args } = entry.value as StoredBinding;
+    const { vhost, source, destination, routingKey, arguments: args, position } = entry.value as StoredBinding;
     const binding: Binding = {
       source: this.get(vhost, source)!,
       destination: (destination === null ? this.#topology.queueById(entry.queue!) : this.get(vhost, destination))!,
       key: keyOf(routingKey),
       arguments: args,
+      position,
     };
+    this.#lastPosition = Math.max(this.#lastPosition, position ?? 0);
     binding.source.matcher.add(binding);
     this.#bindings.set(entry.key, binding);
   }
@@ -267,7 +276,7 @@ function hasEntry({ name }: Exchange): boolean {
 
 function definitionOf(entry: TopologyEntry): ExchangeDefinition {
   const stored = entry.value as StoredExchange;
-  return { ...stored, arguments: decodeFields(stored.arguments, (name) => ARGUMENTS.includes(name)) };
+  return { ...stored, arguments: decodeFields(stored.arguments, (name) => EXCHANGE_ARGUMENTS.includes(name)) };
 }
 
 function exchangeKey({ vhost, name }: ExchangeDefinition): string {

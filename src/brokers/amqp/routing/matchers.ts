@@ -1,6 +1,8 @@
 /** How each exchange type selects bindings for a message. */
 import { AmqpError } from '../protocol/errors.js';
 import { decodeTable, type Table } from '../protocol/field-table.js';
+import type { Properties } from '../protocol/properties.js';
+import { ConsistentHash, ModulusHash } from './hash-matchers.js';
 import { type Search, STRIDE_STEPS } from './pacing.js';
 
 /** Longer patterns share only this many words in the trie, where a word takes a hundred times its length in memory. */
@@ -12,13 +14,18 @@ export interface Pattern {
   readonly key: string;
   /** Encoded, which is much smaller. */
   readonly arguments: Uint8Array;
+  readonly destination: { readonly name: string };
+  /** Orders the bindings of an `x-consistent-hash` exchange by age. */
+  readonly position?: number | undefined;
 }
 
 export interface Matcher<B extends Pattern> {
+  /** Whether more than the routing key decides. */
+  readonly usesProperties?: boolean;
   add(binding: B): void;
   remove(binding: B): void;
   /** Adds the matching bindings to `found`. */
-  match(routingKey: string, headers: Table, found: Set<B>): Search;
+  match(routingKey: string, properties: Properties, found: Set<B>): Search;
 }
 
 class Direct<B extends Pattern> implements Matcher<B> {
@@ -33,7 +40,7 @@ class Direct<B extends Pattern> implements Matcher<B> {
     if (bindings?.delete(binding) && bindings.size === 0) this.#byKey.delete(binding.key);
   }
 
-  *match(routingKey: string, _headers: Table, found: Set<B>): Search {
+  *match(routingKey: string, _properties: Properties, found: Set<B>): Search {
     const bindings = this.#byKey.get(routingKey);
     for (const binding of bindings ?? []) found.add(binding);
     yield 1 + (bindings?.size ?? 0);
@@ -51,11 +58,14 @@ const NOTHING: Condition = { needsAll: false, headers: [] };
 
 /** Tests every binding. */
 class Scan<B extends Pattern> implements Matcher<B> {
+  readonly usesProperties: boolean;
   readonly #conditions = new Map<B, Condition>();
   readonly #compile: (binding: B) => Condition;
 
-  constructor(compile: (binding: B) => Condition) {
-    this.#compile = compile;
+  /** @param compile default: every binding matches */
+  constructor(compile?: (binding: B) => Condition) {
+    this.usesProperties = compile !== undefined;
+    this.#compile = compile ?? (() => EVERYTHING);
   }
 
   add(binding: B): void {
@@ -66,12 +76,12 @@ class Scan<B extends Pattern> implements Matcher<B> {
     this.#conditions.delete(binding);
   }
 
-  *match(_routingKey: string, headers: Table, found: Set<B>): Search {
+  *match(_routingKey: string, { headers }: Properties, found: Set<B>): Search {
     let steps = 1;
     // Each costs as much as its value is long.
     const identities = new Map<string, string>();
     const holds = ([name, wanted]: Condition['headers'][number]): boolean => {
-      const field = headers.get(name);
+      const field = headers?.get(name);
       steps += 1 + ((wanted?.length ?? 0) >> 10);
       if (field === undefined || wanted === undefined) return field !== undefined;
       if (!identities.has(name)) {
@@ -151,7 +161,7 @@ class Topic<B extends Pattern> implements Matcher<B> {
     this.#long.delete(binding);
   }
 
-  *match(routingKey: string, _headers: Table, found: Set<B>): Search {
+  *match(routingKey: string, _properties: Properties, found: Set<B>): Search {
     const key = words(routingKey);
     let steps = 1 + (key.length >> 3);
     let nodes = new Set<TrieNode<B>>();
@@ -210,9 +220,11 @@ function words(key: string): string[] {
 
 export const MATCHERS = {
   direct: <B extends Pattern>(): Matcher<B> => new Direct(),
-  fanout: <B extends Pattern>(): Matcher<B> => new Scan(() => EVERYTHING),
+  fanout: <B extends Pattern>(): Matcher<B> => new Scan(),
   topic: <B extends Pattern>(): Matcher<B> => new Topic(),
   headers: <B extends Pattern>(): Matcher<B> => new Scan(conditionOf),
+  'x-consistent-hash': <B extends Pattern>(args: Table): Matcher<B> => new ConsistentHash(args),
+  'x-modulus-hash': <B extends Pattern>(): Matcher<B> => new ModulusHash(),
 };
 
 export type MatcherType = keyof typeof MATCHERS;

@@ -74,8 +74,8 @@ export class Router {
     return this.#publications(route, envelope, properties);
   }
 
-  #find(from: readonly Exchange[], envelope: Envelope, { headers }: Properties, pace: Pace): Route | Promise<Route> {
-    return this.exchanges.route(from, routingKeysOf(envelope), headers ?? NO_FIELDS, delayOf(headers) > 0, pace);
+  #find(from: readonly Exchange[], envelope: Envelope, properties: Properties, pace: Pace): Route | Promise<Route> {
+    return this.exchanges.route(from, routingKeysOf(envelope), properties, delayOf(properties.headers) > 0, pace);
   }
 
   #publications({ queues, delayedBy }: Route, envelope: Envelope, properties: Properties): Publication[] {
