@@ -53,6 +53,7 @@ export type {
 } from './client/admin/groups.js';
 export type { GroupOffset, GroupStore } from './cluster/group-store.js';
 export type { PartitionDescription, ReplicaDescription, ReplicaState } from './client/admin/partition-description.js';
+export { partitionOfKey } from './client/producer/partitioner.js';
 export { Producer } from './client/producer/producer.js';
 export type { ManyMovesOptions, MoveOptions, MoveProgress, ReplacedPartition } from './client/admin/replica-moves.js';
 export type {

@@ -32,6 +32,7 @@ export function murmur2(bytes: Uint8Array, length = bytes.length): number {
 const SCRATCH_BYTES = 3 * 1024;
 const scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES);
 
+/** The partition that Kafka's default partitioner, and `Producer`, choose for a key. */
 export function partitionOfKey(key: Uint8Array | string, partitions: number): number {
   let hash: number;
   if (typeof key !== 'string') hash = murmur2(key);

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Appender } from '../../../src/brokers/rocketmq/storage/appender.js';
+import { Appender } from '../../../src/brokers/shared/appender.js';
 import { BatchBuilder, decodeRead, type ErrorCode, VarveError } from '../../../src/main.js';
 import { startCluster } from '../../cluster/harness.js';
 
@@ -16,7 +16,7 @@ async function appenderWith(faults: Record<number, ErrorCode>) {
     if (code !== undefined) throw new VarveError(code, 'injected');
     return result;
   };
-  const appender = new Appender({ append }, node);
+  const appender = new Appender({ append }, node, 2500);
   const send = (text: string) => {
     const builder = new BatchBuilder();
     builder.append(0, null, Buffer.from(text));

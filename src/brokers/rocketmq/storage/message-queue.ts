@@ -9,10 +9,15 @@ import {
   retry,
   type TopicView,
 } from '../../../main.js';
+import { Appender } from '../../shared/appender.js';
 import type { Message, StoredMessage } from '../protocol/message.js';
-import { Appender, RETRY_POLICY } from './appender.js';
 import { fromRecord, overheadBytes, toRecord } from './records.js';
 
+/**
+ * Clients retry at once and only twice, so the broker waits through an election. It stays below their timeout of 3 s: a send that they
+ * have given up must not be appended after their next one.
+ */
+const RETRY_POLICY = { timeoutMs: 2500, maxPauseMs: 20 } as const;
 /** The topic property that makes replication asynchronous. */
 const REPLICATION = 'rocketmq.replication';
 /** Sends are gathered into batches of about this size. */
@@ -125,7 +130,7 @@ export class MessageQueue {
       bytes = builder.sizeBytes;
       if (this.#open?.builder === builder) this.#open = undefined;
     };
-    this.#appender ??= new Appender(this.partition, this.#node);
+    this.#appender ??= new Appender(this.partition, this.#node, RETRY_POLICY.timeoutMs);
     const baseOffset = this.#appender.append(builder, acks, onSeal).then((offset) => {
       // After a failure, the connection to the leader may still hold the bytes.
       if (bytes <= BATCH_BYTES && this.#spareBuilders.length < SPARE_BUILDERS) this.#spareBuilders.push(builder);

@@ -2,13 +2,9 @@
  * This node's appends to one partition, as an idempotent producer. A batch whose leader was lost is repeated to the next one, which
  * stores it once and in order. A client would repeat it too, but nothing could tell its second send from a new message.
  */
-import { type BatchBuilder, invariant, isTransient, type Node, type Partition, sleep } from '../../../main.js';
+import { type BatchBuilder, invariant, isTransient, type Node, type Partition, sleep } from '../../main.js';
 
-/**
- * Clients retry at once and only twice, so the broker waits through an election. It stays below their timeout of 3 s: a send that they
- * have given up must not be appended after their next one.
- */
-export const RETRY_POLICY = { timeoutMs: 2500, maxPauseMs: 20 } as const;
+const RETRY_PAUSE_MS = 20;
 /** A partition remembers this many batches of a producer. */
 const WINDOW = 5;
 /** For so long after its last batch, a partition is taken to know a producer. */
@@ -30,6 +26,7 @@ interface Batch {
 export class Appender {
   readonly #partition: Pick<Partition, 'append'>;
   readonly #node: Node;
+  readonly #timeoutMs: number;
   /** Unanswered, oldest first. */
   readonly #queue: Batch[] = [];
   /** The base offsets or errors of the first batches of the queue. */
@@ -37,7 +34,9 @@ export class Appender {
   #producer: { readonly id: number; sequence: number; appendedAt: number } | undefined;
   #isPumping = false;
 
-  constructor(partition: Pick<Partition, 'append'>, node: Node) {
+  /** @param timeoutMs for how long a batch is repeated */
+  constructor(partition: Pick<Partition, 'append'>, node: Node, timeoutMs: number) {
+    this.#timeoutMs = timeoutMs;
     this.#partition = partition;
     this.#node = node;
   }
@@ -48,7 +47,7 @@ export class Appender {
    */
   append(builder: BatchBuilder, acks: 1 | 'all', onSeal: () => void): Promise<number> {
     return new Promise((resolve, reject) => {
-      const deadline = this.#node.environment.monotonic() + RETRY_POLICY.timeoutMs;
+      const deadline = this.#node.environment.monotonic() + this.#timeoutMs;
       this.#queue.push({ builder, acks, deadline, onSeal, resolve, reject });
       const isIdle = !this.#isPumping;
       this.#isPumping = true;
@@ -61,7 +60,7 @@ export class Appender {
     while (this.#queue.length > 0) {
       try {
         if (this.#producer === undefined) {
-          const id = await this.#node.cluster.newProducerId({ timeoutMs: RETRY_POLICY.timeoutMs });
+          const id = await this.#node.cluster.newProducerId({ timeoutMs: this.#timeoutMs });
           this.#producer = { id, sequence: 0, appendedAt: Number.NEGATIVE_INFINITY };
         }
         this.#send();
@@ -110,7 +109,7 @@ export class Appender {
   async #beforeRetry(error: Error): Promise<void> {
     this.#inFlight = [];
     if (!isTransient(error)) throw error;
-    await sleep(this.#node.environment, RETRY_POLICY.maxPauseMs);
+    await sleep(this.#node.environment, RETRY_PAUSE_MS);
     if (this.#node.environment.monotonic() > this.#queue[0]!.deadline) throw error;
   }
 
