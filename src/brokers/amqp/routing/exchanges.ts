@@ -78,6 +78,7 @@ export class Exchanges {
   readonly #access: ClusterAccess;
   readonly #exchanges = new Map<string, Exchange>();
   readonly #bindings = new Map<string, Binding>();
+  readonly #byDestination = new WeakMap<Exchange | Queue, Set<Binding>>();
   /** By exchange and routing key, for messages whose route depends on nothing else. Any change of the topology clears it. */
   #routes = new Map<Exchange, Map<string, Route>>();
   #routeSize = 0;
@@ -114,6 +115,10 @@ export class Exchanges {
 
   bindings(): Iterable<Binding> {
     return this.#bindings.values();
+  }
+
+  bindingsTo(destination: Exchange | Queue): Iterable<Binding> {
+    return this.#byDestination.get(destination) ?? [];
   }
 
   /** @returns the definition that holds now, which is another if the exchange existed */
@@ -252,12 +257,15 @@ export class Exchanges {
     this.#lastPosition = Math.max(this.#lastPosition, position ?? 0);
     binding.source.matcher.add(binding);
     this.#bindings.set(entry.key, binding);
+    const siblings = this.#byDestination.get(binding.destination) ?? new Set();
+    this.#byDestination.set(binding.destination, siblings.add(binding));
   }
 
   #onRemoved({ key }: TopologyEntry): void {
     if (key.startsWith(EXCHANGE_PREFIX)) this.#exchanges.delete(key.slice(EXCHANGE_PREFIX.length));
     const binding = this.#bindings.get(key);
     binding?.source.matcher.remove(binding);
+    if (binding !== undefined) this.#byDestination.get(binding.destination)!.delete(binding);
     this.#bindings.delete(key);
   }
 }
