@@ -15,3 +15,11 @@ export function checkOptionNames(options: unknown, known: readonly string[]): as
     throw new VarveError('INVALID_ARGUMENT', `there is no option "${unknown}"${didYouMean(unknown, known)}`);
   }
 }
+
+const warned = new Set<string>();
+
+/** For a mistake that cannot be refused without breaking programs. Node.js prints it, once, unless the program turns that off. */
+export function warnProcess(code: string, message: string): void {
+  if (!warned.has(message)) process.emitWarning(message, { code });
+  warned.add(message);
+}

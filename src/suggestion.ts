@@ -25,6 +25,14 @@ export function didYouMean(word: string, known: readonly string[]): string {
   return best === undefined ? `; known are ${known.join(', ')}` : `; did you mean "${best}"?`;
 }
 
+/** The same word but for case, separators, and one wrong, missing, added or swapped letter. */
+export function isSlipOf(word: string, meant: string): boolean {
+  if (word.length > WORD_MAX) return false;
+  const [a, b] = [plain(word), plain(meant)];
+  const swapped = Array.from(b.slice(1), (letter, i) => b.slice(0, i) + letter + b[i] + b.slice(i + 2));
+  return editDistance(a, b) <= 1 || swapped.includes(a);
+}
+
 /** cluster-id, cluster_id and clusterid are the same mistake. */
 function plain(word: string): string {
   return word.toLowerCase().replaceAll(/[-_]/g, '');

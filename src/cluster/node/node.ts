@@ -76,6 +76,7 @@ import type { Metric, MetricSource } from '../metric.js';
 import { addGroupStore, type GroupStore } from '../group-store.js';
 import type { NodeStatus } from '../status.js';
 import { inOrder, statusPage } from './status-page.js';
+import { checkUnknownOptions } from '../unknown-options.js';
 import { Turns } from '../clock/turns.js';
 
 // Declared here because the lower layers cannot name this class.
@@ -235,6 +236,7 @@ export class Node {
    */
   static async start(options: NodeOptions, runtime: NodeRuntime = systemRuntime): Promise<Node> {
     const resolved = resolveNodeOptions(options);
+    checkUnknownOptions(options, resolved);
     const { clusterId, nodeId, formatIfMissing } = resolved;
     const security = new NodeSecurity(resolved, runtime.transport, runtime.environment);
     const wallClock = new ClusterClock(runtime.environment, resolved.onEvent);

@@ -1,0 +1,51 @@
+/**
+ * Options of `Node.start` that nobody reads. Earlier releases ignored them, and programs pass their own configuration along, so
+ * they only cause a warning. The exception is a misspelled security option: that node would run open while its owner thinks it closed.
+ */
+import { VarveError } from '../errors.js';
+import { warnProcess } from '../option-names.js';
+import { didYouMean, isSlipOf } from '../suggestion.js';
+import type { NodeOptions, ResolvedNodeOptions } from './node-options.js';
+
+interface SecurityOption {
+  readonly name: keyof NodeOptions;
+  readonly synonyms: readonly string[];
+  /** A value of another type is the program's own, whatever its name. */
+  readonly fits: (value: unknown) => boolean;
+  /** What a node with these options lacks; false if another option gives it. */
+  readonly lack: (options: NodeOptions) => string | false;
+}
+
+const isPath = (value: unknown): boolean => typeof value === 'string' && value !== '';
+const lackOfAcls = ({ accessFile, authorize }: NodeOptions): string | false => !(accessFile ?? authorize) && 'ACLs';
+
+const SECURITY_OPTIONS: readonly SecurityOption[] = [
+  { name: 'accessFile', synonyms: ['aclFile'], fits: isPath, lack: lackOfAcls },
+  { name: 'authorize', synonyms: [], fits: (value) => typeof value === 'function', lack: lackOfAcls },
+  { name: 'usersFile', synonyms: [], fits: isPath, lack: ({ usersFile }) => !usersFile && 'those users' },
+  {
+    name: 'tls',
+    synonyms: [],
+    fits: (value) => isPath(Object(value).certFile),
+    lack: ({ tls, allowPlaintext }) => !tls && !allowPlaintext && 'TLS',
+  },
+];
+
+/** @throws VarveError INVALID_CONFIG */
+export function checkUnknownOptions(given: NodeOptions, resolved: ResolvedNodeOptions): void {
+  const known = Object.keys(resolved);
+  for (const [option, value] of Object.entries(given)) {
+    if (value === undefined || known.includes(option)) continue;
+    const meant = SECURITY_OPTIONS.find(
+      ({ name, synonyms, fits }) => fits(value) && [name, ...synonyms].some((each) => isSlipOf(option, each)),
+    );
+    const lack = meant?.lack(given);
+    if (lack) {
+      const message = `there is no option "${option}"; did you mean "${meant!.name}"? The node would run without ${lack}`;
+      throw new VarveError('INVALID_CONFIG', message);
+    }
+    const message = `Node.start ignores the unknown option "${option}"${didYouMean(option, known)}`;
+    resolved.onEvent({ level: 'warn', event: 'unknown-option', details: { option, message } });
+    warnProcess('VARVE_UNKNOWN_OPTION', message);
+  }
+}
