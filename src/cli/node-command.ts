@@ -89,7 +89,7 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
 export const HEAP_GROWING_PERCENT = 1000;
 
 /** Finds what the listeners would refuse, without a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
-async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
+export async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
   for (const { row, options } of brokers) {
     const broker = await row.load();
     broker.check(options);

@@ -28,6 +28,8 @@ async function parse(args: readonly string[]): Promise<void> {
 Examples:
   $ varve dev                                          run a local cluster for development
   $ varve bench                                        benchmark a local three-node cluster
+  $ varve cluster init host1 host2 host3 --kafka       set up a production cluster
+  $ varve doctor                                       check this host and the cluster
   $ varve node --config node.yaml                      run one node
   $ varve status --broker 127.0.0.1:9101               show the status of a node
   $ varve topic create events --broker 127.0.0.1:9101  create a topic
@@ -81,7 +83,14 @@ const COMMANDS: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['queue', async () => (await import('./queue/queue-command.js')).queueCommand()],
   ['activity', async () => (await import('./activity-command.js')).activityCommand()],
   ['partition', async () => (await import('./partition-command.js')).partitionCommand()],
-  ['cluster', async () => (await import('./cluster-command.js')).clusterCommand()],
+  [
+    'cluster',
+    async () => {
+      const { initCommand } = await import('./setup/init-command.js');
+      return (await import('./cluster-command.js')).clusterCommand().addCommand(initCommand());
+    },
+  ],
+  ['doctor', async () => (await import('./setup/doctor-command.js')).doctorCommand()],
   ['user', async () => (await import('./user-command.js')).userCommand()],
   ['acl', async () => (await import('./acl-command.js')).aclCommand()],
   ['vhost', async () => (await import('./vhost-command.js')).vhostCommand()],

@@ -16,6 +16,8 @@ export interface NodeStatus {
   readonly pid: number;
   /** Milliseconds since the node was started. */
   readonly uptimeMs: number;
+  /** How far its machine's clock is ahead of the time that the nodes agree on. Nodes of earlier releases do not say. */
+  readonly clockSkewMs?: number;
   /** Bytes. */
   readonly memory: { readonly rss: number; readonly heapUsed: number; readonly external: number };
   /** CPU time of the process since it started, in milliseconds. */

@@ -103,10 +103,13 @@ export class ClusterClock {
     return true;
   }
 
+  get skewMs(): number {
+    return Math.round(this.#own - this.#agreed);
+  }
+
   metrics(): Metric[] {
     const help = "How far this machine's clock is ahead of the time that a majority of the nodes agree on";
-    const skewMs = Math.round(this.#own - this.#agreed);
-    return [{ name: 'varve_clock_skew_seconds', type: 'gauge', help, samples: [[skewMs / 1000]] }];
+    return [{ name: 'varve_clock_skew_seconds', type: 'gauge', help, samples: [[this.skewMs / 1000]] }];
   }
 
   #now(): number {

@@ -34,6 +34,7 @@ export interface ReportedNode {
   readonly refusals: Refusals;
   readonly latencies: RequestLatencies;
   readonly uptimeMs: number;
+  readonly clockSkewMs: number;
   readonly diskFailure: VarveError | undefined;
   readonly missingFounders: readonly number[];
 }
@@ -50,6 +51,7 @@ export function ownStatus(node: ReportedNode): Omit<NodeStatus, 'partitions'> {
     version: VERSION,
     ...node.load.take(),
     uptimeMs: node.uptimeMs,
+    clockSkewMs: node.clockSkewMs,
     diskFailure: node.diskFailure?.message ?? '',
     journal,
     store,

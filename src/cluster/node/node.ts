@@ -682,6 +682,7 @@ export class Node {
       refusals: this.#refusals,
       latencies: this.#latencies,
       uptimeMs: this.#runtime.environment.monotonic() - this.#startedAt,
+      clockSkewMs: this.#wallClock.skewMs,
       diskFailure: this.#diskFailure,
       missingFounders: this.#founding.missing,
     };

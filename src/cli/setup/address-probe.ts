@@ -1,0 +1,41 @@
+/** Connects to an address as a client would, and sends nothing beyond a TLS handshake. */
+import type { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { connect, isIP } from 'node:net';
+import { connect as connectTls, type SecureContextOptions } from 'node:tls';
+import type { Address } from '../../cluster/node-options.js';
+
+export interface Probe {
+  /** Why there was no connection. */
+  readonly error?: string;
+  /** What the server showed, if it speaks TLS. */
+  readonly certificate?: X509Certificate | undefined;
+}
+
+/** @param tls undefined: do not try a handshake */
+export async function probe(
+  { host, port }: Address,
+  tls: SecureContextOptions | undefined,
+  timeoutMs: number,
+): Promise<Probe> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  const socket = connect({ host, port }).on('error', () => {});
+  try {
+    await once(socket, 'connect', { signal });
+    if (tls === undefined) return {};
+    // The certificate is wanted even if it is bad.
+    const options = { ...tls, socket, rejectUnauthorized: false, ...(isIP(host) === 0 && { servername: host }) };
+    const secured = connectTls(options).on('error', () => {});
+    return await once(secured, 'secureConnect', { signal })
+      .then(
+        () => ({ certificate: secured.getPeerX509Certificate() }),
+        // A listener may serve plain text beside a node with TLS.
+        () => ({}),
+      )
+      .finally(() => secured.destroy());
+  } catch (error) {
+    return { error: signal.aborted ? 'no answer in time' : String((error as NodeJS.ErrnoException).code) };
+  } finally {
+    socket.destroy();
+  }
+}

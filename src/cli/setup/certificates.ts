@@ -1,0 +1,77 @@
+/** Issues the X.509 certificates of `varve cluster init`, with P-256 keys. Keys and certificates are passed as PEM. */
+import 'reflect-metadata';
+import { createPrivateKey, createPublicKey, generateKeyPairSync, webcrypto } from 'node:crypto';
+import { isIP } from 'node:net';
+import * as x509 from '@peculiar/x509';
+
+export interface Authority {
+  readonly certificate: string;
+  readonly key: string;
+}
+
+export interface Subject {
+  readonly commonName: string;
+  /** DNS names and IP addresses. With any, the certificate also serves a server. */
+  readonly hosts: readonly string[];
+}
+
+const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+const DAY_MS = 86_400_000;
+const CA_DAYS = 3650;
+
+export function newKey(): string {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: ALGORITHM.namedCurve });
+  return privateKey.export({ type: 'pkcs8', format: 'pem' }) as string;
+}
+
+export async function issueAuthority(clusterId: string, key: string): Promise<string> {
+  const name = [{ O: [clusterId] }, { CN: ['Varve CA'] }];
+  return sign({ subject: name, issuer: name }, key, key, CA_DAYS, [
+    new x509.BasicConstraintsExtension(true, 0, true),
+    new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+  ]);
+}
+
+/** @param holder the subject's private key, or its earlier certificate */
+export async function issue(ca: Authority, subject: Subject, holder: string, days: number): Promise<string> {
+  const { clientAuth, serverAuth } = x509.ExtendedKeyUsage;
+  const names = subject.hosts.map((value) => ({ type: isIP(value) === 0 ? ('dns' as const) : ('ip' as const), value }));
+  const issuer = new x509.X509Certificate(ca.certificate).subjectName;
+  return sign({ subject: [{ CN: [subject.commonName] }], issuer }, holder, ca.key, days, [
+    new x509.BasicConstraintsExtension(false, undefined, true),
+    new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+    new x509.ExtendedKeyUsageExtension(names.length > 0 ? [serverAuth, clientAuth] : [clientAuth]),
+    ...(names.length > 0 ? [new x509.SubjectAlternativeNameExtension(names)] : []),
+  ]);
+}
+
+async function sign(
+  names: Record<'subject' | 'issuer', x509.X509CertificateCreateParamsName>,
+  holder: string,
+  signer: string,
+  days: number,
+  extensions: x509.Extension[],
+): Promise<string> {
+  const publicKey = publicKeyOf(holder);
+  const pkcs8 = createPrivateKey(signer).export({ type: 'pkcs8', format: 'der' });
+  const certificate = await x509.X509CertificateGenerator.create({
+    ...names,
+    // The hosts' clocks may be behind this machine's.
+    notBefore: new Date(Date.now() - DAY_MS),
+    notAfter: new Date(Date.now() + days * DAY_MS),
+    publicKey,
+    signingKey: await webcrypto.subtle.importKey('pkcs8', pkcs8, ALGORITHM, false, ['sign']),
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      ...extensions,
+      // Strict verifiers, such as Python's, require both.
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      await x509.AuthorityKeyIdentifierExtension.create(publicKeyOf(signer)),
+    ],
+  });
+  return `${certificate.toString('pem')}\n`;
+}
+
+function publicKeyOf(pem: string): x509.PublicKey {
+  return new x509.PublicKey(createPublicKey(pem).export({ type: 'spki', format: 'pem' }) as string);
+}

@@ -1,0 +1,241 @@
+/** Checks a running cluster from this machine: it asks every node for its status, and tries every advertised address. */
+import { isLoopback } from '../../brokers/shared/options.js';
+import { Admin } from '../../client/admin/admin.js';
+import type { ClusterDescription, NodeDescription } from '../../client/admin/topics.js';
+import { type Address, NATIVE_LISTENER } from '../../cluster/node-options.js';
+import type { NodeStatus } from '../../cluster/status.js';
+import { VarveError } from '../../errors.js';
+import { formatAddress } from '../../input/address.js';
+import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.js';
+import { plural } from '../reports/plural.js';
+import { remarksOf } from '../reports/status-report.js';
+import { type Probe, probe } from './address-probe.js';
+import {
+  type Finding,
+  failure,
+  judgeFsync,
+  judgeHostName,
+  judgeValidity,
+  orOk,
+  SET_CLOCK,
+  warning,
+} from './findings.js';
+
+export interface Target {
+  readonly brokers: readonly string[];
+  readonly tls?: TlsOptions | undefined;
+  readonly timeoutMs: number;
+}
+
+export interface Endpoint extends Probe {
+  readonly node: number;
+  readonly listener: string;
+  readonly address: Address;
+}
+
+/** What was seen. A node that did not answer has no status. */
+export interface Survey {
+  readonly cluster: ClusterDescription;
+  readonly endpoints: readonly Endpoint[];
+  readonly statuses: readonly NodeStatus[];
+}
+
+const MAX_SKEW_MS = 1000;
+const ASK_LOG = 'Start it. If it runs, read its log and run "varve doctor" on its host.';
+
+export async function checkCluster(target: Target): Promise<{ statuses: readonly NodeStatus[]; findings: Finding[] }> {
+  const { brokers, tls, timeoutMs } = target;
+  const admin = new Admin({ brokers, requestTimeoutMs: timeoutMs, ...(tls && { tls }) });
+  const findings: Finding[] = [];
+  const asked = async <T>(who: string, answer: Promise<T>): Promise<T[]> => {
+    try {
+      return [await answer];
+    } catch (error) {
+      if (!(error instanceof VarveError)) throw error;
+      findings.push(failure('nodes', `${who}: ${error.message}`, adviceFor(error)));
+      return [];
+    }
+  };
+  try {
+    // Unlike the other requests, it fails at once if nobody listens.
+    const [metadata] = await asked('cannot reach the cluster', admin.metadata());
+    const [cluster] = metadata === undefined ? [] : await asked('cannot describe the cluster', admin.describeCluster());
+    if (cluster === undefined) return { statuses: [], findings };
+    const endpoints = await probeAll(cluster.nodes, target);
+    const reached = endpoints.filter(({ listener, error }) => listener === NATIVE_LISTENER && error === undefined);
+    const statuses = (await Promise.all(reached.map(({ node }) => asked(`node ${node}`, admin.status(node))))).flat();
+    return { statuses, findings: [...findings, ...judgeCluster({ cluster, endpoints, statuses })] };
+  } finally {
+    await admin.close();
+  }
+}
+
+function adviceFor({ code }: VarveError): string {
+  if (code === 'NOT_AUTHORIZED' || code === 'AUTHENTICATION_FAILED')
+    return 'Use a certificate of the cluster\'s CA that has "admin" on the cluster.';
+  return 'Check that the nodes run, and that the addresses and TLS files are theirs. The first start needs every node.';
+}
+
+function probeAll(nodes: readonly NodeDescription[], { tls, timeoutMs }: Target): Promise<Endpoint[]> {
+  const credentials = tls && readTlsCredentials(tls);
+  const context = credentials && { cert: credentials.cert, key: credentials.key };
+  const probes = nodes
+    .filter(({ isUp }) => isUp)
+    .flatMap(({ id, host, port, advertised }) =>
+      Object.entries({ [NATIVE_LISTENER]: { host, port }, ...advertised }).map(async ([listener, address]) => {
+        return { node: id, listener, address, ...(await probe(address, context, timeoutMs)) };
+      }),
+    );
+  return Promise.all(probes);
+}
+
+export function judgeCluster(survey: Survey): Finding[] {
+  const { cluster, endpoints, statuses } = survey;
+  return [
+    ...judgeNodes(survey),
+    ...judgeRacks(cluster.nodes),
+    ...judgeListeners(cluster.nodes),
+    ...judgeAddresses(survey),
+    ...judgeCertificates(endpoints),
+    ...(statuses.length > 0 ? [...judgeReplicas(statuses), ...judgeClocks(statuses), ...judgeDisks(statuses)] : []),
+  ];
+}
+
+function judgeNodes({ cluster: { clusterId, controller, nodes }, statuses }: Survey): readonly Finding[] {
+  const down = nodes.filter(({ isUp }) => !isUp).map(({ id }) => id);
+  const findings = down.map((id) => {
+    const reason = statuses.flatMap(({ peers }) => peers).find((peer) => peer.nodeId === id && peer.lastError !== '');
+    return failure(
+      'nodes',
+      `node ${id} is not connected${reason === undefined ? '' : `: ${reason.lastError}`}`,
+      ASK_LOG,
+    );
+  });
+  for (const { nodeId, peers } of statuses) {
+    for (const peer of peers.filter((each) => !(each.control && each.data) && !down.includes(each.nodeId))) {
+      const message = `node ${nodeId} is not connected to node ${peer.nodeId} at ${peer.address}`;
+      findings.push(failure('nodes', message, 'Open that port between the two hosts, and read their logs.'));
+    }
+  }
+  if (controller === 0)
+    findings.push(
+      failure('nodes', 'the controller has no leader', 'Start a majority of the nodes; the first time, all.'),
+    );
+  const versions = [...new Set(statuses.map(({ version }) => version))];
+  if (versions.length > 1)
+    findings.push(warning('nodes', `the nodes run the versions ${versions.join(', ')}`, 'Finish the upgrade.'));
+  return orOk('nodes', `cluster ${clusterId}: ${plural(nodes.length, 'node')}, all connected`, findings);
+}
+
+function judgeRacks(nodes: readonly NodeDescription[]): Finding[] {
+  return [...new Set(nodes.map(({ host }) => host))].flatMap((host) => {
+    const here = nodes.filter((node) => node.host === host);
+    if (here.length === 1 || isLoopback(host)) return [];
+    if (here.every(({ rack }) => rack !== '' && rack === here[0]!.rack)) return [];
+    const message = `nodes ${idsOf(here)} share the host ${host} but not a rack, so it may hold a majority of a partition`;
+    return warning('racks', message, 'Give them the same rack, such as the name of the host.');
+  });
+}
+
+function judgeListeners(nodes: readonly NodeDescription[]): readonly Finding[] {
+  const up = nodes.filter(({ isUp }) => isUp);
+  const names = new Set(up.flatMap(({ advertised }) => Object.keys(advertised)));
+  names.delete(NATIVE_LISTENER);
+  const findings = [...names].flatMap((name) => {
+    const lacking = up.filter(({ advertised }) => !Object.hasOwn(advertised, name));
+    if (lacking.length === 0) return [];
+    const message = `the ${name} listener is missing on node ${idsOf(lacking)}`;
+    return failure('listeners', message, `Set ${name}.listen on every node, or on none.`);
+  });
+  return orOk('listeners', `the nodes have the same listeners: ${[NATIVE_LISTENER, ...names].join(', ')}`, findings);
+}
+
+function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
+  const isLocal = endpoints.every(({ listener, address }) => listener !== NATIVE_LISTENER || isLoopback(address.host));
+  const findings = endpoints.flatMap(({ node, listener, address, error }) => {
+    const text = formatAddress(address);
+    const claim = `node ${node} advertises ${text} for ${listener}`;
+    const advice = `Set advertise.${listener} on that node to an address that its clients reach.`;
+    const first = endpoints.find((other) => other.listener === listener && formatAddress(other.address) === text)!;
+    if (!isLocal && isLoopback(address.host))
+      return warning('addresses', `${claim}, which clients on other machines cannot reach`, advice);
+    if (error !== undefined)
+      return failure(
+        'addresses',
+        `${claim}, which this machine cannot reach (${error})`,
+        `${advice} Check DNS and firewalls.`,
+      );
+    // Clients of these protocols are sent to one particular node. The others may share a load balancer.
+    const isRouted = [NATIVE_LISTENER, 'kafka'].includes(listener);
+    return isRouted && first.node !== node ? failure('addresses', `${claim}, as node ${first.node} does`, advice) : [];
+  });
+  return orOk('addresses', 'this machine reaches every advertised address', findings);
+}
+
+function judgeCertificates(endpoints: readonly Endpoint[]): readonly Finding[] {
+  const findings = endpoints.flatMap(({ node, listener, address, certificate }) => {
+    if (certificate === undefined) return [];
+    const what = `the certificate ${certificate.subject.replaceAll('\n', ', ')} of node ${node}`;
+    const names = listener === NATIVE_LISTENER ? [] : judgeHostName(what, certificate, address.host);
+    return [...judgeValidity(what, certificate), ...names];
+  });
+  if (!endpoints.some(({ certificate }) => certificate !== undefined)) return [];
+  return orOk('certificates', 'the certificates that the nodes serve are current and name their hosts', findings);
+}
+
+function judgeReplicas(statuses: readonly NodeStatus[]): readonly Finding[] {
+  const advice = 'See "varve partition list --unhealthy".';
+  const findings = statuses.flatMap((status) => {
+    const judge = status.replication.offline > 0 ? failure : warning;
+    const troubled = [status.controller, status.positions, ...status.partitions].flatMap((replica) =>
+      remarksOf({ ...replica, throttled: false }, status).map(
+        (remark) => `${replica.topic}-${replica.partition}: ${remark}`,
+      ),
+    );
+    const more = troubled.length > 1 ? ` (and ${troubled.length - 1} more)` : '';
+    return [
+      ...status.warnings.map((text) => judge('replicas', text, advice)),
+      ...troubled.slice(0, 1).map((text) => warning('replicas', `node ${status.nodeId}, ${text}${more}`, advice)),
+    ];
+  });
+  return orOk('replicas', 'every partition has a leader and its replicas', findings);
+}
+
+function judgeClocks(statuses: readonly NodeStatus[]): readonly Finding[] {
+  if (statuses.length === 1 || statuses.every(({ clockSkewMs }) => clockSkewMs === undefined)) return [];
+  const findings = statuses.flatMap(({ nodeId, clockSkewMs = 0 }) => {
+    if (Math.abs(clockSkewMs) <= MAX_SKEW_MS) return [];
+    const skew = `${(Math.abs(clockSkewMs) / 1000).toFixed(1)} s ${clockSkewMs > 0 ? 'ahead of' : 'behind'}`;
+    return warning('clocks', `the clock of node ${nodeId} is ${skew} the cluster's`, SET_CLOCK);
+  });
+  return orOk('clocks', "the nodes' clocks are within a second of the cluster's time", findings);
+}
+
+function judgeDisks(statuses: readonly NodeStatus[]): Finding[] {
+  const faults = statuses.flatMap(({ nodeId, diskFailure, store }) => {
+    if (diskFailure !== '')
+      return failure('disk', `node ${nodeId}: ${diskFailure}`, 'Repair or replace the disk, then restart the node.');
+    if (!store.full) return [];
+    const message = `node ${nodeId} has run out of ${store.shortage ?? 'space'} and refuses writes`;
+    return failure('disk', message, 'Free disk space or raise the limit; "varve doctor" on its host shows both.');
+  });
+  const latencies = statuses
+    .map(({ nodeId, journal }) => ({ nodeId, ms: medianMs(journal.syncLatencyBuckets) }))
+    .sort((a, b) => b.ms - a.ms)
+    .map(({ nodeId, ms }) => judgeFsync(`node ${nodeId}, since its start`, ms));
+  return [...faults, ...latencies.filter(({ level }, i) => i === 0 || level !== 'ok')];
+}
+
+/** Bucket i counts latencies below 2^i × 16 µs; this is the middle of the median's. */
+function medianMs(buckets: readonly number[]): number {
+  let left = buckets.reduce((sum, count) => sum + count, 0) / 2;
+  const bucket = buckets.findIndex((count) => {
+    left -= count;
+    return left <= 0;
+  });
+  return 0.75 * 2 ** bucket * 0.016;
+}
+
+function idsOf(nodes: readonly NodeDescription[]): string {
+  return nodes.map(({ id }) => id).join(', ');
+}

@@ -1,0 +1,160 @@
+/**
+ * The folder that `varve cluster init` writes. A file that exists is kept, so a second run completes an interrupted one or adds
+ * hosts. Only the layout and, on request, certificates are ever replaced.
+ *
+ *   cluster.json                 the layout
+ *   ca.key, ca.pem               the CA; its key goes to no host
+ *   users.yaml, access.yaml      the administrator and its rights
+ *   admin/                       its key, certificate and password, and the variables for a shell
+ *   hosts/<host>/                all that one host needs
+ */
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { replaceFile } from '../../backup/files.js';
+import { VarveError } from '../../errors.js';
+import { shellWord } from '../../input/terminal-text.js';
+import { VARVE_PACKAGE } from '../../package-files.js';
+import { nodeName } from '../../rpc/peer-certificate.js';
+import { setFileUser } from '../brokers/users-file.js';
+import { type Authority, issue, issueAuthority, newKey, type Subject } from './certificates.js';
+import { hostFolder, type Layout, type PlannedNode } from './layout.js';
+import { addressOf } from './node-config.js';
+
+const ADMIN = 'admin';
+const LAYOUT_FILE = 'cluster.json';
+
+const ACCESS_RULES = `# Whatever no rule allows is denied. Give every node the same file; it is reloaded while they run.
+# "varve acl add" stores further rules in the cluster.
+rules:
+  - who: [CN:${ADMIN}, User:${ADMIN}]
+    may: [admin, produce, consume]
+`;
+
+export interface Validity {
+  readonly days: number;
+  /** Replace the certificates that exist, for the same keys. */
+  readonly renew: boolean;
+}
+
+export class ClusterFolder {
+  /** Relative to the folder. */
+  readonly written: string[] = [];
+  readonly #root: string;
+  readonly #validity: Validity;
+
+  constructor(root: string, validity: Validity) {
+    this.#root = resolve(root);
+    this.#validity = validity;
+  }
+
+  /** Undefined for a new cluster. @throws VarveError INVALID_CONFIG if the folder holds something else */
+  readLayout(): Layout | undefined {
+    if (!this.#has(LAYOUT_FILE)) {
+      if (!existsSync(this.#root) || readdirSync(this.#root).length === 0) return undefined;
+      throw invalid(`${this.#root} is not empty and has no ${LAYOUT_FILE}: choose another folder with --out`);
+    }
+    const text = this.#read(LAYOUT_FILE);
+    try {
+      const layout = JSON.parse(text) as Layout;
+      const { clusterId, data, nodesPerHost, ports, hosts } = layout;
+      if (clusterId.length > 0 && data.length > 0 && nodesPerHost > 0 && ports['varve'] && hosts.every(Array.isArray))
+        return layout;
+    } catch {
+      // As one with the wrong contents.
+    }
+    throw invalid(`${join(this.#root, LAYOUT_FILE)} is damaged: restore it from a copy`);
+  }
+
+  /** @param configs the configuration of each node */
+  async write(layout: Layout, configs: ReadonlyMap<PlannedNode, string>): Promise<void> {
+    // Before anything is changed.
+    const known = this.#has('ca.pem') ? this.#authority() : undefined;
+    mkdirSync(this.#root, { recursive: true, mode: 0o700 });
+    await replaceFile(this.#root, LAYOUT_FILE, `${JSON.stringify(layout, null, 2)}\n`);
+    this.#create('.gitignore', '*\n');
+    const ca = known ?? (await this.#createAuthority(layout.clusterId));
+    await this.#writeAdministrator(ca, layout, [...configs.keys()]);
+    for (const [{ id, host }, config] of configs) {
+      const folder = hostFolder(host);
+      const hosts = [...new Set([nodeName(id, layout.clusterId), host])];
+      await this.#certify(ca, `${folder}/node-${id}`, { commonName: `node-${id}`, hosts });
+      this.#create(`${folder}/node-${id}.yaml`, config);
+      for (const name of ['ca.pem', 'users.yaml', 'access.yaml']) this.#create(`${folder}/${name}`, this.#read(name));
+      for (const name of ['install.sh', 'varve@.service']) {
+        this.#create(`${folder}/${name}`, readFileSync(join(VARVE_PACKAGE!.root, 'deploy/systemd', name), 'utf8'));
+      }
+    }
+  }
+
+  #authority(): Authority {
+    const keyFile = join(this.#root, 'ca.key');
+    if (!this.#has('ca.key')) throw invalid(`${keyFile} is missing: put the CA's key back to issue certificates`);
+    const ca = { certificate: this.#read('ca.pem'), key: this.#read('ca.key') };
+    try {
+      if (new X509Certificate(ca.certificate).checkPrivateKey(createPrivateKey(ca.key))) return ca;
+    } catch {
+      // The reason may quote the key.
+    }
+    throw invalid(`${keyFile} is not the key of ca.pem: restore both from a copy`);
+  }
+
+  async #createAuthority(clusterId: string): Promise<Authority> {
+    this.#create('ca.key', newKey());
+    this.#create('ca.pem', await issueAuthority(clusterId, this.#read('ca.key')));
+    return this.#authority();
+  }
+
+  async #writeAdministrator(ca: Authority, { ports }: Layout, nodes: readonly PlannedNode[]): Promise<void> {
+    await this.#certify(ca, `admin/${ADMIN}`, { commonName: ADMIN, hosts: [] });
+    if (!this.#has('users.yaml')) {
+      this.#create('admin/password', `${randomBytes(16).toString('hex')}\n`);
+      const password = async (): Promise<string> => this.#read('admin/password').trim();
+      const signsRequests = Object.keys(ports).some((name) => name.startsWith('rocketmq'));
+      await setFileUser(join(this.#root, 'users.yaml'), ADMIN, password, signsRequests);
+      this.written.push('users.yaml');
+    }
+    this.#create('access.yaml', ACCESS_RULES);
+    const variables = Object.entries({
+      VARVE_BROKERS: nodes.map((node) => addressOf(node)).join(','),
+      VARVE_TLS_CERT_FILE: join(this.#root, `admin/${ADMIN}.pem`),
+      VARVE_TLS_KEY_FILE: join(this.#root, `admin/${ADMIN}.key`),
+      VARVE_TLS_CA_FILE: join(this.#root, 'ca.pem'),
+    });
+    this.#create('admin/env', variables.map(([name, value]) => `export ${name}=${shellWord(value)}\n`).join(''));
+  }
+
+  /** Writes `<name>.key` and `<name>.pem`. A renewal needs only the old certificate, so keys may have been moved away. */
+  async #certify(ca: Authority, name: string, subject: Subject): Promise<void> {
+    const { days, renew } = this.#validity;
+    const [key, pem] = [`${name}.key`, `${name}.pem`];
+    if (!this.#has(pem)) {
+      this.#create(key, newKey());
+      this.#create(pem, await issue(ca, subject, this.#read(key), days));
+    } else if (renew) {
+      const renewed = await issue(ca, subject, this.#read(pem), days);
+      await replaceFile(join(this.#root, dirname(pem)), basename(pem), renewed);
+      this.written.push(pem);
+    }
+  }
+
+  #create(name: string, text: string): void {
+    if (this.#has(name)) return;
+    const path = join(this.#root, name);
+    mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+    writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true });
+    this.written.push(name);
+  }
+
+  #has(name: string): boolean {
+    return existsSync(join(this.#root, name));
+  }
+
+  #read(name: string): string {
+    return readFileSync(join(this.#root, name), 'utf8');
+  }
+}
+
+function invalid(message: string): VarveError {
+  return new VarveError('INVALID_CONFIG', message);
+}

@@ -1,0 +1,90 @@
+/** Checks a node's configuration file, and the files that it names, with the code that a starting node uses. */
+import type { X509Certificate } from 'node:crypto';
+import { advertisedAddress } from '../../brokers/shared/options.js';
+import { NodeSecurity } from '../../cluster/node/node-security.js';
+import { type ResolvedNodeOptions, resolveNodeOptions } from '../../cluster/node-options.js';
+import { systemEnvironment } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { readTlsCredentials, type TlsOptions } from '../../rpc/tls-credentials.js';
+import { tcpTransport } from '../../rpc/transport.js';
+import { readOwner } from '../../store/store.js';
+import { readConfigFile } from '../config-file.js';
+import { checkBrokers } from '../node-command.js';
+import { type NodeSettings, nodeSettings } from '../settings.js';
+import { type Finding, failure, judgeHostName, judgeValidity, ok, orOk, warning } from './findings.js';
+
+export interface LocalNode {
+  readonly file: string;
+  readonly options: ResolvedNodeOptions;
+  /** All that it listens on. */
+  readonly ports: readonly number[];
+}
+
+/** Without `node` if it would not start. */
+export async function checkConfig(file: string): Promise<{ node?: LocalNode; findings: Finding[] }> {
+  try {
+    const settings = nodeSettings(readConfigFile(file));
+    const options = resolveNodeOptions(settings.node);
+    await checkBrokers(options, settings);
+    // It reads the certificates, the users and the ACLs.
+    new NodeSecurity(options, tcpTransport, systemEnvironment);
+    const findings = [await checkOwner(file, options), ...checkCertificates(options, settings)];
+    if (options.uncleanRecovery !== 'never') {
+      const message = `${file} allows unclean recovery, which can lose acknowledged records`;
+      findings.push(warning('config', message, 'Remove uncleanRecovery once the recovery is done.'));
+    }
+    const addresses = [options.listen, settings.metricsListen, ...settings.brokers.map((each) => each.options.listen)];
+    return { node: { file, options, ports: addresses.flatMap((address) => address?.port ?? []) }, findings };
+  } catch (error) {
+    if (!(error instanceof VarveError)) throw error;
+    const advice = 'The node does not start with this. If only reading is denied, run this check as root.';
+    return { findings: [failure('config', error.message, advice)] };
+  }
+}
+
+async function checkOwner(file: string, options: ResolvedNodeOptions): Promise<Finding> {
+  const { nodeId, clusterId, dataDirectory, formatIfMissing } = options;
+  const owner = await readOwner(dataDirectory);
+  if (owner === undefined && !formatIfMissing) {
+    const advice = 'Mount its disk. If the node is new, run "varve format".';
+    return failure('config', `${dataDirectory} is not a data directory`, advice);
+  }
+  if (owner !== undefined && (owner.nodeId !== nodeId || owner.clusterId !== clusterId)) {
+    const message = `${dataDirectory} belongs to node ${owner.nodeId} of cluster ${owner.clusterId}`;
+    return failure('config', message, `Correct data, id or clusterId in ${file}.`);
+  }
+  return ok('config', `${file} is valid`);
+}
+
+function checkCertificates(node: ResolvedNodeOptions, { brokers }: NodeSettings): readonly Finding[] {
+  const findings: Finding[] = [];
+  if (node.tls !== undefined) {
+    const { chain, trusted } = read(node.tls, findings);
+    if (!chain.some((each) => trusted.some((ca) => each.verify(ca.publicKey)))) {
+      const message = `${node.tls.certFile} is not signed by a CA in ${node.tls.caFile}`;
+      findings.push(
+        failure('certificates', message, "Use the files of one cluster, and append any intermediate CA's certificate."),
+      );
+    }
+  } else if (node.allowPlaintext) {
+    const advice = 'Unless the network is trusted, use certificates: "varve cluster init" makes them.';
+    findings.push(warning('certificates', `node ${node.nodeId} has no TLS on its own port`, advice));
+  }
+  for (const { row, options } of brokers) {
+    const tls = options.tls ?? node.tls;
+    if (!tls) continue;
+    const { chain } = read({ caFile: tls.certFile, ...tls }, findings);
+    const { host } = advertisedAddress(node, row.name, options, options.listen!);
+    findings.push(...judgeHostName(tls.certFile, chain[0]!, host));
+  }
+  return node.tls === undefined ? findings : orOk('certificates', `${node.tls.certFile} is valid`, findings);
+}
+
+/** Adds what is wrong with their validity to `findings`. */
+function read(files: TlsOptions, findings: Finding[]): Record<'chain' | 'trusted', X509Certificate[]> {
+  const { certificates } = readTlsCredentials(files);
+  const of = (path: string): X509Certificate[] =>
+    certificates.filter(({ file }) => file === path).map(({ certificate }) => certificate);
+  findings.push(...certificates.flatMap(({ file, certificate }) => judgeValidity(file, certificate)));
+  return { chain: of(files.certFile), trusted: of(files.caFile) };
+}

@@ -1,0 +1,128 @@
+/** `varve doctor`: checks this host and a running cluster, and says what to do. It changes nothing. */
+import { existsSync, readdirSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { Command } from 'commander';
+import { onFiles } from '../../backup/files.js';
+import type { NodeStatus } from '../../cluster/status.js';
+import { VarveError } from '../../errors.js';
+import { formatAddress } from '../../input/address.js';
+import { argument } from '../../input/argument.js';
+import { printable } from '../../input/terminal-text.js';
+import { parseDuration, parsePath } from '../../input/values.js';
+import { resolveStoreOptions } from '../../log/resolved-options.js';
+import { type BrokerFlags, print, withBroker } from '../broker-command.js';
+import { plural } from '../reports/plural.js';
+import { tlsOf } from '../tls-flags.js';
+import { checkCluster, type Target } from './cluster-checks.js';
+import { checkConfig, type LocalNode } from './config-checks.js';
+import type { Finding } from './findings.js';
+import { checkDisk, checkMachine, judgeLimits, readProc } from './host-checks.js';
+import { CONFIG_DIRECTORY } from './node-config.js';
+
+interface DoctorFlags extends BrokerFlags {
+  readonly config?: readonly string[];
+  readonly data?: readonly string[];
+  readonly cluster: boolean;
+  readonly timeout: number;
+}
+
+const SPARE_FILES = 500;
+/** For a node with the default limits and a few listeners. */
+const TYPICAL_FILES = 16_384;
+
+export function doctorCommand(): Command {
+  const paths = (text: string, previous: readonly string[] = []): string[] => [...previous, parsePath(text)];
+  const timeout = argument((text) => parseDuration(text, 's', [1, 3_600_000]));
+  const command = new Command('doctor')
+    .description('check this host and a running cluster, and say what to do')
+    .option(
+      '--config <file>',
+      `a node's configuration; may be repeated (default: ${CONFIG_DIRECTORY}/node-*.yaml)`,
+      paths,
+    )
+    .option('--data <directory>', 'check this host for a node with this data directory; may be repeated', paths)
+    .option('--no-cluster', 'check only the host')
+    .option('--timeout <duration>', 'time to wait for each answer', timeout, 10_000);
+  return withBroker(command)
+    .addHelpText(
+      'after',
+      `
+On a node's host, it checks the configuration, certificates, disk, fsync latency, limits, /dev/shm and clock, and then the
+cluster, with that node's peers and certificate. With --broker or VARVE_BROKERS, it checks the cluster as a client on this
+machine sees it: nodes, replicas, listeners, advertised addresses, certificates, clocks and fsync latency.
+
+Exit code: 0 nothing failed (there may be warnings), 1 a check failed, 2 invalid flags.
+
+Examples:
+  $ sudo varve doctor
+  $ varve doctor --data /mnt/a
+  $ varve doctor --broker host1:9101`,
+    )
+    .action(doctor);
+}
+
+async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
+  const hasBroker = command.getOptionValueSource('broker') !== 'default';
+  const { data = [] } = flags;
+  const files = flags.config ?? (data.length > 0 || (hasBroker && flags.cluster) ? [] : await installedConfigs());
+  const hasHost = files.length + data.length > 0;
+  if (!hasHost && !flags.cluster)
+    throw new VarveError('INVALID_CONFIG', `${CONFIG_DIRECTORY} has no node-*.yaml: give --config or --data`);
+
+  const configs = await Promise.all(files.map(checkConfig));
+  const nodes = configs.flatMap(({ node }) => node ?? []);
+  const asksCluster = flags.cluster && (hasBroker || nodes.length > 0 || !hasHost);
+  const cluster = asksCluster ? await checkCluster(targetOf(flags, hasBroker, nodes[0])) : undefined;
+  const host = configs.flatMap(({ findings }) => findings);
+  if (hasHost) {
+    host.push(
+      ...[...nodes.map(({ options }) => options.dataDirectory), ...data].flatMap(checkDisk),
+      ...nodes.flatMap((node) => checkLimits(node, cluster?.statuses ?? [])),
+      ...(data.length > 0 ? judgeLimits('this shell', readProc('self/limits'), TYPICAL_FILES) : []),
+      ...(await checkMachine(nodes.flatMap(({ ports }) => ports))),
+    );
+  }
+
+  const report = { host: distinct(host), cluster: distinct(cluster?.findings ?? []) };
+  print(flags.json === true ? report : render(report));
+  if ([...report.host, ...report.cluster].some(({ level }) => level === 'failure')) process.exitCode = 1;
+}
+
+async function installedConfigs(): Promise<string[]> {
+  if (!existsSync(CONFIG_DIRECTORY)) return [];
+  const names = await onFiles(CONFIG_DIRECTORY, async () => readdirSync(CONFIG_DIRECTORY), 'INVALID_CONFIG');
+  return names.filter((name) => /^node-\d+\.yaml$/.test(name)).map((name) => join(CONFIG_DIRECTORY, name));
+}
+
+/** What the flags leave open, a node of this host knows. */
+function targetOf(flags: DoctorFlags, hasBroker: boolean, node: LocalNode | undefined): Target {
+  const brokers = hasBroker || node === undefined ? flags.broker : node.options.peers.map(formatAddress);
+  return { brokers, tls: tlsOf(flags).tls ?? node?.options.tls, timeoutMs: flags.timeout };
+}
+
+/** A service has other limits than this shell, so those of the node's process count if it runs here. */
+function checkLimits({ file, options, ports }: LocalNode, statuses: readonly NodeStatus[]): readonly Finding[] {
+  const { nodeId, maxConnections, peers, store } = options;
+  const pid = statuses.find((status) => status.nodeId === nodeId)?.pid;
+  const isHere = pid !== undefined && readProc(`${pid}/cmdline`).includes(basename(file));
+  const needed =
+    resolveStoreOptions(store).maxOpenFiles + maxConnections * ports.length + 2 * peers.length + SPARE_FILES;
+  return judgeLimits(isHere ? `node ${nodeId}` : 'this shell', readProc(`${isHere ? pid : 'self'}/limits`), needed);
+}
+
+function distinct(findings: readonly Finding[]): Finding[] {
+  return [...new Map(findings.map((finding) => [finding.message, finding])).values()];
+}
+
+function render(report: Readonly<Record<string, readonly Finding[]>>): string {
+  const lines = Object.entries(report).flatMap(([title, findings]) => [
+    ...(findings.length > 0 ? [`${title}:`] : []),
+    ...findings.flatMap(({ level, check, message, advice }) => [
+      `  ${(level === 'ok' ? level : level.toUpperCase()).padEnd(9)}${check.padEnd(14)}${printable(message)}`,
+      ...(advice === undefined ? [] : [`${' '.repeat(25)}${printable(advice)}`]),
+    ]),
+  ]);
+  const all = Object.values(report).flat();
+  const count = (level: string): string => plural(all.filter((finding) => finding.level === level).length, level);
+  return [...lines, `${count('failure')}, ${count('warning')}`].join('\n');
+}

@@ -1,0 +1,204 @@
+/** Checks this machine: its disks, limits, shared memory and clock. Nothing remains of the files that it writes. */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import {
+  closeSync,
+  existsSync,
+  fdatasyncSync,
+  openSync,
+  readFileSync,
+  statfsSync,
+  unlinkSync,
+  writeSync,
+} from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { chooseBackend } from '../../disk/disk-backend.js';
+import { type Finding, failure, judgeFsync, ok, orOk, SET_CLOCK, warning } from './findings.js';
+
+const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+const FSYNCS = 50;
+const FSYNC_BUDGET_MS = 2000;
+const DEFAULT_MAP_COUNT = 65_530;
+
+/** File system types, from linux/magic.h. */
+const IN_MEMORY = new Map([
+  [0x0102_1994, 'tmpfs'],
+  [0x8584_58f6, 'ramfs'],
+]);
+const UNSUITED = new Map([
+  [0x6969, 'NFS'],
+  [0xff53_4d42, 'SMB'],
+  [0xfe53_4d42, 'SMB'],
+  [0x6573_5546, 'FUSE'],
+  [0x794c_7630, "a container's overlay file system"],
+]);
+const COPY_ON_WRITE = new Map([
+  [0x9123_683e, 'btrfs'],
+  [0x2fc1_2fc1, 'ZFS'],
+]);
+
+/** @param directory need not exist yet */
+export function checkDisk(directory: string): Finding[] {
+  let existing = resolve(directory);
+  while (!existsSync(existing)) existing = dirname(existing);
+  try {
+    return [...judgeFileSystem(directory, statfsSync(existing)), judgeFsync(directory, medianFsyncMs(existing))];
+  } catch (error) {
+    const advice =
+      'It must be a writable directory with free space. Run this check as root or as the user of the node.';
+    return [failure('disk', `cannot write to ${existing} (${(error as NodeJS.ErrnoException).code})`, advice)];
+  }
+}
+
+export function judgeFileSystem(
+  directory: string,
+  { type, bavail, blocks, bsize }: Record<'type' | 'bavail' | 'blocks' | 'bsize', number>,
+): readonly Finding[] {
+  const findings: Finding[] = [];
+  const local = 'Put the data directory on a local disk or volume with ext4 or XFS.';
+  if (IN_MEMORY.has(type))
+    findings.push(failure('disk', `${directory} is on ${IN_MEMORY.get(type)}, which a reboot empties`, local));
+  if (UNSUITED.has(type)) findings.push(warning('disk', `${directory} is on ${UNSUITED.get(type)}`, local));
+  if (COPY_ON_WRITE.has(type)) {
+    const message = `${directory} is on ${COPY_ON_WRITE.get(type)}, where a node cannot reserve space for a full disk`;
+    findings.push(warning('disk', message, 'Alert on free space early, or use ext4 or XFS.'));
+  }
+  const freeBytes = bavail * bsize;
+  const space = `${directory}: ${(freeBytes / GIB).toFixed(1)} of ${((blocks * bsize) / GIB).toFixed(1)} GiB free`;
+  if (freeBytes < 2 * GIB || bavail < blocks / 10) {
+    const judge = freeBytes < 256 * MIB ? failure : warning;
+    findings.push(judge('disk', space, 'Free space, lower the retention of topics, or enlarge the disk.'));
+  }
+  return orOk('disk', space, findings);
+}
+
+/** As the journal writes: small blocks into a file that has its size already. */
+function medianFsyncMs(directory: string): number {
+  const block = randomBytes(4096);
+  return withTemporaryFile(directory, (file) => {
+    writeSync(file, Buffer.alloc(FSYNCS * block.length));
+    fdatasyncSync(file);
+    const times: number[] = [];
+    for (let totalMs = 0; times.length < FSYNCS && totalMs < FSYNC_BUDGET_MS; totalMs += times.at(-1)!) {
+      const start = performance.now();
+      writeSync(file, block, 0, block.length, times.length * block.length);
+      fdatasyncSync(file);
+      times.push(performance.now() - start);
+    }
+    return times.sort((a, b) => a - b)[times.length >> 1]!;
+  });
+}
+
+function withTemporaryFile<T>(directory: string, use: (file: number) => T): T {
+  const path = join(directory, `.varve-doctor-${randomBytes(6).toString('hex')}`);
+  const file = openSync(path, 'wx', 0o600);
+  try {
+    unlinkSync(path);
+    return use(file);
+  } finally {
+    closeSync(file);
+  }
+}
+
+/** @param limits the text of /proc/<pid>/limits */
+export function judgeLimits(whose: string, limits: string, neededFiles: number): readonly Finding[] {
+  const softLimit = (name: string): number =>
+    Number(new RegExp(`^Max ${name} +(\\d+)`, 'm').exec(limits)?.[1] ?? Number.POSITIVE_INFINITY);
+  const files = `${whose} may open ${softLimit('open files')} files`;
+  const findings: Finding[] = [];
+  if (softLimit('open files') < neededFiles) {
+    const advice = `Raise it to at least ${neededFiles}: LimitNOFILE in a systemd unit, or "ulimit -n".`;
+    findings.push(warning('limits', files, advice));
+  }
+  if (Number.isFinite(softLimit('address space'))) {
+    const advice = 'Segments are memory-mapped. Remove the limit: LimitAS in a systemd unit, or "ulimit -v".';
+    findings.push(warning('limits', `${whose} has a limit on its address space`, advice));
+  }
+  return orOk('limits', files, findings);
+}
+
+/** @param range the text of ip_local_port_range @param reserved that of ip_local_reserved_ports */
+export function judgePorts(ports: readonly number[], range: string, reserved: string): Finding[] {
+  const within = (port: number, text: string): boolean => {
+    const [low, high = low] = text
+      .trim()
+      .split(/[\s-]+/)
+      .map(Number);
+    return port > 0 && port >= low! && port <= high!;
+  };
+  const exposed = ports.filter(
+    (port) => within(port, range) && !reserved.split(',').some((each) => within(port, each)),
+  );
+  if (exposed.length === 0) return [];
+  const message = `an outgoing connection may take port ${exposed.join(', ')} while its node restarts`;
+  return [warning('ports', message, 'Choose another port, or add it to the sysctl net.ipv4.ip_local_reserved_ports.')];
+}
+
+/** Empty if it cannot be read. */
+export function readProc(name: string): string {
+  try {
+    return readFileSync(`/proc/${name}`, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+/** What does not depend on a node. @param ports those that nodes listen on */
+export async function checkMachine(ports: readonly number[]): Promise<Finding[]> {
+  if (process.platform !== 'linux')
+    return [warning('platform', `${process.platform} is for development only`, 'Run production nodes on Linux.')];
+  const mapCount = Number(readProc('sys/vm/max_map_count') || DEFAULT_MAP_COUNT);
+  return [
+    checkAddon(),
+    checkSharedMemory(),
+    ...(mapCount < DEFAULT_MAP_COUNT
+      ? [warning('limits', `vm.max_map_count is ${mapCount}`, `Set this sysctl to at least ${DEFAULT_MAP_COUNT}.`)]
+      : []),
+    ...judgePorts(
+      ports,
+      readProc('sys/net/ipv4/ip_local_port_range'),
+      readProc('sys/net/ipv4/ip_local_reserved_ports'),
+    ),
+    ...(await checkTimeService()),
+  ];
+}
+
+function checkAddon(): Finding {
+  try {
+    if (chooseBackend({}) === 'native') return ok('platform', 'the native addon loads');
+    return warning('platform', 'the portable store is in use, which is for development', 'Unset VARVE_DISK.');
+  } catch (error) {
+    return failure('platform', (error as Error).message, 'A node does not start until this is fixed.');
+  }
+}
+
+function checkSharedMemory(): Finding {
+  const risk = 'under flush=async or none, a killed node counts as having lost power';
+  const mount = readProc('self/mounts')
+    .split('\n')
+    .findLast((line) => line.includes(' /dev/shm '));
+  try {
+    withTemporaryFile('/dev/shm', (file) => writeSync(file, Buffer.alloc(MIB)));
+  } catch (error) {
+    const message = `cannot write to /dev/shm (${(error as NodeJS.ErrnoException).code}): ${risk}`;
+    return warning('shm', message, 'Mount a tmpfs with a few MiB of free space there.');
+  }
+  if (!IN_MEMORY.has(statfsSync('/dev/shm').type))
+    return warning('shm', '/dev/shm is not in memory', 'Mount a tmpfs there.');
+  // Container engines name their mount "shm". A pod's outlives its containers.
+  if (mount?.startsWith('shm ') && process.env['KUBERNETES_SERVICE_HOST'] === undefined)
+    return warning('shm', `/dev/shm ends with this container: ${risk}`, 'Run the container with --ipc=host.');
+  return ok('shm', '/dev/shm is writable');
+}
+
+/** Nothing where systemd does not tell. */
+async function checkTimeService(): Promise<Finding[]> {
+  const query = promisify(execFile)('timedatectl', ['show', '--value', '--property=NTPSynchronized'], {
+    timeout: 5000,
+  });
+  const answer = (await query.catch(() => undefined))?.stdout.trim();
+  if (answer === 'no') return [warning('clocks', "this machine's clock is not synchronized", SET_CLOCK)];
+  return answer === 'yes' ? [ok('clocks', "this machine's clock is synchronized")] : [];
+}

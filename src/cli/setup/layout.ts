@@ -1,0 +1,84 @@
+/** Which nodes run on which host, with their ports and directories. Adding hosts changes nothing about the nodes that exist. */
+import { posix } from 'node:path';
+import { checkClusterId } from '../../cluster/node-options.js';
+import { VarveError } from '../../errors.js';
+import { quoted } from '../../input/terminal-text.js';
+import { nodeName } from '../../rpc/peer-certificate.js';
+
+/** What all hosts have in common. */
+export interface ClusterSettings {
+  readonly clusterId: string;
+  /** The folders that hold the data directories, typically one for each disk. */
+  readonly data: readonly string[];
+  readonly nodesPerHost: number;
+  /** The ports of a host's first node: `varve`, `metrics`, and one for each listener. */
+  readonly ports: Readonly<Record<string, number>>;
+}
+
+export interface Layout extends ClusterSettings {
+  /** The hosts of the first start, and then those of each addition. */
+  readonly hosts: readonly (readonly string[])[];
+}
+
+export interface PlannedNode {
+  readonly id: number;
+  readonly host: string;
+  readonly data: string;
+  readonly ports: Readonly<Record<string, number>>;
+  /** It belongs to the first start. */
+  readonly isInitial: boolean;
+}
+
+const MAX_PORT = 65_535;
+
+/** @throws VarveError INVALID_CONFIG */
+export function planNodes({ clusterId, data, nodesPerHost, ports, hosts }: Layout): PlannedNode[] {
+  checkClusterId(clusterId);
+  const slots = portsOfSlots(ports, nodesPerHost);
+  const nodes: PlannedNode[] = [];
+  for (const [step, added] of hosts.entries()) {
+    // Consecutive ids are on different hosts.
+    for (const [slot, own] of slots.entries()) {
+      for (const host of added) {
+        const id = nodes.length + 1;
+        const directory = posix.join(data[slot % data.length]!, `node-${id}`);
+        nodes.push({ id, host, data: directory, ports: own, isInitial: step === 0 });
+      }
+    }
+  }
+  for (const { id, host } of nodes) {
+    const [, named] = /^node-(\d+)\./.exec(host) ?? [];
+    if (Number(named) === id || host !== nodeName(Number(named), clusterId)) continue;
+    throw invalid(
+      `the host name ${quoted(host)} would let node ${id} pass for node ${named}: choose another --cluster-id`,
+    );
+  }
+  return nodes;
+}
+
+/** To scp, the colons of an IPv6 address would end a host name. */
+export function hostFolder(host: string): string {
+  return `hosts/${host.replaceAll(':', '_')}`;
+}
+
+/** Each further node of a host takes the next ports that no listener has. */
+function portsOfSlots(first: Readonly<Record<string, number>>, count: number): Readonly<Record<string, number>>[] {
+  const taken = new Map<number, string>();
+  for (const [name, port] of Object.entries(first)) {
+    if (taken.has(port)) throw invalid(`${taken.get(port)} and ${name} have the same port, ${port}: choose another`);
+    taken.set(port, name);
+  }
+  const next = ([name, from]: [string, number]): [string, number] => {
+    let port = from;
+    while (taken.has(port)) port++;
+    if (port > MAX_PORT)
+      throw invalid(`the ports of ${name} for ${count} nodes exceed ${MAX_PORT}: choose a lower one`);
+    taken.set(port, name);
+    return [name, port];
+  };
+  return [first, ...Array.from({ length: count - 1 }, () => Object.fromEntries(Object.entries(first).map(next)))];
+}
+
+function invalid(message: string): VarveError {
+  return new VarveError('INVALID_CONFIG', message);
+}

@@ -1,0 +1,149 @@
+import { X509Certificate } from 'node:crypto';
+import { chmodSync, copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { freePorts } from '../../../harness/free-ports.js';
+import { judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
+import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
+import { judgeFileSystem, judgeLimits, judgePorts } from '../../../src/cli/setup/host-checks.js';
+import { Authority } from '../../security/authority.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+import { startVarve, varve } from '../varve.js';
+
+/** One node on loopback, from `varve cluster init`, with its files where they were written. */
+async function initialized(...flags: string[]) {
+  const [out, data] = [temporaryDirectory(), temporaryDirectory()];
+  const [port, kafka, metrics, unused] = await freePorts(4);
+  const ports = ['--port', `${port}`, '--kafka', `${kafka}`, '--metrics-port', `${metrics}`];
+  await varve('cluster', 'init', '127.0.0.1', '--cluster-id', 'test', '--out', out, '--data', data, ...ports, ...flags);
+  const host = join(out, 'hosts/127.0.0.1');
+  const config = join(host, 'node-1.yaml');
+  const edit = (from: string, to: string) => writeFileSync(config, readFileSync(config, 'utf8').replaceAll(from, to));
+  edit('/etc/varve', host);
+  return { out, data, host, config, edit, port, kafka, unused };
+}
+
+async function doctor(...args: string[]) {
+  const { code, stdout } = await varve('doctor', '--json', '--timeout', '2m', ...args);
+  const { host, cluster } = JSON.parse(stdout) as Record<string, Finding[]>;
+  return { code, host: host!, cluster: cluster! };
+}
+
+const problems = (findings: readonly Finding[], ...checks: string[]) =>
+  findings
+    .filter(({ level, check }) => level !== 'ok' && (checks.length === 0 || checks.includes(check)))
+    .map(({ level, message }) => `${level}: ${message}`);
+
+test('a host and its running node are checked, and an address that nobody serves is found', async () => {
+  const { out, config, edit, port, kafka, unused } = await initialized();
+  const before = await doctor('--config', config);
+  expect(before).toMatchObject({ code: 1, cluster: [{ level: 'failure', check: 'nodes' }] });
+
+  edit(`kafka: 127.0.0.1:${kafka}`, `kafka: 127.0.0.1:${unused}`);
+  await startVarve('node', '--config', config);
+  const found = () => doctor('--config', config);
+  await expect
+    .poll(async () => problems((await found()).cluster, 'nodes', 'replicas', 'listeners', 'certificates', 'addresses'))
+    .toEqual([
+      `failure: node 1 advertises 127.0.0.1:${unused} for kafka, which this machine cannot reach (ECONNREFUSED)`,
+    ]);
+  const { code, host } = await found();
+  expect(code).toBe(1);
+  expect(problems(host, 'config', 'certificates')).toEqual([]);
+  expect(host.map(({ message }) => message)).toContainEqual(expect.stringMatching(/^node 1 may open \d+ files/));
+
+  const admin = ['cert-file', 'admin/admin.pem', 'key-file', 'admin/admin.key', 'ca-file', 'ca.pem'];
+  const tls = admin.map((word, i) => (i % 2 === 0 ? `--tls-${word}` : join(out, word)));
+  const { stdout } = await varve('doctor', '--broker', `127.0.0.1:${port}`, '--timeout', '2m', ...tls);
+  expect(stdout).toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node/);
+  expect(stdout).toMatch(/FAILURE +addresses .*\n +Set advertise.kafka on that node/);
+});
+
+test('mistakes in the files of a host are found before its node starts', async () => {
+  const { data, host, config, edit, kafka } = await initialized('--days', '3');
+  const found = async () => problems((await doctor('--config', config, '--no-cluster')).host, 'config', 'certificates');
+  const expiry = expect.stringMatching(/^warning: .*node-1.pem expires on/);
+  expect(await found()).toEqual([expiry]);
+  expect(readdirSync(data)).toEqual([]);
+
+  edit(`kafka: 127.0.0.1:${kafka}`, 'kafka: broker.example:9093');
+  copyFileSync(join((await initialized()).out, 'ca.pem'), join(host, 'ca.pem'));
+  expect(await found()).toEqual([
+    expiry,
+    expect.stringMatching(/^failure: .*node-1.pem is not signed by a CA in/),
+    expect.stringMatching(/^failure: .*is not valid for the advertised host broker.example/),
+  ]);
+
+  chmodSync(join(host, 'node-1.key'), 0o644);
+  expect(await found()).toEqual([expect.stringMatching(/^failure: others can read the private key/)]);
+  edit('rack:', 'rak:');
+  expect(await found()).toEqual([expect.stringContaining('did you mean "rack"?')]);
+});
+
+test('disks, limits and ports are judged', () => {
+  const ext4 = { type: 0xef53, bavail: 5e6, blocks: 1e7, bsize: 4096 };
+  const levelOf = (changes: object) => judgeFileSystem('/d', { ...ext4, ...changes })[0]!.level;
+  expect([{}, { type: 0x1021994 }, { type: 0x6969 }, { bavail: 9e5 }, { bavail: 10 }].map(levelOf)).toEqual([
+    'ok',
+    'failure',
+    'warning',
+    'warning',
+    'failure',
+  ]);
+  expect([1, 50].map((ms) => judgeFsync('/d', ms).level)).toEqual(['ok', 'warning']);
+  const limits = (files: number, space: string) =>
+    `Max open files            ${files}    524288    files\nMax address space         ${space}    unlimited    bytes\n`;
+  expect(problems(judgeLimits('it', limits(9000, 'unlimited'), 9000))).toEqual([]);
+  expect(problems(judgeLimits('it', limits(1024, '4096'), 9000))).toEqual([
+    'warning: it may open 1024 files',
+    'warning: it has a limit on its address space',
+  ]);
+  expect(problems(judgePorts([9101, 40000, 50001, 61613], '32768\t60999\n', '1,50000-50002\n'))).toEqual([
+    'warning: an outgoing connection may take port 40000 while its node restarts',
+  ]);
+});
+
+test('what differs between nodes is found', () => {
+  const at = (host: string, port = 9101) => ({ host, port });
+  const node = (id: number, host: string, advertised: object, isUp = true) => {
+    return { id, ...at(host, 9100 + id), rack: '', isUp, advertised };
+  };
+  const replica = { membership: { configuration: { voters: [], learners: [], outgoing: [] } } };
+  const status = (nodeId: number, changes: object) => ({
+    ...{ nodeId, version: '1', peers: [], warnings: [], missingFounders: [], replication: { offline: 0 } },
+    ...{ controller: replica, positions: replica, partitions: [], diskFailure: '', store: { full: false } },
+    ...{ clockSkewMs: 0, journal: { syncLatencyBuckets: [0, 0, 9] }, ...changes },
+  });
+  const expired = new X509Certificate(readFileSync(new Authority().issue({ commonName: 'k', days: -1 }).certFile));
+  const findings = judgeCluster({
+    cluster: {
+      controller: 1,
+      nodes: [node(1, 'a', { kafka: {} }), node(2, 'a', { kafka: {} }), node(3, 'b', {}), node(4, 'c', {}, false)],
+    },
+    endpoints: [
+      { node: 1, listener: 'varve', address: at('a') },
+      { node: 2, listener: 'varve', address: at('a') },
+      { node: 1, listener: 'kafka', address: at('localhost', 9093), certificate: expired },
+    ],
+    statuses: [
+      status(1, { peers: [{ nodeId: 4, lastError: 'wrong cluster' }] }),
+      status(2, { version: '2', clockSkewMs: -5000, store: { full: true, shortage: 'space' } }),
+      status(3, { journal: { syncLatencyBuckets: [1, ...Array(11).fill(0), 9] }, warnings: ['one voter'] }),
+    ],
+  });
+  expect(problems(findings)).toEqual([
+    'failure: node 4 is not connected: wrong cluster',
+    'warning: the nodes run the versions 1, 2',
+    'warning: nodes 1, 2 share the host a but not a rack, so it may hold a majority of a partition',
+    'failure: the kafka listener is missing on node 3',
+    'failure: node 2 advertises a:9101 for varve, as node 1 does',
+    'warning: node 1 advertises localhost:9093 for kafka, which clients on other machines cannot reach',
+    expect.stringMatching(/^failure: the certificate CN=k of node 1 expired on/),
+    'failure: the certificate CN=k of node 1 is not valid for the advertised host localhost',
+    'warning: one voter',
+    "warning: the clock of node 2 is 5.0 s behind the cluster's",
+    'failure: node 2 has run out of space and refuses writes',
+    'warning: node 3, since its start: the median fsync takes 49.2 ms',
+  ]);
+  expect(findings.filter(({ level, advice }) => level !== 'ok' && !advice)).toEqual([]);
+});

@@ -1,0 +1,140 @@
+import { X509Certificate } from 'node:crypto';
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { parseConfig, readConfigFile } from '../../../src/cli/config-file.js';
+import { LISTENERS } from '../../../src/cli/dev-settings.js';
+import { nodeSettings, SETTINGS } from '../../../src/cli/settings.js';
+import { temporaryDirectory } from '../../temporary-directory.js';
+import { varve } from '../varve.js';
+
+function folder() {
+  const out = temporaryDirectory();
+  const read = (name: string) => readFileSync(join(out, name), 'utf8');
+  const names = () =>
+    readdirSync(out, { recursive: true, encoding: 'utf8' }).filter((name) => statSync(join(out, name)).isFile());
+  return {
+    out,
+    read,
+    names,
+    init: (...args: string[]) => varve('cluster', 'init', '--out', out, ...args),
+    contents: () => Object.fromEntries(names().map((name) => [name, read(name)])),
+    node: (host: string, id: number) => nodeSettings(readConfigFile(join(out, `hosts/${host}/node-${id}.yaml`))),
+  };
+}
+
+test('each host gets a certificate for its node and its name, and no key but its own', async () => {
+  const { out, init, read, names } = folder();
+  expect(await init('a.example', '10.0.0.2', 'fd00::3', '--cluster-id', '007')).toMatchObject({ code: 0, stderr: '' });
+
+  const ca = new X509Certificate(read('ca.pem'));
+  const certificates = ['a.example/node-1', '10.0.0.2/node-2', 'fd00__3/node-3'].map(
+    (name) => new X509Certificate(read(`hosts/${name}.pem`)),
+  );
+  expect(certificates.map((each) => each.subjectAltName)).toEqual([
+    'DNS:node-1.007, DNS:a.example',
+    'DNS:node-2.007, IP Address:10.0.0.2',
+    'DNS:node-3.007, IP Address:FD00:0:0:0:0:0:0:3',
+  ]);
+  expect(certificates.every((each) => each.checkIssued(ca) && each.verify(ca.publicKey) && !each.ca)).toBe(true);
+  expect(readdirSync(join(out, 'hosts/a.example')).filter((name) => name.endsWith('.key'))).toEqual(['node-1.key']);
+  const secrets = names().filter((name) => /\.key$|password|users/.test(name));
+  expect(secrets.filter((name) => (statSync(join(out, name)).mode & 0o077) !== 0)).toEqual([]);
+  expect(read('users.yaml')).not.toContain(read('admin/password').trim());
+});
+
+test('a configuration has every setting, and those that are commented out can be switched on', async () => {
+  const { init, read, node } = folder();
+  expect((await init('a', '--all')).stdout).toContain('Warning: with 1 host');
+  expect(node('a', 1).brokers.map(({ row }) => row.name)).toEqual(LISTENERS.map(({ name }) => name));
+
+  const text = read('hosts/a/node-1.yaml');
+  const entries = text.match(/^ *(# )?\w+: (<\S+>|false)$/gm)!;
+  expect(parseConfig(text, 'a').size + entries.length).toBe(SETTINGS.length);
+  const edited = text
+    .replace('# maxOpenFiles: <n>', 'maxOpenFiles: 7')
+    .replace('# plaintext: false', 'plaintext: true');
+  expect(Object.fromEntries(parseConfig(edited, 'a'))).toMatchObject({
+    'store.maxOpenFiles': 7,
+    'kafka.plaintext': true,
+  });
+});
+
+test('the nodes of a host share its rack, and spread over its disks and ports', async () => {
+  const { init, node } = folder();
+  const flags = ['--data', '/mnt/a,/mnt/b', '--nodes-per-host', '4', '--stomp', '--openwire', '--json'];
+  expect(JSON.parse((await init('a,b', 'c', ...flags)).stdout).nodes).toHaveLength(12);
+
+  const onB = [2, 5, 8, 11].map((id) => node('b', id));
+  expect(onB.map(({ node }) => `${node.rack} ${node.dataDirectory} ${node.peers!.length}`)).toEqual([
+    'b /mnt/a/node-2 12',
+    'b /mnt/b/node-5 12',
+    'b /mnt/a/node-8 12',
+    'b /mnt/b/node-11 12',
+  ]);
+  const ports = onB.flatMap(({ node, metricsListen, brokers }) =>
+    [node.listen, metricsListen, ...brokers.map(({ options }) => options.listen)].map((address) => address!.port),
+  );
+  expect(new Set(ports).size).toBe(16);
+});
+
+test('later runs add hosts, complete the folder and renew certificates, but change no key and no configuration', async () => {
+  const { out, init, read, contents, node } = folder();
+  await init('a', 'b', 'c', '--kafka');
+  writeFileSync(join(out, 'hosts/a/node-1.yaml'), 'edited');
+  const first = contents();
+  expect((await init('a', 'b', 'c', '--kafka')).stdout).toContain('nothing was written');
+  expect(await init('--amqp')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('holds a cluster with ports'),
+  });
+  expect(contents()).toEqual(first);
+
+  expect((await init('d', 'e')).stdout).toContain('varve node add 4@d:9101');
+  expect(contents()).toMatchObject({ ...first, 'cluster.json': expect.any(String) });
+  expect(node('d', 4).node).toMatchObject({ clusterId: node('b', 2).node.clusterId, peers: { length: 4 } });
+
+  rmSync(join(out, 'hosts/b/node-2.pem'));
+  await init();
+  const second = contents();
+  await init('--renew', '--days', '3000');
+  const changed = Object.keys(second).filter((name) => second[name] !== read(name));
+  expect(changed.map((name) => name.split('/').at(-1)).sort()).toEqual([
+    'admin.pem',
+    ...[1, 2, 3, 4, 5].map((id) => `node-${id}.pem`),
+  ]);
+  const [before, after] = [first['hosts/b/node-2.pem']!, read('hosts/b/node-2.pem')].map(
+    (pem) => new X509Certificate(pem),
+  );
+  expect(after!.publicKey.equals(before!.publicKey)).toBe(true);
+  expect(Date.parse(after!.validTo)).toBeGreaterThan(Date.parse(before!.validTo));
+});
+
+test('without the key of its CA, a folder gets no second CA', async () => {
+  const { out, init, contents } = folder();
+  await init('a');
+  rmSync(join(out, 'ca.key'));
+  const before = contents();
+  expect(await init('b')).toMatchObject({ code: 2, stderr: expect.stringContaining('ca.key is missing') });
+  rmSync(join(out, 'cluster.json'));
+  expect((await init('b')).stderr).toContain('is not empty');
+  expect(before).toMatchObject(contents());
+});
+
+test.each([
+  [[], 'name the hosts'],
+  [['a', 'A'], 'each host once'],
+  [['a:9101'], 'without a port'],
+  [['0.0.0.0'], 'other machines can reach'],
+  [['../a'], 'invalid host'],
+  [['a', '--kafka', '9101'], 'the same port'],
+  [['a', '--data', 'relative'], 'absolute paths'],
+  [['a', '--data', '/a,/b', '--nodes-per-host', '1'], 'raise --nodes-per-host'],
+  [['a', '--cluster-id', 'a b'], 'cluster id'],
+  [['node-2.prod', 'b', '--cluster-id', 'prod'], 'would let node 1 pass for node 2'],
+  [['--renew'], 'no cluster to renew'],
+])('%j is refused before anything is written', async (args, message) => {
+  const { init, names } = folder();
+  expect(await init(...args)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) });
+  expect(names()).toEqual([]);
+});
