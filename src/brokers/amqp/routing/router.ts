@@ -144,6 +144,7 @@ export class Router {
       queues: publications.flatMap((publication) => publication.queues),
       message: { ...(publications.at(-1)?.message ?? message), deadLetterQueue: queue.name, deadLetterReason: reason },
       atLeastOnce,
+      withinLimits: true,
     };
   }
 }
