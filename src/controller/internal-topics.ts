@@ -47,6 +47,7 @@ const OWNERS: ReadonlyMap<string, Owner> = new Map([
       instead: 'To remove one, connect with a clean session, or publish an empty retained message',
     },
   ],
+  ['__share_group_state', { machine: 'share-groups', holds: 'the progress of share groups', instead: GROUPS }],
 ]);
 
 /** Whether the name is that of an internal topic, which only its owner can create. */
