@@ -9,6 +9,7 @@ import { type AmqpBroker, AmqpConnection } from './server/connection.js';
 import { TUNE } from './server/handshake.js';
 import { type AmqpOptions, listenerOptionsOf, resolveAmqpSettings } from './server/options.js';
 import { Owners } from './server/owners.js';
+import { Streams } from './streams/streams.js';
 
 /** The state machines of the queue engine. Every node of the cluster needs them in `NodeOptions.machines`. */
 export const amqpMachines: NonNullable<NodeOptions['machines']> = queueMachines();
@@ -26,6 +27,7 @@ export async function routerOf(node: Node): Promise<Router> {
   if (!routers.has(engine)) {
     const router = new Router(engine, node);
     routers.set(engine, router);
+    Streams.of(router);
     node.addActivity({ exchanges: () => describeExchanges(router), bindings: () => describeBindings(router) });
   }
   return routers.get(engine)!;

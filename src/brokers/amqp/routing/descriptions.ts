@@ -49,7 +49,7 @@ export function plainTable(table: Table): Record<string, unknown> {
   return Object.fromEntries(fields.map(([name, field]) => [textOf(name), plainField(field)]));
 }
 
-function plainField(field: Field): unknown {
+export function plainField(field: Field): unknown {
   const { table, letter, bytes } = field;
   if (table !== undefined) return plainTable(table);
   if (letter === 'T') return Number(bytes.readBigInt64BE(1));

@@ -36,13 +36,11 @@ export interface Envelope {
 
 /** @param properties those of the envelope, decoded */
 export function toMessage(envelope: Envelope, properties: Properties, delayMs?: number): Message {
-  const { exchange, routingKey, annotations, body } = envelope;
   const { messageId, correlationId, replyTo, contentType, priority, headers } = properties;
-  const writer = headerWriter.shortString(exchange).shortString(routingKey, 'latin1');
   return {
-    body,
+    body: envelope.body,
     protocol: PROTOCOL,
-    header: writeTable(writer, annotations).bytes(envelope.properties).take(),
+    header: headerOf(envelope),
     id: messageId ? textOf(messageId) : undefined,
     contentType: contentType ? textOf(contentType) : undefined,
     correlationId: correlationId ? textOf(correlationId) : undefined,
@@ -52,6 +50,16 @@ export function toMessage(envelope: Envelope, properties: Properties, delayMs?: 
     delayMs,
     properties: headers === undefined || headers.size === 0 ? undefined : scalarsOf(headers),
   };
+}
+
+/** Without what only the engine and other protocols read. */
+export function toBareMessage(envelope: Envelope): Message {
+  return { body: envelope.body, protocol: PROTOCOL, header: headerOf(envelope) };
+}
+
+function headerOf({ exchange, routingKey, annotations, properties }: Envelope): Buffer {
+  const writer = headerWriter.shortString(exchange).shortString(routingKey, 'latin1');
+  return writeTable(writer, annotations).bytes(properties).take();
 }
 
 /** A message of another protocol looks as if it had been published to its queue through the default exchange. */

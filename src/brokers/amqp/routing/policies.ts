@@ -3,7 +3,7 @@ import type { ClusterAccess, Policy, PolicyTarget } from '../../../main.js';
 import type { Queue, QueueAdjustment } from '../../../queue/main.js';
 import { Field, type Table } from '../protocol/field-table.js';
 import { unqualify } from './names.js';
-import { declarationOf, declaringNodeOf, queueTypeOf, uncheckedSettingsOf } from './queue-declaration.js';
+import { declarationOf, declaringNodeOf, isStream, queueTypeOf, uncheckedSettingsOf } from './queue-declaration.js';
 
 /** Whether the policy's value wins over the argument's. */
 type Precedence = (policy: number, argument: number, type: string) => boolean;
@@ -27,7 +27,7 @@ const PRECEDENCE: Readonly<Record<string, Precedence>> = {
 };
 
 export function policyOf(queue: Queue, access: ClusterAccess): Policy | undefined {
-  if (declaringNodeOf(queue) === undefined) return undefined;
+  if (declaringNodeOf(queue) === undefined || isStream(queue)) return undefined;
   const { vhost, name } = unqualify(queue.name);
   return access.policyFor(vhost, name, queueTypeOf(declarationOf(queue).arguments) as PolicyTarget);
 }

@@ -6,9 +6,19 @@ import { decodeFields, encodeTable, type Field, NO_FIELDS, type Table } from '..
 import { TTL_MS_MAX } from './envelope.js';
 
 export const DEAD_LETTER_ROUTER = 'amqp';
+export const STREAM_ROUTER = 'amqp-stream';
 
 const QUORUM_DELIVERY_LIMIT = 20;
 const QUORUM_PRIORITY_MAX = 31;
+const DAY_MS = 86_400_000;
+const AGE_UNITS_MS: Readonly<Record<string, number>> = {
+  s: 1000,
+  m: 60_000,
+  h: 3_600_000,
+  D: DAY_MS,
+  M: 30 * DAY_MS,
+  Y: 365 * DAY_MS,
+};
 const OVERFLOWS = {
   'drop-head': 'drop-head',
   'reject-publish': 'reject',
@@ -25,6 +35,8 @@ export interface QueueDeclaration {
 /** The queue's `settings.metadata`. It is stored, so it must stay readable. */
 interface Metadata {
   readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array; readonly node: number };
+  /** Of a stream whose topic existed before it. */
+  readonly isAdopted?: true;
 }
 
 interface Rule {
@@ -32,6 +44,8 @@ interface Rule {
   readonly accepts: (field: Field) => boolean;
   /** The only queue type that has this argument. */
   readonly only?: 'classic' | 'quorum' | 'stream';
+  /** Streams have it too. */
+  readonly ofAll?: boolean;
   /** A repeated declaration may differ in it. */
   readonly mayDiffer?: boolean;
 }
@@ -48,17 +62,17 @@ const NAME: Rule = {
   expected: `a UTF-8 string of up to ${SHORT_STRING_BYTES_MAX} bytes`,
   accepts: ({ isName }) => isName,
 };
-const OF_STREAMS: Rule = { expected: 'a stream', accepts: () => false, only: 'stream' };
+const AGE: Rule = { expected: 'an age such as 12h or 7D', accepts: ({ text }) => ageMsOf(text) !== undefined };
 
 /** Other arguments are ignored, as in RabbitMQ. Those about storage and placement are checked, but have no effect. */
 const RULES: Readonly<Record<string, Rule>> = {
-  'x-queue-type': oneOf('classic', 'quorum'),
+  'x-queue-type': { ...oneOf('classic', 'quorum', 'stream'), ofAll: true },
   'x-expires': integer(1, TTL_MS_MAX),
   'x-message-ttl': integer(0, TTL_MS_MAX),
   'x-dead-letter-exchange': NAME,
   'x-dead-letter-routing-key': NAME,
   'x-max-length': integer(0),
-  'x-max-length-bytes': integer(0),
+  'x-max-length-bytes': { ...integer(0), ofAll: true },
   'x-overflow': oneOf(...Object.keys(OVERFLOWS)),
   'x-single-active-consumer': { expected: 'a boolean', accepts: ({ boolean }) => boolean !== undefined },
   'x-max-priority': { ...integer(0, 255), only: 'classic' },
@@ -67,18 +81,37 @@ const RULES: Readonly<Record<string, Rule>> = {
   'x-delivery-limit': { expected: 'an integer', accepts: ({ integer }) => integer !== undefined, only: 'quorum' },
   'x-dead-letter-strategy': { ...oneOf('at-most-once', 'at-least-once'), only: 'quorum' },
   'x-quorum-initial-group-size': { ...integer(1), only: 'quorum' },
-  'x-queue-leader-locator': oneOf('client-local', 'balanced', 'random', 'least-leaders'),
-  'x-consumer-timeout': { ...integer(0), mayDiffer: true },
-  'x-max-age': OF_STREAMS,
-  'x-stream-max-segment-size-bytes': OF_STREAMS,
-  'x-stream-filter-size-bytes': OF_STREAMS,
-  'x-initial-cluster-size': OF_STREAMS,
+  'x-queue-leader-locator': { ...oneOf('client-local', 'balanced', 'random', 'least-leaders'), ofAll: true },
+  'x-consumer-timeout': { ...integer(0), ofAll: true, mayDiffer: true },
+  'x-max-age': { ...AGE, only: 'stream' },
+  'x-stream-max-segment-size-bytes': { ...integer(0, 3_000_000_000), only: 'stream' },
+  'x-stream-filter-size-bytes': { ...integer(16, 255), only: 'stream' },
+  'x-initial-cluster-size': { ...integer(1), only: 'stream' },
 };
 
 export const QUEUE_ARGUMENTS: readonly string[] = Object.keys(RULES);
 
 export function queueTypeOf(args: Table): string {
   return args.get('x-queue-type')?.text || 'classic';
+}
+
+export function isStream({ settings: { deadLetter } }: Queue): boolean {
+  return deadLetter !== undefined && 'router' in deadLetter && deadLetter.router === STREAM_ROUTER;
+}
+
+export function isAdopted(stream: Queue): boolean {
+  return (stream.settings.metadata as Metadata | null | undefined)?.isAdopted === true;
+}
+
+/** The settings of a stream whose topic exists already. */
+export function adopting(settings: QueueSettings): QueueSettings {
+  return { ...settings, metadata: { ...(settings.metadata as Metadata), isAdopted: true } satisfies Metadata };
+}
+
+/** Undefined unless it is a positive number and one of the units Y, M, D, h, m and s. */
+export function ageMsOf(text: string | undefined): number | undefined {
+  const [, count, unit] = /^(\d+)([YMDhms])$/.exec(text ?? '') ?? [];
+  return Number(count) > 0 ? Number(count) * AGE_UNITS_MS[unit!]! : undefined;
 }
 
 /** @throws AmqpError PRECONDITION_FAILED @param where the queue, as reply texts name it @param node the client's */
@@ -96,6 +129,8 @@ export function uncheckedSettingsOf(declaration: QueueDeclaration, node: number)
   const isQuorum = queueTypeOf(args) === 'quorum';
   const deliveryLimit = isQuorum ? (number('x-delivery-limit') ?? QUORUM_DELIVERY_LIMIT) : -1;
   const metadata: Metadata = { amqp: { durable, arguments: encodeTable(args), node } };
+  // Whatever reaches the queue of a stream moves on to its topic.
+  if (queueTypeOf(args) === 'stream') return { ttlMs: 0, deadLetter: { router: STREAM_ROUTER }, metadata };
   return {
     ttlMs: number('x-message-ttl'),
     expiresMs: number('x-expires'),
@@ -116,19 +151,24 @@ function validate({ durable, exclusive, autoDelete, arguments: args }: QueueDecl
   const refuse = (detail: string): never => {
     throw new AmqpError('PRECONDITION_FAILED', detail);
   };
-  for (const [name, { expected, accepts, only }] of Object.entries(RULES)) {
+  for (const [name, rule] of Object.entries(RULES)) {
     const field = args.get(name);
     if (field === undefined) continue;
-    if (only !== undefined && only !== type) refuse(`invalid arg '${name}' for ${where} of queue type ${type}`);
+    const { expected, accepts } = rule;
+    if (!appliesTo(rule, type)) refuse(`invalid arg '${name}' for ${where} of queue type ${type}`);
     if (!accepts(field)) refuse(`invalid arg '${name}' for ${where}: expected ${expected}, got ${shown(field)}`);
   }
   if (args.has('x-dead-letter-routing-key') && !args.has('x-dead-letter-exchange')) {
     refuse(`invalid arg 'x-dead-letter-routing-key' for ${where}: routing_key_but_no_dlx_defined`);
   }
-  if (type !== 'quorum') return;
+  if (type === 'classic') return;
   if (autoDelete) refuse(`invalid property 'auto-delete' for ${where}`);
   if (exclusive) refuse(`invalid property 'exclusive-owner' for ${where}`);
   if (!durable) refuse(`invalid property 'non-durable' for ${where}`);
+}
+
+function appliesTo({ only, ofAll = false }: Rule, type: string): boolean {
+  return only === undefined ? ofAll || type !== 'stream' : only === type;
 }
 
 const declarations = new WeakMap<Queue, QueueDeclaration>();
@@ -161,8 +201,9 @@ export function assertEquivalent(received: QueueDeclaration, current: QueueDecla
   assertSame('auto_delete', received.autoDelete, current.autoDelete, where);
   const type = queueTypeOf(current.arguments);
   assertSame('x-queue-type', queueTypeOf(received.arguments), type, where);
-  for (const [name, { only = type, mayDiffer }] of Object.entries(RULES)) {
-    if (name !== 'x-queue-type' && only === type && !mayDiffer) assertSameArgument(name, received, current, where);
+  for (const [name, rule] of Object.entries(RULES)) {
+    if (name !== 'x-queue-type' && appliesTo(rule, type) && !rule.mayDiffer)
+      assertSameArgument(name, received, current, where);
   }
 }
 

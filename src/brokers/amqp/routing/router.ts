@@ -35,6 +35,7 @@ export interface Publication {
 }
 
 export class Router {
+  readonly node: Node;
   readonly exchanges: Exchanges;
   readonly engine: QueueEngine;
   readonly access: ClusterAccess;
@@ -43,7 +44,9 @@ export class Router {
   readonly #pacer: Pacer;
   readonly #pace: Pace = (steps) => this.#pacer.pace(steps);
 
-  constructor(engine: QueueEngine, { environment, access }: Node) {
+  constructor(engine: QueueEngine, node: Node) {
+    const { environment, access } = node;
+    this.node = node;
     this.access = access;
     this.engine = engine;
     this.#now = environment.now;
