@@ -157,9 +157,8 @@ export class AmqpConnection implements FrameHandler {
     if (this.#channels.get(channel.id) === channel) this.#channels.delete(channel.id);
   }
 
-  waitUntilWritable(): void {
-    const { engine } = this.#host!;
-    this.link.block('the queues are not keeping up', () => engine.whenWritable()).catch((error) => this.fail(error));
+  waitUntilWritable(target: { whenWritable(): Promise<void> } = this.#host!.engine): void {
+    this.link.block('the queues are not keeping up', () => target.whenWritable()).catch((error) => this.fail(error));
   }
 
   /** @throws AmqpError CONNECTION_FORCED */

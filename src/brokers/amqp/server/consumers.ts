@@ -6,7 +6,7 @@
  * that yielded first is served first: the others have messages at hand, and would always be faster.
  */
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
-import type { Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
+import type { ConsumeOptions, Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
 import { AmqpError } from '../protocol/errors.js';
 import { Field, type Table } from '../protocol/field-table.js';
 import type { Arguments } from '../protocol/methods.js';
@@ -14,12 +14,11 @@ import { decodeProperties, encodeProperties } from '../protocol/properties.js';
 import { changed, type Envelope, toEnvelope } from '../routing/envelope.js';
 import { REPLY_TO } from '../routing/names.js';
 import { argumentsInForce } from '../routing/policies.js';
-import { declarationOf, queueTypeOf } from '../routing/queue-declaration.js';
+import { declarationOf, isStream, queueTypeOf } from '../routing/queue-declaration.js';
+import { checkConsumer } from '../streams/subscription.js';
 import type { Channel } from './channel.js';
 import { ReplyConsumer } from './reply-consumer.js';
 import { hasCode } from './virtual-host.js';
-
-const STREAM_ARGUMENTS = ['x-stream-offset', 'x-stream-filter', 'x-stream-match-unfiltered'];
 
 export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
 
@@ -36,6 +35,7 @@ interface Consumer {
   readonly tag: string;
   /** The queue as the client named it. */
   readonly name: string;
+  readonly queue: Queue;
   readonly noAck: boolean;
   readonly prefetch: number;
   readonly subscription: QueueConsumer;
@@ -90,9 +90,11 @@ export class Consumers {
     if (this.#consumers.has(tag)) throw new AmqpError('NOT_ALLOWED', `attempt to reuse consumer tag '${tag}'`);
     this.#channel.connection.allowance.checkConsumers();
     const queue = name === REPLY_TO ? await this.#declareReplyQueue(tag, noAck) : this.#readable(name);
-    const priority = priorityOf(request.arguments, host.describe('queue', name));
+    const where = host.describe('queue', name);
     const prefetch = this.#consumerPrefetch;
-    const starting = host.engine.consume(queue, {
+    checkConsumer(queue, request, this.#limit(prefetch), where);
+    const priority = priorityOf(request.arguments, where);
+    const options: ConsumeOptions = {
       onDelivery: (delivery) => this.#push(tag, noAck, delivery),
       onCancel: (reason) => this.#onCancel(tag, reason),
       prefetch: noAck ? 0 : this.#limit(prefetch),
@@ -101,12 +103,15 @@ export class Consumers {
       // RabbitMQ ignores the priority for the single active consumer of a classic queue.
       single: queue.settings.singleActiveConsumer === true && isQuorum(queue),
       origin: { client: this.#channel.connection.identity, tag },
-    });
+    };
+    const starting = isStream(queue)
+      ? host.streams.consume(queue, request.arguments, options, (error) => this.#channel.fail(error))
+      : host.engine.consume(queue, options);
     const subscription = await host.on(queue, starting).catch((error: unknown) => {
       if (!hasCode(error, 'QUEUE_IN_USE')) throw error;
-      throw new AmqpError('ACCESS_REFUSED', `${host.describe('queue', name)} in exclusive use`);
+      throw new AmqpError('ACCESS_REFUSED', `${where} in exclusive use`);
     });
-    this.#consumers.set(tag, { tag, name, noAck, prefetch, subscription, flow: 'running' });
+    this.#consumers.set(tag, { tag, name, queue, noAck, prefetch, subscription, flow: 'running' });
     this.#channel.connection.allowance.countConsumers(1);
     if (!request.noWait) this.#channel.send('basic.consume-ok', { consumerTag: tag });
     this.updateFlow();
@@ -120,6 +125,11 @@ export class Consumers {
   async get(name: string, noAck: boolean): Promise<void> {
     const channel = this.#channel;
     const queue = this.#readable(name);
+    if (isStream(queue))
+      throw new AmqpError(
+        'NOT_IMPLEMENTED',
+        `basic.get not supported by stream queues ${channel.host.describe('queue', name)}`,
+      );
     const { link } = channel.connection;
     if (link.isFull) await link.whenWritable();
     if (!channel.canDeliver) return;
@@ -188,7 +198,10 @@ export class Consumers {
   /** @throws AmqpError if a delivery has been unacknowledged for too long, or the right to consume has been withdrawn */
   check(nowMs: number, defaultTimeoutMs: number): void {
     const { host, id } = this.#channel;
-    for (const { name } of this.#consumers.values()) if (name !== REPLY_TO) host.authorize('read', 'queue', name);
+    for (const { name, queue } of this.#consumers.values()) {
+      if (name !== REPLY_TO) host.authorize('read', 'queue', name);
+      host.authorizeTopics('read', [queue]);
+    }
     const seen = new Set<Queue>();
     for (const { delivery, sentAtMs } of this.#unacknowledged.values()) {
       // The first delivery of a queue is its oldest.
@@ -247,7 +260,9 @@ export class Consumers {
 
   #readable(name: string): Queue {
     this.#channel.host.authorize('read', 'queue', name);
-    return this.#channel.host.queue(name);
+    const queue = this.#channel.host.queue(name);
+    this.#channel.host.authorizeTopics('read', [queue]);
+    return queue;
   }
 
   /** No consumer needs more than the whole channel may have. */
@@ -346,8 +361,6 @@ export class Consumers {
 function priorityOf(args: Table, where: string): number {
   const refuse = (name: string, why: string): AmqpError =>
     new AmqpError('PRECONDITION_FAILED', `invalid arg '${name}' for ${where}: ${why}`);
-  const ofStreams = STREAM_ARGUMENTS.find((name) => args.has(name));
-  if (ofStreams !== undefined) throw refuse(ofStreams, 'streams are not supported');
   const field = args.get('x-priority');
   const priority = field === undefined ? 0 : field.integer;
   if (priority === undefined) throw refuse('x-priority', `expected an integer, got ${field!.typeName}`);

@@ -1,9 +1,11 @@
 /** The exchange and queue classes: declare, delete, bind, unbind and purge. Checks come in RabbitMQ's order. */
+import { BROKER_SAFETY_LEVEL } from '../../../main.js';
 import type { Queue } from '../../../queue/main.js';
 import { AmqpError, notFound } from '../protocol/errors.js';
 import { encodeTable, Field, type Table } from '../protocol/field-table.js';
 import type { Arguments } from '../protocol/methods.js';
 import { DELAYED_TYPE, type ExchangeDefinition, matcherTypeOf } from '../routing/exchanges.js';
+import { checkHashArguments, checkWeight } from '../routing/hash-matchers.js';
 import { headersMode, isMatcherType } from '../routing/matchers.js';
 import { qualify, REPLY_TO, withoutLineBreaks } from '../routing/names.js';
 import {
@@ -11,6 +13,7 @@ import {
   assertSame,
   assertSameArgument,
   declarationOf,
+  isStream,
   type QueueDeclaration,
   queueTypeOf,
   settingsOf,
@@ -69,11 +72,16 @@ export async function declareExchange(host: VirtualHost, request: Arguments<'exc
   if (type === DELAYED_TYPE) assertSameArgument('x-delayed-type', request, current, where);
 }
 
-function checkNewExchange(host: VirtualHost, { name, type, arguments: args }: ExchangeDefinition): void {
+function checkNewExchange(host: VirtualHost, definition: ExchangeDefinition): void {
+  const { name, type, arguments: args } = definition;
   notReserved('exchange', name);
   if (type === DELAYED_TYPE && !isMatcherType(args.get('x-delayed-type')?.text)) {
     throw new AmqpError('PRECONDITION_FAILED', "Invalid argument, 'x-delayed-type' must be an existing exchange type");
   }
+  const matcher = matcherTypeOf(definition);
+  if (matcher === 'x-consistent-hash' || matcher === 'x-modulus-hash')
+    checkUpgraded(host, `exchange type '${matcher}'`);
+  if (matcher === 'x-consistent-hash') checkHashArguments(args);
   const alternate = args.get('alternate-exchange');
   if (alternate === undefined) return;
   if (alternate.text === undefined) {
@@ -86,6 +94,12 @@ function checkNewExchange(host: VirtualHost, { name, type, arguments: args }: Ex
   }
   host.authorize('read', 'exchange', name);
   host.authorize('write', 'exchange', alternate.text);
+}
+
+/** Older nodes could not route its messages. */
+function checkUpgraded({ router }: VirtualHost, what: string): void {
+  if (router.node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL) return;
+  throw new AmqpError('PRECONDITION_FAILED', `${what} needs feature level ${BROKER_SAFETY_LEVEL}: upgrade all nodes`);
 }
 
 /** Deleting what does not exist succeeds, as in RabbitMQ. */
@@ -106,6 +120,8 @@ export async function bind(host: VirtualHost, request: BindingRequest): Promise<
   const source = host.exchange(names.source);
   const destination = request.kind === 'queue' ? host.queue(names.destination) : host.exchange(names.destination);
   if (matcherTypeOf(source) === 'headers') headersMode(request.arguments);
+  if (matcherTypeOf(source) === 'x-consistent-hash') checkWeight(request.routingKey);
+  if ('id' in destination) host.authorizeTopics('write', [destination]);
   if (await host.router.exchanges.bind({ ...request, source, destination })) return;
   host.exchange(names.source);
   throw notFound(request.kind, host.name, names.destination);
@@ -138,10 +154,12 @@ export async function declareQueue(
     host.authorize('any', 'queue', given);
     const queue = host.queue(given);
     const { ready, consumers } = await host.on(queue, host.engine.touch(queue));
-    return { queue: given, messageCount: ready, consumerCount: consumers };
+    const messageCount = isStream(queue) ? await host.streams.count(queue) : ready;
+    return { queue: given, messageCount, consumerCount: consumers };
   }
-  if (given === '' && queueTypeOf(request.arguments) === 'quorum') {
-    throw new AmqpError('PRECONDITION_FAILED', 'Cannot declare a server-named queue for type quorum');
+  const type = queueTypeOf(request.arguments);
+  if (given === '' && (type === 'quorum' || type === 'stream')) {
+    throw new AmqpError('PRECONDITION_FAILED', `Cannot declare a server-named queue for type ${type}`);
   }
   const name = given === '' ? host.generatedName('amq.gen-') : notReserved('queue', given);
   const where = host.describe('queue', name);
@@ -162,9 +180,16 @@ export async function declareQueue(
     host.authorize('read', 'queue', name);
     host.authorize('write', 'exchange', deadLetterExchange);
   }
-  const { queue, stats } = await host.engine.declare(qualify(host.name, name), settings, owner);
-  assertMatches(queue);
-  return { queue: name, messageCount: stats.ready, consumerCount: stats.consumers };
+  if (type === 'stream') checkUpgraded(host, 'a stream');
+  const declared = await (type === 'stream'
+    ? host.streams.declare(qualify(host.name, name), settings, request.arguments, (topic) => {
+        host.authorize('read', 'topic', topic);
+        host.authorize('write', 'topic', topic);
+      })
+    : host.engine.declare(qualify(host.name, name), settings, owner));
+  assertMatches(declared.queue);
+  const messageCount = type === 'stream' ? await host.streams.complete(declared) : declared.stats.ready;
+  return { queue: name, messageCount, consumerCount: declared.stats.consumers };
 }
 
 /** A queue that cannot be a quorum queue is a classic one, whatever the default of its virtual host. */
@@ -195,7 +220,7 @@ export async function deleteQueue(
   try {
     return queue === undefined
       ? 0
-      : await host.engine.delete(queue, { ifUnused: request.ifUnused, ifEmpty: request.ifEmpty });
+      : await host.streams.delete(queue, { ifUnused: request.ifUnused, ifEmpty: request.ifEmpty });
   } catch (error) {
     const where = host.describe('queue', name);
     if (hasCode(error, 'QUEUE_IN_USE')) throw new AmqpError('PRECONDITION_FAILED', `${where} in use`);
@@ -208,6 +233,11 @@ export async function deleteQueue(
 export function purgeQueue(host: VirtualHost, name: string): Promise<number> {
   host.authorize('read', 'queue', name);
   const queue = host.queue(name);
+  if (isStream(queue))
+    throw new AmqpError(
+      'NOT_IMPLEMENTED',
+      `queue.purge not supported by stream queues ${host.describe('queue', name)}`,
+    );
   return host.on(queue, host.engine.purge(queue));
 }
 

@@ -7,6 +7,7 @@ import { decodeProperties, encodeProperties, type Properties } from '../protocol
 import { changed, delayOf, type Envelope, TTL_MS_MAX, ttlOf } from '../routing/envelope.js';
 import { DELAYED_TYPE, type Exchange } from '../routing/exchanges.js';
 import { REPLY_TO } from '../routing/names.js';
+import { isStream } from '../routing/queue-declaration.js';
 import type { Publication } from '../routing/router.js';
 import type { Channel } from './channel.js';
 import type { IncomingContent } from './content.js';
@@ -54,6 +55,7 @@ function dispose(
   publications: readonly Publication[],
   mandatory: boolean,
 ): void | Promise<void> {
+  for (const { queues } of publications) channel.host.authorizeTopics('write', queues);
   const isReturned = mandatory && publications.length === 0;
   if (channel.transaction !== undefined) {
     channel.transaction.publish(publications, envelope, isReturned);
@@ -135,10 +137,11 @@ export function accept(
 function store(channel: Channel, publications: readonly Publication[]): void {
   const {
     confirms,
-    host: { engine },
+    host: { engine, streams },
   } = channel;
   const tag = confirms?.next() ?? 0;
-  const write = ({ queues, message }: Publication): Promise<boolean> => engine.publish(queues, message);
+  const write = ({ queues, message }: Publication): Promise<boolean> =>
+    (queues.some(isStream) ? streams : engine).publish(queues, message);
   const stored =
     publications.length === 1
       ? write(publications[0]!)
@@ -158,4 +161,5 @@ function store(channel: Channel, publications: readonly Publication[]): void {
   );
   channel.connection.allowance.countCopies(publications[0]?.queues.length ?? 0, stored);
   if (engine.throttled) channel.connection.waitUntilWritable();
+  else if (streams.throttled && publications[0]?.queues.some(isStream)) channel.connection.waitUntilWritable(streams);
 }

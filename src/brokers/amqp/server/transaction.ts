@@ -1,6 +1,7 @@
 /** What a transactional channel has published and settled since its last commit. Unlike RabbitMQ's, a commit is atomic. */
 import { AmqpError } from '../protocol/errors.js';
 import type { Envelope } from '../routing/envelope.js';
+import { isStream } from '../routing/queue-declaration.js';
 import type { Publication } from '../routing/router.js';
 import type { Channel } from './channel.js';
 import type { Outcome, Unacknowledged } from './consumers.js';
@@ -48,7 +49,8 @@ export class Transaction {
     const [publish, returns, settled] = [this.#publications, this.#returns, this.#settled];
     const { engine } = channel.host;
     while (publish.length > 0 && engine.blocked !== undefined) await channel.connection.allowance.whenUnblocked(engine);
-    const deliveries = (outcome: Outcome) => settled[outcome].map(({ delivery }) => delivery);
+    const deliveries = (outcome: Outcome) =>
+      settled[outcome].map(({ delivery }) => delivery).filter(({ queue }) => !isStream(queue));
     try {
       await engine.commit({
         publish,
@@ -62,6 +64,7 @@ export class Transaction {
         hasCode(error, 'TRANSACTION_ABORTED') || hasCode(error, 'INVALID_ARGUMENT') || hasCode(error, 'DISK_FULL');
       throw isRefused ? new AmqpError('PRECONDITION_FAILED', error.message) : error;
     }
+    for (const { delivery } of Object.values(settled).flat()) if (isStream(delivery.queue)) void delivery.ack();
     channel.consumers.forget(this.#clear());
     for (const envelope of returns) sendReturn(channel, envelope);
   }

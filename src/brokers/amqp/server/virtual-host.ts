@@ -5,7 +5,10 @@ import type { BrokerConnection } from '../../shared/connection.js';
 import { AmqpError, describe, notFound } from '../protocol/errors.js';
 import type { Exchange } from '../routing/exchanges.js';
 import { qualify, unqualify } from '../routing/names.js';
+import { isAdopted } from '../routing/queue-declaration.js';
 import type { Router } from '../routing/router.js';
+import { Streams } from '../streams/streams.js';
+import { topicNameOf } from '../streams/topics.js';
 import type { Owners } from './owners.js';
 
 type Kind = 'queue' | 'exchange';
@@ -24,6 +27,7 @@ export class VirtualHost {
   readonly user: string;
   readonly engine: QueueEngine;
   readonly router: Router;
+  readonly streams: Streams;
   readonly owner: QueueOwner;
   readonly owners: Owners;
   readonly #transport: Caller;
@@ -33,6 +37,7 @@ export class VirtualHost {
     this.user = user;
     this.engine = router.engine;
     this.router = router;
+    this.streams = Streams.of(router);
     this.owner = router.engine.owner();
     this.owners = owners;
     this.#transport = transport;
@@ -48,14 +53,20 @@ export class VirtualHost {
   }
 
   /** @param permission `any` for a passive declaration @throws AmqpError ACCESS_REFUSED */
-  authorize(permission: keyof typeof OPERATIONS | 'any', kind: Kind, given: string): void {
+  authorize(permission: keyof typeof OPERATIONS | 'any', kind: Kind | 'topic', given: string): void {
     const name = kind === 'exchange' && given === '' ? 'amq.default' : given;
-    const resource = { type: kind, name: qualify(this.name, name) };
+    const resource = { type: kind, name: kind === 'topic' ? name : qualify(this.name, name) };
     const { access } = this.#transport;
     if (permission === 'any' ? access.mayKnow(resource) : access.allows(OPERATIONS[permission], resource)) return;
     access.denied(permission === 'any' ? 'any' : OPERATIONS[permission], resource);
     const what = permission === 'any' ? 'access' : `${permission} access`;
-    throw new AmqpError('ACCESS_REFUSED', `${what} to ${this.describe(kind, name)} refused for user '${this.user}'`);
+    const where = kind === 'topic' ? `topic '${name}'` : this.describe(kind, name);
+    throw new AmqpError('ACCESS_REFUSED', `${what} to ${where} refused for user '${this.user}'`);
+  }
+
+  /** A right on a queue gives none on a topic that others have created. @throws AmqpError ACCESS_REFUSED */
+  authorizeTopics(permission: 'read' | 'write', queues: readonly Queue[]): void {
+    for (const queue of queues) if (isAdopted(queue)) this.authorize(permission, 'topic', topicNameOf(queue.name));
   }
 
   findExchange(name: string): Exchange | undefined {
