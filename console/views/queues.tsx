@@ -99,7 +99,7 @@ export function Queues({ session: { features } }: { session: Session }): VNode {
     </button>
   );
   return (
-    <View title="Queues" about="Queues and subscriptions of AMQP, JMS and STOMP clients." actions={actions}>
+    <View title="Queues" about="Queues and subscriptions of AMQP, JMS, STOMP and MQTT clients." actions={actions}>
       <List
         label="Queues"
         from={queues}

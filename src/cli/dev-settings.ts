@@ -24,6 +24,7 @@ export const PROTOCOLS: Readonly<Record<string, { readonly port: number; readonl
   amqp: { port: 5672, variable: 'AMQP_URL' },
   openwire: { port: 61_616, variable: 'OPENWIRE_URL' },
   stomp: { port: 61_613, variable: 'STOMP_URL' },
+  mqtt: { port: 1883, variable: 'MQTT_URL' },
   rocketmq: { port: 9876, variable: 'NAMESRV_ADDR' },
   http: { port: 15_672, variable: 'VARVE_HTTP_URL' },
 };

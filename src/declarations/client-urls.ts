@@ -16,10 +16,11 @@ const userInfo = (login: Login | undefined): string =>
 
 const vhostPath = (vhost = '/'): string => (vhost === '/' ? '' : `/${encodeURIComponent(vhost)}`);
 
-/** AMQP and STOMP clients take one address, and any node serves them. Only those two have a place for a login. */
+/** AMQP, STOMP and MQTT clients take one address, and any node serves them. Only those have a place for a login. */
 const FORMS: Readonly<Record<string, (hosts: readonly string[], login: Login | undefined) => string>> = {
   amqp: ([host], login) => `amqp://${userInfo(login ?? GUEST)}${host}${vhostPath(login?.vhost)}`,
   stomp: ([host], login) => `stomp://${userInfo(login)}${host}`,
+  mqtt: ([host], login) => `mqtt://${userInfo(login)}${host}`,
   openwire: (hosts) =>
     hosts.length === 1 ? `tcp://${hosts[0]}` : `failover:(${hosts.map((host) => `tcp://${host}`)})`,
   rocketmq: (hosts) => hosts.join(';'),

@@ -82,8 +82,8 @@ function endpoint(addresses: readonly Address[], urlOf: (some: readonly Address[
 }
 
 function withScheme(url: string, hasTls: boolean): string {
-  const secure: Record<string, string> = { amqp: 'amqps', tcp: 'ssl', stomp: 'stomp+ssl' };
-  return hasTls ? url.replace(/\b(amqp|tcp|stomp)(?=:\/\/)/g, (scheme) => secure[scheme]!) : url;
+  const secure: Record<string, string> = { amqp: 'amqps', tcp: 'ssl', stomp: 'stomp+ssl', mqtt: 'mqtts' };
+  return hasTls ? url.replace(/\b(amqp|tcp|stomp|mqtt)(?=:\/\/)/g, (scheme) => secure[scheme]!) : url;
 }
 
 /** A listener with TLS opens its port by itself, so the host cannot reach its sockets. */

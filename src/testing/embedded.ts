@@ -1,6 +1,8 @@
 /** `startKafka` and its siblings: a test broker with one listener in the caller's own thread, so that its `Node` can be used. */
+import type { StompOptions } from '../brokers/activemq/listener.js';
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
+import type { MqttOptions } from '../brokers/mqtt/options.js';
 import type { RocketmqOptions } from '../brokers/rocketmq/server/options.js';
 import type { ListenerOptions } from '../brokers/shared/options.js';
 import { formatAddress } from '../input/address.js';
@@ -18,8 +20,12 @@ export interface EmbeddedOptions extends Omit<FixtureOptions, 'users' | 'vhosts'
 export interface EmbeddedKafkaOptions extends KafkaOptions, EmbeddedOptions {}
 /** Options of `startAmqp`. */
 export interface EmbeddedAmqpOptions extends AmqpOptions, EmbeddedOptions {}
-/** Options of `startOpenWire` and `startStomp`. */
+/** Options of `startOpenWire`. */
 export interface EmbeddedActiveMqOptions extends ListenerOptions, EmbeddedOptions {}
+/** Options of `startStomp`. */
+export interface EmbeddedStompOptions extends StompOptions, EmbeddedOptions {}
+/** Options of `startMqtt`. */
+export interface EmbeddedMqttOptions extends MqttOptions, EmbeddedOptions {}
 /** Options of `startRocketmq`. */
 export interface EmbeddedRocketmqOptions extends RocketmqOptions, EmbeddedOptions {}
 
@@ -50,6 +56,12 @@ export interface EmbeddedAmqp extends EmbeddedBroker {
 /** What `startOpenWire` and `startStomp` return. */
 export interface EmbeddedActiveMq extends EmbeddedBroker {
   /** `tcp://host:port` of node 1, or `ssl://` with `tls`. */
+  readonly url: string;
+}
+
+/** What `startMqtt` returns. */
+export interface EmbeddedMqtt extends EmbeddedBroker {
+  /** `mqtt://host:port` of node 1, or `mqtts://` with `tls`. */
   readonly url: string;
 }
 
@@ -89,8 +101,16 @@ export async function startOpenWire(options: EmbeddedActiveMqOptions = {}): Prom
  * As `startOpenWire`, for STOMP.
  * @throws VarveError as `Node.start` and `listenStomp`
  */
-export async function startStomp(options: EmbeddedActiveMqOptions = {}): Promise<EmbeddedActiveMq> {
+export async function startStomp(options: EmbeddedStompOptions = {}): Promise<EmbeddedActiveMq> {
   return withUrl(await startEmbedded('stomp', options), options.tls ? 'ssl' : 'tcp');
+}
+
+/**
+ * Starts an MQTT broker in this thread, by default on a free port of 127.0.0.1.
+ * @throws VarveError as `Node.start` and `listenMqtt`
+ */
+export async function startMqtt(options: EmbeddedMqttOptions = {}): Promise<EmbeddedMqtt> {
+  return withUrl(await startEmbedded('mqtt', options), options.tls ? 'mqtts' : 'mqtt');
 }
 
 /**

@@ -10,6 +10,8 @@ export interface LoadedListener {
   listen(node: Node, options: ListenerOptions): Promise<RunningListener & { readonly ready?: Promise<void> }>;
   /** Resolves when its clients can be served, unless the listener's own `ready` says so. */
   whenReady?(node: Node): Promise<unknown>;
+  /** Removes the messages that it keeps outside topics and queues. */
+  purge?(node: Node): Promise<void>;
 }
 
 async function activeMq(listen: 'listenOpenWire' | 'listenStomp'): Promise<LoadedListener> {
@@ -35,6 +37,10 @@ export const LISTENERS = {
   },
   openwire: () => activeMq('listenOpenWire'),
   stomp: () => activeMq('listenStomp'),
+  async mqtt() {
+    const { clearRetained, listenMqtt, mqttMachines } = await import('../brokers/mqtt/listener.js');
+    return { machines: mqttMachines, listen: listenMqtt, purge: clearRetained };
+  },
   async rocketmq() {
     const { listenRocketmq, rocketmqMachines } = await import('../brokers/rocketmq/listener.js');
     return {

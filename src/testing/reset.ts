@@ -2,6 +2,7 @@
 import { type Admin, type Node, type TopicView, VarveError } from '../main.js';
 import { openQueues } from '../queue/main.js';
 import { ask, partitionsOf, withAdmin } from './contents.js';
+import { LISTENERS, type LoadedListener } from './listeners.js';
 import type { TestCluster } from './test-cluster.js';
 
 export async function reset(cluster: TestCluster): Promise<void> {
@@ -9,6 +10,7 @@ export async function reset(cluster: TestCluster): Promise<void> {
   await cluster.whenIdle();
   await ask(cluster, async (node) => {
     if (cluster.hasQueues) await deleteQueues(node);
+    await purgeListeners(cluster, node);
     await withAdmin(node, deleteGroups);
     const topics = await topicsOf(node);
     await Promise.all(topics.map(({ name }) => node.cluster.deleteTopic(name).catch(unless('UNKNOWN_TOPIC'))));
@@ -20,9 +22,14 @@ export async function purge(cluster: TestCluster): Promise<void> {
   await cluster.whenIdle();
   await ask(cluster, async (node) => {
     if (cluster.hasQueues) await purgeQueues(node);
+    await purgeListeners(cluster, node);
     const partitions = await Promise.all((await topicsOf(node)).map(({ name }) => partitionsOf(node, name)));
     await Promise.all(partitions.flat().map(async (each) => each.deleteBefore((await each.offsetFor('end')).offset)));
   });
+}
+
+async function purgeListeners({ options }: TestCluster, node: Node): Promise<void> {
+  for (const name of options.listeners.keys()) await ((await LISTENERS[name]()) as LoadedListener).purge?.(node);
 }
 
 async function topicsOf(node: Node): Promise<TopicView[]> {

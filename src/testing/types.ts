@@ -1,6 +1,8 @@
 /** The options and methods of a test broker: docs/FIXTURE.md. */
+import type { StompOptions } from '../brokers/activemq/listener.js';
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';
+import type { MqttOptions } from '../brokers/mqtt/options.js';
 import type { RocketmqOptions } from '../brokers/rocketmq/server/options.js';
 import type { ListenerOptions } from '../brokers/shared/options.js';
 import type { NodeEvent } from '../cluster/node-options.js';
@@ -30,8 +32,10 @@ export interface BrokerOptions extends FixtureOptions {
   readonly amqp?: boolean | number | (AmqpOptions & PortOption);
   /** ActiveMQ's OpenWire. */
   readonly openwire?: boolean | number | (ListenerOptions & PortOption);
-  /** STOMP. */
-  readonly stomp?: boolean | number | (ListenerOptions & PortOption);
+  /** STOMP, also over WebSocket. */
+  readonly stomp?: boolean | number | (StompOptions & PortOption);
+  /** MQTT, also over WebSocket. */
+  readonly mqtt?: boolean | number | (MqttOptions & PortOption);
   /** RocketMQ. It creates unknown topics unless `autoCreateTopics` is false. */
   readonly rocketmq?: boolean | number | (RocketmqOptions & PortOption);
 }
@@ -137,7 +141,7 @@ export interface BrokerControls {
    * stay open, and keep their exclusive queues, emptied.
    */
   reset(): Promise<void>;
-  /** Removes all records and waiting messages. Topics, queues, bindings, consumers and unacknowledged deliveries stay. */
+  /** Removes all records, and waiting and retained messages. Topics, queues, bindings, consumers and unacknowledged deliveries stay. */
   purge(): Promise<void>;
 
   /** The committed records of a topic, by partition and offset. @throws VarveError UNKNOWN_TOPIC, TIMEOUT */
@@ -192,6 +196,8 @@ export interface TestBroker extends BrokerControls {
   readonly openwire: Endpoint;
   /** `url` is `stomp://host:port`. */
   readonly stomp: Endpoint;
+  /** `url` is `mqtt://host:port`. */
+  readonly mqtt: Endpoint;
   /** `url` is for `namesrvAddr`. */
   readonly rocketmq: Endpoint;
   /** `brokers` for Varve's own `Producer`, `Consumer` and `Admin`; `url` for the command line's `--brokers`. */

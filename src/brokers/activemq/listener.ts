@@ -4,6 +4,7 @@ import { queueMachines } from '../../queue/main.js';
 import type { Protocol } from '../shared/connection.js';
 import type { ListenerOptions } from '../shared/listener.js';
 import { type RunningListener, startListener } from '../shared/start-listener.js';
+import { type WebSocketOptions, webSocketProtocol } from '../shared/websocket.js';
 import { routerOf } from './jms/router.js';
 import { MAX_FRAME_BYTES, OpenWireConnection } from './openwire/connection.js';
 import { StompConnection } from './stomp/connection.js';
@@ -14,6 +15,15 @@ export const activeMqMachines: NonNullable<NodeOptions['machines']> = queueMachi
 
 /** A running listener for ActiveMQ's clients. */
 export interface ActiveMqListener extends RunningListener {}
+
+/** Options of `listenStomp`. */
+export interface StompOptions extends ListenerOptions, WebSocketOptions {}
+
+/** @throws VarveError INVALID_CONFIG */
+export function stompWebSocket(options: WebSocketOptions): NonNullable<Protocol['webSocket']> {
+  const subprotocols = ['v12.stomp', 'v11.stomp', 'v10.stomp', 'stomp'];
+  return webSocketProtocol('stomp', options, { subprotocols, prefersText: true });
+}
 
 /**
  * Serves OpenWire clients on a node that was started with `machines: activeMqMachines`. Every node of the cluster needs a listener.
@@ -30,12 +40,14 @@ export function listenOpenWire(node: Node, options: ListenerOptions = {}): Promi
 }
 
 /**
- * As `listenOpenWire`, for STOMP 1.0 to 1.2. Both reach the same queues and topics.
+ * As `listenOpenWire`, for STOMP 1.0 to 1.2, over TCP and WebSocket on one port. Both reach the same queues and topics.
  * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
  */
-export function listenStomp(node: Node, options: ListenerOptions = {}): Promise<ActiveMqListener> {
-  return listenJms(node, options, (onFinishing) => ({
+export function listenStomp(node: Node, options: StompOptions = {}): Promise<ActiveMqListener> {
+  const { allowedOrigins, ...shared } = options;
+  return listenJms(node, shared, (onFinishing) => ({
     name: 'stomp',
+    webSocket: stompWebSocket(options),
     maxFrameBytes: MAX_STOMP_FRAME_BYTES,
     idleMs: 0,
     accept: (transport) => new StompConnection(node, transport, onFinishing),

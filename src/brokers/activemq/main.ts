@@ -7,7 +7,8 @@ export type { ListenerOptions } from '../shared/listener.js';
 export {
   type EmbeddedActiveMq,
   type EmbeddedActiveMqOptions,
+  type EmbeddedStompOptions,
   startOpenWire,
   startStomp,
 } from '../../testing/embedded.js';
-export { type ActiveMqListener, activeMqMachines, listenOpenWire, listenStomp } from './listener.js';
+export { type ActiveMqListener, activeMqMachines, listenOpenWire, listenStomp, type StompOptions } from './listener.js';

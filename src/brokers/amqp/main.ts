@@ -7,3 +7,4 @@ export type { ListenerOptions } from '../shared/listener.js';
 export { type EmbeddedAmqp, type EmbeddedAmqpOptions, startAmqp } from '../../testing/embedded.js';
 export { type AmqpListener, amqpMachines, listenAmqp } from './listener.js';
 export type { AmqpOptions, AmqpSettings } from './server/options.js';
+export * from './exchange-access.js';

@@ -22,6 +22,7 @@ import { Pacer, type WorkCounters } from './pacer.js';
 import { PartialFrame, SMALL_FRAME_BYTES } from './partial-frame.js';
 import { type Account, RequestBudget } from './request-budget.js';
 import type { Resources } from './resources.js';
+import { isHttpRequest, type WebSocketProtocol, WebSocketTunnel } from './websocket.js';
 
 /** The length of a frame that ends with the first NUL after what has arrived. */
 export const UNTIL_NUL = Number.POSITIVE_INFINITY;
@@ -49,6 +50,7 @@ export interface FrameHandler {
 export interface Protocol {
   /** The listener's name in advertised addresses, flags and metrics. */
   readonly name: string;
+  /** Before a login, the limit is 64 KiB. */
   readonly maxFrameBytes: number;
   /** Frames carry their own credentials, so a client's first one may be of any size. */
   readonly signsFrames?: boolean;
@@ -56,6 +58,9 @@ export interface Protocol {
   readonly alpn?: readonly string[];
   /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
   readonly idleMs: number;
+  /** The port also serves WebSocket clients: see `webSocketProtocol`. */
+  readonly webSocket?: WebSocketProtocol;
+  /** Called for each new connection. */
   accept(connection: BrokerConnection): FrameHandler;
 }
 
@@ -98,6 +103,7 @@ const NO_ACCESS: ClientAccess = {
   denied() {},
 };
 
+/** One client of a listener: its identity, its rights, and its socket. */
 export class BrokerConnection {
   /** The node's. */
   readonly environment: Environment;
@@ -121,6 +127,10 @@ export class BrokerConnection {
   /** Received, and not yet part of a frame. */
   #unread = EMPTY;
   #partial: PartialFrame | undefined;
+  /** Null once the first bytes have shown that the client does not use WebSocket. */
+  #tunnel: WebSocketTunnel | null | undefined;
+  /** What is charged for the tunnel's messages until they are frames. */
+  #tunnelBytes = 0;
   #unansweredBytes = 0;
   #pauses = 0;
   #isDelivering = false;
@@ -132,7 +142,7 @@ export class BrokerConnection {
   #hasClientEnded = false;
   #closed = false;
 
-  /** @param acceptedAt when the TCP connection was accepted, by the monotonic clock */
+  /** @param acceptedAt when the TCP connection was accepted, by the monotonic clock @internal */
   constructor(socket: InPlaceSocket, host: ConnectionHost, acceptedAt: number, certificate?: X509Certificate) {
     this.environment = host.environment;
     this.#readAt = host.environment.monotonic();
@@ -148,14 +158,11 @@ export class BrokerConnection {
       this.#access = host.security.accessOf(certificate, host.protocol.name);
     this.#output = new Output(socket, host.output, host.environment, () => this.#onSent());
     this.#handler = host.protocol.accept(this);
-    socket.nextRead = () => (this.#unread.length === 0 ? this.#partial?.room : undefined);
+    socket.nextRead = () => (this.#unread.length === 0 && !this.#tunnel ? this.#partial?.room : undefined);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     // Frames that arrived before the end are still delivered, after a pause too.
     socket.allowHalfOpen = true;
-    socket.once('end', () => {
-      this.#hasClientEnded = true;
-      this.#deliver();
-    });
+    socket.once('end', () => this.#onEnd());
     // 'close' follows.
     socket.on('error', () => {});
     socket.once('close', () => {
@@ -174,6 +181,7 @@ export class BrokerConnection {
     return this.#user;
   }
 
+  /** How operators see the client. */
   get identity(): ClientIdentity {
     const commonName = /^CN=(.*)$/m.exec(this.certificate?.subject ?? '')?.[1];
     return {
@@ -195,6 +203,7 @@ export class BrokerConnection {
     return this.#host.authenticator.mechanisms;
   }
 
+  /** Whether `onClose` has been called. */
   get closed(): boolean {
     return this.#closed;
   }
@@ -239,7 +248,7 @@ export class BrokerConnection {
     };
   }
 
-  /** @throws VarveError AUTHENTICATION_FAILED */
+  /** Logs in with a password. @throws VarveError AUTHENTICATION_FAILED */
   async login(user: string, password: string): Promise<void> {
     await this.#reportFailure(this.#host.authenticator.checkPassword(user, password, this.remote.host));
     this.#logIn(user);
@@ -268,7 +277,8 @@ export class BrokerConnection {
       queueMicrotask(() => this.close(new VarveError('OVERLOADED', `the client has not read ${unsentBytes} bytes`)));
       this.#output.discard();
       this.#socket.destroy();
-    } else if (typeof bytes === 'string') this.#output.addText(bytes);
+    } else if (this.#tunnel) this.#tunnel.send(bytes);
+    else if (typeof bytes === 'string') this.#output.addText(bytes);
     else if (Buffer.isBuffer(bytes)) this.#output.add(bytes);
     else for (const buffer of bytes) this.#output.add(buffer);
   }
@@ -283,6 +293,7 @@ export class BrokerConnection {
     this.#pauses++;
   }
 
+  /** Ends one `pause`. */
   resume(): void {
     this.#pauses--;
     this.#deliver();
@@ -293,6 +304,7 @@ export class BrokerConnection {
     if (this.#closed) return;
     this.#closed = true;
     this.#unread = EMPTY;
+    this.#tunnel?.close();
     this.#retained?.end();
     this.#host.preLogin.set(this, 0);
     // Borrowed memory does not go back: the socket may still read into it.
@@ -314,7 +326,7 @@ export class BrokerConnection {
     }
   }
 
-  /** For the listener: closes the connection with the protocol's farewell. */
+  /** For the listener: closes the connection with the protocol's farewell. @internal */
   shutDown(): void {
     try {
       if (!this.#closed) this.#handler.onShutdown?.();
@@ -324,7 +336,7 @@ export class BrokerConnection {
     }
   }
 
-  /** For the listener: closes the connection if a deadline has passed, or its user has been removed. */
+  /** For the listener: closes the connection if a deadline has passed, or its user has been removed. @internal */
   enforceDeadlines(now: number): void {
     const { options, protocol, authenticator, output } = this.#host;
     const timeOut = (what: string): void => this.close(new VarveError('TIMEOUT', what));
@@ -344,6 +356,8 @@ export class BrokerConnection {
       (frameMs > options.frameTimeoutMs || silentMs > patienceMs(this.#input))
     ) {
       timeOut('the client did not finish a frame in time');
+    } else if (this.#tunnel?.heldBytes && Math.min(frameMs, now - this.#tunnel.heldSince) > options.frameTimeoutMs) {
+      timeOut('the client did not finish a WebSocket message in time');
     } else if (this.#output.bytes > 0 && unsentMs > patienceMs(output)) {
       timeOut('the client stopped reading');
     } else if (this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs) > idleMs) {
@@ -378,11 +392,38 @@ export class BrokerConnection {
     else if (this.#output.bytes === 0) this.#socket.end();
   }
 
-  #onData(chunk: Buffer): void {
+  #onData(received: Buffer): void {
     if (this.#closed) return;
     this.#readAt = this.environment.monotonic();
-    this.#unread = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
+    if (this.#tunnel === undefined) this.#tunnel = this.#tunnelFor(received);
+    const chunk = this.#tunnel === null ? received : this.#tunnel.receive(received, this.#readAt);
+    if (this.#closed) return;
+    if (chunk.length > 0) this.#unread = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
     this.#deliver();
+  }
+
+  #onEnd(): void {
+    this.#hasClientEnded = true;
+    this.#deliver();
+  }
+
+  #tunnelFor(first: Buffer): WebSocketTunnel | null {
+    const { webSocket, maxFrameBytes } = this.#host.protocol;
+    if (webSocket === undefined || !isHttpRequest(first)) return null;
+    return new WebSocketTunnel(webSocket, maxFrameBytes, {
+      send: (bytes) => this.#output.add(bytes),
+      onEnd: () => this.#onEnd(),
+      close: (reason) => this.close(reason),
+    });
+  }
+
+  /** A WebSocket message is held whole before its frames can be cut. @throws VarveError FRAME_TOO_LARGE, OVERLOADED */
+  #chargeTunnel({ heldBytes }: WebSocketTunnel): void {
+    if (!this.isAuthenticated && heldBytes > 2 * SMALL_FRAME_BYTES) throw this.#oversized(heldBytes, SMALL_FRAME_BYTES);
+    const more = heldBytes + this.#unread.length - this.#tunnelBytes;
+    this.#tunnelBytes += more;
+    if (more > 0) this.retained.charge(more, 'a WebSocket message');
+    else if (more < 0) this.retained.release(-more);
   }
 
   #mayRead(): boolean {
@@ -405,13 +446,14 @@ export class BrokerConnection {
         at = this.environment.monotonic();
         this.#pacer.addTime(at - from);
       }
+      if (this.#tunnel && !this.#closed) this.#chargeTunnel(this.#tunnel);
     } catch (error) {
       this.close(error);
     }
     this.#isDelivering = false;
     if (!this.isAuthenticated && !this.#closed) {
       const inputBytes = this.#unread.length + (this.#partial?.takenBytes ?? 0) + this.#unansweredBytes;
-      this.#host.preLogin.set(this, inputBytes + this.#output.bytes);
+      this.#host.preLogin.set(this, inputBytes + (this.#tunnel?.heldBytes ?? 0) + this.#output.bytes);
     }
     const mayRead = this.#mayRead();
     if (this.#hasClientEnded && this.#pauses === 0 && (mayRead || this.#unread.length === 0)) this.close();

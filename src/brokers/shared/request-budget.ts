@@ -23,6 +23,7 @@ export interface Account {
   bytes: number;
 }
 
+/** The memory and work of one request, beyond its frame. */
 export class RequestBudget {
   readonly #account: Account;
   readonly #maxBytes: number;
@@ -30,11 +31,13 @@ export class RequestBudget {
   #steps = 0;
   #hasEnded = false;
 
+  /** @internal */
   constructor(account: Account, maxBytes = MAX_REQUEST_BYTES) {
     this.#account = account;
     this.#maxBytes = maxBytes;
   }
 
+  /** What is charged and not released. */
   get chargedBytes(): number {
     return this.#bytes;
   }

@@ -6,6 +6,7 @@ import { BrokerListener, type ListenerOptions } from './listener.js';
 /** How long closing waits for `finish`. Without a quorum, the end of the node's sessions cleans up later. */
 const FINISH_MS = 2000;
 
+/** A broker's open port. */
 export interface RunningListener {
   /** The port that it is bound to. */
   readonly port: number;
@@ -15,6 +16,7 @@ export interface RunningListener {
   close(): Promise<void>;
 }
 
+/** A broker, as `startListener` runs it. */
 export interface BrokerService<State> {
   readonly protocol: Protocol;
   /** The machines that it needs, under the name of their export: `{ amqpMachines }`. */
@@ -29,7 +31,10 @@ export interface BrokerService<State> {
   finish(opened: Promise<State> | undefined): Promise<unknown> | undefined;
 }
 
-/** @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
+/**
+ * Opens a broker's port on a node, and advertises it. `opened` resolves with the result of the service's `open`.
+ * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
+ */
 export async function startListener<State = void>(
   node: Node,
   options: ListenerOptions,

@@ -33,6 +33,12 @@ export interface BrokerRow {
   load(): Promise<LoadedBroker>;
 }
 
+const ALLOWED_ORIGINS: ListenerSetting = [
+  'allowedOrigins',
+  'names',
+  'origins of the web pages that may connect over WebSocket, or * (default: pages from localhost)',
+];
+
 export const BROKERS: readonly BrokerRow[] = [
   {
     name: 'kafka',
@@ -93,11 +99,27 @@ export const BROKERS: readonly BrokerRow[] = [
   {
     name: 'stomp',
     clients: 'STOMP clients',
-    settings: [],
+    settings: [ALLOWED_ORIGINS],
     devFlags: [],
     load: async () => {
-      const { activeMqMachines, listenStomp } = await import('../../brokers/activemq/main.js');
-      return { machines: activeMqMachines, check: () => {}, listen: listenStomp };
+      const { activeMqMachines, listenStomp, stompWebSocket } = await import('../../brokers/activemq/listener.js');
+      return { machines: activeMqMachines, check: stompWebSocket, listen: listenStomp };
+    },
+  },
+  {
+    name: 'mqtt',
+    clients: 'MQTT clients',
+    settings: [
+      ALLOWED_ORIGINS,
+      ['maxPacketBytes', 'size', 'largest packet (default and maximum: 16MiB)'],
+      ['maxRetainedBytes', 'size', 'memory of all retained messages (default: 64MiB)'],
+      ['maxSessionExpiryMs', 'duration', 'longest time for which a session outlives its connection (default: 1d)'],
+    ],
+    devFlags: [],
+    load: async () => {
+      const { listenMqtt, mqttMachines } = await import('../../brokers/mqtt/listener.js');
+      const { resolveMqttSettings } = await import('../../brokers/mqtt/options.js');
+      return { machines: mqttMachines, check: resolveMqttSettings, listen: listenMqtt };
     },
   },
   {
@@ -127,7 +149,7 @@ export const LISTENER_SETTINGS: readonly ListenerSetting[] = [
   ['plaintext', 'switch', 'serve plain text although the node has certificates'],
   ['allowAnonymous', 'switch', 'admit clients that do not authenticate'],
   ['requireLogin', 'switch', 'admit only users, without a users file: those of "varve user"'],
-  ['maxConnections', 'integer', 'most open connections (default: 4096)'],
+  ['maxConnections', 'integer', 'most open connections (default: 4096; for MQTT, 16384)'],
   ['maxTotalBytes', 'size', 'the size of each memory budget for clients (default: 96MiB, shared by all listeners)'],
 ];
 

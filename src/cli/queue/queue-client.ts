@@ -15,7 +15,7 @@ type Response<N extends Name> = Promise<Awaited<ReturnType<AdminRequests[N]>>>;
 /** Longer than the engine waits for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
 const PROBE_TIMEOUT_MS = 10_000;
-const QUEUE_LISTENERS = ['amqp', 'openwire', 'stomp'];
+const QUEUE_LISTENERS = ['amqp', 'openwire', 'stomp', 'mqtt'];
 
 export class QueueClient {
   readonly #cluster: ClusterClient;

@@ -611,7 +611,7 @@ export type ConnectionSort = 'address' | 'user' | 'name' | 'listener' | 'connect
 export interface ConnectionRow {
   id: string;
   node: number;
-  /** 'varve', 'kafka', 'amqp', 'openwire', 'stomp' or 'rocketmq'. */
+  /** 'varve', 'kafka', 'amqp', 'openwire', 'stomp', 'mqtt' or 'rocketmq'. */
   listener: string;
   /** "host:port". */
   address: string;

@@ -1,0 +1,112 @@
+/** Who a client is and what it may do: the checks of a CONNECT, and RabbitMQ's permissions for MQTT as ACLs. */
+import type { IConnectPacket } from 'mqtt-packet';
+import { type Node, type Operation, qualifyName, type VarveError } from '../../main.js';
+import type { BrokerConnection } from '../shared/kit.js';
+import { clientKey, queueNameOf } from './broker.js';
+import type { Will } from './machine.js';
+import { messageOf, pack } from './messages.js';
+import type { Receiver } from './outbox.js';
+import { type Decoded, Reason, Refusal } from './packets.js';
+import { EXCHANGE } from './topics.js';
+
+/** With it, the name of the session's queue fits AMQP's 255 bytes. */
+const MAX_CLIENT_ID_BYTES = 233;
+const DEFAULT_VHOST = '/';
+
+export class Client implements Receiver {
+  readonly transport: BrokerConnection;
+  /** Ends the connection. */
+  readonly fail: (error: unknown) => void;
+  readonly id: string;
+  readonly vhost: string;
+  /** In the replicated state. */
+  readonly key: string;
+  readonly version: number;
+  readonly receiveMaximum: number;
+  readonly maxPacketBytes: number;
+  readonly #node: Node;
+  readonly #names: { readonly exchange: string; readonly queue: string };
+
+  /** @throws Refusal */
+  constructor(node: Node, transport: BrokerConnection, packet: IConnectPacket, fail: (error: unknown) => void) {
+    const { clientId, protocolVersion, clean, username = '', properties = {} } = packet;
+    const { receiveMaximum = 65_535, maximumPacketSize = Infinity, authenticationMethod } = properties;
+    if (Buffer.byteLength(clientId) > MAX_CLIENT_ID_BYTES || (clientId === '' && !clean && protocolVersion !== 5)) {
+      const expected = `up to ${MAX_CLIENT_ID_BYTES} bytes, and at least one for a persistent session`;
+      throw new Refusal(Reason.invalidClientId, `invalid client id: expected ${expected}`);
+    }
+    if (authenticationMethod !== undefined)
+      throw new Refusal(Reason.badAuthenticationMethod, 'enhanced authentication is not supported: send a password');
+    if (receiveMaximum === 0 || maximumPacketSize === 0)
+      throw new Refusal(Reason.protocolError, 'Receive Maximum and Maximum Packet Size must not be 0');
+    const prefix = username.slice(0, Math.max(0, username.lastIndexOf(':')));
+    this.#node = node;
+    this.transport = transport;
+    this.fail = fail;
+    this.id = clientId || `varve-${node.environment.randomBytes(16).toString('base64url')}`;
+    this.vhost = prefix !== '' && node.access.virtualHost(prefix) !== undefined ? prefix : DEFAULT_VHOST;
+    this.key = clientKey(this.vhost, this.id);
+    this.version = protocolVersion!;
+    this.receiveMaximum = receiveMaximum;
+    this.maxPacketBytes = maximumPacketSize;
+    this.#names = { exchange: qualifyName(this.vhost, EXCHANGE), queue: queueNameOf(this.key) };
+    [transport.name, transport.vhost] = [this.id, this.vhost];
+  }
+
+  get queueName(): string {
+    return this.#names.queue;
+  }
+
+  /** A user name may be `vhost:user`. A listener without users ignores it. @throws Refusal */
+  async logIn({ username = '', password }: IConnectPacket): Promise<void> {
+    const { transport, vhost } = this;
+    const refusal = new Refusal(Reason.badLogin, 'wrong or missing user name or password', 'AUTHENTICATION_FAILED');
+    if (username !== '' && transport.mechanisms.length > 0) {
+      const user = username.startsWith(`${vhost}:`) ? username.slice(vhost.length + 1) : username;
+      await transport.login(user, password?.toString() ?? '').catch((error: VarveError) => {
+        throw error.code === 'AUTHENTICATION_FAILED' ? refusal : error;
+      });
+    }
+    if (!transport.isAuthenticated) throw refusal;
+    this.checkVirtualHost();
+  }
+
+  /** @throws Refusal */
+  checkVirtualHost(): void {
+    const { vhost, transport } = this;
+    const exists = vhost === DEFAULT_VHOST || this.#node.access.virtualHost(vhost) !== undefined;
+    if (exists && transport.access.mayOpen(vhost)) return;
+    transport.access.denied('any', { type: 'queue', name: qualifyName(vhost, '*') });
+    throw new Refusal(Reason.notAuthorized, `no access to virtual host ${JSON.stringify(vhost)}`, 'NOT_AUTHORIZED');
+  }
+
+  /** @throws Refusal */
+  willOf({ will, userProperties }: IConnectPacket & Decoded): Will | undefined {
+    if (will === undefined) return undefined;
+    if (will.qos! > 2 || (will.qos === 2 && this.version === 5))
+      throw new Refusal(Reason.qosNotSupported, 'the QoS of a will must be 0 or 1');
+    const message = messageOf(will, userProperties);
+    this.require('produce', 'exchange');
+    return { packet: pack(message), delayMs: 1000 * (will.properties?.willDelayInterval ?? 0) };
+  }
+
+  /** What it takes to declare a queue, bind it and consume from it. */
+  maySubscribe(): boolean {
+    const onQueue = (['admin', 'produce', 'consume'] as const).every((operation) => this.#may(operation, 'queue'));
+    return onQueue && this.#may('consume', 'exchange');
+  }
+
+  /** @throws Refusal */
+  require(operation: Operation, type: 'exchange' | 'queue'): void {
+    if (this.#may(operation, type)) return;
+    const message = `no right to ${operation} on ${type} ${JSON.stringify(this.#names[type])}`;
+    throw new Refusal(Reason.notAuthorized, message, 'NOT_AUTHORIZED');
+  }
+
+  #may(operation: Operation, type: 'exchange' | 'queue'): boolean {
+    const [{ access }, resource] = [this.transport, { type, name: this.#names[type] }];
+    if (access.allows(operation, resource)) return true;
+    access.denied(operation, resource);
+    return false;
+  }
+}

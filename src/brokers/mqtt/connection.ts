@@ -1,0 +1,272 @@
+/** One MQTT connection, from its CONNECT to the moment when it has given back its messages and its client id. */
+import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
+import { isTransient, type Node, VarveError } from '../../main.js';
+import type { BrokerConnection, FrameHandler } from '../shared/kit.js';
+import { type Broker, type Member, markOf } from './broker.js';
+import { Client } from './client.js';
+import type { Connected } from './machine.js';
+import type { MqttSettings } from './options.js';
+import { type Decoded, decode, encode, packetBytes, Reason, Refusal } from './packets.js';
+import { MAX_TOPIC_ALIAS, Publisher } from './publisher.js';
+import { Subscriptions } from './subscriptions.js';
+
+const CONNECT_TYPE = 1;
+/** For the CONNECT, and again for a quorum. */
+const CONNECT_MS = 10_000;
+/** MQTT 3's return codes, by reason. For other reasons it has none. */
+const RETURN_CODES: Readonly<Record<number, number>> = {
+  [Reason.unsupportedVersion]: 1,
+  [Reason.invalidClientId]: 2,
+  [Reason.serverUnavailable]: 3,
+  [Reason.shuttingDown]: 3,
+  [Reason.badLogin]: 4,
+  [Reason.notAuthorized]: 5,
+};
+
+/** What the connections of a listener share. */
+export interface Host {
+  readonly node: Node;
+  readonly settings: MqttSettings;
+  /** Until they have ended. */
+  readonly connections: Set<MqttConnection>;
+  broker(): Promise<Broker>;
+}
+
+interface Session {
+  readonly broker: Broker;
+  readonly client: Client;
+  readonly connected: Connected;
+  readonly publisher: Publisher;
+  readonly subscriptions: Subscriptions;
+  expiryMs: number;
+  sendsWill: boolean;
+  /** It has no queue and no will, so nothing is worth keeping. */
+  isEmpty: boolean;
+}
+
+export class MqttConnection implements FrameHandler, Member {
+  readonly #host: Host;
+  readonly #transport: BrokerConnection;
+  #state: 'new' | 'connecting' | 'open' | 'leaving' = 'new';
+  #version = 4;
+  #isBridge = false;
+  #session: Session | undefined;
+  /** The last CONNECT, SUBSCRIBE or UNSUBSCRIBE. Nothing is read while one is under way. Never rejects. */
+  #command: Promise<void> | undefined;
+  #released: Promise<void> | undefined;
+  #unanswered = 0;
+  #heardAt: number;
+  #patienceMs = CONNECT_MS;
+
+  constructor(host: Host, transport: BrokerConnection) {
+    this.#host = host;
+    this.#transport = transport;
+    this.#heardAt = transport.environment.monotonic();
+    host.connections.add(this);
+  }
+
+  frameBytes(head: Buffer): number {
+    try {
+      if (this.#state === 'new' && head[0]! >> 4 !== CONNECT_TYPE)
+        throw new Refusal(Reason.protocolError, 'the first packet is not an MQTT CONNECT');
+      const bytes = packetBytes(head);
+      // A packet that is arriving slowly is a sign of life, and has a deadline of its own.
+      if (this.#state === 'open' && bytes > head.length) this.#heardAt = Infinity;
+      return bytes;
+    } catch (error) {
+      this.#fail(error);
+      // It is dropped.
+      return 1;
+    }
+  }
+
+  onFrame(bytes: Buffer): unknown {
+    if (this.#transport.closed) return undefined;
+    this.#heardAt = this.#transport.environment.monotonic();
+    try {
+      const work = this.#handle(decode(bytes, this.#version, this.#isBridge), bytes.length);
+      if (work === undefined) return undefined;
+      this.#unanswered++;
+      return work.then(() => this.#unanswered--);
+    } catch (error) {
+      return this.#fail(error);
+    }
+  }
+
+  onOversized(bytes: number): void {
+    this.#sayWhy(new Refusal(Reason.packetTooLarge, `a packet of ${bytes} bytes is too large`));
+  }
+
+  onShutdown(): void {
+    this.#sayWhy(new Refusal(Reason.shuttingDown, 'the broker has closed the connection'));
+  }
+
+  onClose(): void {
+    this.#session?.subscriptions.outbox.adjust();
+    void this.release();
+  }
+
+  end(reason: VarveError): Promise<void> {
+    if (this.#state !== 'leaving') this.#fail(reason);
+    return this.release();
+  }
+
+  /** Lets what the client has sent take effect, and gives back its messages and its client id. Never rejects. */
+  release(): Promise<void> {
+    this.#released ??= this.#release().finally(() => this.#host.connections.delete(this));
+    return this.#released;
+  }
+
+  /** Call it about once a second. While the broker has packets to answer, it may not be reading. */
+  check(now: number): void {
+    if (this.#transport.closed) return;
+    try {
+      if (this.#state === 'open') this.#session!.client.checkVirtualHost();
+      if (this.#state === 'open' && this.#unanswered > 0) this.#heardAt = Math.max(this.#heardAt, now);
+      if (now - this.#heardAt <= this.#patienceMs) return;
+      if (this.#state === 'open' || this.#state === 'new')
+        throw new Refusal(Reason.keepAliveTimeout, `no packet from the client in ${this.#patienceMs} ms`, 'TIMEOUT');
+      throw new VarveError('TIMEOUT', 'this node has no quorum');
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  /** @returns a promise that never rejects, if the answer takes time */
+  #handle(packet: Decoded, bytes: number): Promise<unknown> | undefined {
+    if (this.#state === 'new') return this.#alone(() => this.#connect(packet as IConnectPacket & Decoded));
+    const session = this.#session!;
+    const { broker, client, connected, publisher, subscriptions } = session;
+    const messageId = packet.messageId!;
+    switch (packet.cmd) {
+      case 'publish':
+        return publisher.publish(packet, bytes);
+      case 'puback':
+        return void subscriptions.outbox.acknowledge(messageId);
+      case 'pingreq':
+        return void this.#write({ cmd: 'pingresp' });
+      case 'subscribe': {
+        const mark = { client: client.key, session: connected.session };
+        const declare = (): ReturnType<Broker['declare']> => {
+          session.isEmpty = false;
+          return broker.declare(mark, session.expiryMs === 0);
+        };
+        const answer = (codes: number[]): void => {
+          const granted = this.#version === 5 ? codes : codes.map((code) => Math.min(code, Reason.unspecified));
+          this.#write({ cmd: 'suback', messageId, granted });
+        };
+        return this.#alone(() => subscriptions.subscribe(packet, declare, answer));
+      }
+      case 'unsubscribe':
+        return this.#alone(async () => {
+          const granted = await subscriptions.unsubscribe(packet.unsubscriptions);
+          this.#write({ cmd: 'unsuback', messageId, granted });
+        });
+      case 'disconnect':
+        return this.#disconnect(packet, session);
+      default:
+        if (packet.cmd === 'pubrel' && this.#version !== 5) return void this.#write({ cmd: 'pubcomp', messageId });
+        throw new Refusal(Reason.protocolError, `unexpected ${packet.cmd.toUpperCase()}`);
+    }
+  }
+
+  #alone(work: () => Promise<void>): Promise<void> {
+    this.#transport.pause();
+    // Not at once: if it closes the connection, the release must find it here.
+    this.#command = Promise.resolve()
+      .then(work)
+      .catch(this.#fail)
+      .then(() => this.#transport.environment.nextTurn(() => this.#transport.resume()));
+    return this.#command;
+  }
+
+  async #connect(packet: IConnectPacket & Decoded & { readonly bridgeMode?: boolean }): Promise<void> {
+    const [{ node, settings }, transport] = [this.#host, this.#transport];
+    const { clean = false, keepalive = 0, properties } = packet;
+    [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
+    const client = new Client(node, transport, packet, this.#fail);
+    await client.logIn(packet);
+    const will = client.willOf(packet);
+    const wantedMs = this.#version === 5 ? 1000 * (properties?.sessionExpiryInterval ?? 0) : clean ? 0 : Infinity;
+    const expiryMs = Math.min(wantedMs, settings.maxSessionExpiryMs);
+    const broker = await this.#host.broker();
+    const { topology } = broker.engine;
+    await topology.whenCurrent();
+    // Without this, anybody could end another's session.
+    if (topology.queue(client.queueName) !== undefined) client.require(clean ? 'admin' : 'consume', 'queue');
+    if (transport.closed) return;
+    const connected = await broker.join(this, client.key, clean, expiryMs, will);
+    const [publisher, subscriptions] = [new Publisher(broker, client), new Subscriptions(broker, client)];
+    // A will counts from the CONNACK on.
+    const session = { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill: false, isEmpty: false };
+    this.#session = session;
+    await topology.whenCurrent();
+    const queue = topology.queue(client.queueName);
+    const sessionPresent = queue !== undefined && markOf(queue)?.session === connected.session;
+    if (sessionPresent && !transport.closed) await subscriptions.attach(queue);
+    if (transport.closed) return;
+    [this.#state, session.sendsWill, session.isEmpty] = ['open', true, !sessionPresent && will === undefined];
+    [this.#heardAt, this.#patienceMs] = [transport.environment.monotonic(), 1500 * keepalive || Infinity];
+    const told = {
+      maximumQoS: 1,
+      maximumPacketSize: settings.maxPacketBytes,
+      topicAliasMaximum: MAX_TOPIC_ALIAS,
+      sharedSubscriptionAvailable: false,
+      ...(expiryMs < wantedMs && { sessionExpiryInterval: Math.floor(expiryMs / 1000) }),
+      ...(packet.clientId === '' && { assignedClientIdentifier: client.id }),
+    };
+    this.#write({ cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent, properties: told });
+  }
+
+  /** The socket closes last, so a client that waits for that finds all of this done when it connects again. */
+  #disconnect({ reasonCode = Reason.success, properties }: IDisconnectPacket, session: Session): Promise<void> {
+    const seconds = properties?.sessionExpiryInterval;
+    if (seconds && session.expiryMs === 0)
+      throw new Refusal(Reason.protocolError, 'a session that was to end with its connection cannot be kept');
+    if (seconds !== undefined) session.expiryMs = Math.min(1000 * seconds, this.#host.settings.maxSessionExpiryMs);
+    session.sendsWill = reasonCode !== Reason.success;
+    [this.#state, this.#patienceMs] = ['leaving', CONNECT_MS];
+    this.#transport.pause();
+    session.subscriptions.outbox.hold();
+    return this.release().then(() => this.#transport.close());
+  }
+
+  async #release(): Promise<void> {
+    await this.#command;
+    if (this.#session === undefined) return;
+    const { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill, isEmpty } = this.#session;
+    await Promise.all([subscriptions.outbox.close(), publisher.answered]);
+    await broker.leave(client.key, connected.connection, isEmpty ? 0 : expiryMs, sendsWill);
+  }
+
+  readonly #fail = (error: unknown): void => {
+    if (this.#transport.closed) return;
+    this.#sayWhy(error);
+    this.#transport.close(error);
+  };
+
+  #sayWhy(error: unknown): void {
+    const isOpen = this.#state === 'open';
+    const busy = isOpen ? Reason.serverBusy : Reason.serverUnavailable;
+    const reason = error instanceof Refusal ? error.reason : isTransient(error) ? busy : Reason.unspecified;
+    if (this.#state === 'leaving') return;
+    if (this.#version !== 5) {
+      const returnCode = RETURN_CODES[reason];
+      if (!isOpen && returnCode !== undefined) this.#write({ cmd: 'connack', returnCode, sessionPresent: false });
+      return;
+    }
+    const reasonString = error instanceof VarveError ? error.message.slice(0, 300) : 'internal error';
+    const fits = 16 + Buffer.byteLength(reasonString) <= (this.#session?.client.maxPacketBytes ?? Infinity);
+    const why = fits ? { properties: { reasonString } } : {};
+    if (isOpen) this.#write({ cmd: 'disconnect', reasonCode: reason, ...why });
+    else {
+      // A CONNACK has neither of these codes.
+      const isForeign = reason === Reason.shuttingDown || reason === Reason.sessionTakenOver;
+      this.#write({ cmd: 'connack', reasonCode: isForeign ? busy : reason, sessionPresent: false, ...why });
+    }
+  }
+
+  #write(packet: Packet): void {
+    this.#transport.write(encode(packet, this.#version));
+  }
+}

@@ -1,0 +1,276 @@
+/**
+ * The replicated state of MQTT: which connection has each client id, when its session expires, its will, and retained messages.
+ * Subscriptions and messages are in the queue engine. Commands and snapshots are stored, so they must stay readable.
+ *
+ * Connections, sessions and retained messages are numbered by stamps, which only rise. A connection belongs to a *holder*, the
+ * machine session of its node, so a node that is lost counts as the loss of its connections, and their wills are published.
+ */
+import type { Entry, PartedStateMachine, SessionInfo } from '../../main.js';
+import { type RetainedMessage, RetainedMessages, type RetainedPage, type RetainedQuery } from './retained.js';
+
+/** After a takeover, the will waits so long for the old connection's node, which may have received a DISCONNECT. */
+const EVICTION_MS = 1000;
+/** A wake looks at everything, so they are at least this far apart. */
+const WAKE_MS = 250;
+/** Beyond this, wills are published without their delay. */
+const MAX_WAITING_WILL_BYTES = 64 * 2 ** 20;
+const PART_ITEMS = 64;
+
+export interface Will {
+  readonly packet: Uint8Array;
+  readonly delayMs: number;
+}
+
+export interface Session {
+  /** Its virtual host, NUL, and its client id. */
+  readonly client: string;
+  /** The stamp of its first connection. */
+  readonly id: number;
+  /** The stamp of its latest one. */
+  readonly connection: number;
+  /** Undefined while no client is connected. */
+  holder: SessionInfo | undefined;
+  expiryMs: number;
+  expiresAt: number;
+  will: Will | undefined;
+}
+
+/** The will of a connection that has ended. */
+export interface PendingWill {
+  readonly client: string;
+  readonly connection: number;
+  readonly packet: Uint8Array;
+  /** 0 once it is to be published. */
+  dueAt: number;
+  /** It waits for its delay, and is dropped if the session is resumed. */
+  isDelayed: boolean;
+}
+
+export interface Connected {
+  readonly connection: number;
+  readonly session: number;
+  readonly holder: number;
+  /** The connection that was taken over. */
+  readonly evicted: { readonly node: number; readonly connection: number } | undefined;
+  readonly hasPendingWill: boolean;
+}
+
+export type MqttCommand =
+  | readonly ['connect', client: string, isClean: boolean, expiryMs: number, will: Will | undefined]
+  | readonly ['disconnect', client: string, connection: number, expiryMs: number, sendsWill: boolean]
+  | readonly ['published', client: string, connection: number]
+  | readonly ['retain', key: string, packet: Uint8Array | undefined, ttlMs: number, maxBytes: number]
+  | readonly ['clear-retained'];
+
+/** The answers to questions. */
+export interface Answers {
+  /** The holder's connections that were taken over and have not ended. Undefined: the holder itself has. */
+  evicted(holder: number): number[] | undefined;
+  hasPendingWill(client: string): boolean;
+  /** The latest stamp; 0 if nothing is retained. */
+  retainedStamp(): number;
+  retained(query: RetainedQuery): RetainedPage;
+}
+
+export type Question = { [Name in keyof Answers]: readonly [Name, ...Parameters<Answers[Name]>] }[keyof Answers];
+
+type Part =
+  | readonly ['head', stamp: number, wakeAt: number, wokeAt: number, evicted: [number, number[]][]]
+  | readonly ['sessions', Session[]]
+  | readonly ['wills', PendingWill[]]
+  | readonly ['retained', RetainedMessage[]];
+
+export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | boolean, Part> {
+  sessions = new Map<string, Session>();
+  retained = new RetainedMessages();
+  /** On the leader: a will is due, or this client's session has ended. Not replicated. */
+  onWork: (client?: string) => void = () => {};
+  /** By client, oldest first. */
+  #wills = new Map<string, PendingWill[]>();
+  #willBytes = 0;
+  /** By holder. */
+  #evicted = new Map<number, Set<number>>();
+  #stamp = 0;
+  #wakeAt = Infinity;
+  #wokeAt = 0;
+
+  apply(command: MqttCommand, entry: Entry): Connected | boolean {
+    // From the time, so that a restored backup gives no stamp that a queue already has.
+    this.#stamp = Math.max(this.#stamp + 1, entry.time);
+    switch (command[0]) {
+      case 'connect':
+        return this.#connect(command[1], command[2], command[3], command[4], entry);
+      case 'disconnect':
+        this.#disconnect(command[1], command[2], command[3], command[4], entry);
+        return true;
+      case 'published':
+        this.#dropWills(command[1], ({ connection }) => connection === command[2]);
+        return true;
+      case 'retain':
+        return this.#retain(command[1], command[2], command[3], command[4], entry);
+      case 'clear-retained':
+        this.retained = new RetainedMessages();
+        return true;
+    }
+  }
+
+  answer([name, argument]: Question): unknown {
+    if (name === 'retained') return this.retained.page(argument);
+    if (name === 'retainedStamp') return this.retained.all.length === 0 ? 0 : this.#stamp;
+    if (name === 'hasPendingWill') return this.#wills.has(argument);
+    const evicted = this.#evicted.get(argument);
+    return evicted && [...evicted];
+  }
+
+  /** True on any replica, however far behind, only if the session has ended for good. */
+  hasEnded(client: string, session: number): boolean {
+    return session <= this.#stamp && this.sessions.get(client)?.id !== session;
+  }
+
+  /** At most one of each client, so that its wills keep their order. */
+  *dueWills(): Iterable<PendingWill> {
+    for (const [first] of this.#wills.values()) if (first!.dueAt === 0) yield first!;
+  }
+
+  sessionEnded({ id }: SessionInfo, entry: Entry): void {
+    this.#evicted.delete(id);
+    for (const session of this.sessions.values()) if (session.holder?.id === id) this.#leave(session, entry);
+  }
+
+  wakeAt(): number | undefined {
+    return this.#wakeAt === Infinity ? undefined : Math.max(this.#wakeAt, this.#wokeAt + WAKE_MS);
+  }
+
+  wake(entry: Entry): void {
+    this.#wokeAt = entry.time;
+    this.#wakeAt = this.retained.expire(entry.time);
+    for (const session of this.sessions.values()) this.#expireAt(session, session.expiresAt, entry);
+    for (const wills of this.#wills.values())
+      for (const will of wills) if (will.dueAt > 0) this.#schedule(will, will.dueAt, entry);
+  }
+
+  *snapshotParts(): Iterable<Part> {
+    const evicted = Array.from(this.#evicted, ([holder, all]): [number, number[]] => [holder, [...all]]);
+    yield ['head', this.#stamp, this.#wakeAt, this.#wokeAt, evicted];
+    for (const some of slices([...this.sessions.values()])) yield ['sessions', some];
+    for (const some of slices([...this.#wills.values()].flat())) yield ['wills', some];
+    for (const some of slices(this.retained.all)) yield ['retained', some];
+  }
+
+  async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
+    // Until the end, so that `hasEnded` is false for the sessions that are still to come.
+    this.#stamp = 0;
+    let stamp = 0;
+    [this.sessions, this.#wills, this.#willBytes, this.retained] = [new Map(), new Map(), 0, new RetainedMessages()];
+    for await (const part of parts) {
+      if (part[0] === 'head') {
+        [, stamp, this.#wakeAt, this.#wokeAt] = part;
+        this.#evicted = new Map(part[4].map(([holder, all]) => [holder, new Set(all)]));
+      } else if (part[0] === 'sessions') {
+        for (const each of part[1]) this.sessions.set(each.client, { ...each, will: each.will && copied(each.will) });
+      } else if (part[0] === 'wills') for (const will of part[1]) this.#addWill(copied(will));
+      else for (const message of part[1]) this.retained.set(message, Infinity);
+    }
+    this.#stamp = stamp;
+  }
+
+  #connect(client: string, isClean: boolean, expiryMs: number, will: Will | undefined, entry: Entry): Connected {
+    const [holder, connection] = [entry.session!, this.#stamp];
+    const old = this.sessions.get(client);
+    const evicted = old?.holder && { node: old.holder.node, connection: old.connection };
+    const resumes = old !== undefined && !isClean && old.expiryMs > 0 && old.expiresAt > entry.time;
+    if (resumes) this.#dropWills(client, ({ isDelayed }) => isDelayed);
+    else if (old !== undefined) this.#end(old, entry);
+    if (old?.holder !== undefined) {
+      this.#evicted.get(old.holder.id)!.add(old.connection);
+      if (old.will !== undefined && !(resumes && old.will.delayMs > 0))
+        this.#schedule(this.#addWill(pending(old, old.will, false)), entry.time + EVICTION_MS, entry);
+    }
+    const id = resumes ? old.id : connection;
+    const session = { client, id, connection, holder, expiryMs, expiresAt: Infinity, will: will && copied(will) };
+    this.sessions.set(client, session);
+    if (!this.#evicted.has(holder.id)) this.#evicted.set(holder.id, new Set());
+    return { connection, session: id, holder: holder.id, evicted, hasPendingWill: this.#wills.has(client) };
+  }
+
+  #disconnect(client: string, connection: number, expiryMs: number, sendsWill: boolean, entry: Entry): void {
+    const session = this.sessions.get(client);
+    if (session?.connection === connection && session.holder !== undefined) {
+      session.expiryMs = expiryMs;
+      if (!sendsWill) session.will = undefined;
+      this.#leave(session, entry);
+    } else if (this.#evicted.get(entry.session!.id)?.delete(connection)) {
+      const will = this.#wills.get(client)?.find((each) => each.connection === connection);
+      if (will !== undefined && sendsWill) this.#schedule(will, 0, entry);
+      else this.#dropWills(client, (each) => each === will);
+    }
+  }
+
+  #retain(key: string, packet: Uint8Array | undefined, ttlMs: number, maxBytes: number, { time }: Entry): boolean {
+    if (packet === undefined) {
+      this.retained.delete(key);
+      return true;
+    }
+    this.#wakeAt = Math.min(this.#wakeAt, time + ttlMs);
+    return this.retained.set({ key, packet, stamp: this.#stamp, storedAt: time, expiresAt: time + ttlMs }, maxBytes);
+  }
+
+  #leave(session: Session, entry: Entry): void {
+    const { will, expiryMs } = session;
+    if (will !== undefined) {
+      const delayMs = this.#willBytes < MAX_WAITING_WILL_BYTES ? will.delayMs : 0;
+      this.#schedule(this.#addWill(pending(session, will, true)), entry.time + delayMs, entry);
+    }
+    [session.holder, session.will] = [undefined, undefined];
+    this.#expireAt(session, entry.time + expiryMs, entry);
+  }
+
+  #expireAt(session: Session, time: number, entry: Entry): void {
+    session.expiresAt = time;
+    if (time <= entry.time) this.#end(session, entry);
+    else this.#wakeAt = Math.min(this.#wakeAt, time);
+  }
+
+  #end({ client }: Session, entry: Entry): void {
+    this.sessions.delete(client);
+    for (const will of this.#wills.get(client) ?? []) if (will.isDelayed) this.#schedule(will, 0, entry);
+    entry.effect(() => this.onWork(client));
+  }
+
+  #schedule(will: PendingWill, time: number, entry: Entry): void {
+    if (time > entry.time) {
+      will.dueAt = time;
+      this.#wakeAt = Math.min(this.#wakeAt, time);
+    } else {
+      [will.dueAt, will.isDelayed] = [0, false];
+      entry.effect(() => this.onWork());
+    }
+  }
+
+  #addWill(will: PendingWill): PendingWill {
+    this.#wills.set(will.client, [...(this.#wills.get(will.client) ?? []), will]);
+    this.#willBytes += will.packet.length;
+    return will;
+  }
+
+  #dropWills(client: string, isDropped: (will: PendingWill) => boolean): void {
+    const wills = this.#wills.get(client) ?? [];
+    for (const { packet } of wills.filter(isDropped)) this.#willBytes -= packet.length;
+    const kept = wills.filter((will) => !isDropped(will));
+    if (kept.length > 0) this.#wills.set(client, kept);
+    else this.#wills.delete(client);
+  }
+}
+
+function pending({ client, connection }: Session, { packet }: Will, isDelayed: boolean): PendingWill {
+  return { client, connection, packet, dueAt: 0, isDelayed };
+}
+
+/** Or it would keep its whole batch in memory. */
+function copied<T extends { readonly packet: Uint8Array }>(will: T): T {
+  return { ...will, packet: new Uint8Array(will.packet) };
+}
+
+function* slices<T>(items: readonly T[]): Iterable<T[]> {
+  for (let at = 0; at < items.length; at += PART_ITEMS) yield items.slice(at, at + PART_ITEMS);
+}

@@ -1,0 +1,148 @@
+/**
+ * An application message, and its two stored forms.
+ *
+ * Wills and retained messages are PUBLISH packets of MQTT 5. In queues it is an AMQP message, mapped as RabbitMQ does it, with
+ * two annotations: `mqtt-client` is the publisher's client id, and `mqtt-head` is the packet without its payload, if it has the
+ * retain flag or properties.
+ */
+import type { IPublishPacket } from 'mqtt-packet';
+import type { AmqpMessage } from '../amqp/exchange-access.js';
+import { type Decoded, decode, encode, Reason, Refusal, type UserProperty } from './packets.js';
+import { isTopic, MAX_TOPIC_BYTES, routingKeyOf, topicOf } from './topics.js';
+
+const REPLY_HEADER = 'x-reply-to-topic';
+const CORRELATION_HEADER = 'x-correlation-id';
+const MAX_STRING_BYTES = 65_535;
+const EMPTY = Buffer.alloc(0);
+
+/** Those that go from the publisher to subscribers. */
+export interface MessageProperties {
+  readonly payloadFormatIndicator?: boolean | undefined;
+  readonly messageExpiryInterval?: number | undefined;
+  readonly contentType?: string | undefined;
+  readonly responseTopic?: string | undefined;
+  readonly correlationData?: Buffer | undefined;
+}
+
+export interface MqttMessage {
+  readonly topic: string;
+  readonly payload: Buffer;
+  readonly qos: 0 | 1;
+  readonly retain: boolean;
+  readonly properties: MessageProperties;
+  readonly userProperties: readonly UserProperty[];
+}
+
+/** How one subscriber gets it. */
+export interface Sending {
+  readonly qos: 0 | 1;
+  readonly retain: boolean;
+  readonly dup?: boolean;
+  readonly messageId?: number;
+  readonly subscriptionIds?: number[];
+  /** How long it has been stored. */
+  readonly ageMs?: number;
+}
+
+type Published = Pick<IPublishPacket, 'topic' | 'payload'> & {
+  readonly qos?: number;
+  readonly retain?: boolean;
+  readonly properties?: MessageProperties;
+};
+
+/** Of a PUBLISH or a will. @throws Refusal */
+export function messageOf(published: Published, userProperties: readonly UserProperty[]): MqttMessage {
+  const { topic, payload, qos, retain = false } = published;
+  const { payloadFormatIndicator, messageExpiryInterval, contentType, responseTopic, correlationData } =
+    published.properties ?? {};
+  for (const name of [topic, responseTopic ?? topic]) {
+    if (isTopic(name)) continue;
+    const expected = `1 to ${MAX_TOPIC_BYTES} bytes without + and #`;
+    throw new Refusal(Reason.invalidTopic, `invalid topic ${JSON.stringify(name.slice(0, 100))}: expected ${expected}`);
+  }
+  const properties = { payloadFormatIndicator, messageExpiryInterval, contentType, responseTopic, correlationData };
+  return { topic, payload: payload as Buffer, qos: qos ? 1 : 0, retain, properties, userProperties };
+}
+
+export function encodePublish(message: MqttMessage, sending: Sending, version: number): Buffer {
+  const { topic, payload, userProperties } = message;
+  const { qos, retain, dup = false, messageId = 1, subscriptionIds, ageMs = 0 } = sending;
+  const expiry = message.properties.messageExpiryInterval;
+  const properties = version === 5 && {
+    ...message.properties,
+    messageExpiryInterval: expiry && Math.max(0, expiry - Math.floor(Math.max(0, ageMs) / 1000)),
+    subscriptionIdentifier: subscriptionIds?.length ? subscriptionIds : undefined,
+    userProperties: userProperties.length > 0 ? userProperties.map(([name, value]) => ({ [name]: value })) : undefined,
+  };
+  // The codec takes a list of user properties, though its types do not say so.
+  return encode(
+    { cmd: 'publish', topic, payload, qos, retain, dup, messageId, properties: properties as object },
+    version,
+  );
+}
+
+export function pack(message: MqttMessage): Buffer {
+  return encodePublish(message, message, 5);
+}
+
+export function unpack(bytes: Uint8Array): MqttMessage {
+  const packet = decode(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length), 5) as Decoded & IPublishPacket;
+  return messageOf(packet, packet.userProperties);
+}
+
+export function toAmqp(message: MqttMessage, clientId: string): AmqpMessage {
+  const { topic, payload, qos, retain, properties, userProperties } = message;
+  const { contentType, correlationData, messageExpiryInterval, responseTopic } = properties;
+  // Of a repeated name, the first value counts.
+  const headers: Record<string, string | Buffer> = Object.fromEntries(userProperties.toReversed());
+  if (responseTopic !== undefined) headers[REPLY_HEADER] = routingKeyOf(responseTopic);
+  if (correlationData !== undefined && correlationData.length > 255) headers[CORRELATION_HEADER] = correlationData;
+  const hasHead = retain || userProperties.length > 0 || Object.values(properties).some((each) => each !== undefined);
+  return {
+    routingKey: routingKeyOf(topic),
+    body: payload,
+    isPersistent: qos === 1,
+    contentType,
+    correlationId: correlationData,
+    ttlMs: messageExpiryInterval && 1000 * messageExpiryInterval,
+    headers,
+    annotations: {
+      'mqtt-client': Buffer.from(clientId),
+      ...(hasHead && { 'mqtt-head': pack({ ...message, payload: EMPTY }) }),
+    },
+  };
+}
+
+export function publisherOf({ annotations }: AmqpMessage): string | undefined {
+  return annotations['mqtt-client']?.toString();
+}
+
+/** @returns undefined if no topic stands for its routing key */
+export function fromAmqp(message: AmqpMessage): MqttMessage | undefined {
+  const { body: payload, ttlMs, contentType, correlationId, annotations } = message;
+  // Dead-lettering may have changed these two.
+  const topic = topicOf(message.routingKey);
+  const messageExpiryInterval = ttlMs && Math.floor(ttlMs / 1000);
+  if (!isTopic(topic)) return undefined;
+  if (annotations['mqtt-head'] !== undefined) {
+    const head = unpack(annotations['mqtt-head']);
+    return { ...head, topic, payload, properties: { ...head.properties, messageExpiryInterval } };
+  }
+  const texts = Object.entries(message.headers).map(([name, value]): UserProperty => [name, String(value)]);
+  const headers = new Map(texts.filter((pair) => pair.every(isString)));
+  const [replyKey = '', correlation] = [headers.get(REPLY_HEADER), headers.get(CORRELATION_HEADER)];
+  headers.delete(REPLY_HEADER);
+  if (correlationId === undefined) headers.delete(CORRELATION_HEADER);
+  const properties = {
+    messageExpiryInterval,
+    contentType: contentType !== undefined && isString(contentType) ? contentType : undefined,
+    responseTopic: isTopic(topicOf(replyKey)) ? topicOf(replyKey) : undefined,
+    correlationData: correlationId ?? (correlation === undefined ? undefined : Buffer.from(correlation)),
+  };
+  return { topic, payload, qos: message.isPersistent ? 1 : 0, retain: false, properties, userProperties: [...headers] };
+}
+
+/** A client closes its connection at any other, and would get the message again and again. */
+function isString(text: string): boolean {
+  return !text.includes('\0') && Buffer.byteLength(text) <= MAX_STRING_BYTES;
+}

@@ -1,0 +1,46 @@
+/** The options of an MQTT listener. */
+import { VarveError } from '../../main.js';
+import {
+  type ListenerOptions,
+  type WebSocketOptions,
+  type WebSocketProtocol,
+  webSocketProtocol,
+} from '../shared/kit.js';
+
+const MIB = 2 ** 20;
+/** Each with its default and its maximum. */
+const LIMITS = {
+  maxPacketBytes: [16 * MIB, 16 * MIB],
+  maxRetainedBytes: [64 * MIB, 1024 * MIB],
+  maxSessionExpiryMs: [86_400_000, 0xffff_ffff * 1000],
+} as const;
+
+/** Options of `listenMqtt`. Give every node the same. */
+export interface MqttOptions extends ListenerOptions, WebSocketOptions {
+  /** Default: four times the node's `maxConnections`, since devices are many and mostly idle. */
+  readonly maxConnections?: number;
+  /** The largest packet. Default and maximum: 16 MiB. */
+  readonly maxPacketBytes?: number;
+  /** The memory of all retained messages, on each of their replicas. Default 64 MiB. */
+  readonly maxRetainedBytes?: number;
+  /** The longest time for which a session outlives its connection; with MQTT 3, the time of every persistent one. Default: a day. */
+  readonly maxSessionExpiryMs?: number;
+}
+
+export type MqttSettings = Readonly<Record<keyof typeof LIMITS, number>> & { readonly webSocket: WebSocketProtocol };
+
+/** @throws VarveError INVALID_CONFIG */
+export function resolveMqttSettings(options: MqttOptions): MqttSettings {
+  const limit = (name: keyof typeof LIMITS): number => {
+    const [byDefault, max] = LIMITS[name];
+    const [value, min] = [options[name] ?? byDefault, name === 'maxPacketBytes' ? 128 : 0];
+    if (Number.isInteger(value) && value >= min && value <= max) return value;
+    throw new VarveError('INVALID_CONFIG', `mqtt listener: ${name} is ${value}; it must be from ${min} to ${max}`);
+  };
+  return {
+    maxPacketBytes: limit('maxPacketBytes'),
+    maxRetainedBytes: limit('maxRetainedBytes'),
+    maxSessionExpiryMs: limit('maxSessionExpiryMs'),
+    webSocket: webSocketProtocol('mqtt', options, { subprotocols: ['mqtt', 'mqttv3.1'], prefersText: false }),
+  };
+}

@@ -1,0 +1,139 @@
+/** MQTT's packets, through `mqtt-packet`, and the checks of the specification that it leaves out. */
+import { isUtf8 } from 'node:buffer';
+import codec, { type Packet } from 'mqtt-packet';
+import { VarveError } from '../../main.js';
+
+/** MQTT 5's reason codes (§2.4). */
+export const Reason = {
+  success: 0x00,
+  disconnectWithWill: 0x04,
+  noMatchingSubscribers: 0x10,
+  noSubscriptionExisted: 0x11,
+  unspecified: 0x80,
+  malformedPacket: 0x81,
+  protocolError: 0x82,
+  implementationSpecific: 0x83,
+  unsupportedVersion: 0x84,
+  invalidClientId: 0x85,
+  badLogin: 0x86,
+  notAuthorized: 0x87,
+  serverUnavailable: 0x88,
+  serverBusy: 0x89,
+  shuttingDown: 0x8b,
+  badAuthenticationMethod: 0x8c,
+  keepAliveTimeout: 0x8d,
+  sessionTakenOver: 0x8e,
+  invalidFilter: 0x8f,
+  invalidTopic: 0x90,
+  invalidTopicAlias: 0x94,
+  packetTooLarge: 0x95,
+  quotaExceeded: 0x97,
+  qosNotSupported: 0x9b,
+  sharedSubscriptionsNotSupported: 0x9e,
+} as const;
+
+/** The limit of a packet without its payload. */
+export const MAX_HEAD_BYTES = 256 * 1024;
+const MAX_PROPERTIES = 1024;
+const PUBLISH_TYPE = 3;
+
+/** Ends a connection. Clients of MQTT 5 are told the reason and the message. */
+export class Refusal extends VarveError {
+  readonly reason: number;
+
+  constructor(reason: number, message: string, code: VarveError['code'] = 'PROTOCOL_ERROR') {
+    super(code, message);
+    this.reason = reason;
+  }
+}
+
+export type UserProperty = readonly [name: string, value: string];
+
+/** The codec keeps user properties in an object, which loses their order. For a CONNECT with a will, these are the will's. */
+export type Decoded = Packet & { readonly userProperties: readonly UserProperty[] };
+
+/** The members of the codec's parser that are extended. */
+declare class Parser {
+  _list: { slice(start: number, end: number): Buffer };
+  _pos: number;
+  parser(settings: object): this;
+  parse(bytes: Buffer): number;
+  emit(event: string, value: unknown): void;
+  _parseString(): string | null;
+  _parseByType(type: string): unknown;
+  _parseProperties(): object;
+}
+
+// Its cache of all 16-bit numbers takes 8 MiB.
+codec.writeToStream.cacheNumbers = false;
+
+class StrictParser extends (codec.parser().constructor as typeof Parser) {
+  decoded: Packet | undefined;
+  /** Of the last list of properties. */
+  userProperties: UserProperty[] = [];
+  #properties = 0;
+
+  override emit(event: string, value: unknown): void {
+    if (event === 'packet') this.decoded = value as Packet;
+    const { message } = value as Error;
+    if (event === 'error')
+      throw message === 'Invalid protocol version'
+        ? new Refusal(Reason.unsupportedVersion, 'supported versions of MQTT are 3.1, 3.1.1 and 5')
+        : malformed(message);
+  }
+
+  override _parseString(): string {
+    const start = this._pos + 2;
+    const text = super._parseString();
+    if (text === null) throw malformed('a string is cut off');
+    if (text.includes('\0') || (text.includes('\ufffd') && !isUtf8(this._list.slice(start, this._pos))))
+      throw malformed('a string is not UTF-8, or contains NUL');
+    return text;
+  }
+
+  override _parseProperties(): object {
+    this.userProperties = [];
+    const properties = super._parseProperties();
+    if (Object.values(properties).some(Array.isArray)) throw malformed('a property is repeated');
+    return properties;
+  }
+
+  override _parseByType(type: string): unknown {
+    if (++this.#properties > MAX_PROPERTIES) throw malformed(`more than ${MAX_PROPERTIES} properties`);
+    const value = super._parseByType(type);
+    if (value === null || value === undefined || value === -1) throw malformed('a property is cut off');
+    if (type === 'pair') this.userProperties.push(Object.values(value) as [string, string]);
+    return value;
+  }
+}
+
+function malformed(why: string): Refusal {
+  return new Refusal(Reason.malformedPacket, `malformed packet: ${why}`);
+}
+
+/** The length of the packet that starts the bytes; 0 if more are needed to tell. @throws Refusal */
+export function packetBytes(head: Buffer): number {
+  for (let at = 1, length = 0; at < head.length; at++) {
+    length += (head[at]! & 0x7f) * 128 ** (at - 1);
+    if (head[at]! < 0x80) {
+      if (length <= MAX_HEAD_BYTES || head[0]! >> 4 === PUBLISH_TYPE) return at + 1 + length;
+      throw new Refusal(Reason.packetTooLarge, `only a PUBLISH may exceed ${MAX_HEAD_BYTES} bytes`, 'FRAME_TOO_LARGE');
+    }
+    if (at === 4) throw malformed('its length has more than four bytes');
+  }
+  return 0;
+}
+
+/** Decodes one whole packet. A payload is a view of the bytes. @throws Refusal */
+export function decode(bytes: Buffer, protocolVersion: number, bridgeMode = false): Decoded {
+  const parser = new StrictParser().parser({ protocolVersion, bridgeMode });
+  parser.parse(bytes);
+  const packet = parser.decoded;
+  if (packet === undefined) throw malformed('it is cut off');
+  if (packet.messageId !== undefined && packet.messageId <= 0) throw malformed('it has no packet identifier');
+  return Object.assign(packet, { userProperties: parser.userProperties });
+}
+
+export function encode(packet: Packet, protocolVersion: number): Buffer {
+  return codec.generate(packet, { protocolVersion });
+}

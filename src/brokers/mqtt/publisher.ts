@@ -1,0 +1,113 @@
+/** A client's PUBLISH packets: they are stored, and acknowledged, in the order of their arrival. */
+import type { IPublishPacket } from 'mqtt-packet';
+import { VarveError } from '../../main.js';
+import type { RoutedMessage } from '../amqp/exchange-access.js';
+import type { Broker } from './broker.js';
+import type { Client } from './client.js';
+import { type MqttMessage, messageOf } from './messages.js';
+import { type Decoded, encode, MAX_HEAD_BYTES, Reason, Refusal } from './packets.js';
+
+export const MAX_TOPIC_ALIAS = 16;
+/** How often a message that waits for disk space or a quorum looks again. */
+const WAIT_MS = 100;
+
+export class Publisher {
+  /** Settles when all packets so far are answered. Never rejects. */
+  answered: Promise<unknown> | undefined;
+  readonly #broker: Broker;
+  readonly #client: Client;
+  readonly #aliases: string[] = [];
+  /** Set while a message has to wait before it goes to the engine. Later ones wait behind it, and fail with it. */
+  #routed: Promise<unknown> | undefined;
+
+  constructor(broker: Broker, client: Client) {
+    this.#broker = broker;
+    this.#client = client;
+  }
+
+  /** @returns a promise that resolves when the packet is answered; @throws Refusal */
+  publish(packet: IPublishPacket & Decoded, frameBytes: number): Promise<unknown> {
+    const { transport, version, fail } = this.#client;
+    const { qos, messageId, properties } = packet;
+    if (qos === 2 && version === 5) throw new Refusal(Reason.qosNotSupported, 'the maximum QoS is 1');
+    if (frameBytes - packet.payload.length > MAX_HEAD_BYTES)
+      throw new Refusal(Reason.packetTooLarge, `the properties exceed ${MAX_HEAD_BYTES} bytes`, 'FRAME_TOO_LARGE');
+    if (properties?.subscriptionIdentifier !== undefined)
+      throw new Refusal(Reason.protocolError, "a client's PUBLISH must not have a subscription identifier");
+    if (properties?.topicAlias !== undefined) packet.topic = this.#resolve(properties.topicAlias, packet.topic);
+    const message = messageOf(packet, packet.userProperties);
+    this.#client.require('produce', 'exchange');
+    this.#broker.counts.received++;
+    const stored = this.#store(message);
+    // It is looked at in its turn.
+    stored.catch(() => {});
+    this.answered = Promise.resolve(this.answered)
+      .then(() => stored)
+      .then((reasonCode) => {
+        if (reasonCode === Reason.quotaExceeded && qos === 0) this.#broker.counts.dropped++;
+        if (qos === 0) return;
+        if (reasonCode === Reason.quotaExceeded && version !== 5)
+          throw new VarveError('OVERLOADED', 'a queue is full, or there is no room for a retained message');
+        // QoS 2 of MQTT 3, whose clients cannot be told the maximum. Subscribers are granted QoS 1, which allows a repeat.
+        transport.write(encode({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId!, reasonCode }, version));
+      })
+      .catch(fail);
+    return this.answered;
+  }
+
+  #resolve(alias: number, topic: string): string {
+    if (alias < 1 || alias > MAX_TOPIC_ALIAS)
+      throw new Refusal(Reason.invalidTopicAlias, `a topic alias must be from 1 to ${MAX_TOPIC_ALIAS}`);
+    if (topic !== '') this.#aliases[alias] = topic;
+    const known = this.#aliases[alias];
+    if (known === undefined) throw new Refusal(Reason.protocolError, `topic alias ${alias} has not been set`);
+    return known;
+  }
+
+  /** @returns the reason code */
+  async #store(message: MqttMessage): Promise<number> {
+    const waits = this.#routed !== undefined || message.retain || !this.#mayRoute;
+    const routed = waits ? this.#routeLater(message) : this.#route(message);
+    if (!(routed instanceof Promise)) return this.#submit(routed);
+    const submitted = routed.then((found) => ({ stored: found ? this.#submit(found) : Reason.quotaExceeded }));
+    this.#routed = submitted;
+    const { stored } = await submitted;
+    if (this.#routed === submitted) this.#routed = undefined;
+    return stored;
+  }
+
+  /** @returns undefined if it cannot be retained */
+  async #routeLater(message: MqttMessage): Promise<RoutedMessage[] | undefined> {
+    const { vhost, transport } = this.#client;
+    const [isKept] = await Promise.all([!message.retain || this.#broker.retain(vhost, message), this.#routed]);
+    if (!isKept) return undefined;
+    while (!this.#mayRoute) {
+      if (transport.closed) throw new VarveError('CLOSED', 'the connection has ended');
+      await this.#broker.pause(WAIT_MS);
+    }
+    return this.#route(message);
+  }
+
+  get #mayRoute(): boolean {
+    const { topology, blocked } = this.#broker.engine;
+    return topology.isCurrent && blocked === undefined;
+  }
+
+  #route(message: MqttMessage): RoutedMessage[] | Promise<RoutedMessage[]> {
+    const { vhost, id, transport } = this.#client;
+    return this.#broker.route(vhost, id, message, (steps) => transport.pace(steps));
+  }
+
+  #submit(routed: readonly RoutedMessage[]): Promise<number> {
+    const [{ engine }, { transport }] = [this.#broker, this.#client];
+    const stored = this.#broker.store(routed);
+    // The engine's backpressure counts a message once for each shard, however many queues it goes to.
+    const copies = routed[0]?.queues.length ?? 0;
+    const waiting = engine.throttled ? engine.whenWritable() : copies > 1000 ? stored : transport.pace(copies);
+    if (waiting !== undefined) {
+      transport.pause();
+      void Promise.allSettled([waiting]).then(() => transport.resume());
+    }
+    return stored;
+  }
+}

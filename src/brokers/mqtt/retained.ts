@@ -1,0 +1,87 @@
+/** The retained messages, a part of the replicated state. They are sorted by topic, so a filter reads only those with its prefix. */
+import { matches, prefixOf } from './topics.js';
+
+/** What a message takes besides its bytes. */
+const OVERHEAD_BYTES = 512;
+const PAGE = { scanned: 2000, bytes: 256 * 1024 };
+
+export interface RetainedMessage {
+  /** Its virtual host, NUL, and its topic. */
+  readonly key: string;
+  readonly packet: Uint8Array;
+  readonly stamp: number;
+  readonly storedAt: number;
+  readonly expiresAt: number;
+}
+
+export interface RetainedQuery {
+  readonly vhost: string;
+  readonly filter: string;
+  /** Later messages are left out. */
+  readonly stamp: number;
+  /** The `next` of the previous page. */
+  readonly from: string | undefined;
+}
+
+export interface RetainedPage {
+  readonly messages: RetainedMessage[];
+  readonly next: string | undefined;
+}
+
+export class RetainedMessages {
+  all: RetainedMessage[] = [];
+  bytes = 0;
+
+  /** Replaces the message of its topic. @returns false if all would then exceed `maxBytes`, and nothing has changed */
+  set(message: RetainedMessage, maxBytes: number): boolean {
+    const at = this.#indexOf(message.key);
+    const old = this.all[at]?.key === message.key ? this.all[at] : undefined;
+    const more = sizeOf(message) - (old === undefined ? 0 : sizeOf(old));
+    if (more > 0 && this.bytes + more > maxBytes) return false;
+    // A copy, or it would keep its whole batch in memory.
+    this.all.splice(at, old === undefined ? 0 : 1, { ...message, packet: new Uint8Array(message.packet) });
+    this.bytes += more;
+    return true;
+  }
+
+  delete(key: string): void {
+    const at = this.#indexOf(key);
+    if (this.all[at]?.key === key) this.bytes -= sizeOf(this.all.splice(at, 1)[0]!);
+  }
+
+  /** @returns when the next one expires */
+  expire(now: number): number {
+    this.all = this.all.filter(({ expiresAt }) => expiresAt > now);
+    this.bytes = this.all.reduce((sum, each) => sum + sizeOf(each), 0);
+    return this.all.reduce((first, { expiresAt }) => Math.min(first, expiresAt), Infinity);
+  }
+
+  page({ vhost, filter, stamp, from }: RetainedQuery): RetainedPage {
+    const prefix = `${vhost}\0${prefixOf(filter)}`;
+    const isExact = prefixOf(filter) === filter;
+    const messages: RetainedMessage[] = [];
+    for (let at = this.#indexOf(from ?? prefix), scanned = 0, bytes = 0; ; at++, scanned++) {
+      const message = this.all[at];
+      if (!message?.key.startsWith(prefix) || (isExact && scanned > 0)) return { messages, next: undefined };
+      if (scanned >= PAGE.scanned || bytes >= PAGE.bytes) return { messages, next: message.key };
+      if (message.stamp > stamp || !matches(filter, message.key.slice(vhost.length + 1))) continue;
+      messages.push(message);
+      bytes += sizeOf(message);
+    }
+  }
+
+  /** Of the first key that is not lower. */
+  #indexOf(key: string): number {
+    let [low, high] = [0, this.all.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.all[middle]!.key < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+function sizeOf({ key, packet }: RetainedMessage): number {
+  return OVERHEAD_BYTES + key.length + packet.length;
+}

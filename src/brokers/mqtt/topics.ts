@@ -1,0 +1,40 @@
+/** Topic names and filters (MQTT 5 §4.7), and the routing keys that stand for them on `amq.topic`. */
+
+export const EXCHANGE = 'amq.topic';
+/** That of a routing key. */
+export const MAX_TOPIC_BYTES = 255;
+
+const SWAPPED: Readonly<Record<string, string>> = { '/': '.', '.': '/', '+': '*', '*': '+' };
+
+export function isTopic(name: string): boolean {
+  return name !== '' && !/[+#\0]/.test(name) && Buffer.byteLength(name) <= MAX_TOPIC_BYTES;
+}
+
+export function isFilter(filter: string): boolean {
+  return isTopic(filter.replace(/(?<=^|\/)(?:\+(?=\/|$)|#$)/g, '_'));
+}
+
+export function matches(filter: string, topic: string): boolean {
+  if (filter === topic) return true;
+  if (topic.startsWith('$') && !filter.startsWith('$')) return false;
+  const [wanted, levels] = [filter.split('/'), topic.split('/')];
+  for (const [i, level] of wanted.entries()) {
+    if (level === '#') return true;
+    if (i === levels.length || (level !== '+' && level !== levels[i])) return false;
+  }
+  return wanted.length === levels.length;
+}
+
+/** What all topics that match the filter begin with. */
+export function prefixOf(filter: string): string {
+  return filter.replace(/\/?#$|\+.*/s, '');
+}
+
+/** The separators trade places, and so do the wildcards for one level. No two topics or filters have the same key. */
+export function routingKeyOf(topic: string): string {
+  return topic.replace(/[/.]|(?<=^|\/)[+*](?=\/|$)/g, (sign) => SWAPPED[sign]!);
+}
+
+export function topicOf(routingKey: string): string {
+  return routingKey.replace(/[/.]|(?<=^|\.)[+*](?=\.|$)/g, (sign) => SWAPPED[sign]!);
+}

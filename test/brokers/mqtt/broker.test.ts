@@ -1,0 +1,257 @@
+import amqplib from 'amqplib';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { type AmqpListener, listenAmqp } from '../../../src/brokers/amqp/main.js';
+import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/brokers/mqtt/main.js';
+import { Reason } from '../../../src/brokers/mqtt/packets.js';
+import { openQueues } from '../../../src/queue/main.js';
+import { RawMqtt } from './raw-mqtt.mjs';
+
+const PATIENT = { timeout: 60_000 };
+const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };
+let broker: EmbeddedMqtt;
+let amqp: AmqpListener;
+
+beforeAll(async () => {
+  broker = await startMqtt({ maxRetainedBytes: 3 * 2 ** 20, authenticationTimeoutMs: 600_000 });
+  amqp = await listenAmqp(broker.node, { guest: true, authenticationTimeoutMs: 600_000 });
+});
+afterAll(() => broker.close());
+
+async function open(fields: object = {}, address = broker.brokers[0]): Promise<RawMqtt> {
+  const client = await RawMqtt.open(address, fields);
+  onTestFinished(() => void client.socket.destroy());
+  return client;
+}
+
+async function subscriber(filter: string, fields: object = {}): Promise<RawMqtt> {
+  const client = await open(fields);
+  expect(await client.subscribe(filter)).toBe(1);
+  return client;
+}
+
+const payloads = (messages: { payload: string }[]): string[] => messages.map(({ payload }) => payload);
+const hasQueue = async (id: string): Promise<boolean> =>
+  (await openQueues(broker.node)).topology.queue(`mqtt-subscription-${id}qos1`) !== undefined;
+
+describe('messages', () => {
+  test('filters match by level, and signs of AMQP have no meaning', async () => {
+    const client = await subscriber('f/+/*');
+    await client.subscribe('+/end');
+    for (const topic of ['f/a/*', 'f/a/b', 'f/a.b/*', 'f//*', 'f.a.*', '$f/end', 'f/end'])
+      await client.publish(topic, topic);
+    expect((await client.receiveUntil('f/end')).map(({ topic }) => topic)).toEqual(['f/a/*', 'f/a.b/*', 'f//*']);
+  });
+
+  test('overlapping subscriptions give one copy, with the highest QoS and all identifiers', async () => {
+    const client = await open();
+    await client.subscribe('o/#', { qos: 0 }, { subscriptionIdentifier: 1 });
+    await client.subscribe('o/a', { qos: 0 }, { subscriptionIdentifier: 9 });
+    await client.subscribe('o/a', { qos: 2 }, { subscriptionIdentifier: 2 });
+    for (const topic of ['o/a', 'o/b', 'o/end']) await client.publish(topic, topic);
+    expect(await client.receiveUntil('o/end')).toMatchObject([
+      { qos: 1, properties: { subscriptionIdentifier: [1, 2] } },
+      { qos: 0, properties: { subscriptionIdentifier: 1 } },
+    ]);
+    const answer = await client.ask({ cmd: 'unsubscribe', unsubscriptions: ['o/#', 'o/a', 'o/x'] });
+    expect(answer.granted).toEqual([0, 0, Reason.noSubscriptionExisted]);
+    expect((await client.publish('o/a', '')).reasonCode).toBe(Reason.noMatchingSubscribers);
+  });
+
+  test('user properties keep their order', async () => {
+    const client = await subscriber('u');
+    const chunks: Buffer[] = [];
+    client.socket.on('data', (chunk: Buffer) => chunks.push(chunk));
+    await client.publish('u', 'x', { properties: { userProperties: [{ b: '' }, { 7: 'y' }, { b: 'z' }] } });
+    await client.receive();
+    expect(Buffer.concat(chunks).toString('latin1')).toContain('&\0\x01b\0\0&\0\x017\0\x01y&\0\x01b\0\x01z');
+  });
+
+  test('no more than Receive Maximum are unacknowledged, and one that is too large is skipped', async () => {
+    const client = await subscriber('w', { properties: { receiveMaximum: 1, maximumPacketSize: 100 } });
+    for (const payload of ['1', 'x'.repeat(100), '2']) await client.publish('w', payload);
+    const first = await client.next('publish');
+    client.send({ cmd: 'pingreq' });
+    expect((await client.next()).cmd).toBe('pingresp');
+    client.send({ cmd: 'puback', messageId: first.messageId, reasonCode: 0 });
+    expect((await client.receive()).payload).toBe('2');
+  });
+
+  test('MQTT 3 may publish with QoS 2', async () => {
+    const client = await subscriber('q2', { protocolVersion: 4 });
+    const { cmd, messageId } = await client.publish('q2', 'x', { qos: 2 });
+    expect([cmd, (await client.ask({ cmd: 'pubrel', messageId })).cmd]).toEqual(['pubrec', 'pubcomp']);
+    expect(await client.receive()).toMatchObject({ payload: 'x', qos: 1 });
+  });
+
+  test('AMQP and MQTT clients hear each other', async () => {
+    const connection = await amqplib.connect(`amqp://127.0.0.1:${amqp.port}`);
+    onTestFinished(() => connection.close());
+    const channel = await connection.createConfirmChannel();
+    const { queue } = await channel.assertQueue('', { exclusive: true });
+    await channel.bindQueue(queue, 'amq.topic', 'up.*');
+    const client = await subscriber('down/#');
+    const properties = { responseTopic: 'a/b', correlationData: Buffer.from('c'), userProperties: { k: 'v' } };
+    await client.publish('up/1', 'hello', { properties });
+    expect(await channel.get(queue)).toMatchObject({
+      fields: { exchange: 'amq.topic', routingKey: 'up.1' },
+      properties: { deliveryMode: 2, correlationId: 'c', headers: { k: 'v', 'x-reply-to-topic': 'a.b' } },
+    });
+    channel.publish('amq.topic', 'down.#', Buffer.from('has no topic'));
+    channel.publish('amq.topic', 'down.1', Buffer.from('back'), { persistent: true, headers: { n: 1, nul: '\0' } });
+    const { topic, qos, properties: given } = await client.receive();
+    expect([topic, qos, { ...given.userProperties }]).toEqual(['down/1', 1, { n: '1' }]);
+  });
+});
+
+describe('sessions', () => {
+  test('a takeover gets the unacknowledged messages first, and the old connection is told why', async () => {
+    const [old, publisher] = [await subscriber('t', { clientId: 't', ...KEPT }), await open()];
+    await publisher.publish('t', '1');
+    await old.next('publish');
+    const next = await open({ clientId: 't', ...KEPT });
+    await publisher.publish('t', '2');
+    expect((await old.next()).reasonCode).toBe(Reason.sessionTakenOver);
+    expect(next.connack.sessionPresent).toBe(true);
+    expect([await next.receive(), await next.receive()]).toMatchObject([{ payload: '1', dup: true }, { dup: false }]);
+  });
+
+  test('a clean start drops subscriptions and messages', async () => {
+    await (await subscriber('c/old', { clientId: 'c', ...KEPT })).disconnect();
+    await (await open()).publish('c/old', 'old');
+    const client = await subscriber('c/new', { clientId: 'c', ...KEPT, clean: true });
+    expect(client.connack.sessionPresent).toBe(false);
+    for (const topic of ['c/old', 'c/new']) await client.publish(topic, topic);
+    expect((await client.receive()).payload).toBe('c/new');
+  });
+
+  test('sessions, messages and delayed wills have their times', async () => {
+    const watcher = await subscriber('e/will');
+    const will = { topic: 'e/will', payload: 'gone', properties: { willDelayInterval: 86_000 } };
+    const fields = { clientId: 'e', clean: false, properties: { sessionExpiryInterval: 7200 }, will };
+    await (await subscriber('e/x', fields)).disconnect({ reasonCode: Reason.disconnectWithWill });
+    for (const messageExpiryInterval of [1800, 36_000])
+      await watcher.publish('e/x', `${messageExpiryInterval}`, { properties: { messageExpiryInterval } });
+    await broker.advanceTime('1h');
+    const client = await open(fields);
+    const { payload, properties } = await client.receive();
+    expect([payload, properties.messageExpiryInterval <= 32_400]).toEqual(['36000', true]);
+    await client.disconnect({ reasonCode: Reason.disconnectWithWill });
+    await watcher.publish('e/will', 'not yet');
+    await broker.advanceTime('3h');
+    expect(payloads(await watcher.receiveUntil('gone'))).toEqual(['not yet']);
+    await expect.poll(() => hasQueue('e'), PATIENT).toBe(false);
+  });
+
+  test('a will is published when the connection is lost, and not after a DISCONNECT', async () => {
+    const watcher = await subscriber('will');
+    await (await open({ will: { topic: 'will', payload: 'polite' } })).disconnect();
+    (await subscriber('x', { clientId: 'lost', will: { topic: 'will', payload: 'lost' } })).socket.destroy();
+    expect((await watcher.receive()).payload).toBe('lost');
+    await expect.poll(() => hasQueue('lost'), PATIENT).toBe(false);
+  });
+
+  test('a silent client is closed', async () => {
+    expect((await (await open({ keepalive: 1 })).next()).reasonCode).toBe(Reason.keepAliveTimeout);
+  });
+});
+
+describe('retained messages', () => {
+  test('the last of each topic comes before live ones, over several pages', async () => {
+    const publisher = await open();
+    const large = 'x'.repeat(300_000);
+    const all = [
+      ['r', large],
+      ['r/a', 'old'],
+      ['r/a', large],
+      ['r/b', 'removed'],
+      ['r/b', ''],
+      ['r/c', 'c'],
+      ['rr', 'other'],
+    ];
+    for (const [topic, payload] of all) await publisher.publish(topic, payload, { retain: true });
+    const client = await subscriber('r/#', { properties: { receiveMaximum: 1 } });
+    await publisher.publish('r/c', 'live', { retain: true });
+    const messages = await client.receiveUntil('live');
+    expect(messages.map(({ topic, payload, retain }) => `${topic} ${payload.length} ${retain}`).slice(0, 2)).toEqual([
+      'r 300000 true',
+      'r/a 300000 true',
+    ]);
+    expect(['', 'c']).toContain(payloads(messages.slice(2)).join());
+  });
+
+  test('beyond the limits they are refused, and a purge removes them', async () => {
+    await broker.purge();
+    const client = await open();
+    const codes = [];
+    for (const [topic, bytes] of [
+      ['a', 1.1e6],
+      ['a', 1e6],
+      ['b', 1e6],
+      ['c', 1e6],
+      ['d', 1e6],
+      ['a', 1e6],
+    ] as const)
+      codes.push((await client.publish(`big/${topic}`, Buffer.alloc(bytes), { retain: true })).reasonCode);
+    expect(codes.map((code) => code === Reason.quotaExceeded)).toEqual([true, false, false, false, true, false]);
+    await broker.purge();
+    await client.subscribe('big/#');
+    await client.publish('big/end', 'end');
+    expect(await client.receiveUntil('end')).toEqual([]);
+  });
+});
+
+describe('refusals', () => {
+  const publish = { cmd: 'publish', topic: 'a', payload: '', qos: 1 };
+  test.each([
+    ['a wildcard in a topic', { ...publish, topic: 'a/+' }, Reason.invalidTopic],
+    ['a long topic', { ...publish, topic: 'a'.repeat(256) }, Reason.invalidTopic],
+    ['QoS 2', { ...publish, qos: 2 }, Reason.qosNotSupported],
+    ['an unknown alias', { ...publish, topic: '', properties: { topicAlias: 3 } }, Reason.protocolError],
+    ['a repeated property', { ...publish, properties: { contentType: ['a', 'b'] } }, Reason.malformedPacket],
+    ['packet identifier 0', { ...publish, messageId: 0 }, Reason.malformedPacket],
+    ['invalid UTF-8', Buffer.from([0x30, 4, 0, 1, 0xff, 0]), Reason.malformedPacket],
+    ['a cut-off property', Buffer.from([0x30, 6, 0, 1, 0x61, 2, 2, 0]), Reason.malformedPacket],
+    ['an endless length', Buffer.from([0x30, 255, 255, 255, 255, 1]), Reason.malformedPacket],
+    ['a packet of 256 MiB', Buffer.from([0x30, 255, 255, 255, 127]), Reason.packetTooLarge],
+    ['a second CONNECT', { cmd: 'connect', protocolVersion: 5, clientId: '' }, Reason.protocolError],
+  ])('%s ends the connection', async (_, packet, reasonCode) => {
+    const client = await open();
+    expect(await client.ask(packet)).toMatchObject({ cmd: 'disconnect', reasonCode });
+    await client.closed;
+  });
+
+  test('invalid and shared filters are refused one by one', async () => {
+    const subscriptions = ['a/#/b', 'a+', '', '$share/g/a', '+/#'].map((topic) => ({ topic, qos: 0 }));
+    expect((await (await open()).ask({ cmd: 'subscribe', subscriptions })).granted).toEqual([143, 143, 143, 158, 0]);
+  });
+
+  test('logins, virtual hosts and permissions are those of RabbitMQ', async () => {
+    const { node } = broker;
+    const listener = await listenMqtt(node, { requireLogin: true, authenticationTimeoutMs: 600_000 });
+    onTestFinished(() => listener.close());
+    const grant = (user: string, configure: string, write: string, read: string) =>
+      ({ type: 'set-permission', permission: { user, vhost: 'iot', configure, write, read } }) as const;
+    await node.access.change([
+      { type: 'set-vhost', vhost: { name: 'iot' } },
+      ...['app', 'sensor'].map((name) => ({ type: 'set-user', name, password: 'pw' }) as const),
+      grant('app', '^mqtt-', '^mqtt-', '.*'),
+      grant('sensor', '', '^amq\\.topic$', ''),
+    ]);
+    const as = (username: string, fields = {}) =>
+      open({ username, password: Buffer.from('pw'), ...fields }, `127.0.0.1:${listener.port}`);
+    const reasonOf = async (...args: Parameters<typeof as>) => (await as(...args)).connack.reasonCode;
+    const [app, sensor] = [await as('iot:app', { clientId: 'app', ...KEPT }), await as('iot:sensor')];
+    expect([await app.subscribe('#'), await sensor.subscribe('#')]).toEqual([1, Reason.notAuthorized]);
+    expect(await reasonOf('iot:app', { password: Buffer.from('wrong') })).toBe(Reason.badLogin);
+    expect(await reasonOf('app')).toBe(Reason.notAuthorized);
+    expect(await reasonOf('iot:app', { will: { topic: 'a', payload: 'x' } })).toBe(Reason.notAuthorized);
+    expect(await reasonOf('iot:sensor', { clientId: 'app' })).toBe(Reason.notAuthorized);
+    await (await open()).publish('a', 'of another virtual host');
+    await sensor.publish('a', '1');
+    expect((await app.receive()).payload).toBe('1');
+    expect((await (await as('iot:app')).publish('a', '')).reasonCode).toBe(Reason.notAuthorized);
+    await node.access.change([grant('app', '^mqtt-', '^mqtt-', '')]);
+    await sensor.publish('a', '2');
+    expect(await app.next()).toMatchObject({ cmd: 'disconnect', reasonCode: Reason.notAuthorized });
+  });
+});

@@ -1,0 +1,82 @@
+import { once } from 'node:events';
+import mqtt from 'mqtt';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { WebSocket } from 'ws';
+import { type ActiveMqListener, listenStomp } from '../../../src/brokers/activemq/main.js';
+import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/brokers/mqtt/main.js';
+import type { NodeEvent } from '../../../src/main.js';
+
+const events: NodeEvent[] = [];
+let broker: EmbeddedMqtt;
+let stomp: ActiveMqListener;
+
+beforeAll(async () => {
+  broker = await startMqtt({ onEvent: (event) => events.push(event) });
+  stomp = await listenStomp(broker.node, { allowedOrigins: ['https://App.example.com:443/'] });
+});
+afterAll(() => broker.close());
+
+async function open(port: number, protocols: string[], origin?: string): Promise<WebSocket> {
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/ws`, protocols, { ...(origin && { origin }) });
+  await once(socket, 'open');
+  onTestFinished(() => socket.terminate());
+  return socket;
+}
+
+test('MQTT.js sends and receives a large message', async () => {
+  const client = await mqtt.connectAsync(`ws://${broker.brokers[0]}/mqtt`, { connectTimeout: 600_000 });
+  const payload = Buffer.alloc(3_000_000, 'abc');
+  await client.subscribeAsync('a', { qos: 1 });
+  const received = new Promise<Buffer>((resolve) => client.once('message', (_, bytes) => resolve(bytes)));
+  await client.publishAsync('a', payload, { qos: 1 });
+  expect((await received).equals(payload)).toBe(true);
+  await client.endAsync();
+});
+
+test('each STOMP frame is one message, which is text unless its body is not', async () => {
+  const socket = await open(stomp.port, ['v10.stomp', 'v12.stomp']);
+  const messages: string[] = [];
+  socket.on('message', (bytes: Buffer, isBinary) => messages.push(`${/\w+/.exec(`${bytes}`)} ${isBinary}`));
+  socket.send('CONNECT\naccept-version:1.2\n\n\0SUBSCRIBE\nid:1\ndest');
+  socket.ping();
+  socket.send('ination:/queue/q\n\n\0SEND\ndestination:/queue/q\n\nü\0');
+  socket.send(Buffer.from('SEND\ndestination:/queue/q\ncontent-length:1\n\n\xff\0', 'latin1'));
+  await expect.poll(() => messages, { timeout: 60_000 }).toEqual(['CONNECTED false', 'MESSAGE false', 'MESSAGE true']);
+  socket.send('DISCONNECT\n\n\0');
+  expect([socket.protocol, (await once(socket, 'close'))[0]]).toEqual(['v12.stomp', 1000]);
+});
+
+test('only pages of the allowed origins connect', async () => {
+  const admits = (port: number, origin: string): Promise<unknown> =>
+    open(port, [], origin).then(
+      () => true,
+      ({ message }) => message.includes('403') && 'refused',
+    );
+  const origins = ['http://localhost:5173', 'https://app.example.com', 'http://localhost.example.com', 'null'];
+  expect(await Promise.all(origins.map((each) => admits(broker.port, each)))).toEqual([
+    true,
+    'refused',
+    'refused',
+    'refused',
+  ]);
+  expect(await Promise.all(origins.map((each) => admits(stomp.port, each)))).toEqual([
+    'refused',
+    true,
+    'refused',
+    'refused',
+  ]);
+  await expect(open(broker.port, ['v12.stomp'])).rejects.toThrow('400');
+  await expect(listenMqtt(broker.node, { allowedOrigins: ['app.example.com'] })).rejects.toThrow('allowedOrigins');
+});
+
+test('before a login, an unfinished message cannot hold much memory', async () => {
+  const listener = await listenMqtt(broker.node, {
+    users: { a: 'b' },
+    authenticationTimeoutMs: 600_000,
+    frameTimeoutMs: 600_000,
+  });
+  const socket = await open(listener.port, ['mqtt']);
+  socket.send(Buffer.alloc(1_000_000), { fin: false });
+  await once(socket, 'close');
+  expect(events.map(({ details }) => details['code'])).toContain('FRAME_TOO_LARGE');
+});
