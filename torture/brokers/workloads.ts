@@ -48,6 +48,7 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   amqp: async () => (await import('./amqp-workload.js')).amqpWorkload,
   clients: async () => (await import('./clients-workload.js')).clientsWorkload,
   kafka: async () => (await import('./kafka-workload.js')).kafkaWorkload,
+  mqtt: async () => (await import('./mqtt-workload.js')).mqttWorkload,
   openwire: async () => (await import('./openwire-workload.js')).openWireWorkload,
   queues: async () => (await import('./queues-workload.js')).queueWorkload,
   rocketmq: async () => (await import('./rocketmq-workload.js')).rocketmqWorkload,
