@@ -127,6 +127,8 @@ export const BROKERS: readonly BrokerRow[] = [
     clients: 'RocketMQ clients',
     settings: [
       ['autoCreateTopics', 'switch', 'create unknown topics that producers send to'],
+      ['vip', 'switch', 'also listen two ports lower, for clients with vipChannelEnabled'],
+      ['singleBrokerRoutes', 'switch', 'name only this node in routes; sends then fail when it does'],
       ['delayLevels', 'names', "the delay of each level, such as 1s,5m,2h (default: RocketMQ's 18 levels)"],
       ['transactionTimeoutMs', 'duration', 'time before an undecided half message is first checked (default: 6s)'],
       ['transactionCheckIntervalMs', 'duration', 'time between checks (default: 30s)'],
