@@ -20,7 +20,7 @@ import type { ResolvedListenerOptions } from './options.js';
 import { Output } from './output.js';
 import { Pacer, type WorkCounters } from './pacer.js';
 import { PartialFrame, SMALL_FRAME_BYTES } from './partial-frame.js';
-import { type Account, RequestBudget } from './request-budget.js';
+import { type Account, MAX_REQUEST_BYTES, RequestBudget } from './request-budget.js';
 import type { Resources } from './resources.js';
 import { isHttpRequest, type WebSocketProtocol, WebSocketTunnel } from './websocket.js';
 
@@ -52,6 +52,8 @@ export interface Protocol {
   readonly name: string;
   /** Before a login, the limit is 64 KiB. */
   readonly maxFrameBytes: number;
+  /** For messages above 16 MiB: multiplies what a connection may retain and leave unsent. Default 1. */
+  readonly memoryFactor?: number;
   /** Frames carry their own credentials, so a client's first one may be of any size. */
   readonly signsFrames?: boolean;
   /** What it calls itself in a TLS handshake, for clients that ask. */
@@ -220,7 +222,10 @@ export class BrokerConnection {
 
   /** For what outlives a request, such as an open transaction: `charge` it and `release` it. It ends with the connection. */
   get retained(): RequestBudget {
-    this.#retained ??= new RequestBudget({ ...this.#account, pool: this.#host.retained, bytes: 0 });
+    this.#retained ??= new RequestBudget(
+      { ...this.#account, pool: this.#host.retained, bytes: 0 },
+      MAX_REQUEST_BYTES * (this.#host.protocol.memoryFactor ?? 1),
+    );
     if (this.#closed) this.#retained.end();
     return this.#retained;
   }
@@ -272,7 +277,8 @@ export class BrokerConnection {
   write(bytes: Buffer | string | readonly Buffer[]): void {
     if (this.#closed) return;
     const unsentBytes = this.#output.bytes;
-    if (unsentBytes > MAX_UNSENT_BYTES && unsentBytes > 4 * this.#host.options.maxConnectionBytes) {
+    const { protocol, options } = this.#host;
+    if (unsentBytes > MAX_UNSENT_BYTES * (protocol.memoryFactor ?? 1) && unsentBytes > 4 * options.maxConnectionBytes) {
       // Not from within the handler's call.
       queueMicrotask(() => this.close(new VarveError('OVERLOADED', `the client has not read ${unsentBytes} bytes`)));
       this.#output.discard();
