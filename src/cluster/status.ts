@@ -60,6 +60,8 @@ export interface ReplicationStatus {
   readonly singleReplica: number;
   /** Below their target replication factor, or created with one replica for lack of nodes that the cluster now has. */
   readonly lackingReplicas: number;
+  /** They would go offline with one rack, which has a majority of their voters. Earlier releases do not report it. */
+  readonly atRisk?: number;
   /** `isGrowing`: enough nodes are connected for more voters, which are being added. */
   readonly internalLogs: readonly {
     readonly topic: string;
@@ -99,6 +101,8 @@ export interface PartitionStatus {
   readonly logStart: number;
   /** Of the next record. */
   readonly logEnd: number;
+  /** Of this replica's batches. Earlier releases do not report it. */
+  readonly sizeBytes?: number;
   /** Everything below is in the page cache. */
   readonly written: number;
   /** Everything below is on disk. */
