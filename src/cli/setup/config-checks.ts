@@ -18,6 +18,8 @@ export interface LocalNode {
   readonly options: ResolvedNodeOptions;
   /** All that it listens on. */
   readonly ports: readonly number[];
+  /** Of all its listeners together. */
+  readonly maxConnections: number;
 }
 
 /** Without `node` if it would not start. */
@@ -34,7 +36,12 @@ export async function checkConfig(file: string): Promise<{ node?: LocalNode; fin
       findings.push(warning('config', message, 'Remove uncleanRecovery once the recovery is done.'));
     }
     const addresses = [options.listen, settings.metricsListen, ...settings.brokers.map((each) => each.options.listen)];
-    return { node: { file, options, ports: addresses.flatMap((address) => address?.port ?? []) }, findings };
+    const ports = addresses.flatMap((address) => address?.port ?? []);
+    const maxConnections = settings.brokers.reduce(
+      (sum, each) => sum + (each.options.maxConnections ?? options.maxConnections),
+      options.maxConnections,
+    );
+    return { node: { file, options, ports, maxConnections }, findings };
   } catch (error) {
     if (!(error instanceof VarveError)) throw error;
     const advice = 'The node does not start with this. If only reading is denied, run this check as root.';

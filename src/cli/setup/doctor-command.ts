@@ -101,12 +101,14 @@ function targetOf(flags: DoctorFlags, hasBroker: boolean, node: LocalNode | unde
 }
 
 /** A service has other limits than this shell, so those of the node's process count if it runs here. */
-function checkLimits({ file, options, ports }: LocalNode, statuses: readonly NodeStatus[]): readonly Finding[] {
-  const { nodeId, maxConnections, peers, store } = options;
+function checkLimits(
+  { file, options, maxConnections }: LocalNode,
+  statuses: readonly NodeStatus[],
+): readonly Finding[] {
+  const { nodeId, peers, store } = options;
   const pid = statuses.find((status) => status.nodeId === nodeId)?.pid;
   const isHere = pid !== undefined && readProc(`${pid}/cmdline`).includes(basename(file));
-  const needed =
-    resolveStoreOptions(store).maxOpenFiles + maxConnections * ports.length + 2 * peers.length + SPARE_FILES;
+  const needed = resolveStoreOptions(store).maxOpenFiles + maxConnections + 2 * peers.length + SPARE_FILES;
   return judgeLimits(isHere ? `node ${nodeId}` : 'this shell', readProc(`${isHere ? pid : 'self'}/limits`), needed);
 }
 
