@@ -19,11 +19,11 @@ import { LocalConsumer } from './consumer.js';
 import { DiskAlarm, TOPOLOGY_TOPIC } from './disk-alarm.js';
 import { Owner } from './owner.js';
 import type { Candidate } from './redrive.js';
-import type { MessageRow, Place, Refusal } from './shard/shard-commands.js';
+import { type MessageRow, type Place, type Refusal, shardOf } from './shard/shard-commands.js';
 import type { BrowsePage, BrowsePosition, InspectedPage, Inspection, ShardQuestion } from './shard/shard-machine.js';
 import { ShardDuties } from './shard-duties.js';
 import { type Encoded, encode } from './shard-session.js';
-import { Shard, Shards } from './shards.js';
+import { type Shard, Shards } from './shards.js';
 import { withMessage } from './stored-message.js';
 import { TopologyCopy } from './topology/topology-copy.js';
 import { commitTransaction } from './transactions.js';
@@ -71,7 +71,7 @@ export class Engine implements QueueEngine {
   readonly #node: Node;
   readonly #lifetime: Lifetime;
   readonly #routers = new Map<string, DeadLetterRouter>();
-  readonly #adjustments: readonly Adjustments[];
+  readonly #adjustments: Adjustments[] = [];
   #adjuster: QueueAdjuster | undefined;
   readonly #drained = new Signal();
   #unconfirmedBytes = 0;
@@ -79,11 +79,13 @@ export class Engine implements QueueEngine {
   /** For encoding a message, which its session copies at once. Undefined while it is in use. */
   #room: Buffer | undefined = Buffer.allocUnsafeSlow(ROOM_BYTES);
 
-  constructor(node: Node, shardCount: number, lifetime: Lifetime, onError: (error: Error) => void) {
+  constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
     this.#node = node;
     this.#lifetime = lifetime;
-    const shards = new Shards(Array.from({ length: shardCount }, (_, i) => new Shard(node, i, lifetime, onError)));
-    const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError);
+    const shards = new Shards(node, lifetime, onError);
+    const topology = new TopologyCopy(node, node.machine(TOPOLOGY_TOPIC, 0), lifetime, onError, (queue) =>
+      shards.whenKnown(shardOf(queue)),
+    );
     this.shards = shards;
     this.topology = topology;
     this.alarm = new DiskAlarm(node, lifetime, onError);
@@ -103,21 +105,27 @@ export class Engine implements QueueEngine {
       onError,
       routers: this.#routers,
     };
-    this.#adjustments = shards.all.map((shard) => new Adjustments(shard, node, lifetime));
-    for (const shard of shards.all) new ShardDuties(shard, duties).start(this.#adjustments[shard.index]!);
+    shards.follow((shard) => {
+      const adjustments = new Adjustments(shard, node, lifetime);
+      this.#adjustments.push(adjustments);
+      if (this.#adjuster !== undefined) adjustments.follow(this.#adjuster).catch(() => {});
+      new ShardDuties(shard, duties).start(adjustments);
+    });
   }
 
   async declare(name: string, settings: QueueSettings = {}, owner?: QueueOwner): Promise<Declaration> {
     checkDeclaration(name, settings);
     if (owner !== undefined && !(owner instanceof Owner && owner.isOpen))
       throw invalid('owner', owner, 'an open owner');
-    const shard = this.shards.forName(name);
-    const command = ['declare', name, settings, owner?.id] as const;
+    const given = [name, settings, owner?.id] as const;
     const adjustment = this.#adjuster?.({ id: 0, name, settings, owner: owner?.id });
-    const answer = shard.session.submit<'declare'>(adjustment === undefined ? command : [...command, adjustment]);
+    const answer = this.shards.declare(
+      adjustment === undefined ? given : [...given, adjustment],
+      this.topology.queue(name),
+    );
     owner?.track(answer);
     const { queue, isNew, stats, notice } = await answer;
-    await this.topology.complete([shard.index, notice]);
+    await this.topology.complete([shardOf(queue.id), notice]);
     return { queue: this.topology.queueById(queue.id) ?? queue, isNew, stats };
   }
 

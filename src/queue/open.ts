@@ -17,6 +17,7 @@ import { queueReadiness } from './readiness.js';
 import { MAX_SHARDS } from './shard/shard-commands.js';
 import { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
+import { shardCounts } from './shards.js';
 import { TopologyMachine } from './topology/topology-machine.js';
 import type { QueueEngine, QueueEngineOptions, QueueMachineOptions } from './contract/types.js';
 import { Lifetime } from './contract/waiting.js';
@@ -67,7 +68,7 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
   if (!(SHARD_KIND in node.options.machines && TOPOLOGY_KIND in node.options.machines)) {
     throw new VarveError('INVALID_CONFIG', 'this node cannot run queues: start it with { machines: queueMachines() }');
   }
-  const { shards: partitions = 4, onError = () => {} } = options;
+  const { shards: partitions = node.options.queueShards ?? 4, onError = () => {} } = options;
   const lifetime = new Lifetime(node.environment);
   void node.stopped.then(() => lifetime.close());
   const { totalBytes } = await node.keepHeadroom(QUEUE_TOPICS);
@@ -88,15 +89,13 @@ async function open(node: Node, options: QueueEngineOptions): Promise<QueueEngin
     ensure(SHARD_TOPIC, { machine: SHARD_KIND, partitions, properties: { shards: String(partitions) } }),
     ensure(TOPOLOGY_TOPIC, { machine: TOPOLOGY_KIND }),
   ]);
-  // Not the number of partitions, which an operator could raise.
-  const count = Number(shards.properties['shards']);
-  if (!integer(1, shards.partitions.length).test(count)) {
+  if (!shardCounts(shards).every(integer(1, shards.partitions.length).test)) {
     throw new VarveError(
       'INVALID_CONFIG',
       `topic "${SHARD_TOPIC}" has lost its property "shards": set it to its original value`,
     );
   }
-  const engine = new Engine(node, count, lifetime, onError);
+  const engine = new Engine(node, lifetime, onError);
   serveAdministration(node, engine);
   node.addMetrics(() => queueMetrics(engine, node.environment.now()));
   node.addActivity(queueActivity(engine.shards));

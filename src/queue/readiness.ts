@@ -16,11 +16,6 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
   const probes = new Map<string, () => Promise<unknown>>([
     [`${TOPOLOGY_TOPIC}-0`, () => engine.topology.whenCurrent()],
   ]);
-  for (const shard of engine.shards.all) {
-    // A shard may answer questions while this node's commands are stuck.
-    const probe = (): Promise<unknown> => Promise.all([shard.handle.ask(['stats', []]), shard.lastSession?.idle()]);
-    probes.set(`${SHARD_TOPIC}-${shard.index}`, probe);
-  }
   const unansweredSince = new Map<string, number>();
 
   async function probeUntilAnswered(name: string, probe: () => Promise<unknown>): Promise<void> {
@@ -47,6 +42,11 @@ export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): 
     if (lifetime.isClosed) return { reasons: ['the queue engine is closed'] };
     if (gone().length > 0)
       return { reasons: [`the queues are gone: ${gone().join(' and ')} was deleted. Restore a backup`] };
+    for (const shard of engine.shards.all) {
+      // A shard may answer questions while this node's commands are stuck.
+      const probe = (): Promise<unknown> => Promise.all([shard.handle.ask(['stats', []]), shard.lastSession?.idle()]);
+      probes.set(`${SHARD_TOPIC}-${shard.index}`, probe);
+    }
     for (const [name, probe] of probes) if (!unansweredSince.has(name)) void probeUntilAnswered(name, probe);
     const limitMs = STALL_ELECTIONS * node.options.electionMs;
     const stalled = [...unansweredSince].filter(([, since]) => node.environment.monotonic() - since >= limitMs);

@@ -1,11 +1,17 @@
-/** This node's way to each shard. */
-import { BROKER_SAFETY_LEVEL, type MachineHandle, type Node } from '../main.js';
+/**
+ * This node's way to each shard, and to the shard of each queue.
+ *
+ * A queue is created on the shard that its name hashes to, and stays there when shards are added. So a name has one possible shard
+ * for each number that there has been, and is looked for on the earlier ones first. That also fences them: they create no more queues
+ * for a node that has yet to hear of the new number, so two shards never have the same name.
+ */
+import { BROKER_SAFETY_LEVEL, type MachineHandle, type Node, type TopicView, VarveError } from '../main.js';
 import { idOf, invalid } from './contract/arguments.js';
-import { hashOf, shardOf } from './shard/shard-commands.js';
+import { type Declared, hashOf, shardOf } from './shard/shard-commands.js';
 import type { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC, ShardReader } from './shard-reader.js';
 import { ShardSession } from './shard-session.js';
-import type { Queue } from './contract/types.js';
+import type { Queue, QueueAdjustment, QueueSettings } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
 
 export class Shard {
@@ -38,15 +44,63 @@ export class Shard {
   }
 }
 
-export class Shards {
-  readonly all: readonly Shard[];
+type NewQueue = readonly [
+  name: string,
+  settings: QueueSettings,
+  owner: string | undefined,
+  adjustment?: QueueAdjustment,
+];
 
-  constructor(all: readonly Shard[]) {
-    this.all = all;
+export class Shards {
+  /** It only grows. */
+  readonly all: Shard[] = [];
+  readonly #node: Node;
+  readonly #lifetime: Lifetime;
+  readonly #onError: (error: Error) => void;
+  /** Every number of shards that there has been, the present one last. */
+  #counts: readonly number[] = [];
+  #onAdded: (shard: Shard) => void = () => {};
+
+  constructor(node: Node, lifetime: Lifetime, onError: (error: Error) => void) {
+    this.#node = node;
+    this.#lifetime = lifetime;
+    this.#onError = onError;
+    this.#update();
   }
 
-  forName(name: string): Shard {
-    return this.all[hashOf(name) % this.all.length]!;
+  /** Calls back for each shard, now and when one is added. */
+  follow(onAdded: (shard: Shard) => void): void {
+    this.#onAdded = onAdded;
+    for (const shard of this.all) onAdded(shard);
+    const unwatch = this.#node.cluster.watch(() => (this.#lifetime.isClosed ? unwatch() : this.#update()));
+  }
+
+  /** Resolves when this node knows a shard that another one has named. @throws VarveError TIMEOUT, CLOSED */
+  async whenKnown(index: number): Promise<void> {
+    if (index >= this.all.length) await this.#catchUp();
+  }
+
+  /** @param known the queue of that name in the topology */
+  async declare(queue: NewQueue, known: Queue | undefined): Promise<Declared> {
+    const [name, settings, owner, adjustment] = queue;
+    // Without a number of shards, a fenced shard only finds.
+    const declareOn = ({ session }: Shard): Promise<Declared | null> =>
+      session.submit<'declare'>(['declare', ...queue]);
+    let declared = known === undefined ? null : await declareOn(this.of(known));
+    while (declared === null) {
+      const count = this.all.length;
+      const homes = this.#counts.map((each) => this.all[hashOf(name) % each]!);
+      const home = homes.at(-1)!;
+      const earlier = [...new Set(homes)].filter((shard) => shard !== home);
+      const answers = earlier.map(({ session }) => session.submit<'locate'>(['locate', name, count]));
+      const holder = earlier.length === 0 ? undefined : earlier[(await Promise.all(answers)).indexOf(true)];
+      declared = await (holder !== undefined || homes.length === 1
+        ? declareOn(holder ?? home)
+        : home.session.submit<'declare'>(['declare', name, settings, owner, adjustment, count]));
+      // Otherwise it was deleted in between.
+      if (declared === null && holder === undefined) await this.#catchUp(count);
+    }
+    return declared;
   }
 
   /** @throws VarveError INVALID_ARGUMENT */
@@ -66,4 +120,28 @@ export class Shards {
     }
     return Array.from(groups, ([shard, ids]) => [shard, [...ids]]);
   }
+
+  /** @param outdated a number of shards that is known to have been raised */
+  async #catchUp(outdated = this.all.length): Promise<void> {
+    await this.#node.cluster.sync();
+    this.#update();
+    if (this.all.length > outdated) return;
+    throw new VarveError('INVALID_CONFIG', `topic "${SHARD_TOPIC}" has lost shards: restore a backup`);
+  }
+
+  #update(): void {
+    const topic = this.#node.cluster.view.topic(SHARD_TOPIC);
+    const counts = topic === undefined ? [] : shardCounts(topic);
+    if (counts.length <= this.#counts.length) return;
+    this.#counts = counts;
+    while (this.all.length < counts.at(-1)!) {
+      this.all.push(new Shard(this.#node, this.all.length, this.#lifetime, this.#onError));
+      this.#onAdded(this.all.at(-1)!);
+    }
+  }
+}
+
+/** Not the number of partitions, which a client of an earlier release could raise. */
+export function shardCounts({ properties: { shards, addedShards } }: TopicView): number[] {
+  return [shards, ...(addedShards?.split(' ') ?? [])].map(Number);
 }

@@ -78,6 +78,7 @@ export async function completeTransaction(
   commit: boolean,
   shards: Shards,
 ): Promise<boolean> {
+  await shards.whenKnown(Math.max(...indexes));
   const [first, ...others] = indexes.map((index) => shards.all[index]!);
   const isCommitted = await first!.session.submit<'decide'>(['decide', id, commit]);
   await Promise.all(others.map(({ session }) => session.submit<'finish'>(['finish', id, isCommitted])));

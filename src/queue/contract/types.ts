@@ -402,7 +402,7 @@ export interface QueueEngine {
 
 /** For `openQueues`. */
 export interface QueueEngineOptions {
-  /** The number of Raft groups that hold the queues, up to 256. The first node to open the engine fixes it. Default 4. */
+  /** The number of Raft groups that hold the queues, up to 256, if this node is the first to open the engine. Default: the node's `queueShards`, or 4. */
   readonly shards?: number | undefined;
   /** Told of background work that failed and will be tried again, such as a router that threw. */
   readonly onError?: ((error: Error) => void) | undefined;

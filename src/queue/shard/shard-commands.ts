@@ -47,8 +47,20 @@ export interface ConsumerSettings {
 
 /** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */
 export interface ShardCommands {
-  /** @param adjustment for a queue that is new */
-  declare(name: string, settings: QueueSettings, owner: string | undefined, adjustment?: QueueAdjustment): Declared;
+  /**
+   * @param adjustment for a queue that is new
+   * @param shards their number as the sender knows it, if it has been raised
+   * @returns null instead of a new queue, if `locate` has named more shards
+   */
+  declare(
+    name: string,
+    settings: QueueSettings,
+    owner: string | undefined,
+    adjustment?: QueueAdjustment,
+    shards?: number,
+  ): Declared | null;
+  /** Whether the queue is here. Senders that know fewer shards create none from now on: see shards.ts. Needs feature level 5. */
+  locate(name: string, shards: number): boolean;
   /** Replaces the queue's adjustment. There are none below feature level 5, which policies need. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | Refusal;
   delete(queue: number, ifUnused: boolean, ifEmpty: boolean): { ready: number; notice: number } | Refusal;

@@ -23,6 +23,7 @@ const PART_ITEMS = 256;
 interface Items {
   head: { readonly last: ShardState['last']; readonly lastLetter: number; readonly floors: [number, number][] };
   session: { readonly id: number; chunks: number[]; staged: Publication[]; readonly copies: [number, number][] };
+  shardCount: number;
   notice: Notice;
   transaction: Transaction;
   source: { readonly queue: Queue; readonly round: Round | undefined };
@@ -59,6 +60,7 @@ export function* snapshotOf(state: ShardState): Iterable<StatePart> {
   for (const { id, chunks, staged, copies } of state.sessions.values()) {
     yield ['session', [{ id, chunks, staged, copies: [...copies] }]];
   }
+  if (state.shardCount > 0) yield ['shardCount', [state.shardCount]];
   yield* parts('notice', state.notices);
   yield* parts('transaction', state.transactions.values());
   for (const { queue, round, letters } of outbox.sources.values()) {
@@ -114,6 +116,7 @@ export function restorerOf(state: ShardState): (part: StatePart) => void {
     },
     session: ({ id, chunks, staged, copies }) =>
       Object.assign(state.session(id), { chunks, staged, copies: new Map(copies) }),
+    shardCount: (count) => (state.shardCount = count),
     notice: (notice) => state.notices.push(notice),
     transaction: (transaction) => state.transactions.set(transaction.id, transaction),
     source({ queue, round }) {

@@ -70,6 +70,8 @@ export class ShardState implements QueueHost {
   readonly holds = new SequenceMap<Hold>();
   readonly transactions = new Map<string, Transaction>();
   readonly outbox = new Outbox();
+  /** The highest that `locate` has named. */
+  shardCount = 0;
   /** Those that the topology may lack. */
   notices: Notice[] = [];
   readonly timers = new Heap<QueueState>(({ queue }) => queue.id);
@@ -101,8 +103,14 @@ export class ShardState implements QueueHost {
   }
 
   readonly #handlers: { readonly [Name in CommandName]: Handler<Name> } = {
-    declare: ([, name, settings, owner, adjustment], session) =>
-      this.#declare(session, name, settings, owner, adjustment),
+    declare: ([, name, settings, owner, adjustment, shards = 0], session) =>
+      shards < this.shardCount && !this.#byName.has(name)
+        ? null
+        : this.#declare(session, name, settings, owner, adjustment),
+    locate: ([, name, shards]) => {
+      this.shardCount = Math.max(this.shardCount, shards);
+      return this.#byName.has(name);
+    },
     adjust: ([, queue, adjustment]) => this.#change(queue, (state) => void this.#adjust(state, adjustment)),
     delete: ([, queue, ifUnused, ifEmpty]) => this.#change(queue, (state) => this.#deleteIf(state, ifUnused, ifEmpty)),
     purge: ([, queue]) => this.#change(queue, (state) => state.purge()),

@@ -22,6 +22,7 @@ export class TopologyCopy implements Topology {
   readonly #leases: TopologyLeases;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
+  readonly #whenUsable: (queue: number) => Promise<void>;
   readonly #catalog = new Catalog();
   readonly #watchers = new Set<(change: TopologyChange) => void>();
   readonly #advanced = new Signal();
@@ -29,7 +30,15 @@ export class TopologyCopy implements Topology {
   #leaseEnd = -Infinity;
   #session: MachineSession<TopologyMachine> | undefined;
 
-  constructor(node: Node, handle: MachineHandle<TopologyMachine>, lifetime: Lifetime, onError: (error: Error) => void) {
+  /** @param whenUsable resolves when this node knows the shard of the queue with that id */
+  constructor(
+    node: Node,
+    handle: MachineHandle<TopologyMachine>,
+    lifetime: Lifetime,
+    onError: (error: Error) => void,
+    whenUsable: (queue: number) => Promise<void>,
+  ) {
+    this.#whenUsable = whenUsable;
     this.handle = handle;
     this.#lifetime = lifetime;
     this.#onError = onError;
@@ -133,6 +142,7 @@ export class TopologyCopy implements Topology {
     const { version, changes } = await this.#request(['poll', this.#version, mayWait, this.#leases.silences]);
     if (changes === undefined) return this.#readContents();
     invariant(this.#version + changes.length <= version, "a copy of the topology is not ahead of its leader's");
+    for (const change of changes) if (change.type === 'queue-added') await this.#whenUsable(change.queue.id);
     this.#version += changes.length;
     for (const change of changes) this.#apply(change);
     if (this.#version === version) this.#leaseEnd = askedAt + LEASE_MS - LEASE_MARGIN_MS;
@@ -151,6 +161,7 @@ export class TopologyCopy implements Topology {
       for (const change of page.changes) fresh.apply(change);
       from += page.changes.length;
     }
+    for (const id of fresh.queues.keys()) await this.#whenUsable(id);
     const { queues, entries } = this.#catalog;
     const replaced = new Set<string | undefined>();
     for (const entry of entries.values()) {
