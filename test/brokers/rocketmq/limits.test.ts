@@ -108,7 +108,7 @@ test('what the broker would not honour is refused, and not stored', async () => 
   const creation = { topic, readQueueNums: 1, writeQueueNums: 1, perm: 6 };
   const half = await client.prepare(topic, 'x', 'deciders');
   const answers = await Promise.all([
-    client.send(topic, 'x', { CORRELATION_ID: 'c', REPLY_TO_CLIENT: 'caller', TTL: 3000 }),
+    client.send(topic, 'x', { TIMER_DEL_UNIQKEY: 'A1' }),
     client.send(topic, 'x', { INNER_MULTI_DISPATCH: '%LMQ%a' }),
     client.pull(topic, 0, { sysFlag: 12 }),
     client.call(17, { ...creation, attributes: '+cleanup.policy=COMPACTION' }),

@@ -497,8 +497,14 @@ public class Scenarios {
 
   static List<MessageQueue> queues(String name, int count) throws Exception {
     String topic = name.startsWith("%") ? name : prefix + name;
-    until(() -> code(() -> producer.fetchPublishMessageQueues(topic)).equals("accepted") && producer.fetchPublishMessageQueues(topic).size() >= count);
-    return producer.fetchPublishMessageQueues(topic);
+    until(() -> code(() -> producer.fetchPublishMessageQueues(topic)).equals("accepted") && ofFirstBroker(topic).size() >= count);
+    return ofFirstBroker(topic);
+  }
+
+  /** Varve's standby brokers repeat the same queues. */
+  static List<MessageQueue> ofFirstBroker(String topic) throws Exception {
+    List<MessageQueue> all = producer.fetchPublishMessageQueues(topic);
+    return all.stream().filter(queue -> queue.getBrokerName().equals(all.get(0).getBrokerName())).toList();
   }
 
   static MessageQueue deadLetters(String group) throws Exception {

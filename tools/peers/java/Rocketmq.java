@@ -115,7 +115,9 @@ final class Rocketmq implements Client {
   public long count(String topic) throws Exception {
     for (long last = -1; ; Thread.sleep(200)) {
       long count = 0;
-      for (MessageQueue queue : admin.fetchPublishMessageQueues(topic)) count += admin.maxOffset(queue);
+      for (MessageQueue queue : admin.fetchPublishMessageQueues(topic)) {
+        if (!queue.getBrokerName().contains("-standby-")) count += admin.maxOffset(queue);
+      }
       if (count == last) return count;
       last = count;
     }

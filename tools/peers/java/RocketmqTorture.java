@@ -180,7 +180,7 @@ public class RocketmqTorture {
     static void roundTrip(Probe probe) throws Exception {
       String body = Long.toString(System.nanoTime());
       var offsets = new HashMap<MessageQueue, Long>();
-      List<MessageQueue> queues = probe.producer.fetchPublishMessageQueues(TOPIC);
+      List<MessageQueue> queues = new ArrayList<>(probe.consumer.fetchSubscribeMessageQueues(TOPIC));
       for (MessageQueue queue : queues) offsets.put(queue, probe.producer.send(new Message(TOPIC, body.getBytes(UTF_8)), queue).getQueueOffset());
       var timer = new Message(TOPIC, body.getBytes(UTF_8));
       timer.setDelayTimeMs(20);

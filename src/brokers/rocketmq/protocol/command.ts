@@ -26,6 +26,15 @@ const ITEM_BYTES = 64;
 /** In JSON, in the binary encoding's lengths, and in properties, which JSON escapes. */
 const BEGINS_ITEM = Uint8Array.from({ length: 256 }, (_, byte) => +',[{\0\x02\\'.includes(String.fromCharCode(byte)));
 
+/** By their number in the binary encoding. Older admin tools know no others. */
+const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS'.split(' ');
+
+/** A client library. */
+export interface Release {
+  readonly language: string;
+  readonly version: number;
+}
+
 /** What is sent, besides its place in the conversation. */
 export interface Content {
   /** Default: success. */
@@ -44,7 +53,14 @@ export class Command {
     readonly isBinary: boolean,
     readonly fields: Readonly<Record<string, unknown>>,
     readonly body: Buffer,
+    private readonly language?: unknown,
+    private readonly version?: unknown,
   ) {}
+
+  get release(): Release {
+    const language = LANGUAGES.find((name, number) => this.language === name || this.language === number) ?? 'OTHER';
+    return { language, version: isInt(this.version) && this.version > 0 ? this.version : 0 };
+  }
 
   optional(name: string): string | undefined {
     const value = this.fields[name];
@@ -115,9 +131,9 @@ export function decodeCommand(frame: Buffer): Command {
   const body = bodyAt === frame.length ? EMPTY : frame.subarray(bodyAt);
   if (frame[4] === 1) return decodeBinary(new HeaderReader(frame.subarray(PREFIX_BYTES, bodyAt)), body);
   const text = frame.toString('utf8', PREFIX_BYTES, bodyAt);
-  const { code, opaque = 0, flag = 0, extFields } = parseObject(text) ?? {};
+  const { code, opaque = 0, flag = 0, extFields, language, version } = parseObject(text) ?? {};
   if (!isInt(code) || !isInt(opaque) || !isInt(flag)) throw malformed('its header is not a JSON object with a code');
-  return new Command(code, opaque, flag, false, isObject(extFields) ? extFields : {}, body);
+  return new Command(code, opaque, flag, false, isObject(extFields) ? extFields : {}, body, language, version);
 }
 
 class HeaderReader extends ByteReader {
@@ -128,13 +144,13 @@ class HeaderReader extends ByteReader {
 
 function decodeBinary(header: HeaderReader, body: Buffer): Command {
   const code = header.int16();
-  header.skip(3);
+  const [language, version] = [header.uint8(), header.int16()];
   const [opaque, flag] = [header.int32(), header.int32()];
   header.skip(header.int32());
   const fields: Record<string, string> = Object.create(null);
   const entries = new HeaderReader(header.view(header.int32()));
   while (entries.remaining > 0) fields[entries.name(entries.uint16())] = entries.text(entries.int32());
-  return new Command(code, opaque, flag, true, fields, body);
+  return new Command(code, opaque, flag, true, fields, body, language, version);
 }
 
 /** The frame up to its body. A string stands for its bytes in Latin-1. */

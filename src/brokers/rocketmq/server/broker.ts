@@ -3,12 +3,16 @@ import type { Address, MemberActivity, Metric, Node, TopicView } from '../../../
 import { openQueues } from '../../../queue/main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import type { Command, Content } from '../protocol/command.js';
+import { sweepDelayQueues } from '../storage/delay-queues.js';
 import { Groups } from '../storage/groups.js';
 import { HeldMessages } from '../storage/held-messages.js';
 import { Topics } from '../storage/topics.js';
 import { CheckBacks } from './check-backs.js';
 import type { Client } from './client.js';
+import { ClientDirectory } from './client-directory.js';
+import { KeyIndexes } from './key-queries.js';
 import type { ResolvedRocketmqSettings } from './options.js';
+import { Replies } from './replies.js';
 
 export { ROCKETMQ_LISTENER } from './name-server.js';
 
@@ -29,9 +33,13 @@ export class Broker {
   readonly groups: Groups;
   readonly held: HeldMessages;
   readonly checkBacks: CheckBacks;
+  readonly replies: Replies;
+  readonly directory: ClientDirectory;
+  readonly keys: KeyIndexes;
   /** This node's clients, by consumer group. */
   readonly consumers: Map<string, Set<Client>>;
   readonly counts = { sent: 0, delayed: 0, half: 0, pulled: 0, retried: 0, dead_lettered: 0 };
+  readonly #stopSweeping: () => void;
   readonly #removeMetrics: () => void;
   readonly #removeActivity: () => void;
 
@@ -48,6 +56,10 @@ export class Broker {
     this.held = parts.held;
     this.consumers = parts.consumers;
     this.checkBacks = new CheckBacks(parts.held);
+    this.replies = new Replies(node);
+    this.directory = new ClientDirectory(node);
+    this.keys = new KeyIndexes(node, this.topics);
+    this.#stopSweeping = sweepDelayQueues(node, parts.held.engine);
     this.#removeMetrics = node.addMetrics(() => this.#metrics());
     this.#removeActivity = node.addActivity({ members: () => this.#members() });
   }
@@ -72,7 +84,8 @@ export class Broker {
   close(): Promise<void> {
     this.#removeMetrics();
     this.#removeActivity();
-    this.checkBacks.close();
+    this.#stopSweeping();
+    for (const part of [this.checkBacks, this.replies, this.directory, this.keys]) part.close();
     return this.groups.close();
   }
 
@@ -98,7 +111,10 @@ export class Broker {
         name: 'varve_rocketmq_messages_total',
         type: 'counter',
         help: "Messages of this node's RocketMQ clients, by what happened to them",
-        samples: Object.entries(this.counts).map(([event, count]) => [count, { event }]),
+        samples: Object.entries({ ...this.counts, replied: this.replies.count }).map(([event, count]) => [
+          count,
+          { event },
+        ]),
       },
       {
         name: 'varve_rocketmq_transaction_checks_total',

@@ -3,7 +3,7 @@ import type { ClientAccess, Operation, Resource } from '../../../main.js';
 import type { Delivery } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { quote, Refusal, Request, Status } from '../protocol/codes.js';
-import { type Content, encodeHead, Flag } from '../protocol/command.js';
+import { type Command, type Content, encodeHead, Flag, type Release } from '../protocol/command.js';
 import { encodeDelivered, encodeHost, messageId } from '../protocol/message.js';
 import type { HeldMessage } from '../storage/held-messages.js';
 import { checkName, groupOf, varveName } from '../storage/names.js';
@@ -18,6 +18,8 @@ export interface Membership {
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /** Of the subscriptions. */
   readonly bytes: number;
+  /** What it says about its way of consuming, for operators. */
+  readonly mode: Readonly<Record<string, string>>;
 }
 
 /** Of one connection, of both kinds together. */
@@ -37,6 +39,10 @@ export class Client {
   readonly creations = new Gate(1);
   /** Each ends a long poll. */
   readonly wakers = new Set<() => void>();
+  /** As of its last heartbeat. */
+  release: Release = { language: 'OTHER', version: 0 };
+  /** Those who wait for its response to a request, by opaque. */
+  readonly #askers = new Map<number, (response: Content) => void>();
   /** The groups whose change the client has not been told yet. */
   readonly #changed = new Set<string>();
   #requests = 0;
@@ -58,6 +64,19 @@ export class Client {
   notify(content: Content): void {
     this.#requests = (this.#requests + 1) | 0;
     this.write(content, this.#requests, Flag.OneWay, false);
+  }
+
+  /** Sends a request. Call `cancel` when the response is no longer awaited. */
+  ask(content: Content): { readonly response: Promise<Content>; readonly cancel: () => void } {
+    this.#requests = (this.#requests + 1) | 0;
+    const opaque = this.#requests;
+    const response = new Promise<Content>((resolve) => this.#askers.set(opaque, resolve));
+    this.write(content, opaque, 0, false);
+    return { response, cancel: () => this.#askers.delete(opaque) };
+  }
+
+  onResponse({ opaque, code, body }: Command): void {
+    this.#askers.get(opaque)?.({ code, body });
   }
 
   /** As in `CheckedProducer`. */
@@ -135,6 +154,13 @@ export class Client {
   /** The same for a producer group that uses transactions. @throws Refusal */
   producerGroup(given: unknown): string {
     return this.#require('produce', { type: 'transactionalId', name: checkName('group', given) });
+  }
+
+  /** @throws Refusal */
+  requireAdmin(): void {
+    if (this.access.allows('admin')) return;
+    this.access.denied('admin');
+    throw new Refusal(Status.NoPermission, 'the ACLs do not give this client admin on the cluster');
   }
 
   #require(operation: Operation, resource: Resource): string {

@@ -7,6 +7,8 @@ import { Refusal, Request, Status } from '../protocol/codes.js';
 import { type Command, type Content, decodeCommand, Flag, frameBytes, parsedBytes } from '../protocol/command.js';
 import type { Broker, Handler } from './broker.js';
 import { Client } from './client.js';
+import * as groupAdmin from './group-admin.js';
+import { queryByKey } from './key-queries.js';
 import {
   checkSubscription,
   heartbeat,
@@ -19,8 +21,9 @@ import {
   updateOffset,
 } from './membership.js';
 import { clusterInfo, createTopic, deleteTopic, route, topicList } from './name-server.js';
-import { endTransaction, send, sendBack } from './producing.js';
+import { endTransaction, reply, send, sendBack } from './producing.js';
 import { bound, earliestStoreTime, pull, searchOffset, viewMessage } from './pulling.js';
+import { brokerStatus, topicConfig, topicConfigs, topicStatus } from './topic-admin.js';
 
 const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.Route, route],
@@ -33,6 +36,8 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.Send, send],
   [Request.SendV2, send],
   [Request.SendBatch, send],
+  [Request.Reply, reply],
+  [Request.ReplyV2, reply],
   [Request.SendBack, sendBack],
   [Request.EndTransaction, endTransaction],
   [Request.Pull, pull],
@@ -42,6 +47,7 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.MaxOffset, bound('end')],
   [Request.EarliestStoreTime, earliestStoreTime],
   [Request.ViewMessage, viewMessage],
+  [Request.QueryByKey, queryByKey],
   [Request.Heartbeat, heartbeat],
   [Request.Unregister, unregister],
   [Request.Members, members],
@@ -50,6 +56,20 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.UpdateOffset, updateOffset],
   [Request.Lock, lock],
   [Request.Unlock, unlock],
+  [Request.BrokerStatus, brokerStatus],
+  [Request.TopicStatus, topicStatus],
+  [Request.TopicConfig, topicConfig],
+  [Request.TopicConfigs, topicConfigs],
+  [Request.ConsumerProgress, groupAdmin.consumerProgress],
+  [Request.GroupsOfTopic, groupAdmin.groupsOfTopic],
+  [Request.ConsumerConnections, groupAdmin.consumerConnections],
+  [Request.ProducerConnections, groupAdmin.producerConnections],
+  [Request.ConsumerStatus, groupAdmin.consumerStatus],
+  [Request.ResetOffsets, groupAdmin.resetOffsets],
+  [Request.UpdateGroup, groupAdmin.updateGroup],
+  [Request.DeleteGroup, groupAdmin.deleteGroup],
+  [Request.GroupConfig, groupAdmin.groupConfig],
+  [Request.GroupConfigs, groupAdmin.groupConfigs],
 ]);
 
 /** Others are "service not available", after which producers retry. */
@@ -60,6 +80,7 @@ const STATUSES: Partial<Record<ErrorCode, number>> = {
   INVALID_ARGUMENT: Status.InvalidParameter,
   INVALID_TOPIC: Status.InvalidParameter,
   UNKNOWN_TOPIC: Status.TopicNotExist,
+  GROUP_IN_USE: Status.SystemError,
   OUTCOME_UNKNOWN: Status.SystemError,
 };
 
@@ -86,12 +107,14 @@ export class RocketmqConnection implements FrameHandler {
 
   onFrame(frame: Buffer, budget: RequestBudget): Promise<void> | undefined {
     const request = decodeCommand(frame);
-    return request.flag & Flag.Response ? undefined : this.#answer(request, frame, budget);
+    return request.flag & Flag.Response ? void this.#client.onResponse(request) : this.#answer(request, frame, budget);
   }
 
   onClose(): void {
     const client = this.#client;
     for (const wake of client.wakers) wake();
+    this.#broker?.replies.forget(client);
+    this.#broker?.directory.local.delete(client);
     for (const group of client.producerGroups) this.#broker.checkBacks.unregister(client, group);
     // If this fails, the node's session has ended, and with it all its members.
     for (const group of client.memberships.keys()) leave(this.#broker, client, group).catch(() => {});

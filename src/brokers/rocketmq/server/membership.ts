@@ -17,6 +17,7 @@ const SUBSCRIPTION_BYTES = 100;
 const COMMAND = { bytes: 2048, steps: 20 };
 const QUEUE = { bytes: 512, steps: 4 };
 const MAX_CLIENT_ID_LENGTH = 255;
+const MODE_FIELDS = ['consumeType', 'messageModel', 'consumeFromWhere'];
 /** RocketMQ's default retention. */
 export const RECENT_MS = 72 * 3_600_000;
 
@@ -24,6 +25,8 @@ export const heartbeat: Handler = async (broker, client, request, budget) => {
   const body = request.json(budget);
   const clientId = clientIdOf(body['clientID']);
   client.transport.name = clientId;
+  client.release = request.release;
+  if (!client.transport.closed) broker.directory.local.add(client);
   const producers = new Set(listOf(body, 'producerDataSet').map(({ groupName }) => checkName('group', groupName)));
   const consumers = new Map(
     listOf(body, 'consumerDataSet').map((data) => [
@@ -73,7 +76,11 @@ function membershipOf(clientId: string, data: Record<string, unknown>): Membersh
   let bytes = 0;
   for (const [topic, { type, expression }] of subscriptions)
     bytes += SUBSCRIPTION_BYTES + topic.length + type.length + expression.length;
-  return { clientId, subscriptions, bytes };
+  const mode = MODE_FIELDS.flatMap((name) => {
+    const value = data[name];
+    return typeof value === 'string' && /^[A-Z_]{1,64}$/i.test(value) ? [[name, value.toUpperCase()]] : [];
+  });
+  return { clientId, subscriptions, bytes, mode: Object.fromEntries(mode) };
 }
 
 function bytesOf(memberships: ReadonlyMap<string, Membership>): number {

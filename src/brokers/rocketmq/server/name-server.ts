@@ -39,15 +39,17 @@ export interface RoutedBroker {
 }
 
 /** This node, and then the others that are up. Before feature level 5, a consumer can be a member through only one. */
-export function routedBrokers({ node, address }: Broker): RoutedBroker[] {
+export function routedBrokers({ node, address, settings }: Broker): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
   const serves = ({ isUp, advertised }: NodeView): boolean => isUp && ROCKETMQ_LISTENER in advertised;
   const others = [...nodes.filter(({ id }) => id > nodeId), ...nodes.filter(({ id }) => id < nodeId)];
-  const standbys = (isUpgraded(node) ? others.filter(serves) : []).map(({ id, advertised }, i) => ({
-    name: `${BROKER_NAME}-standby-${i + 1}`,
-    nodeId: id,
-    address: advertised[ROCKETMQ_LISTENER]!,
-  }));
+  const standbys = (isUpgraded(node) && !settings.singleBrokerRoutes ? others.filter(serves) : []).map(
+    ({ id, advertised }, i) => ({
+      name: `${BROKER_NAME}-standby-${i + 1}`,
+      nodeId: id,
+      address: advertised[ROCKETMQ_LISTENER]!,
+    }),
+  );
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
 }
 

@@ -6,6 +6,10 @@ import type { ListenerOptions } from '../../shared/listener.js';
 export interface RocketmqSettings {
   /** Create an unknown topic when a producer sends to it. Default false; true in `startRocketmq`. */
   readonly autoCreateTopics?: boolean;
+  /** Also listen on the port that is two lower, where clients with `vipChannelEnabled` connect. Default false. */
+  readonly vip?: boolean;
+  /** Routes name only the node that was asked, for clients that reach no other. Sends then fail when that node does. Default false. */
+  readonly singleBrokerRoutes?: boolean;
   /** The delay of each level, such as `['1s', '5m', '2h', '1d']`. Default: RocketMQ's 18 levels. */
   readonly delayLevels?: readonly string[];
   /** An undecided half message is first checked after this long. Default 6,000. */
@@ -29,6 +33,8 @@ const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600
 /** @throws VarveError INVALID_CONFIG */
 export function resolveRocketmqOptions({
   autoCreateTopics = false,
+  vip = false,
+  singleBrokerRoutes = false,
   delayLevels = DELAY_LEVELS,
   transactionTimeoutMs = 6000,
   transactionCheckIntervalMs = 30_000,
@@ -36,7 +42,10 @@ export function resolveRocketmqOptions({
   ...listener
 }: RocketmqOptions): { readonly settings: ResolvedRocketmqSettings; readonly listener: ListenerOptions } {
   const invalid = (message: string): VarveError => new VarveError('INVALID_CONFIG', `rocketmq listener: ${message}`);
-  if (typeof autoCreateTopics !== 'boolean') throw invalid('autoCreateTopics must be true or false');
+  const switches = { autoCreateTopics, vip, singleBrokerRoutes };
+  for (const [name, value] of Object.entries(switches)) {
+    if (typeof value !== 'boolean') throw invalid(`${name} must be true or false`);
+  }
   const isLevel = (level: unknown): boolean => typeof level === 'string' && /^[1-9]\d{0,4}[smhd]$/.test(level);
   if (!Array.isArray(delayLevels) || delayLevels.length === 0 || !delayLevels.every(isLevel)) {
     throw invalid('delayLevels must be a list of whole seconds, minutes, hours or days, such as 1s, 5m, 2h, 1d');
@@ -48,5 +57,5 @@ export function resolveRocketmqOptions({
     }
   }
   const delayLevelsMs = delayLevels.map((level: string) => Number.parseInt(level, 10) * UNIT_MS[level.at(-1)!]!);
-  return { settings: { autoCreateTopics, delayLevelsMs, ...checks }, listener };
+  return { settings: { ...switches, delayLevelsMs, ...checks }, listener };
 }

@@ -1,4 +1,4 @@
-/** Sends (10, 310, 320), a consumer's send-back (36) and the end of a transaction (37). */
+/** Sends (10, 310, 320), replies (324, 325), a consumer's send-back (36) and the end of a transaction (37). */
 import { inflateSync } from 'node:zlib';
 import type { TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -20,8 +20,9 @@ import { MIN_OVERHEAD_BYTES, overheadBytes } from '../storage/records.js';
 import { unknownTopic } from '../storage/topics.js';
 import type { Broker, Handler } from './broker.js';
 import { type Client, MAX_GROUPS } from './client.js';
-import { TEMPLATE_QUEUES, TEMPLATE_TOPIC } from './name-server.js';
+import { REPLY_TOPIC, TEMPLATE_QUEUES, TEMPLATE_TOPIC } from './name-server.js';
 import { lookUp } from './pulling.js';
+import { REPLY_TO } from './replies.js';
 
 const LONG_NAMES = {
   group: 'producerGroup',
@@ -58,10 +59,10 @@ export const RESERVED_BYTES = 512;
 const RELATIVE_DELAYS = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
 /** The properties that ask the broker for a feature that it lacks. */
 const UNSUPPORTED = [
-  ['REPLY_TO_CLIENT', 'request-reply'],
   ['INNER_MULTI_DISPATCH', 'dispatch to light message queues'],
   ['TIMER_DEL_UNIQKEY', 'cancelling a timer'],
 ] as const;
+const TRACE_ON = 'true';
 /** The most that zlib makes of a byte, and RocketMQ's limit for a body. */
 const INFLATED = { ratio: 1032, bytes: 4 * 2 ** 20 };
 
@@ -113,6 +114,7 @@ export const send: Handler = (broker, client, request, budget) => {
   }
 
   checkSupported(message.properties);
+  if (message.properties.has(REPLY_TO)) broker.replies.expect(client, message.properties);
   const queueId = request.int(names.queueId);
   const sending: Sending = { name, queueId, message, isBatch, isHalf, delayMs, budget };
   const topic = topics.known(name);
@@ -180,8 +182,33 @@ async function hold(
 }
 
 function namesOf({ code }: Command): typeof LONG_NAMES {
-  return code === Request.Send ? LONG_NAMES : SHORT_NAMES;
+  return code === Request.Send || code === Request.Reply ? LONG_NAMES : SHORT_NAMES;
 }
+
+export const reply: Handler = async ({ node, replies }, client, request) => {
+  const names = namesOf(request);
+  const topic = client.topic('produce', REPLY_TOPIC);
+  const properties = parseProperties(request.optional(names.properties) ?? '');
+  checkProperties(properties, RESERVED_BYTES);
+  if (request.body.length > INFLATED.bytes) throw illegal(`a reply has up to ${INFLATED.bytes} bytes`);
+  const { remote, local } = client.transport;
+  const fields = {
+    topic,
+    producerGroup: request.text(names.group),
+    defaultTopic: TEMPLATE_TOPIC,
+    defaultTopicQueueNums: '1',
+    queueId: '0',
+    sysFlag: String(request.int(names.sysFlag)),
+    flag: String(request.int(names.flag)),
+    reconsumeTimes: '0',
+    bornTimestamp: String(request.bigint(names.bornAt)),
+    storeTimestamp: String(node.environment.now()),
+    bornHost: `${remote.host}:${remote.port}`,
+    storeHost: `${local.host}:${local.port}`,
+  };
+  await replies.deliver(properties, fields, request.body);
+  return { fields: { msgId: '0', queueId: '0', queueOffset: '0' } };
+};
 
 export const sendBack: Handler = async (broker, client, request, budget) => {
   const group = client.group(request.text('group'));
@@ -245,13 +272,16 @@ export async function retry(
   return receipt(message, queue, messageId(client.storeHost, number, offset), offset);
 }
 
+/** The Go client traces a send only with `TRACE_ON`. */
 function receipt({ properties }: Message, queue: MessageQueue, msgId: string, offset: number): Content {
   const queueId = `${queue.partition.index}`;
   const queueOffset = `${offset}`;
   const transactionId = properties.get('UNIQ_KEY');
   return {
     fields:
-      transactionId === undefined ? { msgId, queueId, queueOffset } : { msgId, queueId, queueOffset, transactionId },
+      transactionId === undefined
+        ? { msgId, queueId, queueOffset, TRACE_ON }
+        : { msgId, queueId, queueOffset, TRACE_ON, transactionId },
   };
 }
 

@@ -3,12 +3,22 @@ import { type PartitionRead, type TopicView, withoutRaftBatches } from '../../..
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { quote, Refusal, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
-import { encodeDelivered, type Origin, POSITION_OFFSETS, positionOf, type StoredMessage } from '../protocol/message.js';
+import {
+  encodeDelivered,
+  formatProperties,
+  MAX_PROPERTIES_BYTES,
+  type Message,
+  type Origin,
+  POSITION_OFFSETS,
+  positionOf,
+  type StoredMessage,
+} from '../protocol/message.js';
 import type { MessageQueue, Page } from '../storage/message-queue.js';
 import { rocketmqName } from '../storage/names.js';
 import type { Broker, Handler } from './broker.js';
 import type { Client } from './client.js';
 import { type Choice, filterOf, matchSteps } from './filters.js';
+import { TRACE_TOPIC } from './name-server.js';
 import { isOffset, MAX_CHARGED_BYTES, pageAt } from './reading.js';
 
 const PullFlag = { Commit: 1, Suspend: 2, Subscription: 4, ClassFilter: 8 };
@@ -62,6 +72,7 @@ export const pull: Handler = async (broker, client, request, budget) => {
     offset = queue.keep(page, used);
     if (messages.length > 0) {
       broker.counts.pulled += messages.length;
+      if (broker.topics.known(TRACE_TOPIC) !== undefined) for (const { message } of messages) addRegion(message);
       const { storeHost } = client;
       const origin = { topic: request.text('topic'), queueId: queue.partition.index, number, storeHost };
       return { ...pulled(Status.Success, offset, page), body: encodeDelivered(origin, messages) };
@@ -82,6 +93,12 @@ export const pull: Handler = async (broker, client, request, budget) => {
     arrival = waits ? queue.poll(offset, deadline - environment.monotonic(), client.wakers) : undefined;
   }
 };
+
+/** A Java consumer traces only messages that name a region. */
+function addRegion({ properties }: Message): void {
+  if (3 * formatProperties(properties).length < MAX_PROPERTIES_BYTES - 100)
+    properties.set('MSG_REGION', 'DefaultRegion');
+}
 
 /** The chosen messages at the start of a page, and how many records it took to find them. */
 async function select(

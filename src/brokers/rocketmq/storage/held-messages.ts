@@ -11,14 +11,12 @@ import {
   outcomeOf,
   type Queue,
   type QueueEngine,
-  timerQueue,
 } from '../../../queue/main.js';
 import { storedTopic } from '../../shared/stored-topic.js';
 import { formatProperties, type Message, parseProperties, SysFlag } from '../protocol/message.js';
+import { delayQueue, ROUTER } from './delay-queues.js';
 import { encodeEnvelope, openEnvelope, toRecord } from './records.js';
 
-const ROUTER = 'rocketmq';
-const DELAYED_PREFIX = '@rocketmq:delayed:';
 export const HALF_PREFIX = '@rocketmq:half:';
 
 /** A message and where it is to go. */
@@ -48,10 +46,8 @@ export class HeldMessages {
   }
 
   async delay(held: HeldMessage, delayMs: number): Promise<void> {
-    const { engine } = this;
-    const name = DELAYED_PREFIX + held.topic;
-    const queue = engine.topology.queue(name) ?? (await engine.declare(name, timerQueue(ROUTER))).queue;
-    await engine.publish([queue], pack(held, delayMs));
+    const queue = delayQueue(this.#node, this.engine, held.topic, held.partition);
+    await this.engine.publish([queue instanceof Promise ? await queue : queue], pack(held, delayMs));
   }
 
   /** Stores a half message. Its first check is due after `checkAfterMs`, or else the transaction timeout. */

@@ -22,6 +22,7 @@ export class Topics {
   readonly #queues = new WeakMap<Partition, MessageQueue>();
   /** Spares a send the lookup of its partition. */
   readonly #queuesOfView = new WeakMap<TopicView, MessageQueue[]>();
+  readonly #newlyUsed: MessageQueue[] = [];
   readonly #readAhead: ReadAhead;
   readonly #spareBuilders: BatchBuilder[] = [];
   readonly #creating = new Map<string, Promise<TopicView>>();
@@ -84,6 +85,11 @@ export class Topics {
     return queues[queueId];
   }
 
+  /** The queues that this node's clients have begun to use since the last call. */
+  newlyUsed(): MessageQueue[] {
+    return this.#newlyUsed.splice(0);
+  }
+
   #findQueue({ name, partitions }: TopicView, queueId: number): MessageQueue {
     if (queueId < 0 || queueId >= partitions.length) {
       const range = `topic "${name}" has queues 0 to ${partitions.length - 1}`;
@@ -94,6 +100,7 @@ export class Topics {
     if (queue === undefined) {
       queue = new MessageQueue(this.#node, partition, this.#readAhead, this.#spareBuilders);
       this.#queues.set(partition, queue);
+      this.#newlyUsed.push(queue);
     }
     return queue;
   }

@@ -1,0 +1,74 @@
+/**
+ * The queues in which a topic's delayed messages wait. A queue belongs to one topic id, and is deleted after that topic. A new topic
+ * of the same name never shares it, so a late deletion cannot take its messages.
+ */
+import type { Node, Timer } from '../../../main.js';
+import { type Queue, type QueueEngine, timerQueue } from '../../../queue/main.js';
+import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
+import { isUpgraded } from './groups.js';
+import { varveName } from './names.js';
+
+export const ROUTER = 'rocketmq';
+const PREFIX = '@rocketmq:delayed:';
+const SWEEP_MS = { afterChange: 1000, regular: 60_000 };
+
+/** Finds or declares the queue of a topic. @param name as clients call the topic */
+export function delayQueue(
+  node: Node,
+  engine: QueueEngine,
+  name: string,
+  { topic, topicId }: StoredTopic,
+): Queue | Promise<Queue> {
+  // Older nodes do not look at the owner, so a queue has none while they run.
+  const metadata = isUpgraded(node) ? { topic, topicId } : undefined;
+  const fits = (queue: Queue): boolean => metadata === undefined || ownerOf(queue)?.topicId === topicId;
+  const [plain, qualified] = [PREFIX + name, `${PREFIX}${name}@${topicId}`];
+  const known = engine.topology.queue(qualified) ?? engine.topology.queue(plain);
+  if (known !== undefined && fits(known)) return known;
+  const declare = async (as: string): Promise<Queue> =>
+    (await engine.declare(as, { ...timerQueue(ROUTER), metadata })).queue;
+  return declare(plain).then((queue) => (fits(queue) ? queue : declare(qualified)));
+}
+
+/** Keeps deleting the queues of deleted topics. @returns a function that ends this */
+export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
+  const { cluster, environment } = node;
+  const isOrphan = (queue: Queue): boolean => {
+    if (!queue.name.startsWith(PREFIX) || queue.name.endsWith('/refused')) return false;
+    const owner = ownerOf(queue);
+    const topic =
+      owner === undefined
+        ? cluster.view.topic(varveName(queue.name.slice(PREFIX.length)))
+        : storedTopic(cluster.view, owner);
+    return topic === undefined;
+  };
+  const sweep = async (): Promise<void> => {
+    const suspects = isUpgraded(node) ? [...engine.topology.queues()].filter(isOrphan) : [];
+    if (suspects.length === 0) return;
+    await cluster.sync();
+    await Promise.allSettled(suspects.filter(isOrphan).map((queue) => engine.delete(queue)));
+  };
+  let soon: Timer | undefined;
+  const sweepSoon = (): void => {
+    soon ??= environment.after(SWEEP_MS.afterChange, () => {
+      soon = undefined;
+      // The next sweep tries again.
+      sweep().catch(() => {});
+    });
+    soon.unref();
+  };
+  const regular = environment.every(SWEEP_MS.regular, sweepSoon);
+  regular.unref();
+  const unwatch = cluster.watch(sweepSoon);
+  sweepSoon();
+  return () => {
+    unwatch();
+    environment.cancel(regular);
+    environment.cancel(soon);
+  };
+}
+
+/** Undefined for a queue that was declared before feature level 5. It gets no more messages afterwards. */
+function ownerOf({ settings }: Queue): StoredTopic | undefined {
+  return settings.metadata as StoredTopic | undefined;
+}
