@@ -1,10 +1,12 @@
 /** Adds a RocketMQ listener to a node. */
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
+import type { Protocol } from '../shared/connection.js';
 import { type RunningListener, startListener } from '../shared/start-listener.js';
 import { RocketmqConnection } from './server/connection.js';
 import { Broker, ROCKETMQ_LISTENER } from './server/broker.js';
 import { type RocketmqOptions, resolveRocketmqOptions } from './server/options.js';
+import { withVipPort } from './server/vip.js';
 import { GroupMachine } from './storage/group-machine.js';
 import { GROUP_MACHINE } from './storage/groups.js';
 
@@ -32,14 +34,15 @@ export interface RocketmqListener extends RunningListener {
 export async function listenRocketmq(node: Node, options: RocketmqOptions = {}): Promise<RocketmqListener> {
   const { settings, listener: listenerOptions } = resolveRocketmqOptions(options);
   let connections = 0;
+  const protocol: Protocol = {
+    name: ROCKETMQ_LISTENER,
+    maxFrameBytes: MAX_FRAME_BYTES,
+    signsFrames: true,
+    idleMs: IDLE_MS,
+    accept: (transport): RocketmqConnection => new RocketmqConnection(opened, transport, ++connections, listener.port),
+  };
   const { listener, opened } = await startListener<Broker>(node, listenerOptions, {
-    protocol: {
-      name: ROCKETMQ_LISTENER,
-      maxFrameBytes: MAX_FRAME_BYTES,
-      signsFrames: true,
-      idleMs: IDLE_MS,
-      accept: (transport): RocketmqConnection => new RocketmqConnection(opened, transport, ++connections),
-    },
+    protocol,
     needs: { rocketmqMachines },
     open: (address) => Broker.open(node, settings, address),
     finish: (broker) => broker?.then((each) => each.close()).catch(() => {}),
@@ -47,5 +50,5 @@ export async function listenRocketmq(node: Node, options: RocketmqOptions = {}):
   const ready = opened.then(() => {});
   // The failure is reported as an event too.
   ready.catch(() => {});
-  return { ...listener, ready };
+  return { ...(settings.vip ? await withVipPort(node, listener, protocol, listenerOptions) : listener), ready };
 }

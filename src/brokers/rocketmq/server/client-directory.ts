@@ -111,7 +111,7 @@ export class ClientDirectory {
       });
     }
     const client = members.findLast(({ memberships }) => memberships.get(group)!.clientId === call.clientId);
-    if (call.type === 'subscriptions') return [...(client?.memberships.get(group)!.subscriptions ?? [])];
+    if (call.type === 'subscriptions') return [...(client?.memberships.get(group)?.subscriptions ?? [])];
     if (client === undefined || !client.transport.writable) return undefined;
     if (call.type === 'ask') {
       const { response, cancel } = client.ask(call.request);

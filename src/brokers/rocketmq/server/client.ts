@@ -49,11 +49,12 @@ export class Client {
   /** Most requests name the same topic as the one before. */
   #lastTopic: { readonly topic: string; readonly group: string | undefined; readonly resource: Resource } | undefined;
 
-  constructor(transport: BrokerConnection, id: number) {
+  /** @param port the listener's main one, for message ids: clients derive the VIP port from it */
+  constructor(transport: BrokerConnection, id: number, port = transport.local.port) {
     this.id = id;
     this.transport = transport;
     this.bornHost = encodeHost(transport.remote);
-    this.storeHost = encodeHost(transport.local);
+    this.storeHost = encodeHost({ host: transport.local.host, port });
   }
 
   get access(): ClientAccess {

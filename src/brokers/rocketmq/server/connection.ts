@@ -93,8 +93,8 @@ export class RocketmqConnection implements FrameHandler {
   /** Set before the first frame. */
   #broker!: Broker;
 
-  constructor(broker: Promise<Broker>, transport: BrokerConnection, id: number) {
-    this.#client = new Client(transport, id);
+  constructor(broker: Promise<Broker>, transport: BrokerConnection, id: number, port?: number) {
+    this.#client = new Client(transport, id, port);
     transport.pause();
     broker.then(
       (opened) => {

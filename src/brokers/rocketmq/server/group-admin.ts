@@ -14,8 +14,6 @@ import { mapQueues, offsetTable, type QueueEntry, storedBefore } from './topic-a
 /** Settings of a subscription group that can only have RocketMQ's default. */
 const FIXED_SETTINGS = { consumeEnable: true, retryQueueNums: 1, brokerId: 0, notifyConsumerIdsChangedEnable: true };
 const MAX_BACKOFFS = 64;
-/** A retry policy's list begins with two delay levels that retries skip. */
-const SKIPPED_LEVELS = 2;
 
 export const consumerProgress: Handler = async (broker, client, request) => {
   const group = client.group(request.text('consumerGroup'));
@@ -151,7 +149,7 @@ function backoffOf(policy: unknown): number[] | undefined {
     const waitOf = (retry: number): number => Math.min(Number(max), Number(initial) * Number(multiplier) ** retry);
     waits = Array.from({ length: MAX_BACKOFFS / 2 }, (_, retry) => waitOf(retry));
   } else if (type !== 'EXPONENTIAL' && isObject(customized) && Array.isArray(customized['next'])) {
-    waits = customized['next'].slice(Math.min(SKIPPED_LEVELS, customized['next'].length - 1));
+    waits = customized['next'];
   } else return undefined;
   if (waits.length > 0 && waits.length <= MAX_BACKOFFS && waits.every((ms) => isInteger(ms, MAX_DELAY_MS)))
     return waits;
@@ -178,8 +176,7 @@ export const groupConfigs: Handler = async ({ groups }, client) => {
 };
 
 function configOf(groupName: string, { isOrdered, maxRetries, backoffMs }: GroupSettings): object {
-  const next = backoffMs && [...Array<number>(SKIPPED_LEVELS).fill(backoffMs[0]!), ...backoffMs];
-  const groupRetryPolicy = { type: 'CUSTOMIZED', customizedRetryPolicy: next && { next } };
+  const groupRetryPolicy = { type: 'CUSTOMIZED', customizedRetryPolicy: backoffMs && { next: backoffMs } };
   return {
     groupName,
     ...FIXED_SETTINGS,
