@@ -1,0 +1,138 @@
+# Three nodes with TLS, Kafka, AMQP and the console, for Kubernetes 1.31 or later. Push the image of deploy/docker to your
+# registry and name it below. Then, with your namespace in place of "default":
+#
+#   varve cluster init varve-{1,2,3}.varve.default.svc --kafka --amqp --http
+#   kubectl create secret generic varve $(printf ' --from-file=%s' varve-cluster/{ca.pem,*.yaml,hosts/*/node-*})
+#   kubectl apply --filename varve.yaml
+#
+# The advertised names resolve only inside Kubernetes. Check the cluster with:
+#
+#   kubectl exec varve-1 -- varve doctor --config /etc/varve/node-1.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: varve
+  labels:
+    app.kubernetes.io/name: varve
+spec:
+  clusterIP: None
+  # Nodes must find each other to become ready.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: varve
+  ports:
+    - { name: varve, port: 9101 }
+    - { name: kafka, port: 9093 }
+    - { name: amqp, port: 5671 }
+    - { name: https, port: 15671 }
+    - { name: metrics, port: 9464 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: varve
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: varve
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: varve
+spec:
+  serviceName: varve
+  replicas: 3
+  # A pod's index is its node id.
+  ordinals:
+    start: 1
+  # The first start needs all nodes at once. Updates still go one by one.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: varve
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: varve
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 120
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: varve
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: varve
+      containers:
+        - name: varve
+          image: registry.example.com/varve:your-tag
+          args: [node, --config, "/etc/varve/node-$(NODE_ID).yaml", --metrics-listen, "0.0.0.0:9464"]
+          env:
+            - name: NODE_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+          ports:
+            - { name: varve, containerPort: 9101 }
+            - { name: kafka, containerPort: 9093 }
+            - { name: amqp, containerPort: 5671 }
+            - { name: https, containerPort: 15671 }
+            - { name: metrics, containerPort: 9464 }
+          # The port opens after crash recovery, which gets 30 minutes.
+          startupProbe:
+            httpGet: { path: /healthz, port: metrics }
+            periodSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: { path: /healthz, port: metrics }
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: metrics }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # No CPU limit: throttling delays heartbeats. The memory limit includes the page cache.
+          resources:
+            requests: { cpu: "1", memory: 4Gi }
+            limits: { memory: 4Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - { name: config, mountPath: /etc/varve, readOnly: true }
+            - { name: data, mountPath: /var/lib/varve }
+      volumes:
+        - name: config
+          secret:
+            secretName: varve
+            defaultMode: 288 # 0440
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 100Gi

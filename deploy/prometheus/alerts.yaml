@@ -1,0 +1,129 @@
+# Alerts for nodes that Prometheus scrapes as the job "varve". "varve cluster init" binds the metrics port to 127.0.0.1, because
+# it asks for no login: for a Prometheus on another host, change metricsListen.
+groups:
+  - name: varve
+    rules:
+      - alert: VarveNodeDown
+        expr: up{job="varve"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} does not answer'
+          description: Start the node, and read its log.
+      - alert: VarvePeerDisconnected
+        expr: varve_peers_connected < varve_peers
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is not connected to every other node'
+          description: Run "varve doctor".
+      - alert: VarvePartitionOffline
+        expr: max by (cluster) (varve_cluster_partitions_offline * on (job, instance) group_left (cluster) varve_node_info) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value }} partitions of {{ $labels.cluster }} have no leader'
+          description: Run "varve partition list --unhealthy".
+      - alert: VarveUnderReplicated
+        expr: varve_partitions_under_replicated > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} partitions led by {{ $labels.instance }} have a replica that is not replicating'
+          description: Run "varve partition list --unhealthy".
+      - alert: VarveLackingReplicas
+        expr: varve_cluster_partitions_lacking_replicas > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} partitions have fewer replicas than they should'
+          description: Add nodes, or run "varve cluster replicate".
+      - alert: VarveDiskFailed
+        expr: varve_disk_failed > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A write or fsync has failed on {{ $labels.instance }}
+          description: Repair or replace the disk, then restart the node.
+      - alert: VarveDiskFull
+        expr: varve_disk_full > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} refuses writes because its disk is full'
+          description: Lower retention, delete data or enlarge the disk.
+      - alert: VarveDiskNearlyFull
+        expr: varve_disk_free_bytes / varve_disk_size_bytes < 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left'
+          description: Lower retention, delete data or enlarge the disk.
+      - alert: VarveLimitReached
+        expr: varve_descriptors_exhausted + varve_address_space_exhausted > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is out of file descriptors or address space'
+          description: Run "varve doctor" on its host.
+      - alert: VarvePublishersBlocked
+        expr: varve_queue_publishers_blocked > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} blocks publishers because disks are nearly full'
+          description: '"varve queue list" shows which queue holds the space.'
+      - alert: VarveCorruption
+        expr: varve_partitions_damaged > 0
+        for: 1h
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value }} corrupted replicas on {{ $labels.instance }} are not repaired'
+          description: Look for "repair-failed" in its log.
+      - alert: VarveSlowFsync
+        expr: histogram_quantile(0.99, rate(varve_journal_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The p99 of fsync on {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          description: Find what else uses the disk, or use a faster one.
+      - alert: VarveSlowProduce
+        expr: histogram_quantile(0.99, rate(varve_request_duration_seconds_bucket{request="produce"}[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The p99 of native produce requests on {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          description: Compare the fsync latency and event loop delay of all nodes.
+      - alert: VarveEventLoopBlocked
+        expr: nodejs_eventloop_lag_p99_seconds > 0.3 and on (job, instance) varve_node_info
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is short of CPU time'
+          description: Use larger batches, or add nodes.
+      - alert: VarveCertificateExpiring
+        expr: varve_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          description: '"varve doctor" on its host names the file.'
+      - alert: VarveClockSkew
+        expr: abs(varve_clock_skew_seconds) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
+          description: Synchronize it with NTP.
+      - alert: VarveAccessDenied
+        expr: rate(varve_access_denied_total[5m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The ACLs keep refusing requests on {{ $labels.instance }}
+          description: The event "access-denied" in its log names the client.
+      - alert: VarveConnectionsRefused
+        expr: rate(varve_refused_connections_total[5m]) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} keeps refusing connections with {{ $labels.code }}'
+          description: Check the clients' certificates and cluster.
