@@ -138,7 +138,7 @@ async function list(
   const withInternal = flags.internal === true || flags.json === true || flags.topic !== undefined;
   const isListed = (topic: string): boolean =>
     flags.unhealthy !== true && (withInternal || !isReservedTopicName(topic));
-  const shown = found.filter(({ topic, advice }) => advice.length > 0 || isListed(topic));
+  const shown = found.filter(({ topic, advice, criticalRack }) => advice.length > 0 || criticalRack || isListed(topic));
   const isAllWell = shown.length === 0 && flags.json !== true;
   if (isAllWell) print(`no problems: ${plural(found.length, 'partition')} healthy`);
   else print(flags.json === true ? shown : renderPartitions(shown));

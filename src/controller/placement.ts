@@ -2,11 +2,9 @@
  * Which nodes get the replicas of a new partition. A pure function, so that every replica of the controller comes to the same
  * answer: first as many racks as possible, then those that have least, then each partition begins one node further on.
  */
+import { type RackedNode, rackOf } from './racks.js';
 
-export interface Candidate {
-  readonly id: number;
-  /** Nodes of one rack fail together. Empty: not known, which makes a rack of its own. */
-  readonly rack: string;
+export interface Candidate extends RackedNode {
   /** Replicas that were placed there so far. */
   readonly load: number;
   readonly isUp: boolean;
@@ -53,11 +51,8 @@ export function reachableReplicas(target: number, nodes: number): number {
   return nodes >= target ? target : nodes - ((nodes + 1) % 2);
 }
 
-function rackOf({ id, rack }: Candidate): string {
-  return rack === '' ? `\0${id}` : rack;
-}
-
-function isLess(a: readonly number[], b: readonly number[]): boolean {
+/** Compares element by element. */
+export function isLess(a: readonly number[], b: readonly number[]): boolean {
   const at = a.findIndex((value, i) => value !== b[i]);
   return at >= 0 && a[at]! < b[at]!;
 }

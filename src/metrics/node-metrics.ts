@@ -109,6 +109,11 @@ const DEFINITIONS: readonly Definition[] = [
     ({ replication }) => replication.lackingReplicas,
   ),
   gauge(
+    'cluster_partitions_at_risk',
+    'Partitions of the whole cluster, internal logs included, with a majority of their voters in one rack',
+    ({ replication }) => replication.atRisk ?? 0,
+  ),
+  gauge(
     'uncommitted_records_max',
     'Largest number of uncommitted records in a partition led by this node',
     ({ partitions }) => partitions.uncommittedMax,

@@ -373,6 +373,8 @@ export type DescribeReplicaReplyHeader = [
   expected?: [replicas: number, isAutomatic: boolean],
   /** Why the node refuses appends, such as a full disk; empty if it does not. Older nodes do not send it. */
   shortage?: string,
+  /** The rack that has a majority of the voters, or empty; and whether there are racks enough. Older nodes do not send it. */
+  risk?: [rack: string, isAvoidable: boolean],
 ];
 
 /**

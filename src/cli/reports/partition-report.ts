@@ -1,4 +1,5 @@
 /** Partitions and their replicas as text, for people. */
+import { rackRisk } from '../../client/admin/partition-advice.js';
 import type { PartitionDescription, ReplicaDescription } from '../../client/admin/partition-description.js';
 import type { RecoveryResult } from '../../client/admin/unclean-recovery.js';
 import { FittedTable } from './fitted-table.js';
@@ -10,12 +11,23 @@ export function renderPartitions(partitions: readonly PartitionDescription[]): s
     style: { head: [], border: [] },
     colAligns: ['left', 'right', 'right', 'left', 'right', 'right', 'left'],
   });
-  for (const { topic, partition, leader, epoch, replicas, logStart, highWatermark, advice } of partitions) {
+  for (const {
+    topic,
+    partition,
+    leader,
+    epoch,
+    replicas,
+    logStart,
+    highWatermark,
+    advice,
+    criticalRack,
+  } of partitions) {
     const nodes = replicas.map(({ node, role, state }) => {
       const isWell = role === 'voter' && (state === 'leading' || state === 'following');
       return isWell ? node : `${node} (${role === 'voter' ? state : role})`;
     });
-    const remark = advice.length === 0 ? '' : `${plural(advice.length, 'problem')}: see describe`;
+    const problems = advice.length > 0 && `${plural(advice.length, 'problem')}: see describe`;
+    const remark = [criticalRack && rackRisk(criticalRack), problems].filter(Boolean).join('; ');
     const name = `${topic}-${partition}`;
     table.push([name, leader || 'none', epoch || '', nodes.join(', '), logStart, highWatermark, remark]);
   }
@@ -23,7 +35,7 @@ export function renderPartitions(partitions: readonly PartitionDescription[]): s
 }
 
 export function renderPartition(description: PartitionDescription): string {
-  const { topic, partition, leader, epoch, logStart, highWatermark, replicas, advice } = description;
+  const { topic, partition, leader, epoch, logStart, highWatermark, replicas, advice, criticalRack } = description;
   const led = leader === 0 ? 'no leader' : `node ${leader} leads in epoch ${epoch}`;
   const table = new FittedTable({
     head: ['node', 'role', 'state', 'log end', 'last epoch', 'lag', 'directory id'],
@@ -32,7 +44,7 @@ export function renderPartition(description: PartitionDescription): string {
   });
   for (const replica of replicas) table.push(rowOf(replica));
   return [
-    `${topic}-${partition}: ${led}; log start ${logStart}, high watermark ${highWatermark}`,
+    `${topic}-${partition}: ${led}; log start ${logStart}, high watermark ${highWatermark}${criticalRack ? `; ${rackRisk(criticalRack)}` : ''}`,
     table.toString(),
     ...advice.map((sentence) => `- ${sentence}`),
   ].join('\n');

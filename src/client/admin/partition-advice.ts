@@ -58,6 +58,10 @@ export function growthAdvice(
   ];
 }
 
+export function rackRisk(rack: string): string {
+  return `at risk, with a majority in rack "${rack}"`;
+}
+
 /** Why no command brings a partition back: a majority of those who vote have other data directories now. Undefined: it is not so. */
 export function whyLost({ leader, replicas }: Pick<PartitionDescription, 'leader' | 'replicas'>): string | undefined {
   const voters = replicas.filter(({ role }) => role === 'voter');

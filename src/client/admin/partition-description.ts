@@ -7,7 +7,7 @@ import type { FlushMode } from '../../disk/disk.js';
 import { VarveError } from '../../errors.js';
 import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
-import { adviceFor, growthAdvice } from './partition-advice.js';
+import { adviceFor, growthAdvice, rackRisk } from './partition-advice.js';
 
 /** What asking every node for its replica takes of a cluster's client. */
 export type NodesOfCluster = Pick<
@@ -69,6 +69,8 @@ export interface PartitionDescription {
   readonly replicas: readonly ReplicaDescription[];
   /** The present leadership began with an unclean recovery. */
   readonly uncleanRecovery: UncleanRecovery | null;
+  /** It is at risk: this rack has a majority of its voters. Missing: none has. That is `advice` too if there are racks enough. */
+  readonly criticalRack?: string;
   /** What is not as it should be, and what to do about it, a sentence each. Empty: all is well. */
   readonly advice: readonly string[];
 }
@@ -82,6 +84,7 @@ type Answer =
       readonly status: PartitionStatus | null;
       readonly expected?: DescribeReplicaReplyHeader[2];
       readonly shortage?: string | undefined;
+      readonly risk?: DescribeReplicaReplyHeader[4];
     }
   | VarveError;
 
@@ -112,8 +115,8 @@ export async function askReplica(
     await cluster.lookFor(node);
     const link = cluster.link(node);
     const { header } = await link.request(FrameType.DescribeReplica, [topic, partition], ANSWER_TIMEOUT_MS);
-    const [directory, status, expected, shortage] = header as DescribeReplicaReplyHeader;
-    return { directory, status: status as PartitionStatus | null, expected, shortage };
+    const [directory, status, expected, shortage, risk] = header as DescribeReplicaReplyHeader;
+    return { directory, status: status as PartitionStatus | null, expected, shortage, risk };
   } catch (error) {
     if (error instanceof VarveError) return error;
     throw error;
@@ -154,8 +157,12 @@ function combine(topic: string, partition: number, answers: ReadonlyMap<number, 
     uncleanRecovery: leader?.uncleanRecovery?.epoch === leader?.term ? (leader?.uncleanRecovery ?? null) : null,
   };
   const ofLeader = answers.get(description.leader);
-  const expected = ofLeader instanceof VarveError ? undefined : ofLeader?.expected;
-  return { ...description, advice: [...growthAdvice(description, expected), ...adviceFor(description)] };
+  const { expected, risk: [criticalRack, isAvoidable] = ['', false] } =
+    ofLeader instanceof VarveError ? {} : (ofLeader ?? {});
+  const advice = [...growthAdvice(description, expected), ...adviceFor(description)];
+  if (criticalRack === '') return { ...description, advice };
+  if (isAvoidable) advice.push(`${rackRisk(criticalRack)}: run "varve cluster balance"`);
+  return { ...description, criticalRack, advice };
 }
 
 function whyUnknown(topic: string, partition: number, answers: ReadonlyMap<number, Answer>): VarveError {

@@ -1,4 +1,5 @@
 /** Counts the partitions of the whole cluster that are offline or would not survive the loss of a node, as this node knows them. */
+import { Racks } from '../../controller/racks.js';
 import { isMember } from '../../raft/membership.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import { staticTopicId } from '../control/topic-id.js';
@@ -12,8 +13,10 @@ export function replicationStatus(plane: ControlPlane, replicas: Partitions, clu
     offline: 0,
     singleReplica: 0,
     lackingReplicas: 0,
+    atRisk: 0,
     internalLogs: [] as ReplicationStatus['internalLogs'][number][],
   };
+  const racks = new Racks(plane.controller.state.nodes);
   const connected = plane.nodes.filter(({ id }) => plane.isUp(id)).length;
   for (const { name: topic, topicId, partitions } of [...internal, ...plane.topics.values()]) {
     for (let partition = 0; partition < partitions; partition++) {
@@ -29,6 +32,7 @@ export function replicationStatus(plane: ControlPlane, replicas: Partitions, clu
       if (state.leader === 0) status.offline++;
       if (voters.length === 1) status.singleReplica++;
       if (voters.length > 0 && voters.length < plane.growth.expectationOf(log).replicas) status.lackingReplicas++;
+      if (racks.critical(voters) !== '') status.atRisk++;
       if (!isInternalTopic(topic)) continue;
       const { replicas: possible, isAutomatic } = plane.growth.expectationOf(log, connected);
       status.internalLogs.push({
@@ -43,7 +47,7 @@ export function replicationStatus(plane: ControlPlane, replicas: Partitions, clu
 
 /** What an operator should know, a sentence each. A cluster of one node has single replicas by design. */
 export function replicationWarnings(status: ReplicationStatus, nodes: number): string[] {
-  const { offline, singleReplica, lackingReplicas, internalLogs } = status;
+  const { offline, singleReplica, lackingReplicas, atRisk = 0, internalLogs } = status;
   const list = 'see "varve partition list --unhealthy"';
   const alone = nodes > 1 ? internalLogs.filter(({ voters }) => voters.length === 1) : [];
   const single = nodes > 1 ? singleReplica - alone.length : 0;
@@ -58,6 +62,10 @@ export function replicationWarnings(status: ReplicationStatus, nodes: number): s
       `partitions with one replica, which are lost with their node: ${single}; see "varve cluster replicate"`,
     ],
     [lackingReplicas > 0, `partitions with fewer replicas than they should have: ${lackingReplicas}; ${list}`],
+    [
+      atRisk > 0,
+      `partitions at risk, with a majority of their replicas in one rack: ${atRisk}; run "varve cluster balance" with nodes in at least three racks`,
+    ],
   ];
   return warnings.filter(([holds]) => holds).map(([, warning]) => warning);
 }

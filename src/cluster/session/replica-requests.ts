@@ -2,6 +2,7 @@
  * What an operator asks of a partition's replicas: how they are, who they are to be, who is to lead, and, when a majority forgot,
  * to go on all the same. Each function answers one request; what it throws is the answer, too.
  */
+import { Racks } from '../../controller/racks.js';
 import { VarveError } from '../../errors.js';
 import type { Member, NodeId } from '../../raft/types.js';
 import {
@@ -11,6 +12,7 @@ import {
   FrameType,
   type TransferLeadershipReplyHeader,
 } from '../../rpc/protocol.js';
+import type { Controller } from '../control/controller.js';
 import type { ReplicaGrowth } from '../control/replica-growth.js';
 import { unpackMembers } from '../wire/founding.js';
 import type { Replica } from '../replica/replica.js';
@@ -28,6 +30,7 @@ export interface ReplicaRequestHost {
   replica(topic: string, partition: number): Replica;
   /** The data directory of a node that this one is connected to. */
   directoryOf(node: NodeId): string | undefined;
+  readonly controller: Controller;
   readonly growth: ReplicaGrowth;
   /** Why the store refuses appends; empty if it does not. */
   shortage(): string;
@@ -38,7 +41,10 @@ function describeReplica(host: ReplicaRequestHost, header: Buffer): DescribeRepl
   const status = statusOf(host, topic, partition);
   if (status === null) return [host.self.directory, null];
   const { replicas, isAutomatic } = host.growth.expectationOf(status);
-  return [host.self.directory, status, [replicas, isAutomatic], host.shortage()];
+  const racks = new Racks(host.controller.state.nodes);
+  const voters = status.membership.configuration.voters.map(({ id }) => id);
+  const risk: [string, boolean] = [racks.critical(voters), racks.canSpread(voters.length)];
+  return [host.self.directory, status, [replicas, isAutomatic], host.shortage(), risk];
 }
 
 /** Null: other nodes have it. */

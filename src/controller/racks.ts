@@ -1,0 +1,47 @@
+/** Whether the loss of one rack would take a partition offline. Pure. */
+
+export interface RackedNode {
+  readonly id: number;
+  /** Nodes of one rack fail together. Empty: not known, which makes a rack of its own. */
+  readonly rack: string;
+}
+
+export function rackOf({ id, rack }: RackedNode): string {
+  return rack === '' ? `\0${id}` : rack;
+}
+
+export class Racks {
+  readonly #ofNode: ReadonlyMap<number, string>;
+  readonly #sizes: readonly number[];
+
+  constructor(nodes: readonly RackedNode[]) {
+    this.#ofNode = new Map(nodes.map((node) => [node.id, rackOf(node)]));
+    const racks = [...this.#ofNode.values()];
+    this.#sizes = Array.from(new Set(racks), (rack) => racks.filter((each) => each === rack).length);
+  }
+
+  of(id: number): string {
+    return this.#ofNode.get(id) ?? rackOf({ id, rack: '' });
+  }
+
+  /** How many of these nodes are in the rack of node `id`. */
+  countIn(id: number, nodes: readonly number[]): number {
+    const rack = this.of(id);
+    return nodes.reduce((count, each) => count + Number(this.of(each) === rack), 0);
+  }
+
+  /** The rack that has several of the voters, and without which they have no majority. Empty: there is none. */
+  critical(voters: readonly number[]): string {
+    const node = voters.find((id) => this.countIn(id, voters) > mostPerRack(voters.length));
+    return node === undefined ? '' : this.of(node);
+  }
+
+  /** Whether so many voters can be placed without a critical rack. */
+  canSpread(voters: number): boolean {
+    return this.#sizes.reduce((sum, size) => sum + Math.min(size, mostPerRack(voters)), 0) >= voters;
+  }
+}
+
+function mostPerRack(voters: number): number {
+  return Math.max(1, Math.floor((voters - 1) / 2));
+}
