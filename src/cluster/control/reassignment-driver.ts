@@ -89,9 +89,6 @@ export class ReassignmentDriver {
     } else {
       const [isDone, obstacle] = await this.#growth.assign(replica, voters, 0);
       if (!isDone) return obstacle === '';
-      // A move ignores the order, which names the preferred leader.
-      if (replica.membership.configuration.voters.some(({ id }, i) => id !== to[i]))
-        await replica.changeMembership({ voters, learners: [] });
     }
     await controller.submit({ type: 'end-reassignment', topicId, partition, to });
     return false;

@@ -8,7 +8,7 @@
  */
 import { CONTROLLER_TOPIC } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
-import { includes, isJoint, isMember, sameMember, sameMembers } from '../../raft/membership.js';
+import { includes, isJoint, isMember, sameMember } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
 import type { Configuration, Member } from '../../raft/types.js';
 import type { Replica } from './replica.js';
@@ -85,7 +85,9 @@ export function nextMembership(
 ): ProposedMembership | undefined {
   const kept = keepsLearners ? learners.filter(({ id }) => !wanted.some((member) => member.id === id)) : [];
   if (wanted.every((member) => includes(voters, member) || includes(learners, member))) {
-    const isDone = sameMembers(voters, wanted) && learners.length === kept.length;
+    // The order names the preferred leader.
+    const areVoters = voters.length === wanted.length && voters.every((voter, i) => sameMember(voter, wanted[i]!));
+    const isDone = areVoters && learners.length === kept.length;
     return isDone ? undefined : { voters: wanted, learners: kept };
   }
   return { voters, learners: [...kept, ...wanted.filter((member) => !includes(voters, member))] };

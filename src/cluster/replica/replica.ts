@@ -240,6 +240,7 @@ export class Replica {
       lastEpoch: log.lastEpoch,
       logStart: log.start,
       logEnd: log.end,
+      sizeBytes: log.sizeBytes,
       written: log.written,
       durable: log.durable,
       highWatermark: this.highWatermark,
