@@ -109,7 +109,7 @@ function nobodyAnswered({ code, cause }: VarveError): boolean {
 export function withBrokerFlag(text: string, flags: BrokerFlags): string {
   const how = `--broker ${shellWord(flags.broker.join(','))}${tlsArguments(flags)}`;
   return text.replaceAll(
-    /"(varve (?:partition|node|topic|cluster(?= replicate)) [^"]+)"/g,
+    /"(varve (?:partition|node|topic|cluster(?= replicate| balance)) [^"]+)"/g,
     (_, command: string) => `"${command} ${how}"`,
   );
 }

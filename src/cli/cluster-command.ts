@@ -1,8 +1,9 @@
-/** `varve cluster`: its nodes, the replication of all its topics, and recovery from one survivor. */
+/** `varve cluster`: its nodes, its balance, the replication of all its topics, and recovery from one survivor. */
 import { Command } from 'commander';
 import { VarveError } from '../errors.js';
 import { DEFAULT_REPLICAS } from '../controller/controller-state.js';
 import { integerArgument } from '../input/argument.js';
+import { balanceCommand } from './balance-command.js';
 import { type BrokerFlags, explained, print, tellIfNobodyAnswers, withAdmin, withBroker } from './broker-command.js';
 import { ExitError } from './exit.js';
 import { renderSurvivor } from './reports/survivor-report.js';
@@ -13,7 +14,7 @@ const NOT_ASKED = 2;
 
 export function clusterCommand(): Command {
   const command = new Command('cluster').description(
-    'describe the cluster, replicate its topics, or recover it from one node',
+    'describe or balance the cluster, replicate its topics, or recover it from one node',
   );
   const describe = command
     .command('describe')
@@ -28,6 +29,7 @@ Example:
     )
     .action(describeCluster);
   withBroker(describe);
+  command.addCommand(balanceCommand());
   withBroker(command.command('replicate'))
     .description('raise the replication factor of all topics that have fewer replicas')
     .option('--replicas <n>', 'the target replication factor', integerArgument(1, 99), DEFAULT_REPLICAS)

@@ -3,6 +3,7 @@ import { Command } from 'commander';
 import type { PeerOptions } from '../cluster/node-options.js';
 import { formatAddress } from '../input/address.js';
 import { argument } from '../input/argument.js';
+import { printableLines } from '../input/terminal-text.js';
 import {
   type BrokerFlags,
   type MoveFlags,
@@ -23,8 +24,9 @@ export function addCommand(): Command {
       'after',
       `
 Start the new node with --peers listing itself and the existing nodes. The others need no restart or configuration change.
+The command fails if another cluster or another node answers at the address, and warns if nothing does.
 New partitions are placed on it, and the internal logs grow to three voters, automatically. Give existing topics more
-replicas with "varve cluster replicate", or move partitions with "varve partition move".
+replicas with "varve cluster replicate", and spread them over all nodes with "varve cluster balance".
 
 Example:
   $ varve node add 4@127.0.0.1:9104 --broker 127.0.0.1:9101`,
@@ -66,7 +68,11 @@ Exit code: 0 success, 1 some partitions were not moved, 2 usage error.
 `;
 
 async function add({ id, host, port }: PeerOptions, flags: BrokerFlags): Promise<void> {
-  await withAdmin(flags, (admin) => admin.addNode(id, { host, port }));
+  const onUnchecked = ({ message }: Error): void => {
+    const advice = 'It has joined once "varve cluster describe" shows it as up';
+    process.stderr.write(`${printableLines(`warning: node ${id} could not be checked (${message}). ${advice}`)}\n`);
+  };
+  await withAdmin(flags, (admin) => admin.addNode(id, { host, port }, { onUnchecked }));
   print(flags.json === true ? { node: id, host, port } : `added node ${id} at ${formatAddress({ host, port })}`);
 }
 

@@ -14,7 +14,7 @@ export async function reportMoves(
   const line = new ProgressLine(process.stderr);
   const onDone = (partition: ReplacedPartition): void => {
     line.end();
-    print(json ? outcome(partition) : sentence(partition, done));
+    print(json ? outcomeOf(partition) : sentenceOf(partition, done));
   };
   const onProgress = (progress: MoveProgress): void => line.show(catchingUp(progress));
   const options = { onDone, onProgress, ...(throttle !== undefined && { throttle }) };
@@ -25,11 +25,11 @@ export async function reportMoves(
   return moved;
 }
 
-function outcome({ topic, partition, error }: ReplacedPartition): unknown {
+export function outcomeOf({ topic, partition, error }: ReplacedPartition): unknown {
   return { topic, partition, done: error === undefined, ...(error && { code: error.code, message: error.message }) };
 }
 
-function sentence({ topic, partition, error }: ReplacedPartition, done: string): string {
+export function sentenceOf({ topic, partition, error }: ReplacedPartition, done: string): string {
   const name = `${topic}-${partition}`;
   if (error === undefined) return `${name}: ${done}`;
   return `${name}: FAILED: ${error.message.replace(`${name}: `, '')}`;

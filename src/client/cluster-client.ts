@@ -224,6 +224,12 @@ export class ClusterClient {
     return link;
   }
 
+  /** A link to an address that may be no node of the cluster yet. The caller closes it. */
+  linkTo(address: BrokerAddress): NodeLink {
+    this.#requireOpen();
+    return this.#newLink(address);
+  }
+
   /**
    * Makes another attempt at a partition worthwhile: waits for a new leader, or backs off and asks for metadata. Resolves also when nobody answered;
    * the next attempt will find out.

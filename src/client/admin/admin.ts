@@ -26,7 +26,9 @@ import {
   type Rates,
 } from './activity.js';
 import { type CreateQueueOptions, changeQueue, publishToQueue, type QueuePublication, queueShards } from './queues.js';
-import { addNode, drainNode, removeNode } from './cluster-nodes.js';
+import { type BalanceOptions, balance } from './balance.js';
+import { type BalancePlan, type BalancePlanOptions, planBalance } from './balance-plan.js';
+import { type AddNodeOptions, addNode, drainNode, removeNode } from './cluster-nodes.js';
 import {
   deleteGroup,
   describeGroups,
@@ -272,10 +274,31 @@ export class Admin {
    * Makes a node known to all others, which connect to it; resolves when that is committed. It may be started before or after,
    * with a list of peers that names it and some of the others.
    * @param address on which it listens
-   * @throws VarveError UNSUPPORTED_VERSION while nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
+   * @throws VarveError WRONG_CLUSTER, WRONG_NODE, AUTHENTICATION_FAILED if somebody else answers there; UNSUPPORTED_VERSION while
+   *   nodes run older code; INVALID_ARGUMENT, TIMEOUT, CLOSED
    */
-  addNode(node: number, address: BrokerAddress): Promise<void> {
-    return addNode(this.#cluster, checkNode(node), address);
+  addNode(node: number, address: BrokerAddress, options: AddNodeOptions = {}): Promise<void> {
+    return addNode(this.#cluster, checkNode(node), address, options);
+  }
+
+  /**
+   * What `balance` would do now. Changes nothing.
+   * @throws VarveError CHANGE_FAILED if a node is down and not excluded; INVALID_ARGUMENT, TIMEOUT, CLOSED
+   */
+  async planBalance(options: BalancePlanOptions = {}): Promise<BalancePlan> {
+    checkOptionNames(options, ['exclude']);
+    return (await planBalance(this.#cluster, options)).plan;
+  }
+
+  /**
+   * Spreads each partition over the racks, and evens out the nodes' replicas, bytes and leaders. Partitions stay available. After
+   * a failure or an abort, call it again.
+   * @returns the partitions that it changed; of those that failed, why
+   * @throws VarveError as `planBalance`; the signal's reason
+   */
+  async balance(options: BalanceOptions = {}): Promise<ReplacedPartition[]> {
+    checkOptionNames(options, ['exclude', 'throttle', 'parallel', 'signal', 'onPlan', 'onProgress', 'onDone']);
+    return balance(this.#cluster, options);
   }
 
   /**

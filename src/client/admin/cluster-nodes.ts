@@ -4,11 +4,13 @@
  * that have fewest, then nobody knows it any more.
  */
 import { sleep } from '../../environment.js';
+import { checkOwnCommand } from '../../cluster/control/controller-commands.js';
 import { INTERNAL_LOGS, isInternalTopic } from '../../cluster/node-options.js';
 import { isInternal } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
 import { FrameType } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
+import { checkNewNode } from './node-check.js';
 import {
   type Configuration,
   inAllPartitions,
@@ -19,8 +21,22 @@ import {
 import type { BrokerAddress } from '../resolved-options.js';
 import { describeCluster, listTopics, type NodeDescription } from './topics.js';
 
-export async function addNode(cluster: ClusterClient, node: number, { host, port }: BrokerAddress): Promise<void> {
-  await cluster.requestAny('the controller', FrameType.Command, [{ type: 'add-node', node, host, port }]);
+/** Of `Admin.addNode`. */
+export interface AddNodeOptions {
+  /** Told why the node could not be checked, if it was added all the same: usually it has not been started yet. */
+  readonly onUnchecked?: (reason: VarveError) => void;
+}
+
+export async function addNode(
+  cluster: ClusterClient,
+  node: number,
+  { host, port }: BrokerAddress,
+  { onUnchecked }: AddNodeOptions,
+): Promise<void> {
+  const command = checkOwnCommand({ type: 'add-node', node, host, port });
+  const unchecked = await checkNewNode(cluster, node, { host, port });
+  await cluster.requestAny('the controller', FrameType.Command, [command]);
+  if (unchecked !== undefined) onUnchecked?.(unchecked);
 }
 
 /** Moves all replicas of a node to others. @param shrinkable topics that lose the replica if no other node can take it */

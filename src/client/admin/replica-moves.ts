@@ -37,7 +37,7 @@ export interface MoveOptions {
 }
 
 /** A message may be as large as this; with less a second a new replica would seem to stand still. */
-const THROTTLE_MIN = 1024 * 1024;
+export const THROTTLE_MIN = 1024 * 1024;
 
 /** The steps of an empty partition take milliseconds, those of a large one minutes. */
 const PAUSE_MIN_MS = 10;
@@ -69,7 +69,7 @@ export function moveReplicas(
   return assign(cluster, topic, partition, wanted, options);
 }
 
-function checkThrottle(throttle: number | undefined, partitions: number): void {
+export function checkThrottle(throttle: number | undefined, partitions: number): void {
   const least = partitions * THROTTLE_MIN;
   if (throttle === undefined || (Number.isSafeInteger(throttle) && throttle >= least)) return;
   throw new VarveError(
@@ -81,7 +81,7 @@ function checkThrottle(throttle: number | undefined, partitions: number): void {
 const START_IT = 'Start it, or add it with "varve node add"';
 
 /** Asks until these are the voters; who they are is decided anew each time, since others may change them, too. */
-async function assign(
+export async function assign(
   cluster: ClusterClient,
   topic: string,
   partition: number,
@@ -143,7 +143,7 @@ export interface ManyMovesOptions extends MoveOptions {
 }
 
 /** Partitions that catch up at the same time: more would only share the same disk. */
-const PARALLEL_MOVES = 4;
+export const PARALLEL_MOVES = 4;
 
 /** Puts node `by` (its present data directory) in the place of `node` in every partition that has it as a replica. */
 export function replaceNode(

@@ -50,6 +50,13 @@ export interface NodeDescription {
   readonly advertised: Readonly<Record<string, Address>>;
 }
 
+/** Whether one of these is the same node with the same data directory. */
+export function hasMember(members: readonly NodeDirectory[], { id, directory }: NodeDirectory): boolean {
+  return members.some((member) => member.id === id && member.directory === directory);
+}
+
+type NodeDirectory = Pick<NodeDescription, 'id' | 'directory'>;
+
 /** The nodes of a cluster, and who leads its controller. */
 export interface ClusterDescription {
   readonly clusterId: string;

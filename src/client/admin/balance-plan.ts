@@ -1,0 +1,182 @@
+/** Asks all nodes what they lead, and plans the moves that even the cluster out. */
+import { isInternalTopic } from '../../cluster/node-options.js';
+import type { PartitionStatus } from '../../cluster/status.js';
+import { Racks } from '../../controller/racks.js';
+import { sleep } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import { FrameType } from '../../rpc/protocol.js';
+import { shown } from '../../shown.js';
+import type { ClusterClient } from '../cluster-client.js';
+import { wholeStatus } from '../node-status.js';
+import { describeCluster, hasMember, type NodeDescription } from './topics.js';
+import { Layout, type PlacedPartition, Tally } from '../balance/layout.js';
+import { planLeaders } from '../balance/leader-plan.js';
+import { planReplicas } from '../balance/replica-plan.js';
+
+/** What a node holds, without the cluster's two internal logs. */
+export interface NodeShare {
+  readonly replicas: number;
+  readonly leaders: number;
+  /** A node of an earlier release reports none for the partitions that it leads. */
+  readonly bytes: number;
+}
+
+/** The change of one partition. */
+export interface BalanceMove {
+  readonly topic: string;
+  readonly partition: number;
+  /** Its voters now, with the preferred leader first. */
+  readonly from: readonly number[];
+  /** Its voters afterwards. The first one leads, and is the preferred leader. */
+  readonly to: readonly number[];
+  /** To be copied to its new replicas. */
+  readonly bytes: number;
+}
+
+/** What `Admin.balance` would do. */
+export interface BalancePlan {
+  /** By id, without the excluded ones. */
+  readonly nodes: readonly {
+    readonly id: number;
+    readonly rack: string;
+    readonly before: NodeShare;
+    readonly after: NodeShare;
+  }[];
+  readonly moves: readonly BalanceMove[];
+  /** How many partitions would go offline with one rack. */
+  readonly atRisk: { readonly before: number; readonly after: number };
+  /** Partitions that stay as they are, and why. */
+  readonly skipped: readonly { readonly topic: string; readonly partition: number; readonly reason: string }[];
+}
+
+/** Of `Admin.planBalance`. */
+export interface BalancePlanOptions {
+  /** Nodes that get no replicas, such as drained ones or those that are down. Partitions that they have are not changed. */
+  readonly exclude?: readonly number[];
+}
+
+export interface SurveyedPartition extends PlacedPartition {
+  readonly leader: number;
+}
+
+/** Nodes answer at different moments, so a partition whose leader changes may be in no answer. */
+const SURVEYS = 5;
+const SURVEY_PAUSE_MS = 500;
+
+/** @returns also the nodes that take part @throws VarveError CHANGE_FAILED if one is down; INVALID_ARGUMENT, TIMEOUT, CLOSED */
+export async function planBalance(
+  cluster: ClusterClient,
+  { exclude = [] }: BalancePlanOptions,
+): Promise<{ readonly plan: BalancePlan; readonly nodes: readonly NodeDescription[] }> {
+  if (!Array.isArray(exclude))
+    throw new VarveError('INVALID_ARGUMENT', `invalid exclude ${shown(exclude)}: expected an array of node ids`);
+  const { nodes: all } = await describeCluster(cluster);
+  const unknown = exclude.find((id) => all.every((node) => node.id !== id));
+  if (unknown !== undefined) {
+    const known = all.map(({ id }) => id).join(', ');
+    throw new VarveError('INVALID_ARGUMENT', `node ${unknown} is not in the cluster; its nodes are ${known}`);
+  }
+  const nodes = all.filter(({ id }) => !exclude.includes(id));
+  const down = nodes.filter(({ isUp }) => !isUp).map(({ id }) => id);
+  if (down.length > 0) {
+    const which = down.length === 1 ? `node ${down[0]} is` : `nodes ${down.join(', ')} are`;
+    throw new VarveError('CHANGE_FAILED', `${which} down: balance when all are up, or with --exclude ${down.join()}`);
+  }
+  const skipped: BalancePlan['skipped'][number][] = [];
+  const partitions: SurveyedPartition[] = [];
+  for (const { topic, partition, status } of await survey(cluster, all)) {
+    const reason = status === undefined ? 'it has no leader' : whyFixed(status, all, exclude);
+    if (reason !== '') skipped.push({ topic, partition, reason });
+    if (status === undefined) continue;
+    const { voters, learners } = status.membership.configuration;
+    const isInternal = isInternalTopic(topic);
+    partitions.push({
+      ...{ topic, partition, leader: status.leader, bytes: status.sizeBytes ?? 0, isInternal, isFixed: reason !== '' },
+      replicas: voters.map(({ id }) => id),
+      // Every node follows the controller's log.
+      learners: isInternal ? [] : learners.filter((member) => hasMember(nodes, member)).map(({ id }) => id),
+    });
+  }
+  return { plan: { ...makePlan(nodes, partitions, new Racks(all)), skipped }, nodes };
+}
+
+/** Every partition of the cluster, as its leader sees it. */
+async function survey(
+  cluster: ClusterClient,
+  nodes: readonly NodeDescription[],
+): Promise<{ readonly topic: string; readonly partition: number; readonly status: PartitionStatus | undefined }[]> {
+  const led = new Map<string, PartitionStatus>();
+  const ask = async ({ id }: NodeDescription): Promise<void> => {
+    const { partitions, controller, positions } = await wholeStatus((header) =>
+      cluster.requestNode(id, FrameType.Status, header),
+    );
+    for (const status of [...partitions, controller, positions]) {
+      const key = `${status.topicId}-${status.partition}`;
+      if (status.role === 'leader' && status.term >= (led.get(key)?.term ?? 0)) led.set(key, status);
+    }
+  };
+  for (let attempt = 1; ; attempt++) {
+    const { topics } = await cluster.fetchMetadata();
+    await Promise.all(nodes.filter(({ isUp }) => isUp).map(ask));
+    const found = topics
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+      .flatMap(({ name: topic, topicId, partitions }) =>
+        partitions.map((_, partition) => ({ topic, partition, status: led.get(`${topicId}-${partition}`) })),
+      );
+    const isSettled = found.every(
+      ({ status }) => status !== undefined && status.membership.configuration.outgoing.length === 0,
+    );
+    if (isSettled || attempt === SURVEYS) return found;
+    await sleep(cluster.environment, SURVEY_PAUSE_MS);
+  }
+}
+
+/** Empty: it may be changed. */
+function whyFixed(
+  { membership }: PartitionStatus,
+  nodes: readonly NodeDescription[],
+  exclude: readonly number[],
+): string {
+  const { voters, outgoing } = membership.configuration;
+  if (outgoing.length > 0) return 'its replicas are being changed';
+  const excluded = voters.find(({ id }) => exclude.includes(id));
+  if (excluded !== undefined) return `it has a replica on node ${excluded.id}, which is excluded`;
+  const lost = voters.find((voter) => !hasMember(nodes, voter));
+  return lost === undefined ? '' : `node ${lost.id} has lost its replica: run "varve node replace ${lost.id}"`;
+}
+
+/** Pure. @param racks of all nodes, also those that take no part */
+export function makePlan(
+  nodes: readonly Pick<NodeDescription, 'id' | 'rack'>[],
+  partitions: readonly SurveyedPartition[],
+  racks = new Racks(nodes),
+): Omit<BalancePlan, 'skipped'> {
+  const layout = new Layout(nodes, partitions);
+  const before = sharesOf(layout, partitions);
+  planReplicas(layout);
+  planLeaders(layout);
+  const planned = partitions.map((present, i): SurveyedPartition => {
+    const { replicas } = layout.slots[i]!;
+    return present.isFixed ? present : { ...present, replicas, leader: replicas[0]! };
+  });
+  const moves = partitions.flatMap(({ replicas: from, leader, learners, isFixed, isInternal, ...present }, i) => {
+    const { topic, partition, replicas: to } = planned[i]!;
+    const isLedWell = isInternal || leader === to[0];
+    if (isFixed || (from.join() === to.join() && isLedWell && learners.length === 0)) return [];
+    return [{ topic, partition, from, to, bytes: present.bytes * to.filter((id) => !from.includes(id)).length }];
+  });
+  const after = sharesOf(layout, planned);
+  const atRisk = (all: readonly PlacedPartition[]): number =>
+    all.filter(({ replicas }) => racks.critical(replicas) !== '').length;
+  return {
+    nodes: nodes.map(({ id, rack }, i) => ({ id, rack, before: before[i]!, after: after[i]! })),
+    moves,
+    atRisk: { before: atRisk(partitions), after: atRisk(planned) },
+  };
+}
+
+function sharesOf(layout: Layout, partitions: readonly SurveyedPartition[]): NodeShare[] {
+  const leaders = new Tally<number>();
+  for (const { leader, isInternal } of partitions) if (!isInternal) leaders.add(leader, 1);
+  return layout.nodes.map(({ id, replicas, bytes }) => ({ replicas, leaders: leaders.of(id), bytes }));
+}

@@ -1,0 +1,113 @@
+/**
+ * Carries out a balance plan, a few partitions at a time, with the steps of an operator's move. Nothing is stored: each partition is
+ * complete at every moment, and the next plan starts from wherever the last run ended.
+ */
+import { VarveError } from '../../errors.js';
+import { inParallel } from '../../in-parallel.js';
+import { FrameType, type TransferLeadershipHeader } from '../../rpc/protocol.js';
+import type { ClusterClient } from '../cluster-client.js';
+import {
+  assign,
+  type Configuration,
+  checkThrottle,
+  type ManyMovesOptions,
+  type MoveOptions,
+  PARALLEL_MOVES,
+  type ReplacedPartition,
+  THROTTLE_MIN,
+} from './replica-moves.js';
+import type { NodeDescription } from './topics.js';
+import { type BalanceMove, type BalancePlan, type BalancePlanOptions, planBalance } from './balance-plan.js';
+
+/** Of `Admin.balance`. Its `throttle` may be as low as 1 MiB a second. */
+export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
+  /** Partitions that move at the same time, up to 64; fewer if the throttle would leave one less than 1 MiB a second. Default 4. */
+  readonly parallel?: number;
+  /** Told before anything is moved, and again if a plan has to be made anew. */
+  readonly onPlan?: (plan: BalancePlan) => void;
+}
+
+export const MAX_PARALLEL = 64;
+/** Another plan follows if replicas have changed under the last one, as they do when the copies of an interrupted run end. */
+const PLANS = 3;
+/** After an abort, moves go on until their leaders have begun the copy, which they then finish by themselves. */
+const ABORT_GRACE_MS = 1000;
+const TRANSFER_ATTEMPTS = 3;
+
+export async function balance(cluster: ClusterClient, options: BalanceOptions): Promise<ReplacedPartition[]> {
+  const { signal, throttle, parallel: wanted = PARALLEL_MOVES, onPlan, onDone, onProgress } = options;
+  checkThrottle(throttle, 1);
+  if (!Number.isInteger(wanted) || wanted < 1 || wanted > MAX_PARALLEL)
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `invalid parallel ${wanted}: expected an integer from 1 to ${MAX_PARALLEL}`,
+    );
+  const parallel = Math.min(wanted, Math.floor((throttle ?? Number.POSITIVE_INFINITY) / THROTTLE_MIN));
+  const graceOver = new AbortController();
+  const onAbort = (): void =>
+    void cluster.environment.after(ABORT_GRACE_MS, () => graceOver.abort(signal!.reason)).unref();
+  const each: MoveOptions = {
+    signal: graceOver.signal,
+    ...(onProgress && { onProgress }),
+    ...(throttle !== undefined && { throttle: Math.floor(throttle / parallel) }),
+  };
+  const results: ReplacedPartition[] = [];
+  signal?.addEventListener('abort', onAbort);
+  try {
+    for (let plans = 1, isOutdated = true; isOutdated; plans++) {
+      const { plan, nodes } = await planBalance(cluster, options);
+      signal?.throwIfAborted();
+      onPlan?.(plan);
+      isOutdated = false;
+      await inParallel(plan.moves, parallel, async (move) => {
+        signal?.throwIfAborted();
+        const { topic, partition } = move;
+        const error = await carryOut(cluster, move, nodes, each).catch((failure: unknown) => {
+          if (failure instanceof VarveError && failure.code !== 'CLOSED') return failure;
+          throw failure;
+        });
+        if (error instanceof OutdatedMove && plans < PLANS) isOutdated = true;
+        else {
+          results.push({ topic, partition, ...(error && { error }) });
+          onDone?.(results.at(-1)!);
+        }
+      });
+    }
+    return results;
+  } finally {
+    signal?.removeEventListener('abort', onAbort);
+  }
+}
+
+class OutdatedMove extends VarveError {
+  constructor({ topic, partition }: BalanceMove) {
+    super('CHANGE_FAILED', `${topic}-${partition}: something else keeps changing its replicas`);
+  }
+}
+
+async function carryOut(
+  cluster: ClusterClient,
+  move: BalanceMove,
+  nodes: readonly NodeDescription[],
+  options: MoveOptions,
+): Promise<undefined> {
+  const { topic, partition, from, to } = move;
+  const members = to.map((id) => ({ id, directory: nodes.find((node) => node.id === id)!.directory }));
+  const wanted = async ({ voters }: Configuration): Promise<typeof members> => {
+    const areVoters = (ids: readonly number[]): boolean =>
+      ids.length === voters.length && voters.every(({ id }) => ids.includes(id));
+    if (areVoters(from) || areVoters(to)) return members;
+    throw new OutdatedMove(move);
+  };
+  await assign(cluster, topic, partition, wanted, options);
+  const request: TransferLeadershipHeader = [topic, partition, to[0]!];
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await cluster.requestLeader(topic, partition, FrameType.TransferLeadership, request);
+      return;
+    } catch (error) {
+      if (!(error instanceof VarveError) || error.code !== 'CHANGE_FAILED' || attempt === TRANSFER_ATTEMPTS)
+        throw error;
+    }
+  }
+}

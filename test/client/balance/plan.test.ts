@@ -1,0 +1,114 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { makePlan, type SurveyedPartition } from '../../../src/client/admin/balance-plan.js';
+import { Racks } from '../../../src/controller/racks.js';
+
+const MIB = 2 ** 20;
+const nodesIn = (...racks: string[]) => racks.map((rack, i) => ({ id: i + 1, rack }));
+const spread = (values: number[]) => Math.max(...values) - Math.min(...values);
+
+function topicOf(topic: string, count: number, each: (partition: number) => Partial<SurveyedPartition> = () => ({})) {
+  return Array.from({ length: count }, (_, partition): SurveyedPartition => {
+    const { replicas = [0, 1, 2].map((i) => ((partition + i) % 3) + 1), ...rest } = each(partition);
+    const defaults = { bytes: 0, learners: [], isFixed: false, isInternal: false };
+    return { topic, partition, replicas, leader: replicas[0], ...defaults, ...rest };
+  });
+}
+
+function balanced(nodes: { id: number; rack: string }[], partitions: SurveyedPartition[]) {
+  const plan = makePlan(nodes, partitions);
+  const result = partitions.map((each) => {
+    const move = plan.moves.find(({ topic, partition }) => topic === each.topic && partition === each.partition);
+    return move === undefined ? each : { ...each, replicas: move.to, leader: move.to[0], learners: [] };
+  });
+  return { ...plan, result, after: (name: string) => plan.nodes.map(({ after }) => after[name]) };
+}
+
+test('two new nodes get their share of every topic, with no more copies than that takes', () => {
+  const partitions = [...topicOf('large', 20), ...topicOf('small', 10), ...topicOf('shards', 5)];
+  const { moves, after, result } = balanced(nodesIn('', '', '', '', ''), partitions);
+  expect([after('replicas'), after('leaders')]).toEqual([Array(5).fill(21), Array(5).fill(7)]);
+  expect(moves.flatMap(({ from, to }) => to.filter((id) => !from.includes(id)))).toHaveLength(42);
+  for (const name of ['large', 'small', 'shards']) {
+    const ofTopic = result.filter(({ topic }) => topic === name);
+    const counts = (has) => [1, 2, 3, 4, 5].map((id) => ofTopic.filter((each) => has(each, id)).length);
+    expect(spread(counts(({ replicas }, id) => replicas.includes(id)))).toBeLessThanOrEqual(2);
+    expect(spread(counts(({ leader }, id) => leader === id))).toBe(0);
+  }
+});
+
+test('large replicas are exchanged for small ones where the counts are even already', () => {
+  const partitions = topicOf('t', 40, (i) => ({ replicas: [(i % 4) + 1], bytes: (i % 4 === 0 ? 100 : 1) * MIB }));
+  const { after } = balanced(nodesIn('', '', '', ''), partitions);
+  expect(after('replicas')).toEqual([10, 10, 10, 10]);
+  expect(spread(after('bytes'))).toBeLessThan(100 * MIB);
+});
+
+test('racks come before counts, also for the internal logs, and fixed partitions stay', () => {
+  const partitions = [
+    ...topicOf('t', 12),
+    ...topicOf('__controller', 1, () => ({ isInternal: true })),
+    ...topicOf('fixed', 1, () => ({ isFixed: true })),
+  ];
+  const { atRisk, after, moves } = balanced(nodesIn('a', 'a', 'a', 'b', 'c'), partitions);
+  expect(atRisk).toEqual({ before: 14, after: 1 });
+  expect(after('replicas')).toEqual([5, 5, 5, 12, 12]);
+  expect(moves.map(({ topic }) => topic)).not.toContain('fixed');
+});
+
+test('a copy that an interrupted run began is used, and one beside a voter of its node is dropped', () => {
+  const nodes = nodesIn('a', 'b', 'c', 'c');
+  const [used] = makePlan(
+    nodes,
+    topicOf('t', 1, () => ({ learners: [4] })),
+  ).moves;
+  expect(used.to).toEqual([1, 2, 4]);
+  const [dropped] = makePlan(
+    nodes,
+    topicOf('t', 1, () => ({ replicas: [1], learners: [1] })),
+  ).moves;
+  expect(dropped.to).toEqual([1]);
+});
+
+test('whatever the layout, no rack is crowded, counts are even without racks, and a second plan is empty', () => {
+  const clusters = fc.array(fc.constantFrom('', '', 'a', 'b', 'c'), { minLength: 3, maxLength: 8 }).chain((racks) => {
+    const nodes = nodesIn(...racks);
+    const partition = fc.record({
+      topic: fc.constantFrom('x', 'y', 'z'),
+      replicas: fc.shuffledSubarray(
+        nodes.map(({ id }) => id),
+        { minLength: 1, maxLength: 3 },
+      ),
+      bytes: fc.nat(50).map((size) => size ** 2 * MIB),
+    });
+    return fc.tuple(fc.constant(nodes), fc.array(partition, { maxLength: 40, size: 'max' }), fc.boolean());
+  });
+  const property = fc.property(clusters, ([given, rows, hasRacks]) => {
+    const nodes = given.map(({ id, rack }) => ({ id, rack: hasRacks ? rack : '' }));
+    const { result, after } = balanced(
+      nodes,
+      topicOf('', rows.length, (i) => rows[i]),
+    );
+    const racks = new Racks(nodes);
+    for (const [i, { replicas }] of result.entries()) {
+      expect(new Set(replicas).size).toBe(rows[i].replicas.length);
+      if (racks.canSpread(replicas.length)) expect(racks.critical(replicas)).toBe('');
+    }
+    if (!hasRacks) expect(spread(after('replicas'))).toBeLessThanOrEqual(1);
+    expect(makePlan(nodes, result).moves).toEqual([]);
+  });
+  fc.assert(property, { seed: 1, endOnFailure: true, numRuns: Number(process.env.BALANCE_RUNS ?? 200) });
+});
+
+test.each([
+  [['a', 'a', 'b'], 'a'],
+  [['a', 'b', 'c'], ''],
+  [['', '', ''], ''],
+  [['a'], ''],
+  [['a', 'b'], ''],
+  [['a', 'a', 'b', 'c'], 'a'],
+  [['a', 'a', 'b', 'b', 'c'], ''],
+])('of voters in the racks %j, the critical one is %j', (racks, critical) => {
+  const nodes = nodesIn(...racks);
+  expect(new Racks(nodes).critical(nodes.map(({ id }) => id))).toBe(critical);
+});
