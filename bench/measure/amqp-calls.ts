@@ -32,6 +32,13 @@ interface Load {
   prepare(deployment: Deployment, open: Open): Promise<() => Promise<unknown>>;
 }
 
+interface Sample {
+  /** Operations per second. */
+  readonly rate: number;
+  /** CPU time of all nodes per operation. */
+  readonly serverUs: number;
+}
+
 const flags = script(
   'measure -- amqp-calls',
   'server CPU of direct reply-to and short connections, on RabbitMQ and on Varve',
@@ -77,7 +84,8 @@ const connections: Load = {
     },
 };
 
-const LOADS = [calls('classic', 1), calls('classic', 50), calls('quorum', 1), calls('quorum', 50), connections];
+/** The busy loads come first, since they warm up the rest. */
+const LOADS = [calls('quorum', 50), calls('classic', 50), calls('quorum', 1), calls('classic', 1), connections];
 
 /** @returns operations per second */
 async function repeat(operation: () => Promise<unknown>, atOnce: number): Promise<number> {
@@ -90,8 +98,7 @@ async function repeat(operation: () => Promise<unknown>, atOnce: number): Promis
   return (1000 * count) / (performance.now() - start);
 }
 
-/** @returns server CPU per operation, in microseconds */
-async function measure(deployment: Deployment, { atOnce, prepare }: Load): Promise<number> {
+async function measure(deployment: Deployment, { atOnce, prepare }: Load): Promise<Sample> {
   const opened: ChannelModel[] = [];
   const operation = await prepare(deployment, async (address) => {
     opened.push(await connect(address, { noDelay: true }));
@@ -102,10 +109,10 @@ async function measure(deployment: Deployment, { atOnce, prepare }: Load): Promi
   const rate = await repeat(operation, atOnce);
   const serverUs = (1e6 * cores()!) / rate;
   await Promise.all(opened.map((connection) => connection.close()));
-  return serverUs;
+  return { rate, serverUs };
 }
 
-const results = { rabbitmq: [] as number[], varve: [] as number[] };
+const results = { rabbitmq: [] as Sample[], varve: [] as Sample[] };
 for (const system of ['rabbitmq', 'varve'] as const) {
   if ((flags.only ?? system) !== system) continue;
   await inWorkspace(flags, async (workspace) => {
@@ -120,7 +127,12 @@ for (const system of ['rabbitmq', 'varve'] as const) {
 
 const rows = LOADS.map(({ name, atOnce }, i) => {
   const [theirs, ours] = [results.rabbitmq[i], results.varve[i]];
-  const ratio = theirs === undefined || ours === undefined ? '' : (ours / theirs).toFixed(2);
-  return [name, `${atOnce}`, ...[theirs, ours].map((us) => (us === undefined ? '' : whole(us))), ratio];
+  const ratio = theirs === undefined || ours === undefined ? '' : (ours.serverUs / theirs.serverUs).toFixed(2);
+  return [
+    name,
+    `${atOnce}`,
+    ...[theirs, ours].flatMap((each) => (each ? [each.rate, each.serverUs].map(whole) : ['', ''])),
+    ratio,
+  ];
 });
-console.log(plainTable([['server CPU per', 'at once', 'RabbitMQ, µs', 'Varve, µs', 'ratio'], ...rows], 1));
+console.log(plainTable([['', 'at once', 'RabbitMQ, /s', 'CPU, µs', 'Varve, /s', 'CPU, µs', 'CPU ratio'], ...rows], 1));

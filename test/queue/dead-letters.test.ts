@@ -142,3 +142,13 @@ test('before every node is upgraded, the shards keep their old rules and letters
   expect(await bodiesOf('later', 1)).toEqual(['later']);
   expect(cluster.node(1).machine('__queue_shards', source.id % 256).local!.version).toBe(1);
 });
+
+test('before every node is upgraded, a postponed message keeps its place', async () => {
+  await cluster.close();
+  cluster = await TestCluster.start(1, { machines: queueMachines(), featureLevel: 4 });
+  await open();
+  const queue = await declare('old rules');
+  await publish(queue, 'first', 'second');
+  await (await engine.get(queue))!.delivery.postpone();
+  expect(await bodiesOf('old rules', 2)).toEqual(['first', 'second']);
+});

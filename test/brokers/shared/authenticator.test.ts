@@ -26,3 +26,15 @@ test('an unknown user gets a challenge with a salt of its own, the same each tim
   expect(await saltOf('nobody')).toBe(await saltOf('nobody'));
   expect(await saltOf('nobody')).not.toBe(await saltOf('somebody'));
 });
+
+test('a password that was right needs no derivation again, until its user changes', async () => {
+  const users = new Map<string, object>([['alice', { scram, isLoopbackOnly: true }]]);
+  const own = new Authenticator({ users } as unknown as BrokerSecurity, undefined);
+  const check = (password: string, from = '127.0.0.1') =>
+    own.checkPassword('alice', password, from).catch(({ code }) => code);
+  await check('secret');
+  expect((await Promise.all(Array.from({ length: 1030 }, () => check('secret')))).filter(Boolean)).toEqual([]);
+  expect([await check('other'), await check('secret', '192.0.2.1')]).toEqual(Array(2).fill('AUTHENTICATION_FAILED'));
+  users.set('alice', { password: 'other' });
+  expect([await check('secret'), await check('other')]).toEqual(['AUTHENTICATION_FAILED', undefined]);
+});

@@ -5,13 +5,14 @@ import { consuming } from './consuming.mjs';
 import { queueArguments } from './queue-arguments.mjs';
 import { refusals } from './refusals.mjs';
 import { routing } from './routing.mjs';
+import { scheduling } from './scheduling.mjs';
 import { Session } from './session.mjs';
 
 const SCENARIOS_AT_ONCE = 8;
 const SCENARIO_LIMIT_MS = Number(process.env.SCENARIO_LIMIT_MS ?? 120_000);
 
 const [address, prefix] = process.argv.slice(2);
-const scenarios = Object.entries({ ...routing, ...consuming, ...queueArguments, ...refusals });
+const scenarios = Object.entries({ ...routing, ...consuming, ...queueArguments, ...refusals, ...scheduling });
 const lines = [];
 await inParallel([...scenarios.entries()], SCENARIOS_AT_ONCE, async ([i, [name, scenario]]) => {
   const session = new Session(address.split(','), `${prefix}${i}-`);

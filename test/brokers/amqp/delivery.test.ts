@@ -1,0 +1,220 @@
+/** Which consumer gets what, and by which path. Three nodes in this process; each new connection of a session goes to the next. */
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { listenAmqp } from '../../../src/brokers/amqp/main.js';
+import { Link } from '../../../src/brokers/amqp/server/link.js';
+import { Engine } from '../../../src/queue/engine.js';
+import { openQueues, queueMachines } from '../../../src/queue/main.js';
+import { hashOf, shardOf } from '../../../src/queue/shard/shard-commands.js';
+import {
+  declare,
+  drain,
+  fill,
+  publish,
+  Session,
+  subscribe,
+  text,
+  untilDepth,
+} from '../../clients/amqp/amqplib/session.mjs';
+import { method, RawClient } from '../../clients/amqp/raw-client.mjs';
+import { TestCluster, until } from '../../cluster/harness.js';
+
+const MIB = 2 ** 20;
+const REPLY_TO = 'amq.rabbitmq.reply-to';
+const QUORUM = { 'x-queue-type': 'quorum' };
+
+let cluster: TestCluster;
+let engine: Engine;
+let addresses: string[];
+
+beforeAll(async () => {
+  cluster = await TestCluster.start(3, { topics: [], machines: queueMachines({ sessionTimeoutMs: 120_000 }) });
+  [engine] = await Promise.all(cluster.nodes.map((node) => openQueues(node, { shards: 2 })));
+  const options = { guest: true, maxMessageBytes: 17 * MIB };
+  addresses = await Promise.all(
+    cluster.nodes.map(async (node) => `127.0.0.1:${(await listenAmqp(node, options)).port}`),
+  );
+});
+afterAll(() => cluster.close());
+
+function newSession(at = addresses): Session {
+  const session = new Session(at, '');
+  onTestFinished(() => session.close());
+  return session;
+}
+
+const stats = (name: string) => engine.stats(engine.topology.queue(name)!);
+
+/** A name that the engine places on this shard. */
+function nameOn(shard: number, prefix: string): string {
+  for (let i = 0; ; i++) if (hashOf(prefix + i) % 2 === shard) return prefix + i;
+}
+
+async function requester(session: Session) {
+  const [caller, server] = [await session.channel(), await session.channel()];
+  const queue = await declare(server, '', {}, { exclusive: true });
+  const replies = await subscribe(caller, REPLY_TO, { noAck: true });
+  await publish(caller, '', queue, 'request', { replyTo: REPLY_TO });
+  const { replyTo } = (await server.get(queue, { noAck: true })).properties;
+  const stored = vi.spyOn(Engine.prototype, 'publish');
+  onTestFinished(() => stored.mockRestore());
+  return { caller, server, replies, replyTo, stored };
+}
+
+test.each([
+  ['the same node', 1],
+  ['another node', 2],
+])('direct replies from %s are not stored, unless the socket is full or they are large', async (_, nodes) => {
+  const { caller, server, replies, replyTo, stored } = await requester(newSession(addresses.slice(0, nodes)));
+  expect(await fill(server, replyTo, 'a', 'b')).toEqual(['ack', 'ack']);
+  expect((await replies.take(2)).map((reply) => [text(reply), reply.fields.deliveryTag])).toEqual([
+    ['a', 1],
+    ['b', 2],
+  ]);
+  expect(stored).not.toHaveBeenCalled();
+
+  const isFull = vi.spyOn(Link.prototype, 'isFull', 'get').mockReturnValueOnce(true);
+  onTestFinished(() => isFull.mockRestore());
+  await fill(server, replyTo, 'c', 'd');
+  expect((await replies.take(2)).map(text)).toEqual(['c', 'd']);
+  stored.mockClear();
+  await fill(server, replyTo, 'e');
+  expect([(await replies.take(1)).map(text), stored.mock.calls.length]).toEqual([['e'], 0]);
+
+  await fill(server, replyTo, 'f', 'g'.repeat(MIB), 'h');
+  expect((await replies.take(3)).map((reply) => text(reply)[0])).toEqual(['f', 'g', 'h']);
+
+  await caller.close();
+  const returned = [];
+  server.on('return', (message) => returned.push(text(message)));
+  await publish(server, '', replyTo, 'late', { mandatory: true });
+  expect(returned).toEqual(['late']);
+});
+
+test('another protocol reaches a consumer of direct replies', async () => {
+  const { replies, replyTo } = await requester(newSession());
+  await engine.publish([engine.topology.queue(replyTo)!], { body: Buffer.from('foreign') });
+  expect((await replies.take(1)).map(text)).toEqual(['foreign']);
+});
+
+test('a channel at its prefetch gives back what it cannot take, and then serves that queue first', async () => {
+  const channel = await newSession().channel();
+  await channel.prefetch(1, true);
+  const [a, b] = [await declare(channel, 'busy-a'), await declare(channel, 'busy-b')];
+  const received = [];
+  for (const queue of [a, b]) await channel.consume(queue, (message) => received.push(message));
+  await fill(channel, a, 'a1', 'a2', 'a3');
+  await until('it is busy', () => received.length === 1);
+  await fill(channel, b, 'b1', 'b2');
+  for (const [count, other] of [
+    [1, b],
+    [2, a],
+    [3, b],
+    [4, a],
+  ] as const) {
+    await until(`${other} has all back`, async () => {
+      const { ready, unacknowledged } = await stats(other);
+      return ready === (count < 3 ? 2 : 1) && unacknowledged === 0;
+    });
+    channel.ack(received[count - 1]);
+    await until('the next one', () => received.length > count);
+  }
+  expect(received.map(text)).toEqual(['a1', 'b1', 'a2', 'b2', 'a3']);
+  expect(received.filter(({ fields }) => fields.redelivered)).toEqual([]);
+});
+
+test('the single active consumer of a quorum queue hands over to a higher priority once it holds nothing', async () => {
+  const session = newSession();
+  const [first, second] = [await session.channel(), await session.channel()];
+  const queue = await declare(first, 'single', { ...QUORUM, 'x-single-active-consumer': true });
+  const low = await subscribe(first, queue);
+  await fill(first, queue, 'held');
+  const high = await subscribe(second, queue, { priority: 5 });
+  await fill(first, queue, 'next');
+  expect(await stats(queue)).toMatchObject({ ready: 1, unacknowledged: 1 });
+  first.ack((await low.take(1))[0]);
+  expect((await high.take(1)).map(text)).toEqual(['next']);
+});
+
+test('without a delivery limit, a message that is requeued in a transaction goes behind all priorities', async () => {
+  const channel = await newSession().channel();
+  const queue = await declare(channel, 'unlimited', { ...QUORUM, 'x-delivery-limit': -1 });
+  await publish(channel, '', queue, 'bad', { priority: 9 });
+  await fill(channel, queue, 'good');
+  const client = await RawClient.connect(addresses[1]);
+  onTestFinished(() => void client.socket.destroy());
+  await client.open();
+  await client.call('tx.select');
+  await client.call('basic.get', { queue });
+  client.send(method(1, 'basic.nack', { deliveryTag: 1, requeue: true }));
+  await client.call('tx.commit');
+  expect((await drain(channel, queue)).map(text)).toEqual(['good', 'bad']);
+});
+
+test.each([
+  ['the same shard', 0],
+  ['another shard', 1],
+])('at-least-once dead letters wait for room, and reach a second queue on %s once', async (_, shard) => {
+  const channel = await newSession().channel();
+  const { exchange } = await channel.assertExchange(`dlx-${shard}`, 'fanout');
+  const small = await declare(channel, nameOn(0, `small-${shard}-`), {
+    'x-max-length': 2,
+    'x-overflow': 'reject-publish',
+  });
+  const large = await declare(channel, nameOn(shard, `large-${shard}-`));
+  for (const target of [small, large]) await channel.bindQueue(target, exchange, '');
+  const args = { ...QUORUM, 'x-dead-letter-exchange': exchange, 'x-dead-letter-strategy': 'at-least-once' };
+  const source = await declare(channel, `source-${shard}`, args);
+  await fill(channel, source, 'a', 'b', 'c');
+  for (let i = 0; i < 3; i++) await channel.get(source);
+  channel.nackAll(false);
+  const { id } = engine.topology.queue(source)!;
+  const { handle } = engine.shards.all[shardOf(id)];
+  await until('one waits', () => handle.local!.machine.state.queues.get(id)?.waiting.length === 1);
+  expect(await stats(small)).toMatchObject({ ready: 2 });
+  await channel.get(small, { noAck: true });
+  await untilDepth(channel, small, 2);
+  await untilDepth(channel, large, 3);
+  expect((await drain(channel, small)).map(text)).toEqual(['b', 'c']);
+  expect((await drain(channel, large)).map(text)).toEqual(['a', 'b', 'c']);
+});
+
+test('a body above 16 MiB is stored, dead-lettered and delivered once the limit is raised', async () => {
+  const session = newSession();
+  const [channel, other] = [await session.channel(), await session.channel()];
+  const dead = await subscribe(other, await declare(other, 'huge-dead'), { noAck: true });
+  const args = { 'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'huge-dead' };
+  const body = Buffer.alloc(17 * MIB, 'varve');
+  expect(await publish(channel, '', await declare(channel, 'huge', args), body)).toBe('ack');
+  expect((await dead.take(1))[0].content.equals(body)).toBe(true);
+});
+
+test('a secret is updated, and after close-ok the socket is left to the client', async () => {
+  const client = await RawClient.connect(addresses[0]);
+  onTestFinished(() => void client.socket.destroy());
+  await client.open();
+  client.send(method(0, 'connection.update-secret', { secret: Buffer.from('guest') }));
+  expect(await client.nextMethod()).toMatchObject({ name: 'connection.update-secret-ok' });
+  client.send(method(0, 'connection.close'));
+  expect(await client.nextMethod()).toMatchObject({ name: 'connection.close-ok' });
+  const end = client.nextFrame().then(() => 'ended');
+  expect(
+    await Promise.race([
+      end,
+      newSession()
+        .channel()
+        .then(() => 'open'),
+    ]),
+  ).toBe('open');
+});
+
+test('a redrive stores its copy before it takes a message for its last allowed delivery', async () => {
+  const { queue: source } = await engine.declare('last-chance', { maxDeliveries: 1 });
+  await engine.declare('rescued');
+  await engine.publish([source], { body: Buffer.from('kept') });
+  const take = vi.spyOn(Engine.prototype, 'take').mockRejectedValueOnce(new Error('the node has failed'));
+  onTestFinished(() => take.mockRestore());
+  await expect(
+    cluster.node(1).channel('queue-admin').request(1, ['redrive', source.name, 'rescued', 1]),
+  ).rejects.toThrow('has failed');
+  expect([await stats(source.name), await stats('rescued')]).toMatchObject([{ ready: 1 }, { ready: 1 }]);
+});
