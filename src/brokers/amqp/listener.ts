@@ -7,7 +7,7 @@ import { describeBindings, describeExchanges } from './routing/descriptions.js';
 import { Router } from './routing/router.js';
 import { type AmqpBroker, AmqpConnection } from './server/connection.js';
 import { TUNE } from './server/handshake.js';
-import { type AmqpOptions, listenerOptionsOf, resolveAmqpSettings } from './server/options.js';
+import { type AmqpOptions, listenerOptionsOf, memoryFactorOf, resolveAmqpSettings } from './server/options.js';
 import { Owners } from './server/owners.js';
 import { Streams } from './streams/streams.js';
 
@@ -40,11 +40,16 @@ export async function routerOf(node: Node): Promise<Router> {
  * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
  */
 export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise<AmqpListener> {
+  const settings = resolveAmqpSettings(options);
   const broker: AmqpBroker = {
     node,
-    settings: resolveAmqpSettings(options),
+    settings,
     owners: Owners.of(node),
-    router: () => routerOf(node),
+    async router() {
+      const router = await routerOf(node);
+      router.engine.allowBodyBytes(settings.maxMessageBytes);
+      return router;
+    },
     shortage: { waitingConnections: 0 },
     finishing: new Set(),
   };
@@ -54,6 +59,7 @@ export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise
       name: 'amqp',
       // As in RabbitMQ, clients may leave the overhead out of their count.
       maxFrameBytes: TUNE.frameMax + OVERHEAD_BYTES,
+      memoryFactor: memoryFactorOf(settings),
       idleMs: 0,
       accept: (transport) => new AmqpConnection(broker, transport),
     },
