@@ -69,6 +69,8 @@ export interface EmbeddedMqtt extends EmbeddedBroker {
 export interface EmbeddedRocketmq extends EmbeddedBroker {
   /** "host:port" of each node, separated by semicolons, for a client's `namesrvAddr`. */
   readonly nameServer: string;
+  /** "host:port" of node 1, for a gRPC client's `endpoints`. The client for Node.js takes only one address. */
+  readonly endpoints: string;
 }
 
 /**
@@ -119,7 +121,7 @@ export async function startMqtt(options: EmbeddedMqttOptions = {}): Promise<Embe
  */
 export async function startRocketmq(options: EmbeddedRocketmqOptions = {}): Promise<EmbeddedRocketmq> {
   const broker = await startEmbedded('rocketmq', options);
-  return Object.assign(broker, { nameServer: broker.brokers.join(';') });
+  return Object.assign(broker, { nameServer: broker.brokers.join(';'), endpoints: broker.brokers[0]! });
 }
 
 function withUrl(broker: EmbeddedBroker, scheme: string): EmbeddedBroker & { readonly url: string } {

@@ -198,7 +198,7 @@ export interface TestBroker extends BrokerControls {
   readonly stomp: Endpoint;
   /** `url` is `mqtt://host:port`. */
   readonly mqtt: Endpoint;
-  /** `url` is for `namesrvAddr`. */
+  /** `url` is for `namesrvAddr`; gRPC clients take any of `urls` as `endpoints`. */
   readonly rocketmq: Endpoint;
   /** `brokers` for Varve's own `Producer`, `Consumer` and `Admin`; `url` for the command line's `--brokers`. */
   readonly varve: Endpoint;

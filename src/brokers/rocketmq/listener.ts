@@ -1,8 +1,11 @@
 /** Adds a RocketMQ listener to a node. */
 import type { Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
+import { shareMachines } from '../../share/main.js';
 import type { Protocol } from '../shared/connection.js';
 import { type RunningListener, startListener } from '../shared/start-listener.js';
+import { DualConnection } from './dual-connection.js';
+import { Service } from './grpc/service.js';
 import { RocketmqConnection } from './server/connection.js';
 import { Broker, ROCKETMQ_LISTENER } from './server/broker.js';
 import { type RocketmqOptions, resolveRocketmqOptions } from './server/options.js';
@@ -17,6 +20,7 @@ const IDLE_MS = 120_000;
 /** The state machines of consumer groups and of the queue engine. Every node of the cluster needs them in `NodeOptions.machines`. */
 export const rocketmqMachines: NonNullable<NodeOptions['machines']> = {
   ...queueMachines(),
+  ...shareMachines,
   [GROUP_MACHINE]: () => new GroupMachine(),
 };
 
@@ -27,25 +31,34 @@ export interface RocketmqListener extends RunningListener {
 }
 
 /**
- * Serves RocketMQ clients, as name server and broker, on a node that was started with `machines: rocketmqMachines`. Every node of
+ * Serves RocketMQ clients, as name server, broker and gRPC proxy, on a node that was started with `machines: rocketmqMachines`. Every node of
  * the cluster needs one listener. It listens at once; requests wait until it is `ready`.
  * @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG
  */
 export async function listenRocketmq(node: Node, options: RocketmqOptions = {}): Promise<RocketmqListener> {
   const { settings, listener: listenerOptions } = resolveRocketmqOptions(options);
   let connections = 0;
+  let grpc: Service;
   const protocol: Protocol = {
     name: ROCKETMQ_LISTENER,
     maxFrameBytes: MAX_FRAME_BYTES,
     signsFrames: true,
+    alpn: ['h2'],
     idleMs: IDLE_MS,
-    accept: (transport): RocketmqConnection => new RocketmqConnection(opened, transport, ++connections, listener.port),
+    accept: (transport): DualConnection => {
+      const remoting = new RocketmqConnection(opened, transport, ++connections, listener.port);
+      return new DualConnection(transport, remoting, () => grpc);
+    },
   };
   const { listener, opened } = await startListener<Broker>(node, listenerOptions, {
     protocol,
     needs: { rocketmqMachines },
-    open: (address) => Broker.open(node, settings, address),
-    finish: (broker) => broker?.then((each) => each.close()).catch(() => {}),
+    open: async (address) => {
+      const broker = await Broker.open(node, settings, address);
+      grpc = new Service(broker);
+      return broker;
+    },
+    finish: (broker) => broker?.then((each) => Promise.all([each.close(), grpc.close()])).catch(() => {}),
   });
   const ready = opened.then(() => {});
   // The failure is reported as an event too.

@@ -1,5 +1,5 @@
 /**
- * RocketMQ's remoting protocol on Varve: docs/ROCKETMQ.md.
+ * RocketMQ's remoting and gRPC protocols on Varve: docs/ROCKETMQ.md.
  * @module varve/rocketmq
  */
 

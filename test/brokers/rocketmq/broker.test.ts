@@ -284,7 +284,7 @@ test('an unsupported request is refused, and another protocol is disconnected', 
   expect((await new TestClient(listener.port).request(200_050)).code).toBe(3);
   const oversized = jsonFrame({ code: 310 });
   oversized.writeInt32BE(2 ** 30);
-  for (const bytes of ['PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', oversized, jsonFrame(['no code'])]) {
+  for (const bytes of ['POST / HTTP/1.1\r\nHost: varve\r\n\r\n', oversized, jsonFrame(['no code'])]) {
     const client = new TestClient(listener.port);
     client.socket.write(bytes);
     await client.closed;

@@ -1,0 +1,35 @@
+/** Both of RocketMQ's protocols on one port. A connection's first byte tells which one it speaks. */
+import type { BrokerConnection, FrameHandler } from '../shared/connection.js';
+import type { RequestBudget } from '../shared/request-budget.js';
+import { Http2Connection, isGrpc } from './grpc/http2.js';
+import type { Service } from './grpc/service.js';
+
+export class DualConnection implements FrameHandler {
+  readonly #transport: BrokerConnection;
+  readonly #grpc: () => Service;
+  #handler: FrameHandler;
+  #isDecided = false;
+
+  /** @param remoting holds back the first byte until the broker is open, and `grpc` with it */
+  constructor(transport: BrokerConnection, remoting: FrameHandler, grpc: () => Service) {
+    this.#transport = transport;
+    this.#handler = remoting;
+    this.#grpc = grpc;
+  }
+
+  frameBytes(head: Buffer): number {
+    if (!this.#isDecided) {
+      this.#isDecided = true;
+      if (isGrpc(head[0]!)) this.#handler = new Http2Connection(this.#grpc(), this.#transport, head[0]!);
+    }
+    return this.#handler.frameBytes(head);
+  }
+
+  onFrame(frame: Buffer, budget: RequestBudget): unknown {
+    return this.#handler.onFrame(frame, budget);
+  }
+
+  onClose(): void {
+    this.#handler.onClose();
+  }
+}

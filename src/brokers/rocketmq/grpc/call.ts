@@ -1,0 +1,65 @@
+/** A call as the transport and the methods see it. */
+import type { ClientAccess } from '../../../main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import type { RequestBudget } from '../../shared/request-budget.js';
+import { Client } from '../server/client.js';
+import { checkName } from '../storage/names.js';
+import type { Name, Wire } from './schema.js';
+import { Code, withCode } from './status.js';
+
+/** Where the responses go. Both do nothing once the call is over. */
+export interface Reply {
+  write(message: Buffer): void;
+  end(): void;
+}
+
+/** What the transport tells a call. None of them throws. */
+export interface Call {
+  onMessage(message: Buffer): void;
+  /** The client sends no more. */
+  onEnd(): void;
+  /** Answers with this error's status. */
+  fail(error: unknown): void;
+  /** The call is over, answered or not. */
+  cancel(): void;
+}
+
+/** One user of a connection. The clients of a process may share a connection, and each call has credentials of its own. */
+export class Caller extends Client {
+  readonly #access: ClientAccess;
+
+  constructor(transport: BrokerConnection, access: ClientAccess) {
+    super(transport, 0);
+    this.#access = access;
+  }
+
+  override get access(): ClientAccess {
+    return this.#access;
+  }
+
+  /** As `topic`. @throws CallError, Refusal */
+  topicIn(operation: 'produce' | 'consume' | undefined, resource: Wire<'Resource'> | undefined): string {
+    return this.topic(
+      operation,
+      withCode(Code.IllegalTopic, () => checkName('topic', resource?.name)),
+    );
+  }
+
+  /** As `group`. @throws CallError, Refusal */
+  groupIn(resource: Wire<'Resource'> | undefined): string {
+    return this.group(withCode(Code.IllegalGroup, () => checkName('group', resource?.name)));
+  }
+}
+
+/** What a method knows of its call, besides the request. */
+export interface CallContext<Response extends Name = Name> {
+  readonly caller: Caller;
+  readonly clientId: string;
+  readonly budget: RequestBudget;
+  /** When the client gives up, by the monotonic clock. */
+  readonly deadline: number;
+  /** Aborted when the call is over. */
+  readonly signal: AbortSignal;
+  /** Sends a response of a stream. */
+  write(response: Wire<Response>): void;
+}

@@ -1,0 +1,226 @@
+/**
+ * gRPC on one of the listener's connections. Node's HTTP/2 reads and writes through it, so the listener's TLS, limits and metrics
+ * apply. This file is not simulated: the simulator calls `Session` directly.
+ *
+ *   a message in a stream   u8 compressed | u32 length | protobuf
+ */
+import { type IncomingHttpHeaders, performServerHandshake, type ServerHttp2Stream } from 'node:http2';
+import { Duplex } from 'node:stream';
+import { type Timer, VarveError } from '../../../main.js';
+import { EMPTY } from '../../shared/bytes.js';
+import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
+import type { Call, Reply } from './call.js';
+import { acceptTls } from './self-signed.js';
+import type { Service } from './service.js';
+import { Session } from './session.js';
+import { CallError, Code } from './status.js';
+
+/** No frame of the remoting protocol is long enough to begin with either. */
+const FIRST_BYTE = { Preface: 0x50, TlsHandshake: 0x16 };
+const PATH = '/apache.rocketmq.v2.MessagingService/';
+const PREFIX_BYTES = 5;
+const MIB = 2 ** 20;
+/** A body of 4 MiB and its properties. */
+const MAX_MESSAGE_BYTES = 4 * MIB + 64 * 1024;
+const OPTIONS = {
+  /** In MiB. It covers unsent responses too. */
+  maxSessionMemory: 96,
+  settings: { maxConcurrentStreams: 1024, maxHeaderListSize: 8192, initialWindowSize: MIB },
+};
+/** For a client to finish a message, or to read the end of a response. */
+const PATIENCE_MS = 30_000;
+const HEADERS = { ':status': 200, 'content-type': 'application/grpc' };
+const GrpcStatus = { Ok: 0, ResourceExhausted: 8, Unimplemented: 12 };
+
+export function isGrpc(firstByte: number): boolean {
+  return firstByte === FIRST_BYTE.Preface || firstByte === FIRST_BYTE.TlsHandshake;
+}
+
+export class Http2Connection implements FrameHandler {
+  readonly #transport: BrokerConnection;
+  readonly #session: Session;
+  readonly #bytes: Duplex;
+  #isPaused = false;
+
+  constructor(service: Service, transport: BrokerConnection, firstByte: number) {
+    this.#transport = transport;
+    this.#session = new Session(service, transport);
+    this.#bytes = new Duplex({
+      read: () => this.#setPaused(false),
+      write: (chunk: Buffer, _, done) => {
+        transport.write(chunk);
+        if (transport.writable) done();
+        else void transport.whenWritable().then(() => done());
+      },
+    });
+    this.#bytes.on('error', this.#fail);
+    if (firstByte === FIRST_BYTE.Preface) this.#serve(this.#bytes);
+    else acceptTls(this.#bytes, (secured) => this.#serve(secured), this.#fail);
+  }
+
+  /** HTTP/2 finds its own frames. */
+  frameBytes(head: Buffer): number {
+    return head.length;
+  }
+
+  onFrame(chunk: Buffer): void {
+    if (!this.#bytes.push(chunk)) this.#setPaused(true);
+  }
+
+  onClose(): void {
+    this.#session.close();
+    // Not from within one of its own callbacks.
+    this.#transport.environment.nextTurn(() => this.#bytes.destroy());
+  }
+
+  #serve(stream: Duplex): void {
+    const http2 = performServerHandshake(stream, OPTIONS);
+    http2.on('error', this.#fail);
+    http2.on('connect', () => http2.destroyed || http2.setLocalWindowSize(4 * MIB));
+    http2.on('close', () => this.#transport.close());
+    http2.on('stream', (opened, headers) => {
+      try {
+        new CallStream(this.#session, opened, headers).read();
+      } catch (error) {
+        this.#transport.close(error);
+      }
+    });
+    this.#bytes.on('close', () => http2.destroy());
+  }
+
+  readonly #fail = ({ message }: Error): void => {
+    this.#transport.close(new VarveError('PROTOCOL_ERROR', `gRPC: ${message}`));
+  };
+
+  #setPaused(isPaused: boolean): void {
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    if (isPaused) this.#transport.pause();
+    else queueMicrotask(() => this.#transport.resume());
+  }
+}
+
+/** One call: cuts the client's bytes into messages, and holds the response until the client has taken it. */
+class CallStream implements Reply {
+  readonly #session: Session;
+  readonly #stream: ServerHttp2Stream;
+  readonly #call: Call | undefined;
+  /** Begins with the bytes of an unfinished message. It grows as they come, and is charged to the connection. */
+  #buffer = EMPTY;
+  #filledBytes = 0;
+  #unsentBytes = 0;
+  #deadline: Timer | undefined;
+  #hasEnded = false;
+
+  constructor(session: Session, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) {
+    this.#session = session;
+    this.#stream = stream;
+    // 'close' follows.
+    stream.on('error', () => {});
+    this.#expectProgress();
+    const path = headers[':path'] ?? '';
+    if (headers[':method'] !== 'POST' || !headers['content-type']?.startsWith('application/grpc')) {
+      this.#hasEnded = true;
+      stream.respond({ ':status': 415 }, { endStream: true });
+      return;
+    }
+    if (path.startsWith(PATH)) this.#call = session.open(path.slice(PATH.length), headers, this);
+    if (this.#call === undefined) this.#finish(GrpcStatus.Unimplemented, 'Varve does not implement this method');
+  }
+
+  read(): void {
+    const { transport } = this.#session;
+    this.#stream.on('data', (chunk: Buffer) => {
+      try {
+        if (!this.#hasEnded) this.#onData(chunk);
+      } catch (error) {
+        this.#call!.fail(error);
+      }
+    });
+    this.#stream.on('end', () => this.#call?.onEnd());
+    this.#stream.on('close', () => {
+      this.#hasEnded = true;
+      transport.environment.cancel(this.#deadline);
+      transport.retained.release(this.#buffer.length);
+      this.#onSent(this.#unsentBytes);
+      this.#call?.cancel();
+    });
+  }
+
+  write(message: Buffer): void {
+    if (!this.#isOpen) return;
+    const bytes = Buffer.allocUnsafe(PREFIX_BYTES + message.length);
+    bytes.set(message, bytes.writeUInt32BE(message.length, bytes.writeUInt8(0, 0)));
+    try {
+      this.#session.addUnsent(bytes.length);
+    } catch (error) {
+      this.#finish(GrpcStatus.ResourceExhausted, (error as Error).message);
+      return;
+    }
+    this.#unsentBytes += bytes.length;
+    if (!this.#stream.headersSent) this.#stream.respond(HEADERS, { waitForTrailers: true });
+    this.#stream.write(bytes, () => this.#onSent(Math.min(bytes.length, this.#unsentBytes)));
+  }
+
+  end(): void {
+    this.#finish(GrpcStatus.Ok, '');
+  }
+
+  get #isOpen(): boolean {
+    return !this.#hasEnded && !this.#stream.closed && !this.#stream.destroyed;
+  }
+
+  #onSent(bytes: number): void {
+    this.#unsentBytes -= bytes;
+    this.#session.removeUnsent(bytes);
+  }
+
+  #finish(status: number, message: string): void {
+    if (!this.#isOpen) return;
+    this.#hasEnded = true;
+    this.#expectProgress();
+    const stream = this.#stream;
+    const trailers = { 'grpc-status': status, ...(message !== '' && { 'grpc-message': encodeURI(message) }) };
+    if (!stream.headersSent) stream.respond({ ...HEADERS, ...trailers }, { endStream: true });
+    else stream.once('wantTrailers', () => stream.sendTrailers(trailers)).end();
+  }
+
+  #onData(chunk: Buffer): void {
+    const filledBytes = this.#filledBytes + chunk.length;
+    if (filledBytes > this.#buffer.length) this.#resize(Math.max(filledBytes, 2 * this.#buffer.length), 0);
+    this.#filledBytes += chunk.copy(this.#buffer, this.#filledBytes);
+    let at = 0;
+    while (!this.#hasEnded && at + PREFIX_BYTES <= filledBytes) {
+      const length = this.#buffer.readUInt32BE(at + 1);
+      if (this.#buffer[at] !== 0) throw new CallError(Code.NotImplemented, "gRPC's compression is not supported");
+      if (length > MAX_MESSAGE_BYTES)
+        throw new CallError(Code.PayloadTooLarge, `the request has ${length} bytes; the limit is ${MAX_MESSAGE_BYTES}`);
+      if (at + PREFIX_BYTES + length > filledBytes) break;
+      at += PREFIX_BYTES + length;
+      this.#call!.onMessage(this.#buffer.subarray(at - length, at));
+    }
+    if (this.#hasEnded) return;
+    if (at > 0) {
+      // The call keeps its messages, so the rest moves to new memory.
+      this.#resize(filledBytes - at, at);
+      this.#session.transport.environment.cancel(this.#deadline);
+      this.#deadline = undefined;
+    }
+    if (this.#filledBytes > 0) this.#expectProgress();
+  }
+
+  /** Keeps the bytes from `start` on. @throws VarveError if there is no memory */
+  #resize(bytes: number, start: number): void {
+    const { retained } = this.#session.transport;
+    const more = bytes - this.#buffer.length;
+    if (more > 0) retained.charge(more, 'unfinished requests');
+    else retained.release(-more);
+    const kept = this.#buffer.subarray(start, this.#filledBytes);
+    this.#buffer = Buffer.allocUnsafe(bytes);
+    this.#filledBytes = kept.copy(this.#buffer);
+  }
+
+  #expectProgress(): void {
+    this.#deadline ??= this.#session.transport.environment.after(PATIENCE_MS, () => this.#stream.destroy());
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * Keeps a push consumer's messages invisible while it works on them. The node that gave them out renews them for as long as the
+ * connection lasts. After that, or if the node is lost, they come back when their time is up.
+ */
+import { type Environment, type Timer, VarveError } from '../../../main.js';
+import type { Settlement, SharedPartition } from '../../../share/main.js';
+import type { Session } from './session.js';
+
+export const LEASE_MS = 30_000;
+const RENEW_MS = 10_000;
+/** As in RocketMQ. */
+const MAX_LEASE_MS = 3 * 3_600_000;
+
+/** What one receive got from one queue, and has not settled yet. */
+export interface Lease {
+  readonly session: Session;
+  readonly clientId: string;
+  /** A client repeats it if the answer did not arrive. */
+  readonly attemptId: string | undefined;
+  readonly shared: SharedPartition;
+  readonly holder: string;
+  readonly offsets: Set<number>;
+}
+
+export class Leases {
+  readonly #environment: Environment;
+  readonly #byHolder = new Map<string, { readonly lease: Lease; readonly timer: Timer }>();
+  readonly #bySession = new WeakMap<Session, Set<Lease>>();
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+  }
+
+  add(lease: Lease): void {
+    const { monotonic, every } = this.#environment;
+    const endsAt = monotonic() + MAX_LEASE_MS;
+    const timer = every(RENEW_MS, () => (monotonic() < endsAt ? this.#renew(lease) : this.#drop(lease)));
+    this.#byHolder.set(lease.holder, { lease, timer });
+    this.#bySession.set(lease.session, (this.#bySession.get(lease.session) ?? new Set()).add(lease));
+  }
+
+  /** Stops renewing one message. */
+  remove(shared: SharedPartition, holder: string, offset: number): void {
+    const lease = this.#byHolder.get(holder)?.lease;
+    if (lease?.shared.partition !== shared.partition) return;
+    lease.offsets.delete(offset);
+    if (lease.offsets.size === 0) this.#drop(lease);
+  }
+
+  /** Makes the messages of these leases visible at once. */
+  async release(session: Session, isChosen: (lease: Lease) => boolean): Promise<void> {
+    const leases = [...(this.#bySession.get(session) ?? [])].filter(isChosen);
+    for (const lease of leases) this.#drop(lease);
+    await Promise.all(leases.map(({ shared, holder }) => shared.abandon(holder)));
+  }
+
+  /** The client may connect again and still settle them, so they stay invisible for the time that they have left. */
+  abandon(session: Session): void {
+    for (const lease of this.#bySession.get(session) ?? []) this.#drop(lease);
+  }
+
+  #drop(lease: Lease): void {
+    this.#environment.cancel(this.#byHolder.get(lease.holder)?.timer);
+    this.#byHolder.delete(lease.holder);
+    this.#bySession.get(lease.session)!.delete(lease);
+  }
+
+  /** One by one, since any of them may have been settled through another node. */
+  #renew({ shared, holder, offsets }: Lease): void {
+    for (const offset of offsets) {
+      const renewal: Settlement = { first: offset, last: offset, action: 'renew', durationMs: LEASE_MS };
+      shared.settle(holder, [renewal]).then(
+        (isHeld) => isHeld || this.remove(shared, holder, offset),
+        (error: unknown) => {
+          // The next round tries again.
+          if (!(error instanceof VarveError)) throw error;
+        },
+      );
+    }
+  }
+}

@@ -1,0 +1,244 @@
+/** A long poll over all queues of a topic. The group's shared consumption decides who gets which message, and counts the attempts. */
+import { isTransient, type Record, sleep, type TopicView } from '../../../main.js';
+import type { Received, ReceiveOptions, SharedPartition, Start } from '../../../share/main.js';
+import type { StoredMessage } from '../protocol/message.js';
+import { type Choice, filterOf, matchSteps } from '../server/filters.js';
+import { RECENT_MS } from '../server/membership.js';
+import type { GroupSettings } from '../storage/group-machine.js';
+import type { MessageQueue } from '../storage/message-queue.js';
+import { DLQ_PREFIX } from '../storage/names.js';
+import type { CallContext } from './call.js';
+import { LEASE_MS } from './leases.js';
+import { MESSAGE_GROUP, toWire } from './messages.js';
+import { hasOnly } from './routes.js';
+import { MessageType, toMs, toTime, type Wire } from './schema.js';
+import type { Method, Session } from './session.js';
+import {
+  copyToDeadLetters,
+  invisibleMsOf,
+  newHolder,
+  receiptOf,
+  type Subscription,
+  subscriptionIn,
+} from './settling.js';
+import { CallError, Code, OK, statusOf } from './status.js';
+
+const SQL_FILTER = 2;
+/** As in RocketMQ. */
+const MAX_BATCH_SIZE = 32;
+const MAX_WAIT_MS = 20_000;
+/** A response has at least one message. */
+const MAX_BYTES = 1024 * 1024;
+/** Left for the answer to reach the client before its deadline. */
+const MARGIN_MS = 500;
+/** Once it has messages, whose invisible time is running, a receive looks at further queues for so long. */
+const FILL_MS = 50;
+const RETRY_MS = 100;
+const MAX_ATTEMPT_ID_LENGTH = 64;
+
+/** What was acquired from one queue. */
+interface Taken {
+  readonly queue: MessageQueue;
+  readonly shared: SharedPartition;
+  readonly holder: string;
+  readonly received: readonly Received[];
+}
+
+export const receive: Method<'ReceiveRequest', 'ReceiveResponse'> = async (session, request, context) => {
+  const { service } = session;
+  const { environment } = service.broker.node;
+  const { clientId, signal } = context;
+  const reception = new Reception(session, request, context);
+  const attemptId = request.attemptId?.slice(0, MAX_ATTEMPT_ID_LENGTH);
+  if (attemptId)
+    await service.leases.release(session, (lease) => lease.attemptId === attemptId && lease.clientId === clientId);
+
+  const taken = await reception.poll();
+  if (signal.aborted) await Promise.all(taken.map(({ shared, holder }) => shared.abandon(holder)));
+  if (signal.aborted || taken.length === 0)
+    return { status: { code: Code.MessageNotFound, message: 'no new message' } };
+  context.write({ status: OK });
+  for (const { queue, shared, holder, received } of taken) {
+    for (const { record, deliveries } of received) {
+      const stored = reception.messageOf(queue, record);
+      const attempt = Math.max(1, (stored.message.reconsumeTimes + deliveries) | 0);
+      const delivery = { queueId: queue.partition.index, receipt: receiptOf(shared, record.offset, holder), attempt };
+      context.write({ message: toWire(reception.subscription.name, stored, delivery) });
+    }
+    service.broker.counts.pulled += received.length;
+    if (!request.isRenewed || signal.aborted) continue;
+    const offsets = new Set(received.map(({ record }) => record.offset));
+    service.leases.add({ session, clientId, attemptId, shared, holder, offsets });
+  }
+  // Each response of this stream has one field.
+  return { status: undefined, deliveredAt: toTime(environment.now()) };
+};
+
+class Reception {
+  readonly subscription: Subscription;
+  readonly #session: Session;
+  readonly #context: CallContext;
+  readonly #isRenewed: boolean;
+  readonly #durationMs: number;
+  readonly #batchSize: number;
+  readonly #deadline: number;
+  readonly #choice: Choice;
+  readonly #messages = new WeakMap<Record, StoredMessage>();
+  /** Why a queue could not be read in the latest round. */
+  #failure: unknown;
+
+  /** @throws CallError, Refusal */
+  constructor(session: Session, request: Wire<'ReceiveRequest'>, context: CallContext) {
+    const { filter, batchSize = 0, isRenewed = false, wait } = request;
+    this.subscription = subscriptionIn(context, { group: request.group, topic: request.queue?.topic });
+    if (batchSize < 1) throw new CallError(Code.BadRequest, `the batch size is ${batchSize}; expected at least 1`);
+    this.#session = session;
+    this.#context = context;
+    this.#isRenewed = isRenewed;
+    this.#durationMs = isRenewed ? LEASE_MS : invisibleMsOf(request.invisible, 1);
+    this.#batchSize = Math.min(batchSize, MAX_BATCH_SIZE);
+    const waitMs = wait === undefined ? MAX_WAIT_MS : Math.min(toMs(wait), MAX_WAIT_MS);
+    this.#deadline = Math.min(session.transport.environment.monotonic() + waitMs, context.deadline - MARGIN_MS);
+    this.#choice = { type: filter?.type === SQL_FILTER ? 'SQL92' : 'TAG', expression: filter?.expression ?? '' };
+  }
+
+  /** @returns nothing at the deadline, or when the call is over */
+  async poll(): Promise<Taken[]> {
+    const { broker, shares } = this.#session.service;
+    const { environment } = broker.node;
+    const { signal } = this.#context;
+    const { group, name } = this.subscription;
+    while (!signal.aborted) {
+      const topic = await broker.topics.require(name);
+      const settings = await this.#session.service.settingsOf(group);
+      const taken = await this.#session.reads.run(() => this.#round(topic, settings));
+      const leftMs = this.#deadline - environment.monotonic();
+      if (taken.length > 0) return taken;
+      if (this.#failure !== undefined && (leftMs <= 0 || !isTransient(this.#failure))) throw this.#failure;
+      if (leftMs <= 0) break;
+      if (this.#failure !== undefined) await sleep(environment, RETRY_MS);
+      else {
+        const partitions = topic.partitions.map((_, id) => shares.partition(group, topic.name, id));
+        await shares.wait(partitions, leftMs, signal);
+      }
+    }
+    return [];
+  }
+
+  messageOf(queue: MessageQueue, record: Record): StoredMessage {
+    const stored = this.#messages.get(record) ?? queue.messageOf(record);
+    this.#messages.set(record, stored);
+    return stored;
+  }
+
+  /** Looks at each queue once: from the highest down if they stand for priorities, and else from any, so that none starves. */
+  async #round(topic: TopicView, settings: GroupSettings): Promise<Taken[]> {
+    const { broker, shares } = this.#session.service;
+    const { environment } = broker.node;
+    const { budget, signal } = this.#context;
+    await this.#session.whenWritable();
+    await budget.pace(this.#choice.expression.length / 4 + topic.partitions.length);
+    const matches = this.#matcher();
+    const { length } = topic.partitions;
+    const first = hasOnly(topic, MessageType.Priority) ? length - 1 : Math.floor(environment.random() * length);
+    const taken: Taken[] = [];
+    let [maxRecords, maxBytes, fillUntil] = [this.#batchSize, MAX_BYTES, Number.POSITIVE_INFINITY];
+    this.#failure = undefined;
+    for (let i = 0; i < length && maxRecords > 0 && maxBytes > 0; i++) {
+      if (signal.aborted || environment.monotonic() > fillUntil) break;
+      try {
+        const id = (first - i + length) % length;
+        const queue = broker.topics.queue(topic, id);
+        const shared = shares.partition(this.subscription.group, topic.name, id);
+        const holder = newHolder(environment, this.#isRenewed);
+        const acquired = await shared.receive({
+          holder,
+          maxRecords,
+          maxBytes,
+          durationMs: this.#durationMs,
+          start: () => this.#startIn(topic, queue),
+          filter: (record) => matches(this.messageOf(queue, record)),
+          ...this.#order(queue, settings),
+        });
+        const received = await this.#withoutDeadLetters({ queue, shared, holder, received: acquired }, settings);
+        if (received.length === 0) continue;
+        taken.push({ queue, shared, holder, received });
+        maxRecords -= received.length;
+        for (const { record } of received) maxBytes -= bytesOf(record);
+        fillUntil = Math.min(fillUntil, environment.monotonic() + FILL_MS);
+      } catch (error) {
+        // The other queues may work. This throws a fault of the broker's own.
+        statusOf(error);
+        this.#failure = error;
+      }
+    }
+    return taken;
+  }
+
+  /** @throws Refusal */
+  #matcher(): (stored: StoredMessage) => boolean | Promise<boolean> {
+    const filter = filterOf(this.#choice.type, this.#choice.expression);
+    return ({ message: { properties } }) => {
+      let length = 0;
+      for (const [name, value] of properties) length += name.length + value.length + 2;
+      const turn = this.#context.budget.pace(1 + properties.size + matchSteps(this.#choice, length));
+      return turn === undefined ? filter(properties) : turn.then(() => filter(properties));
+    };
+  }
+
+  /**
+   * A message waits for the earlier ones of its message group. In an ordered group, those without one wait for each other. A push
+   * consumer that was not told to keep the order works on a batch concurrently.
+   */
+  #order(queue: MessageQueue, { isOrdered }: GroupSettings): Pick<ReceiveOptions, 'orderKey' | 'onePerKey'> {
+    const others = isOrdered ? '' : undefined;
+    return {
+      orderKey: (record) => this.messageOf(queue, record).message.properties.get(MESSAGE_GROUP) ?? others,
+      onePerKey: this.#isRenewed && this.#session.peers.get(this.#context.clientId)?.isFifo !== true,
+    };
+  }
+
+  /** Where the group's classic consumers stopped. As for those, a new group reads a young queue from its start. */
+  async #startIn(topic: TopicView, queue: MessageQueue): Promise<Start> {
+    const { groups, node } = this.#session.service.broker;
+    const offset = await groups.offset(this.subscription.group, topic, queue.partition);
+    if (offset !== undefined) return { offset };
+    const first = await queue.firstSince(0);
+    const isYoung = first === undefined || first.timestamp > node.environment.now() - RECENT_MS;
+    return isYoung && (await queue.bound('start')) === 0 ? 'start' : 'end';
+  }
+
+  /** Moves the messages that have had all their attempts. One that cannot be moved gets another. */
+  async #withoutDeadLetters(
+    { queue, shared, holder, received }: Taken,
+    { maxRetries }: GroupSettings,
+  ): Promise<readonly Received[]> {
+    const { group, name } = this.subscription;
+    const kept: Received[] = [];
+    for (const each of received) {
+      const { record, deliveries } = each;
+      if (deliveries <= maxRetries + 1 || name === DLQ_PREFIX + group) {
+        kept.push(each);
+        continue;
+      }
+      try {
+        await copyToDeadLetters(
+          this.#session.service,
+          this.#context,
+          this.subscription,
+          this.messageOf(queue, record),
+          deliveries,
+        );
+        await shared.settle(holder, [{ first: record.offset, last: record.offset, action: 'reject' }]);
+      } catch (error) {
+        statusOf(error);
+        kept.push(each);
+      }
+    }
+    return kept;
+  }
+}
+
+function bytesOf({ key, value }: Record): number {
+  return (key?.length ?? 0) + (value?.length ?? 0);
+}

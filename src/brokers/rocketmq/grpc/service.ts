@@ -1,0 +1,80 @@
+/** What the gRPC connections of a listener share. */
+import type { Channel, MemberActivity, Metric } from '../../../main.js';
+import { Shares } from '../../../share/main.js';
+import type { Broker } from '../server/broker.js';
+import type { GroupSettings } from '../storage/group-machine.js';
+import { Leases } from './leases.js';
+import type { Peer } from './telemetry.js';
+
+/** Operators see it with each group. */
+const PROTOCOL = 'rocketmq-grpc';
+/** Every receive needs its group's settings, so a change takes this long to reach a node. */
+const SETTINGS_MS = 1000;
+
+export class Service {
+  readonly broker: Broker;
+  readonly shares: Shares;
+  readonly leases: Leases;
+  readonly peers = new Set<Peer>();
+  /** By method. */
+  readonly calls = new Map<string, number>();
+  /** Asks a node whether it has a member of a group. */
+  readonly #members: Channel<string, boolean>;
+  readonly #settings = new Map<string, Promise<GroupSettings>>();
+  readonly #cleanups: (() => void)[];
+
+  constructor(broker: Broker) {
+    const { node } = broker;
+    this.broker = broker;
+    this.shares = new Shares(node, PROTOCOL);
+    this.leases = new Leases(node.environment);
+    this.#members = node.channel('rocketmq-grpc-members');
+    this.#cleanups = [
+      this.#members.serve((group) => [...this.peers].some((peer) => peer.group === group)),
+      node.addGroupStore(this.shares.store((group) => this.#isInUse(group))),
+      node.addActivity({ members: () => this.#localMembers() }),
+      node.addMetrics(() => this.#metrics()),
+    ];
+  }
+
+  settingsOf(group: string): Promise<GroupSettings> {
+    let settings = this.#settings.get(group);
+    if (settings === undefined) {
+      settings = this.broker.groups.settings(group);
+      this.#settings.set(group, settings);
+      const forget = (): void => void this.#settings.delete(group);
+      settings.then(() => this.broker.node.environment.after(SETTINGS_MS, forget).unref(), forget);
+    }
+    return settings;
+  }
+
+  close(): Promise<void> {
+    for (const cleanup of this.#cleanups.splice(0)) cleanup();
+    return this.shares.close();
+  }
+
+  async #isInUse(group: string): Promise<boolean> {
+    const nodes = this.broker.node.cluster.view.nodes.filter(({ isUp }) => isUp);
+    const answers = await Promise.all(nodes.map(({ id }) => this.#members.request(id, group).catch(() => false)));
+    return answers.includes(true);
+  }
+
+  *#localMembers(): Iterable<MemberActivity> {
+    for (const { group, context, transport } of this.peers) {
+      if (group === undefined) continue;
+      const { clientId } = context;
+      yield { group, protocol: PROTOCOL, id: clientId, clientId, host: transport.remote.host, assignment: [] };
+    }
+  }
+
+  #metrics(): Metric[] {
+    return [
+      {
+        name: 'varve_rocketmq_grpc_calls_total',
+        type: 'counter',
+        help: "Calls of this node's RocketMQ gRPC clients",
+        samples: [...this.calls].map(([method, count]) => [count, { method }]),
+      },
+    ];
+  }
+}

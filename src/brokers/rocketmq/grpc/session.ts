@@ -1,0 +1,185 @@
+/** The calls of one connection: checks each one's signature, decodes its requests, runs its method, and encodes the answers. */
+import { createHmac, timingSafeEqual } from 'node:crypto';
+import type { BrokerConnection } from '../../shared/connection.js';
+import type { RequestBudget } from '../../shared/request-budget.js';
+import { Gate } from '../server/gate.js';
+import { type Call, type CallContext, Caller, type Reply } from './call.js';
+import { receive } from './receiving.js';
+import { assignment, route } from './routes.js';
+import { decode, encode, type Name, type Wire } from './schema.js';
+import { endTransaction, send } from './sending.js';
+import type { Service } from './service.js';
+import { acknowledge, changeInvisibleTime, forwardToDeadLetters } from './settling.js';
+import { CallError, Code, OK, statusOf } from './status.js';
+import { heartbeat, type Peer, telemetry, terminate } from './telemetry.js';
+
+/** Its result is the last response to the request, with the status OK unless it has another. @throws what `statusOf` takes */
+export type Method<Request extends Name, Response extends Name> = (
+  session: Session,
+  request: Wire<Request>,
+  context: CallContext<Response>,
+) => Promise<Wire<Response>>;
+
+export type Headers = Readonly<Record<string, string | string[] | undefined>>;
+
+const method = <Request extends Name, Response extends Name>(
+  request: Request,
+  response: Response,
+  run: Method<Request, Response>,
+): { readonly request: Name; readonly response: Name; readonly run: Method<Name, Name> } => ({
+  request,
+  response,
+  run: run as Method<Name, Name>,
+});
+
+export const METHODS = new Map([
+  ['QueryRoute', method('RouteRequest', 'RouteResponse', route)],
+  ['QueryAssignment', method('AssignmentRequest', 'AssignmentResponse', assignment)],
+  ['Telemetry', method('Command', 'Command', telemetry)],
+  ['Heartbeat', method('Empty', 'Response', heartbeat)],
+  ['NotifyClientTermination', method('Empty', 'Response', terminate)],
+  ['SendMessage', method('SendRequest', 'SendResponse', send)],
+  ['EndTransaction', method('EndRequest', 'Response', endTransaction)],
+  ['ReceiveMessage', method('ReceiveRequest', 'ReceiveResponse', receive)],
+  ['AckMessage', method('AckRequest', 'AckResponse', acknowledge)],
+  ['ChangeInvisibleDuration', method('InvisibleRequest', 'InvisibleResponse', changeInvisibleTime)],
+  ['ForwardMessageToDeadLetterQueue', method('DeadLetterRequest', 'Response', forwardToDeadLetters)],
+]);
+
+const MAX_CLIENT_ID_LENGTH = 255;
+const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
+const CONCURRENT_READS = 8;
+/** No more messages are taken for a connection while this much of its responses is unsent. */
+const HIGH_WATER_BYTES = 2 * 2 ** 20;
+
+export class Session {
+  readonly service: Service;
+  readonly transport: BrokerConnection;
+  /** The clients that have a telemetry stream on this connection, by id. */
+  readonly peers = new Map<string, Peer>();
+  readonly reads = new Gate(CONCURRENT_READS);
+  /** For calls without credentials, if the listener admits those. */
+  readonly #anonymous: Caller | undefined;
+  readonly #calls = new Set<Call>();
+  #lastUser: Caller | undefined;
+  #unsentBytes = 0;
+  #waiters: (() => void)[] = [];
+
+  constructor(service: Service, transport: BrokerConnection) {
+    this.service = service;
+    this.transport = transport;
+    this.#anonymous = transport.isAuthenticated ? new Caller(transport, transport.access) : undefined;
+  }
+
+  /** @returns undefined if there is no such method */
+  open(name: string, headers: Headers, reply: Reply): Call | undefined {
+    const found = METHODS.get(name);
+    if (found === undefined) return undefined;
+    const { transport } = this;
+    const isStream = name === 'Telemetry';
+    const stop = new AbortController();
+    const deadline = transport.environment.monotonic() + timeoutMsOf(headers);
+    const write = (response: Wire<Name>): void => reply.write(encode(found.response, response));
+    let known: Pick<CallContext, 'caller' | 'clientId'>;
+    let hasRequest = false;
+
+    const end = (): void => {
+      reply.end();
+      call.cancel();
+    };
+    const answer = async (message: Buffer, budget: RequestBudget): Promise<void> => {
+      const context = { ...known, budget, deadline, signal: stop.signal, write };
+      write({ status: OK, ...(await found.run(this, decode(found.request, message, budget), context)) });
+      if (!isStream) end();
+    };
+    const call: Call = {
+      onMessage: (message) => {
+        if (!this.#calls.has(call) || (hasRequest && !isStream)) return;
+        hasRequest = true;
+        transport.serve(message.length, (budget) => answer(message, budget).catch(call.fail));
+      },
+      onEnd: () => {
+        if (isStream) end();
+        else if (!hasRequest) call.fail(new CallError(Code.BadRequest, 'the call has no complete request'));
+      },
+      fail: (error) => {
+        try {
+          write({ status: statusOf(error) });
+          end();
+        } catch (fault) {
+          transport.close(fault);
+        }
+      },
+      cancel: () => {
+        // With a reason of its own, an abort builds no exception.
+        if (this.#calls.delete(call)) stop.abort(null);
+      },
+    };
+    if (transport.closed) return call;
+    this.#calls.add(call);
+    this.service.calls.set(name, (this.service.calls.get(name) ?? 0) + 1);
+    try {
+      known = { caller: this.#authenticate(headers), clientId: clientIdOf(headers) };
+      transport.name = known.clientId;
+    } catch (error) {
+      call.fail(error);
+    }
+    return call;
+  }
+
+  close(): void {
+    for (const call of this.#calls) call.cancel();
+    this.service.leases.abandon(this);
+    this.#wake();
+  }
+
+  /** Counts a response that HTTP/2's flow control may hold back. @throws VarveError if there is no memory */
+  addUnsent(bytes: number): void {
+    this.transport.retained.charge(bytes, 'responses that the client has not read');
+    this.#unsentBytes += bytes;
+  }
+
+  removeUnsent(bytes: number): void {
+    this.transport.retained.release(bytes);
+    this.#unsentBytes -= bytes;
+    if (this.#unsentBytes < HIGH_WATER_BYTES) this.#wake();
+  }
+
+  /** Also resolves when the connection closes. */
+  async whenWritable(): Promise<void> {
+    while (this.#unsentBytes >= HIGH_WATER_BYTES && !this.transport.closed)
+      await new Promise<void>((resolve) => this.#waiters.push(resolve));
+    await this.transport.whenWritable();
+  }
+
+  #wake(): void {
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+
+  /** A signature is the HMAC-SHA1 of the call's date. @throws VarveError AUTHENTICATION_FAILED */
+  #authenticate({ authorization, 'x-mq-date-time': date = '' }: Headers): Caller {
+    const { transport } = this;
+    if (this.#anonymous !== undefined && (authorization === undefined || transport.mechanisms.length === 0))
+      return this.#anonymous;
+    // The C++ client adds "/region/service" to the access key.
+    const [, user = '', signature = ''] =
+      /^MQv2-HMAC-SHA1 Credential=([^,/]*)(?:\/[^,]*)?,.*Signature=(\w+)$/.exec(`${authorization}`) ?? [];
+    transport.loginWithSecret(user, (secret) => {
+      const expected = createHmac('sha1', secret).update(`${date}`).digest();
+      const given = Buffer.from(signature, 'hex');
+      return given.length === expected.length && timingSafeEqual(given, expected);
+    });
+    if (this.#lastUser?.access !== transport.access) this.#lastUser = new Caller(transport, transport.access);
+    return this.#lastUser;
+  }
+}
+
+function clientIdOf({ 'x-mq-client-id': id }: Headers): string {
+  if (typeof id === 'string' && id !== '' && id.length <= MAX_CLIENT_ID_LENGTH) return id;
+  throw new CallError(Code.ClientIdRequired, `the header x-mq-client-id needs 1 to ${MAX_CLIENT_ID_LENGTH} characters`);
+}
+
+function timeoutMsOf({ 'grpc-timeout': timeout }: Headers): number {
+  const [, count, unit] = /^(\d{1,9})([HMSmun])$/.exec(`${timeout}`) ?? [];
+  return unit === undefined ? Number.POSITIVE_INFINITY : Number(count) * TIMEOUT_UNIT_MS[unit]!;
+}

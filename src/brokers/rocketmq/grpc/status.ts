@@ -1,0 +1,91 @@
+/** The status that every response has, and which one an error becomes. */
+import { type ErrorCode, VarveError } from '../../../main.js';
+import { Refusal, Status } from '../protocol/codes.js';
+
+export const Code = {
+  Ok: 20000,
+  MultipleResults: 30000,
+  BadRequest: 40000,
+  IllegalAccessPoint: 40001,
+  IllegalTopic: 40002,
+  IllegalGroup: 40003,
+  IllegalTag: 40004,
+  IllegalKey: 40005,
+  IllegalMessageGroup: 40006,
+  IllegalProperty: 40007,
+  InvalidTransactionId: 40008,
+  IllegalMessageId: 40009,
+  IllegalFilter: 40010,
+  IllegalInvisibleTime: 40011,
+  IllegalDeliveryTime: 40012,
+  InvalidReceipt: 40013,
+  TypeConflict: 40014,
+  UnknownClientType: 40015,
+  MessageCorrupted: 40016,
+  ClientIdRequired: 40017,
+  Unauthorized: 40100,
+  Forbidden: 40300,
+  MessageNotFound: 40401,
+  TopicNotFound: 40402,
+  PayloadTooLarge: 41300,
+  BodyTooLarge: 41301,
+  BodyEmpty: 41302,
+  TooManyRequests: 42900,
+  PropertiesTooLarge: 43101,
+  InternalError: 50001,
+  NotImplemented: 50100,
+} as const;
+
+export interface CallStatus {
+  readonly code: number;
+  readonly message: string;
+}
+
+export const OK: CallStatus = { code: Code.Ok, message: 'OK' };
+
+/** Answers a call with this code. The connection stays open. */
+export class CallError extends Error {
+  readonly code: number;
+
+  constructor(code: number, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** For the code that both protocols share. Others, here and below, are internal errors, after which clients retry. */
+const OF_REFUSAL: Readonly<Record<number, number>> = {
+  [Status.NotSupported]: Code.NotImplemented,
+  [Status.MessageIllegal]: Code.BadRequest,
+  [Status.NoPermission]: Code.Forbidden,
+  [Status.TopicNotExist]: Code.TopicNotFound,
+  [Status.SubscriptionParseFailed]: Code.IllegalFilter,
+  [Status.InvalidParameter]: Code.BadRequest,
+};
+
+const OF_ERROR: Partial<Record<ErrorCode, number>> = {
+  AUTHENTICATION_FAILED: Code.Unauthorized,
+  BATCH_TOO_LARGE: Code.BodyTooLarge,
+  INVALID_BATCH: Code.BadRequest,
+  INVALID_ARGUMENT: Code.BadRequest,
+  INVALID_TOPIC: Code.IllegalTopic,
+  UNKNOWN_TOPIC: Code.TopicNotFound,
+  OVERLOADED: Code.TooManyRequests,
+};
+
+/** @throws the error itself if it is the broker's fault */
+export function statusOf(error: unknown): CallStatus {
+  if (error instanceof CallError) return { code: error.code, message: error.message };
+  if (error instanceof Refusal) return { code: OF_REFUSAL[error.status] ?? Code.InternalError, message: error.message };
+  if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') throw error;
+  return { code: OF_ERROR[error.code] ?? Code.InternalError, message: `${error.code}: ${error.message}` };
+}
+
+/** Runs a check that both protocols share, and gives its refusal a more exact code. */
+export function withCode<T>(code: number, check: () => T): T {
+  try {
+    return check();
+  } catch (error) {
+    throw error instanceof Refusal ? new CallError(code, error.message) : error;
+  }
+}

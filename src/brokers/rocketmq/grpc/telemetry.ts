@@ -1,0 +1,122 @@
+/** The stream on which a client says what it is, gets its settings, and is asked about half messages. */
+import type { Delivery } from '../../../queue/main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
+import type { CheckedProducer } from '../server/check-backs.js';
+import { MAX_GROUPS } from '../server/client.js';
+import type { HeldMessage } from '../storage/held-messages.js';
+import { varveName } from '../storage/names.js';
+import type { CallContext } from './call.js';
+import { toWire } from './messages.js';
+import { hasOnly } from './routes.js';
+import { MessageType, toTime, type Wire } from './schema.js';
+import { MAX_BODY_BYTES, producerGroupOf, transactionIdOf } from './sending.js';
+import type { Method, Session } from './session.js';
+import { CallError, Code, OK } from './status.js';
+
+const ClientType = { Producer: 1, PushConsumer: 2, SimpleConsumer: 3 };
+const METRIC = { isOn: false };
+/** As in RocketMQ. */
+const SEND_BACKOFF = { maxAttempts: 3, exponential: { initial: toTime(10), max: toTime(1000), multiplier: 2 } };
+const PUSH_BATCH_SIZE = 32;
+/** A push consumer that shuts down waits for its long polls to end. */
+const PUSH_WAIT_MS = 5000;
+/** About what it takes to remember that a producer answers for a topic. */
+const REGISTRATION_BYTES = 512;
+
+/** A client with an open stream. */
+export class Peer implements CheckedProducer {
+  readonly transport: BrokerConnection;
+  readonly producerGroups = new Set<string>();
+  readonly context: CallContext<'Command'>;
+  /** Of a consumer. */
+  group: string | undefined;
+  /** It is a push consumer that takes care of the order within a batch. */
+  isFifo = false;
+  readonly #session: Session;
+
+  constructor(session: Session, context: CallContext<'Command'>) {
+    const { peers, service, transport } = session;
+    this.transport = transport;
+    this.context = context;
+    this.#session = session;
+    peers.set(context.clientId, this);
+    service.peers.add(this);
+    context.signal.addEventListener('abort', () => {
+      if (peers.get(context.clientId) === this) peers.delete(context.clientId);
+      service.peers.delete(this);
+      transport.retained.release(REGISTRATION_BYTES * this.producerGroups.size);
+      for (const group of this.producerGroups) service.broker.checkBacks.unregister(this, group);
+    });
+  }
+
+  /** Makes it one of the producers that are asked about this topic's half messages, if it may send there. */
+  answerFor(topic: string): void {
+    const group = producerGroupOf(topic);
+    if (!this.#mayProduce(topic)) return;
+    if (!this.producerGroups.has(group)) {
+      if (this.producerGroups.size >= MAX_GROUPS)
+        throw new CallError(Code.BadRequest, `a producer can have up to ${MAX_GROUPS} topics`);
+      this.transport.retained.charge(REGISTRATION_BYTES, "the producers' topics");
+    }
+    this.#session.service.broker.checkBacks.register(this, group);
+  }
+
+  check(_group: string, { message, topic, partition }: HeldMessage, { queue, ticket, storedAt }: Delivery): boolean {
+    if (!this.#mayProduce(topic)) return false;
+    const wire = toWire(topic, { message, offset: 0, storedAt }, { queueId: partition.index, attempt: 1 });
+    this.context.write({ status: OK, check: { message: wire, transactionId: transactionIdOf(queue.id, ticket!) } });
+    return true;
+  }
+
+  #mayProduce(topic: string): boolean {
+    return this.context.caller.access.allows('produce', { type: 'topic', name: varveName(topic) });
+  }
+}
+
+export const telemetry: Method<'Command', 'Command'> = async (session, { settings }, context) => {
+  // The client's other commands answer questions that Varve never asks.
+  if (settings === undefined) throw new CallError(Code.BadRequest, 'expected the settings of the client');
+  const { clientType, publishing, subscription = {} } = settings;
+  const known = session.peers.get(context.clientId);
+  const peer = known?.context.signal === context.signal ? known : new Peer(session, context);
+  if (clientType === ClientType.Producer) {
+    for (const topic of publishing?.topics ?? []) peer.answerFor(context.caller.topicIn(undefined, topic));
+    const limits = { maxBodyBytes: MAX_BODY_BYTES, validatesType: true };
+    return { settings: { clientType, backoff: SEND_BACKOFF, publishing: limits, metric: METRIC } };
+  }
+  if (clientType !== ClientType.PushConsumer && clientType !== ClientType.SimpleConsumer)
+    throw new CallError(Code.UnknownClientType, 'only producers, simple consumers and push consumers are supported');
+  return { settings: { clientType, ...(await consumerSettings(session, peer, subscription)), metric: METRIC } };
+};
+
+async function consumerSettings(
+  { service }: Session,
+  peer: Peer,
+  { group, subscribed = [] }: Wire<'Subscription'>,
+): Promise<Wire<'Settings'>> {
+  const { topics, settings } = service.broker;
+  const { caller } = peer.context;
+  peer.group = caller.groupIn(group);
+  const hasFifoTopic = subscribed.some(({ topic }) => {
+    const found = topics.known(caller.topicIn('consume', topic));
+    return found !== undefined && hasOnly(found, MessageType.Fifo);
+  });
+  const { isOrdered, maxRetries, backoffMs = settings.delayLevelsMs } = await service.settingsOf(peer.group);
+  peer.isFifo = isOrdered || hasFifoTopic;
+  return {
+    backoff: { maxAttempts: maxRetries + 1, delays: { next: backoffMs.map(toTime) } },
+    subscription: { group, isFifo: peer.isFifo, batchSize: PUSH_BATCH_SIZE, wait: toTime(PUSH_WAIT_MS) },
+  };
+}
+
+/** Registering again replaces a consumer of half messages that was lost. */
+export const heartbeat: Method<'Empty', 'Response'> = async ({ peers, service }, _, { clientId }) => {
+  const peer = peers.get(clientId);
+  for (const group of peer?.producerGroups ?? []) service.broker.checkBacks.register(peer!, group);
+  return {};
+};
+
+export const terminate: Method<'Empty', 'Response'> = async (session, _, { clientId }) => {
+  await session.service.leases.release(session, (lease) => lease.clientId === clientId);
+  return {};
+};
