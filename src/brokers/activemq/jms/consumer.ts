@@ -7,6 +7,7 @@
 import { invariant, type Timer } from '../../../main.js';
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { ConsumeOptions, Delivery, Queue, QueueConsumer, QueuedMessage } from '../../../queue/main.js';
+import { isStream } from '../../amqp/routing/queue-declaration.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { destinationOf } from './destinations.js';
 import { type Dispatcher, within } from './dispatcher.js';
@@ -213,7 +214,10 @@ export class Consumer {
 
   /** For the client: consumes from one more queue. */
   async add(queue: Queue, isOptional: boolean): Promise<void> {
-    if (this.isClosed || this.#sources.has(queue.id)) return;
+    if (this.isClosed || this.#sources.has(queue.id) || (isOptional && isStream(queue))) return;
+    // It would take away the messages that are on their way to the topic.
+    if (isStream(queue))
+      throw new JmsError('InvalidDestination', 'a stream can be read only by AMQP and Kafka clients');
     const bytes = this.#filterFor(queue) === undefined ? BYTES.source : BYTES.filteredSource;
     charge(this.#setup.transport.retained, bytes, RETAINED);
     const source: Source = { queue, isOptional, bytes, link: undefined };
