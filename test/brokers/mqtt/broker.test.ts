@@ -4,7 +4,7 @@ import { type AmqpListener, listenAmqp } from '../../../src/brokers/amqp/main.js
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/brokers/mqtt/main.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
 import { openQueues } from '../../../src/queue/main.js';
-import { RawMqtt } from './raw-mqtt.mjs';
+import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 
 const PATIENT = { timeout: 60_000 };
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } };

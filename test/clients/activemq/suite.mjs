@@ -20,7 +20,7 @@ const JORAM = mavenPackage('joram-jms-tests-1.0', [
   'junit:junit:4.13.2',
 ]);
 
-const STOMPJS = {
+export const STOMPJS = {
   folder: 'stompjs-7.5.0',
   toolchain: { programs: ['npm'], install: 'install npm' },
   build: (folder) =>

@@ -1,0 +1,31 @@
+/** Bugs planted in the MQTT listener, one at a time (scripts/mutants.mjs runs them). The table has the form of store-mutants.mjs. */
+const killer = { workload: 'mqtt', seeds: [1, 10] };
+
+export const mqttMutants = [
+  {
+    name: 'mqtt-unacknowledged-dropped',
+    says: 'what a connection has not acknowledged is removed when it ends',
+    file: 'src/brokers/mqtt/outbox.ts',
+    changes: [['delivery?.release()', 'delivery?.ack()']],
+    killer,
+  },
+  {
+    name: 'mqtt-retained-overtaken',
+    says: 'a message is routed before an earlier one that is being retained',
+    file: 'src/brokers/mqtt/publisher.ts',
+    changes: [['this.#routed !== undefined || message.retain', 'message.retain']],
+    killer,
+  },
+  {
+    name: 'mqtt-will-lost-with-node',
+    says: 'the wills of a lost node are not published',
+    file: 'src/brokers/mqtt/machine.ts',
+    changes: [
+      [
+        'if (session.holder?.id === id) this.#leave(session, entry);',
+        'if (session.holder?.id === id) session.holder = undefined;',
+      ],
+    ],
+    killer,
+  },
+];
