@@ -58,7 +58,7 @@ export const KAFKA_RIGHTS: readonly AclRight[] = [
   'idempotentWrite',
   'clusterAction',
 ];
-export const POLICY_TARGETS = ['all', 'queues', 'classic_queues', 'quorum_queues', 'exchanges'] as const;
+export const POLICY_TARGETS = ['all', 'queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges'] as const;
 const RIGHTS: readonly AclRight[] = [...OPERATIONS, 'all', ...KAFKA_RIGHTS];
 
 /** A command must fit the header of a frame. */
@@ -153,7 +153,7 @@ const RULE = fields(
   },
 );
 
-/** The last five concern RabbitMQ's storage and placement. Like the queue arguments of those names, they have no effect. */
+/** The last seven concern RabbitMQ's storage and placement. Like the queue arguments of those names, they have no effect. */
 const POLICY_KEYS: Readonly<Record<string, Check>> = {
   'alternate-exchange': text(0, 255),
   'dead-letter-exchange': text(0, 255),
@@ -166,6 +166,10 @@ const POLICY_KEYS: Readonly<Record<string, Check>> = {
   overflow: oneOf('drop-head', 'reject-publish', 'reject-publish-dlx'),
   'delivery-limit': integer(-(2 ** 31), 2 ** 31),
   'consumer-timeout': integer(0),
+  'max-age': expect('an age such as 12h or 7D', (age) => typeof age === 'string' && /^0*[1-9]\d*[YMDhms]$/.test(age)),
+  'stream-max-segment-size-bytes': integer(0, 3_000_000_000),
+  'stream-filter-size-bytes': integer(16, 255),
+  'initial-cluster-size': integer(1),
   'queue-mode': oneOf('default', 'lazy'),
   'queue-version': integer(1, 2),
   'queue-leader-locator': oneOf('client-local', 'balanced', 'random', 'least-leaders'),

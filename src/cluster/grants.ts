@@ -6,8 +6,8 @@ import type { Resource } from './access-rules.js';
 import { compilePattern, loadPatterns, type Matcher } from './patterns.js';
 import { placeOf, qualifyName } from './queue-names.js';
 
-/** What a policy can apply to: an exchange, or a queue of either type. */
-export type PolicyTarget = 'exchange' | 'classic' | 'quorum';
+/** What a policy can apply to: an exchange, or a queue of any type. */
+export type PolicyTarget = 'exchange' | 'classic' | 'quorum' | 'stream';
 
 const PERMISSION_FIELDS: Partial<Record<AclRight, 'configure' | 'write' | 'read'>> = {
   admin: 'configure',
@@ -16,18 +16,25 @@ const PERMISSION_FIELDS: Partial<Record<AclRight, 'configure' | 'write' | 'read'
 };
 
 const TARGETS: Readonly<Record<Policy['applyTo'], readonly PolicyTarget[]>> = {
-  all: ['exchange', 'classic', 'quorum'],
-  queues: ['classic', 'quorum'],
+  all: ['exchange', 'classic', 'quorum', 'stream'],
+  queues: ['classic', 'quorum', 'stream'],
   classic_queues: ['classic'],
   quorum_queues: ['quorum'],
+  streams: ['stream'],
   exchanges: ['exchange'],
 };
+
+const STREAM_KEYS = ['max-age', 'stream-max-segment-size-bytes', 'stream-filter-size-bytes', 'initial-cluster-size'];
 
 /** As in RabbitMQ, a policy with a key that a type of queue lacks does not match such queues at all. */
 const FOREIGN_KEYS: Readonly<Record<PolicyTarget, readonly string[]>> = {
   exchange: [],
-  classic: ['delivery-limit', 'dead-letter-strategy', 'target-group-size'],
-  quorum: ['queue-mode', 'queue-master-locator'],
+  classic: ['delivery-limit', 'dead-letter-strategy', 'target-group-size', ...STREAM_KEYS],
+  quorum: ['queue-mode', 'queue-master-locator', ...STREAM_KEYS],
+  stream: [
+    ...['expires', 'message-ttl', 'max-length', 'overflow', 'delivery-limit', 'queue-mode', 'queue-master-locator'],
+    ...['dead-letter-exchange', 'dead-letter-routing-key', 'dead-letter-strategy', 'target-group-size'],
+  ],
 };
 
 export class Grants {

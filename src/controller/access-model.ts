@@ -78,7 +78,7 @@ export interface Policy {
   /** A regular expression in RE2's syntax that is searched for in the name. */
   readonly pattern: string;
   /** What it matches. */
-  readonly applyTo: 'all' | 'queues' | 'classic_queues' | 'quorum_queues' | 'exchanges';
+  readonly applyTo: 'all' | 'queues' | 'classic_queues' | 'quorum_queues' | 'streams' | 'exchanges';
   /** An integer. Among equals, the first name wins. */
   readonly priority: number;
   /** By RabbitMQ's keys, such as `message-ttl` and `dead-letter-exchange`. */

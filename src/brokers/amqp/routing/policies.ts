@@ -3,20 +3,30 @@ import type { ClusterAccess, Policy, PolicyTarget } from '../../../main.js';
 import type { Queue, QueueAdjustment } from '../../../queue/main.js';
 import { Field, type Table } from '../protocol/field-table.js';
 import { unqualify } from './names.js';
-import { declarationOf, declaringNodeOf, isStream, queueTypeOf, uncheckedSettingsOf } from './queue-declaration.js';
+import {
+  declarationOf,
+  declaringNodeOf,
+  isAdopted,
+  isStream,
+  queueTypeOf,
+  uncheckedSettingsOf,
+} from './queue-declaration.js';
 
 /** Whether the policy's value wins over the argument's. */
 type Precedence = (policy: number, argument: number, type: string) => boolean;
 
 const LOWER: Precedence = (policy, argument) => policy < argument;
 const ARGUMENT: Precedence = () => false;
+const POLICY: Precedence = () => true;
 
 /** By key, which is the name of the argument without `x-`. */
 const PRECEDENCE: Readonly<Record<string, Precedence>> = {
   'message-ttl': LOWER,
   expires: LOWER,
   'max-length': LOWER,
-  'max-length-bytes': LOWER,
+  'max-length-bytes': (policy, argument, type) => type === 'stream' || policy < argument,
+  'max-age': POLICY,
+  'stream-max-segment-size-bytes': POLICY,
   'consumer-timeout': LOWER,
   // Negative means no limit.
   'delivery-limit': (policy, argument) => policy >= 0 && (argument < 0 || policy < argument),
@@ -27,7 +37,7 @@ const PRECEDENCE: Readonly<Record<string, Precedence>> = {
 };
 
 export function policyOf(queue: Queue, access: ClusterAccess): Policy | undefined {
-  if (declaringNodeOf(queue) === undefined || isStream(queue)) return undefined;
+  if (declaringNodeOf(queue) === undefined || isAdopted(queue)) return undefined;
   const { vhost, name } = unqualify(queue.name);
   return access.policyFor(vhost, name, queueTypeOf(declarationOf(queue).arguments) as PolicyTarget);
 }
@@ -48,7 +58,7 @@ export function argumentsInForce(queue: Queue, access: ClusterAccess): Table {
 
 /** Its `metadata` has the arguments in force, so a dead letter is routed by the policy under which it died, on any node. */
 export function adjustmentOf(queue: Queue, access: ClusterAccess): QueueAdjustment | undefined {
-  if (policyOf(queue, access) === undefined) return undefined;
+  if (isStream(queue) || policyOf(queue, access) === undefined) return undefined;
   const declaration = { ...declarationOf(queue), arguments: argumentsInForce(queue, access) };
   const { maxPriority, singleActiveConsumer, autoDelete, ...adjustment } = uncheckedSettingsOf(
     declaration,

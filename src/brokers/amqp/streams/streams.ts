@@ -21,14 +21,14 @@ import { AmqpError, describe, notFound } from '../protocol/errors.js';
 import type { Table } from '../protocol/field-table.js';
 import { toEnvelope } from '../routing/envelope.js';
 import { unqualify } from '../routing/names.js';
-import { argumentsInForce } from '../routing/policies.js';
 import { adopting, isAdopted, isStream, STREAM_ROUTER } from '../routing/queue-declaration.js';
 import type { Router } from '../routing/router.js';
 import { type Readers, type StreamConsumeOptions, StreamConsumer } from './consumer.js';
 import { Pages } from './pages.js';
 import { toRecord } from './records.js';
+import { applyRetention, followPolicies, type Retention, retentionOf, wantedRetention } from './retention.js';
 import { subscriptionOf } from './subscription.js';
-import { isOwnedBy, OWNER_PROPERTY, type Retention, retentionOf, topicNameOf, topicOf } from './topics.js';
+import { isOwnedBy, OWNER_PROPERTY, topicNameOf, topicOf } from './topics.js';
 import { FORWARD, LEADER_WAIT_MS, StreamWriter, sizeOf } from './writer.js';
 
 const REPLICAS = 3;
@@ -66,6 +66,7 @@ export class Streams {
     const pacer = new Pacer(new Turns(environment), { steps: 0, peakTurnSteps: 0 });
     this.#readers = { environment, pacer, keptBytes: 0, delivered: 0 };
     void node.stopped.then(() => this.#stopped.abort());
+    followPolicies(router, this.#stopped.signal);
     node.addMetrics(() => this.#metrics());
     router.engine.route(STREAM_ROUTER, async ({ queue, message }) => {
       const stream = router.engine.topology.queueById(queue.id) ?? queue;
@@ -99,7 +100,8 @@ export class Streams {
       return engine.declare(name, settings);
     authorize(topic.name);
     if (topic.settings.machine !== undefined) throw refusal(name, `topic '${topic.name}' belongs to a state machine`);
-    const [setting] = differences(topic, retentionOf(args));
+    const asked = Object.entries(retentionOf(args));
+    const setting = asked.find(([key, value]) => topic.settings[key as keyof Retention] !== value);
     if (setting !== undefined)
       throw refusal(name, `topic '${topic.name}' exists with another ${setting[0]}; declare it without that argument`);
     return engine.declare(name, adopting(settings));
@@ -109,12 +111,12 @@ export class Streams {
    * Creates the stream's own topic if it is missing, also after a declaration that was interrupted.
    * @returns how many messages the stream has @throws AmqpError PRECONDITION_FAILED
    */
-  async complete({ queue: stream, isNew }: Declaration): Promise<number> {
+  async complete({ queue: stream }: Declaration): Promise<number> {
     const { cluster } = this.#node;
     const name = topicNameOf(stream.name);
-    const retention = retentionOf(argumentsInForce(stream, this.#router.access));
     if (cluster.view.topic(name) === undefined && !isAdopted(stream)) {
-      const properties = { [OWNER_PROPERTY]: stream.name };
+      const retention = wantedRetention(this.#router, stream);
+      const properties = { ...retention.properties, [OWNER_PROPERTY]: stream.name };
       const options = { ...retention, targetReplicas: REPLICAS, maxBatchBytes: cluster.view.maxBatchBytes, properties };
       await cluster.createTopic(name, options).catch(unless('TOPIC_EXISTS'));
       await cluster.sync();
@@ -126,7 +128,7 @@ export class Streams {
       throw refusal(stream.name, `topic '${name}' ${state}; delete the stream and declare it again`);
     }
     // The topic of an earlier stream stays if only its queue was deleted.
-    if (isNew && !isAdopted(stream)) await this.#setRetention(topic, retention);
+    await applyRetention(this.#router, stream);
     return this.#count(topic);
   }
 
@@ -248,11 +250,6 @@ export class Streams {
     return (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
   }
 
-  async #setRetention(topic: TopicView, retention: Retention): Promise<void> {
-    const changes = differences(topic, { retentionMs: -1, retentionBytes: -1, ...retention });
-    if (changes.length > 0) await this.#node.cluster.alterTopic(topic.name, Object.fromEntries(changes));
-  }
-
   #writerOf(stream: Queue): StreamWriter {
     if (!this.#writers.has(stream))
       this.#writers.set(stream, new StreamWriter(this.#node, stream, this.#stopped.signal));
@@ -286,10 +283,6 @@ export class Streams {
       metric('unconfirmed_bytes', 'gauge', 'Its messages that wait for the leader of a stream', this.#unconfirmedBytes),
     ];
   }
-}
-
-function differences({ settings }: TopicView, wanted: Retention): [string, number][] {
-  return Object.entries(wanted).filter(([name, value]) => settings[name as keyof Retention] !== value);
 }
 
 function refusal(qualified: string, why: string): AmqpError {

@@ -3,17 +3,14 @@
  * with it. One that existed before is *adopted*: AMQP clients never change or delete it, and need its rights to use it.
  */
 import { createHash } from 'node:crypto';
-import type { ClusterView, TopicSettings, TopicView } from '../../../main.js';
+import type { ClusterView, TopicView } from '../../../main.js';
 import type { Queue } from '../../../queue/main.js';
-import type { Table } from '../protocol/field-table.js';
 import { DEFAULT_VHOST, unqualify } from '../routing/names.js';
-import { ageMsOf, isAdopted } from '../routing/queue-declaration.js';
+import { isAdopted } from '../routing/queue-declaration.js';
 
 /** The topic property that holds the qualified name of its stream. */
 export const OWNER_PROPERTY = 'amqp.stream';
 
-const MIB = 2 ** 20;
-const CENTURY_MS = 100 * 365 * 86_400_000;
 const TOPIC_NAME = /^(?!\.+$|__)[\w.-]{1,249}$/;
 
 /**
@@ -37,18 +34,4 @@ export function topicOf(view: ClusterView, stream: Queue, name = topicNameOf(str
   const topic = view.topic(name);
   if (topic === undefined || topic.settings.machine !== undefined) return undefined;
   return isAdopted(stream) || isOwnedBy(topic, stream.name) ? topic : undefined;
-}
-
-export type Retention = Pick<TopicSettings, 'retentionMs' | 'retentionBytes' | 'segmentBytes'>;
-
-/** The settings that these arguments ask for. */
-export function retentionOf(args: Table): Retention {
-  const ageMs = ageMsOf(args.get('x-max-age')?.text);
-  const bytes = args.get('x-max-length-bytes')?.integer;
-  const segmentBytes = args.get('x-stream-max-segment-size-bytes')?.integer;
-  return {
-    ...(ageMs !== undefined && { retentionMs: Math.min(ageMs, CENTURY_MS) }),
-    ...(bytes !== undefined && { retentionBytes: Math.min(bytes, Number.MAX_SAFE_INTEGER) }),
-    ...(segmentBytes !== undefined && { segmentBytes: Math.max(MIB, Math.min(segmentBytes, 1024 * MIB)) }),
-  };
 }
