@@ -9,7 +9,7 @@ import { decodeFields, encodeTable, NO_FIELDS, type Table } from '../protocol/fi
 import { keyOf, textOf } from '../protocol/methods.js';
 import type { Properties } from '../protocol/properties.js';
 import { HASH_ARGUMENTS } from './hash-matchers.js';
-import { MATCHERS, type Matcher, type MatcherType, type Pattern } from './matchers.js';
+import { isHashType, MATCHERS, type Matcher, type MatcherType, type Pattern } from './matchers.js';
 import { qualify } from './names.js';
 import { type Pace, runSearch, type Search } from './pacing.js';
 
@@ -142,7 +142,7 @@ export class Exchanges {
       destination: isExchange(destination) ? destination.name : null,
       routingKey,
       arguments: encodeTable(binding.arguments),
-      ...(matcherTypeOf(source) === 'x-consistent-hash' && { position: ++this.#lastPosition }),
+      ...(isHashType(matcherTypeOf(source)) && { position: ++this.#lastPosition }),
     };
     const entry: TopologyEntry = {
       key: bindingKey(binding),

@@ -61,11 +61,12 @@ abstract class Tabulated<B extends Pattern, Row> {
 
   *match(routingKey: string, properties: Properties, found: Set<B>): Search {
     const tabulated = this.#rows === undefined ? this.#bindings.size : 0;
-    this.#rows ??= this.tabulate([...this.#bindings]);
+    this.#rows ??= this.tabulate([...this.#bindings].sort(byAge));
     const steps = this.#rows.length === 0 ? 1 : this.choose(this.#rows, routingKey, properties, found);
     yield tabulated + steps;
   }
 
+  /** @param bindings oldest first */
   protected abstract tabulate(bindings: B[]): Row[];
   /** @returns the steps that it took */
   protected abstract choose(rows: readonly Row[], routingKey: string, properties: Properties, found: Set<B>): number;
@@ -93,7 +94,7 @@ export class ConsistentHash<B extends Pattern> extends Tabulated<B, Buckets<B>> 
   protected tabulate(bindings: B[]): Buckets<B>[] {
     const seen = new Set<unknown>();
     const rows: Buckets<B>[] = [];
-    for (const binding of bindings.sort((a, b) => (a.position ?? 0) - (b.position ?? 0) || byDestination(a, b))) {
+    for (const binding of bindings) {
       const weight = weightOf(binding.key);
       if (weight === 0 || seen.has(binding.destination)) continue;
       seen.add(binding.destination);
@@ -113,7 +114,7 @@ export class ConsistentHash<B extends Pattern> extends Tabulated<B, Buckets<B>> 
 /** Each binding has an equal share, whatever its key. Any change moves most keys. */
 export class ModulusHash<B extends Pattern> extends Tabulated<B, B> implements Matcher<B> {
   protected tabulate(bindings: B[]): B[] {
-    return bindings.sort(byDestination);
+    return bindings;
   }
 
   protected choose(rows: readonly B[], routingKey: string, _properties: Properties, found: Set<B>): number {
@@ -122,9 +123,14 @@ export class ModulusHash<B extends Pattern> extends Tabulated<B, B> implements M
   }
 }
 
-/** Exchanges come before queues. */
-function byDestination(a: Pattern, b: Pattern): number {
+/** Bindings that were made at once on two nodes may have the same position. */
+function byAge(a: Pattern, b: Pattern): number {
   const compare = (x: string, y: string): number => Number(x > y) - Number(x < y);
   const kinds = Number('id' in a.destination) - Number('id' in b.destination);
-  return kinds || compare(a.destination.name, b.destination.name) || compare(a.key, b.key);
+  return (
+    (a.position ?? 0) - (b.position ?? 0) ||
+    kinds ||
+    compare(a.destination.name, b.destination.name) ||
+    compare(a.key, b.key)
+  );
 }

@@ -15,7 +15,7 @@ export interface Pattern {
   /** Encoded, which is much smaller. */
   readonly arguments: Uint8Array;
   readonly destination: { readonly name: string };
-  /** Orders the bindings of an `x-consistent-hash` exchange by age. */
+  /** Orders the bindings of a hash exchange by age. */
   readonly position?: number | undefined;
 }
 
@@ -228,6 +228,10 @@ export const MATCHERS = {
 };
 
 export type MatcherType = keyof typeof MATCHERS;
+
+export function isHashType(type: MatcherType): boolean {
+  return type === 'x-consistent-hash' || type === 'x-modulus-hash';
+}
 
 export function isMatcherType(type: string | undefined): type is MatcherType {
   return type !== undefined && Object.hasOwn(MATCHERS, type);
