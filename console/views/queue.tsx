@@ -77,7 +77,7 @@ function remove({ name, label }: QueueDetails): void {
 }
 
 function Sections({ queue }: { queue: QueueDetails }): VNode {
-  const { name, vhost, at, counts, rights } = queue;
+  const { name, vhost, topic, at, counts, rights } = queue;
   const tab = param('tab') ?? 'ready';
   return (
     <>
@@ -102,7 +102,11 @@ function Sections({ queue }: { queue: QueueDetails }): VNode {
         ]}
       />
       {(tab === 'ready' || tab === 'delayed' || tab === 'held') &&
-        (rights.consume ? (
+        (topic !== undefined ? (
+          <Empty>
+            The messages of this stream are in the topic <a href={withQuery('/topic', { name: topic })}>{topic}</a>.
+          </Empty>
+        ) : rights.consume ? (
           <Messages key={tab} queue={queue} state={tab} />
         ) : (
           <Empty>Reading messages needs the right “consume” on this queue.</Empty>
@@ -146,7 +150,7 @@ export function Queue({ name }: { name: string }): VNode {
           Publish
         </button>
       )}
-      {data.rights.consume && (
+      {data.rights.consume && data.topic === undefined && (
         <button type="button" class="danger" onClick={() => purge(data)}>
           Purge
         </button>

@@ -11,7 +11,7 @@ import { usePoll } from '../polling.js';
 
 const NO_ENGINE = 'This node runs no queues. Start it with an AMQP, ActiveMQ or RocketMQ listener.';
 
-export function QueueBadges({ vhost, kind, isExclusive, isDeadLetterTarget, counts }: QueueRow): VNode {
+export function QueueBadges({ vhost, kind, isExclusive, isDeadLetterTarget, topic, counts }: QueueRow): VNode {
   return (
     <>
       {vhost !== '/' && (
@@ -19,6 +19,7 @@ export function QueueBadges({ vhost, kind, isExclusive, isDeadLetterTarget, coun
           vhost <Name of={vhost} />
         </Badge>
       )}
+      {topic !== undefined && <Badge>stream</Badge>}
       {kind !== 'queue' && <Badge>{kind}</Badge>}
       {isExclusive && <Badge>exclusive</Badge>}
       {isDeadLetterTarget && <Badge tone={counts?.ready ? 'warning' : 'neutral'}>dead letters</Badge>}

@@ -31,6 +31,8 @@ function boxes(
 
 function conditionOf({ routingKey, arguments: given }: BindingRow, type: string | undefined): string {
   if (type === 'fanout') return 'every message';
+  if (type === 'x-consistent-hash') return `weight ${routingKey}`;
+  if (type === 'x-modulus-hash') return 'an equal share';
   if (type === 'headers')
     return Object.entries(given)
       .map(([name, value]) => `${name}=${JSON.stringify(value)}`)

@@ -3,16 +3,16 @@ import { SHORT_STRING_BYTES_MAX } from '../brokers/amqp/protocol/bytes.js';
 import { AmqpError } from '../brokers/amqp/protocol/errors.js';
 import { Field, type Table } from '../brokers/amqp/protocol/field-table.js';
 import { keyOf } from '../brokers/amqp/protocol/methods.js';
-import { DELAYED_TYPE } from '../brokers/amqp/routing/exchanges.js';
+import { DELAYED_TYPE, EXCHANGE_ARGUMENTS } from '../brokers/amqp/routing/exchanges.js';
 import { isMatcherType, MATCHERS } from '../brokers/amqp/routing/matchers.js';
-import { QUEUE_ARGUMENTS, queueTypeOf, settingsOf } from '../brokers/amqp/routing/queue-declaration.js';
+import { QUEUE_ARGUMENTS, settingsOf } from '../brokers/amqp/routing/queue-declaration.js';
 import { quoted } from '../input/terminal-text.js';
 import { didYouMean } from '../suggestion.js';
 import type { ArgumentValue, DeclaredArguments, PlannedExchange, PlannedQueue } from './declarations.js';
 import type { Given } from './given.js';
 
 const EXCHANGE_TYPES = [...Object.keys(MATCHERS), DELAYED_TYPE];
-const KNOWN_ARGUMENTS = { queue: QUEUE_ARGUMENTS, exchange: ['alternate-exchange', 'x-delayed-type'] };
+const KNOWN_ARGUMENTS = { queue: QUEUE_ARGUMENTS, exchange: EXCHANGE_ARGUMENTS };
 const NESTING_MAX = 16;
 
 /** They exist in every virtual host. */
@@ -91,7 +91,6 @@ export function refuseQuotedArguments(given: Given, queue: PlannedQueue): void {
 export function queueRefusal(queue: PlannedQueue): string | undefined {
   const args = tableOf(queue.arguments);
   if (queue.name.startsWith('amq.')) return reserved(queue.name);
-  if (queueTypeOf(args) === 'stream') return 'streams are not supported; use a topic';
   try {
     settingsOf({ ...queue, exclusive: false, arguments: args }, `queue ${quoted(queue.name)}`, 0);
     return undefined;

@@ -1,6 +1,8 @@
 /** What a test reads from its broker without a client: records, messages, counts and lag. */
 import { toEnvelope } from '../brokers/amqp/routing/envelope.js';
 import { DEFAULT_VHOST, qualify, unqualify } from '../brokers/amqp/routing/names.js';
+import { isStream } from '../brokers/amqp/routing/queue-declaration.js';
+import { topicNameOf } from '../brokers/amqp/streams/topics.js';
 import { varveName } from '../brokers/rocketmq/storage/names.js';
 import { quoted } from '../input/terminal-text.js';
 import { Admin, decodeRead, isTransient, type Node, type Partition, retry, VarveError } from '../main.js';
@@ -43,7 +45,7 @@ export class Contents {
   readQueue(name: string, options: ReadContentsOptions & VhostOption = {}): Promise<QueueMessage[]> {
     checkOptionNames(options, ['atLeast', 'encoding', 'timeoutMs', 'vhost']);
     const read = async (node: Node, encoding: BufferEncoding): Promise<QueueMessage[]> => {
-      const { engine, queue } = await findQueue(this.#cluster, node, name, options);
+      const { engine, queue } = await this.#plainQueue(node, name, options);
       const messages: QueueMessage[] = [];
       for await (const each of engine.browse(queue)) messages.push(messageOf(each, queue, encoding));
       return messages;
@@ -86,8 +88,16 @@ export class Contents {
     });
   }
 
+  /** A stream's queue is always empty, so an assertion about it would pass for the wrong reason. */
+  async #plainQueue(node: Node, name: string, options: VhostOption): ReturnType<typeof findQueue> {
+    const found = await findQueue(this.#cluster, node, name, options);
+    if (!isStream(found.queue)) return found;
+    const topic = quoted(topicNameOf(found.queue.name));
+    throw new VarveError('INVALID_ARGUMENT', `${quoted(name)} is a stream: use readTopic(${topic})`);
+  }
+
   async #counts(node: Node, name: string, options: VhostOption): Promise<QueueCounts> {
-    const { engine, queue } = await findQueue(this.#cluster, node, name, options);
+    const { engine, queue } = await this.#plainQueue(node, name, options);
     const { ready, unacknowledged, delayed, consumers } = await engine.stats(queue);
     return { ready, unacknowledged, delayed, consumers };
   }

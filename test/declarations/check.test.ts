@@ -38,11 +38,11 @@ const EXPORT = {
   parameters: [{ name: 'move', component: 'shovel', vhost: 'shop', value: {} }],
   exchanges: [
     { name: 'in', vhost: 'shop', type: 'topic', durable: true, auto_delete: false, internal: false, arguments: {} },
-    { name: 'hash', vhost: 'shop', type: 'x-consistent-hash' },
+    { name: 'hash', vhost: 'shop', type: 'x-random' },
   ],
   queues: [
     { name: 'größe', vhost: 'shop', type: 'quorum', durable: true, arguments: [] },
-    { name: 'log', vhost: 'shop', arguments: { 'x-queue-type': 'stream' } },
+    { name: 'log', vhost: 'shop', arguments: { 'x-queue-type': 'mqtt' } },
   ],
   bindings: [
     ['in', 'größe'],

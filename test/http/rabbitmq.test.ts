@@ -161,11 +161,11 @@ test('an import takes over what it can and reports the rest, and an export impor
     policies: [{ vhost: 'old', name: 'short', pattern: '^j', definition: { 'max-length': 1 } }],
     queues: [
       { name: 'jobs', vhost: 'old' },
-      { name: 'log', vhost: 'old', arguments: { 'x-queue-type': 'stream' } },
+      { name: 'log', vhost: 'old', arguments: { 'x-queue-type': 'mqtt' } },
       { name: 'lost', vhost: 'nowhere' },
     ],
   });
-  expect(skipped).toEqual([expect.stringContaining('streams'), expect.stringContaining('"nowhere"')]);
+  expect(skipped).toEqual([expect.stringContaining('x-queue-type'), expect.stringContaining('"nowhere"')]);
   expect(events.findLast(({ event }) => event === 'http-change')?.details).toMatchObject({ path: '/api/definitions' });
   expect(await call(200, 'GET /queues/old')).toMatchObject([{ name: 'jobs', policy: 'short' }]);
   const exported = await call(200, 'GET /definitions');

@@ -58,7 +58,12 @@ export class ClusterData {
     this.logEnds = sampler(() => measureLogEnds(node));
     this.groups = sampler((earlier) => measureGroups(node, this.topics.get(), earlier?.value));
     this.queues = sampler(async (earlier) =>
-      measureQueues(node, this.hasQueues ? (await this.openQueues()).catalog.queues : [], earlier),
+      measureQueues(
+        node,
+        this.hasQueues ? (await this.openQueues()).catalog.queues : [],
+        () => this.topics.get(),
+        earlier,
+      ),
     );
     this.connections = sampler((earlier) => measureConnections(node, earlier));
     this.consumers = sampler(() => measureConsumers(node));

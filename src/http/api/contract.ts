@@ -417,6 +417,8 @@ export interface QueueRow {
   kind: QueueKind;
   isExclusive: boolean;
   isDeadLetterTarget: boolean;
+  /** Of a stream: the topic that holds its messages. Its `counts` are those of the topic. */
+  topic?: string;
   /** Null while its shard has no leader. */
   counts: QueueCounts | null;
 }

@@ -2,6 +2,8 @@
  * The rights on queues. ACLs protect JMS subscriptions and the brokers' own queues under other names, and an exclusive queue belongs to
  * one connection, so these need admin on the cluster as well.
  */
+import { isAdopted } from '../../brokers/amqp/routing/queue-declaration.js';
+import { topicNameOf } from '../../brokers/amqp/streams/topics.js';
 import type { Operation } from '../../cluster/access-rules.js';
 import { placeOf } from '../../cluster/queue-names.js';
 import { VarveError } from '../../errors.js';
@@ -33,6 +35,8 @@ export async function queueFor({ caller, data }: Call, operation: Operation | 'a
   const queue = topology.queue(name);
   if (queue === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist`);
   if (queue.owner !== undefined && (operation === 'consume' || operation === 'admin')) caller.require('admin');
+  if (operation === 'produce' && isAdopted(queue))
+    caller.require(operation, { type: 'topic', name: topicNameOf(name) });
   if (namesOf(name).kind === 'internal' && (operation === 'produce' || operation === 'admin')) {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }

@@ -2,7 +2,9 @@
 import { describeBindings, describeExchanges, vhostOfQueue } from '../../brokers/amqp/routing/descriptions.js';
 import { qualify, unqualify } from '../../brokers/amqp/routing/names.js';
 import { argumentsInForce } from '../../brokers/amqp/routing/policies.js';
+import { isStream } from '../../brokers/amqp/routing/queue-declaration.js';
 import type { Router } from '../../brokers/amqp/routing/router.js';
+import { topicNameOf } from '../../brokers/amqp/streams/topics.js';
 import { DEAD_LETTER_QUEUE } from '../../brokers/activemq/jms/destinations.js';
 import type { Node } from '../../cluster/node/node.js';
 import { placeOf } from '../../cluster/queue-names.js';
@@ -40,7 +42,8 @@ export class QueueCatalog {
     this.#lists.queues = queues.map((queue) => {
       const { name, owner } = queue;
       const isDeadLetterTarget = targets.has(name) || isSetAside(name, this.#router);
-      return { queue, name, ...namesOf(name), isExclusive: owner !== undefined, isDeadLetterTarget };
+      const stream = isStream(queue) && { topic: topicNameOf(name) };
+      return { queue, name, ...namesOf(name), ...stream, isExclusive: owner !== undefined, isDeadLetterTarget };
     });
     return this.#lists.queues;
   }

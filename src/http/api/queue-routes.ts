@@ -1,6 +1,8 @@
 /** Queues, their messages and their consumers. */
 import { decodeTable } from '../../brokers/amqp/protocol/field-table.js';
 import { plainTable } from '../../brokers/amqp/routing/descriptions.js';
+import { isStream } from '../../brokers/amqp/routing/queue-declaration.js';
+import { Streams } from '../../brokers/amqp/streams/streams.js';
 import { VarveError } from '../../errors.js';
 import { createQueue, publishTo } from '../../queue/administration.js';
 import type { ConsumerRow, ConsumerSort, QueueRow, QueueSort } from './contract.js';
@@ -114,7 +116,7 @@ export const queueRoutes = {
     fields: { queue: resourceName, ifUnused: optional(flag), ifEmpty: optional(flag) },
     async handle({ queue: name, ...conditions }, call) {
       const queue = await queueFor(call, 'admin', name);
-      return { deleted: await (await call.data.openQueues()).engine.delete(queue, conditions) };
+      return { deleted: await Streams.of((await call.data.openQueues()).router).delete(queue, conditions) };
     },
   },
 
@@ -122,6 +124,8 @@ export const queueRoutes = {
     fields: { queue: resourceName },
     async handle({ queue: name }, call) {
       const queue = await queueFor(call, 'consume', name);
+      if (isStream(queue))
+        throw new VarveError('INVALID_ARGUMENT', 'a stream cannot be purged: delete records of its topic');
       return { purged: await (await call.data.openQueues()).engine.purge(queue) };
     },
   },

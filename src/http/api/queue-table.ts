@@ -5,6 +5,7 @@ import type { QueueCounts, QueueRow, Sampled } from './contract.js';
 import type { KnownQueue } from './queue-catalog.js';
 import type { Earlier } from './sampler.js';
 import { survey } from './survey.js';
+import type { TopicTable } from './topic-table.js';
 
 const [ID, EPOCH, PUBLISHED, DELIVERED, ACKNOWLEDGED] = [1, 2, 9, 10, 11] as const;
 
@@ -19,6 +20,7 @@ export interface QueueTable extends Sampled {
 export async function measureQueues(
   node: Node,
   queues: readonly KnownQueue[],
+  topics: () => Promise<TopicTable>,
   earlier: Earlier<QueueTable> | undefined,
 ): Promise<QueueTable> {
   const { at, unreachable, answers } = await survey(node, 'queues');
@@ -27,11 +29,17 @@ export async function measureQueues(
     // A deposed leader may not know it yet.
     for (const each of list) if (each[EPOCH] >= (figures.get(each[ID])?.[EPOCH] ?? 0)) figures.set(each[ID], each);
   }
-  const rows = queues.map(({ queue, name, label, vhost, kind, isExclusive, isDeadLetterTarget }): QueueRow => {
+  const hasStreams = queues.some(({ topic }) => topic !== undefined);
+  const topicRows = new Map(hasStreams ? (await topics()).rows.map((row) => [row.name, row]) : []);
+  const rows = queues.map(({ queue, ...row }): QueueRow => {
     const now = figures.get(queue.id);
     const counts =
       now === undefined ? null : countsOf(now, earlier?.value.figures.get(queue.id), earlier?.elapsedMs ?? 0);
-    return { name, label, vhost, kind, isExclusive, isDeadLetterTarget, counts };
+    if (row.topic === undefined || counts === null) return { ...row, counts };
+    const topic = topicRows.get(row.topic);
+    if (topic === undefined || topic.offline > 0) return { ...row, counts: null };
+    const { records: ready, sizeBytes: readyBytes, rate: publishRate } = topic;
+    return { ...row, counts: { ...counts, ready, readyBytes, publishRate, deliverRate: null, ackRate: null } };
   });
   return { at, unreachable, size: rows.length, rows, figures };
 }

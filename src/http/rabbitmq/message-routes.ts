@@ -6,6 +6,7 @@ import { keyOf, textOf } from '../../brokers/amqp/protocol/methods.js';
 import { decodeProperties, encodeProperties, type Properties } from '../../brokers/amqp/protocol/properties.js';
 import { plainTable } from '../../brokers/amqp/routing/descriptions.js';
 import { toEnvelope } from '../../brokers/amqp/routing/envelope.js';
+import { isStream } from '../../brokers/amqp/routing/queue-declaration.js';
 import { accept, checkDelay, publishedTo } from '../../brokers/amqp/server/publishing.js';
 import { Pacer, Turns } from '../../brokers/shared/pacer.js';
 import { argumentsOf, shortText, tableOf } from '../../declarations/amqp-rules.js';
@@ -64,7 +65,8 @@ const publish = inVhost(async (host, { path, body, data }) => {
   if (engine.blocked !== undefined) throw new HttpError(503, 'DISK_FULL', engine.blocked);
   const pacer = new Pacer(new Turns(data.node.environment), { steps: 0, peakTurnSteps: 0 });
   const publications = await router.route([exchange], envelope, properties, (steps) => pacer.pace(steps));
-  const results = await Promise.all(publications.map(({ queues, message }) => engine.publish(queues, message)));
+  for (const { queues } of publications) host.authorizeTopics('write', queues);
+  const results = await Promise.all(publications.map(({ queues, message }) => host.streams.publish(queues, message)));
   if (results.includes(false)) throw new AmqpError('PRECONDITION_FAILED', 'a full queue has rejected the message');
   return { routed: publications.length > 0 };
 });
@@ -76,6 +78,8 @@ export const messageRoutes: Routes = {
   'POST /queues/:vhost/:name/get': inVhost(async (host, { path, body, signal }) => {
     host.authorize('read', 'queue', path.name);
     const queue = host.queue(path.name);
+    if (isStream(queue))
+      throw new AmqpError('PRECONDITION_FAILED', 'messages cannot be taken from a stream: read its topic');
     const fields = fieldsOf(body, 'count', 'ackmode', 'encoding', 'truncate');
     const count = Math.min(integer(0)(fields.count?.value, 'count'), GET_MAX.count);
     const settlement = SETTLEMENTS[ACK_MODE(fields.ackmode?.value, 'ackmode')];

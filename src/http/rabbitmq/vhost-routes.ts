@@ -3,6 +3,7 @@ import { decodeTable } from '../../brokers/amqp/protocol/field-table.js';
 import { textOf } from '../../brokers/amqp/protocol/methods.js';
 import { DEFAULT_VHOST, delayQueueName } from '../../brokers/amqp/routing/names.js';
 import { hasCode } from '../../brokers/amqp/server/virtual-host.js';
+import { Streams } from '../../brokers/amqp/streams/streams.js';
 import type { AccessChange } from '../../cluster/access-changes.js';
 import { placeOf } from '../../cluster/queue-names.js';
 import type { VirtualHostSettings } from '../../controller/access-model.js';
@@ -97,7 +98,7 @@ async function deleteContents(data: ClusterData, vhost: string): Promise<void> {
   const unlessGone = (error: unknown): void => {
     if (!hasCode(error, 'UNKNOWN_QUEUE')) throw error;
   };
-  await Promise.all(queues.map((queue) => engine.delete(queue).catch(unlessGone)));
+  await Promise.all(queues.map((queue) => Streams.of(router).delete(queue).catch(unlessGone)));
   const own = exchanges.all([]).filter((exchange) => exchange.vhost === vhost);
   await Promise.all(own.map((exchange) => exchanges.delete(exchange, false)));
   // Those between predeclared exchanges are left.
