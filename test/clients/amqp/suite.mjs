@@ -8,18 +8,19 @@ import { GO, install, mavenPackage, runTool } from '../../../dist/bench/peers/in
 import { rabbitmq } from '../../../dist/bench/peers/rabbitmq.js';
 import { startDevCluster } from '../dev-cluster.mjs';
 
-const python = (name, version, script) => ({
+export const python = (name, version, script, extras = '') => ({
   name,
   package: {
     folder: `${name}-${version}`,
     toolchain: { programs: ['python3'], install: 'install Python 3 with pip' },
-    build: (folder) => runTool('python3', ['-m', 'pip', 'install', '--target', '.', `${name}==${version}`], folder),
+    build: (folder) =>
+      runTool('python3', ['-m', 'pip', 'install', '--target', '.', `${name}${extras}==${version}`], folder),
   },
   command: (folder) => ['env', `PYTHONPATH=${folder}`, 'python3', '-B', script],
 });
 
 /** These runs are too short for the optimizing compiler to pay off. */
-const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx256m'];
+export const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx256m'];
 
 const NEST_VERSION = '12.6.3';
 const NEST_PACKAGES = [

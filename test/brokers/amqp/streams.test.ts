@@ -1,0 +1,249 @@
+/** Streams as topics, on one node. What RabbitMQ can answer too is in test/clients/streams. */
+import { execFile, spawnSync } from 'node:child_process';
+import { promisify } from 'node:util';
+import fc from 'fast-check';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { amqpMachines, listenAmqp } from '../../../src/brokers/amqp/main.js';
+import { decodeProperties } from '../../../src/brokers/amqp/protocol/properties.js';
+import { qualify } from '../../../src/brokers/amqp/routing/names.js';
+import { fromRecord } from '../../../src/brokers/amqp/streams/records.js';
+import { topicNameOf } from '../../../src/brokers/amqp/streams/topics.js';
+import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
+import { BatchBuilder, decodeRead, Node, partitionOfKey } from '../../../src/main.js';
+import { openQueues } from '../../../src/queue/main.js';
+import { startBroker } from '../../../src/testing/main.js';
+import { TOPIC_PATTERN } from '../../../src/topic-name.js';
+import { declare, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
+import { until } from '../../cluster/harness.js';
+import { sharedDirectory } from '../../temporary-directory.js';
+
+const STREAM = { 'x-queue-type': 'stream' };
+const FIRST = { arguments: { 'x-stream-offset': 'first' } };
+const dataDirectory = sharedDirectory();
+/** As `operation topic`. Everybody has all rights on queues and exchanges. */
+const topicRights = new Set();
+let node: Node;
+let address: string;
+
+beforeAll(async () => {
+  node = await Node.start({
+    nodeId: 1,
+    clusterId: 'test',
+    dataDirectory,
+    listen: { host: '127.0.0.1', port: 0 },
+    formatIfMissing: true,
+    machines: amqpMachines,
+    authorize: ({ operation, topic }) => topic === undefined || topicRights.has(`${operation} ${topic}`),
+  });
+  await openQueues(node, { shards: 1 });
+  address = `127.0.0.1:${(await listenAmqp(node, { allowAnonymous: true, vhosts: ['/', 'other'] })).port}`;
+  await until('feature level 5', () => node.cluster.view.featureLevel >= 5);
+});
+afterAll(() => node.close());
+
+async function open(vhost = '/') {
+  const session = new Session([address], '');
+  onTestFinished(() => session.close());
+  const channel = await session.channel({ connection: await session.connect({ vhost }) });
+  await channel.prefetch(100);
+  return channel;
+}
+
+const refusal = (steps) => new Session([address], '').refusal(steps);
+const topic = (name) => node.cluster.view.topic(name);
+const recordsOf = async (name, index = 0) => decodeRead(await node.partition(name, index).read(0));
+
+async function createTopic(name, options = {}, rights = ['produce', 'consume']) {
+  await node.cluster.createTopic(name, options);
+  await whenLeadersKnown(node, name, 60_000);
+  for (const right of rights) topicRights.add(`${right} ${name}`);
+}
+
+function append(name, value, { index = 0, producer = undefined } = {}) {
+  const builder = new BatchBuilder();
+  builder.append(1_700_000_000_123, null, value);
+  return node.partition(name, index).append(builder.finish(producer));
+}
+
+test.skipIf(spawnSync('kcat', ['-V']).error)('kcat reads what amqplib has published, and the reverse', async () => {
+  const broker = await startBroker({ kafka: true, amqp: true, queues: [{ name: 'both', arguments: STREAM }] });
+  onTestFinished(() => broker.close());
+  const kcat = (input, ...args) => {
+    const running = promisify(execFile)('kcat', ['-b', broker.kafka.brokers[0], '-t', 'both', ...args]);
+    running.child.stdin.end(input);
+    return running;
+  };
+  const session = new Session([new URL(broker.amqp.url).host], '');
+  onTestFinished(() => session.close());
+  const channel = await session.channel();
+  await channel.bindQueue('both', 'amq.topic', '#');
+  await publish(channel, 'amq.topic', 'order.1', 'from amqplib', { headers: { by: 'a' }, contentType: 'text/plain' });
+  await kcat('order.2:from kcat', '-P', '-K:', '-H', 'by=k');
+  const { stdout } = await kcat('', '-C', '-c', '1', '-f', '%k|%s|%h');
+  expect(stdout).toBe('order.1|from amqplib|by=a,amqp.exchange=amq.topic,amqp.content-type=text/plain');
+  await channel.prefetch(2);
+  const [, second] = await (await subscribe(channel, 'both', FIRST)).take(2);
+  expect([text(second), second.fields.routingKey]).toEqual(['from kcat', 'order.2']);
+  expect(second.properties.headers).toEqual({ by: 'k', 'x-stream-offset': 1 });
+  await expect(broker.readQueue('both')).rejects.toThrow('use readTopic("both")');
+});
+
+test('headers of every type come back as they were, and are text in the record', async () => {
+  const channel = await open();
+  const headers = { n: 7, none: null, list: [1, 'a'], raw: Buffer.from([255]), 'amqp.user-id': 'forged', é: 'ü' };
+  await publish(channel, '', await declare(channel, 'typed', STREAM), '', { headers });
+  const [{ properties, fields }] = await (await subscribe(channel, 'typed', FIRST)).take(1);
+  expect(properties.headers).toEqual({ ...headers, 'x-stream-offset': 0 });
+  expect([fields.routingKey, properties.userId, properties.timestamp]).toEqual(['typed', undefined, undefined]);
+  const [record] = await recordsOf('typed');
+  expect(record.key).toBe(null);
+  const stored = Object.fromEntries(record.headers.map(({ key, value }) => [key, value?.toString()]));
+  expect(stored).toMatchObject({ n: '7', none: undefined, list: '[1,"a"]', é: 'ü' });
+});
+
+test('any record becomes a message whose properties fit a frame', () => {
+  const bytes = fc.oneof(
+    fc.constant(null),
+    fc.string().map(Buffer.from),
+    fc.uint8Array().map(Buffer.from),
+    fc.constantFrom(256, 100_000).map((length) => Buffer.alloc(length, '9')),
+  );
+  const names = ['fields', 'exchange', 'priority', 'timestamp', 'type'].map((name) => `amqp.${name}`);
+  const headers = fc.array(fc.record({ key: fc.constantFrom(...names, 'a', 'b', 'é'.repeat(200)), value: bytes }));
+  const record = fc.record({ offset: fc.nat(), timestamp: fc.integer(), key: bytes, value: bytes, headers });
+  const property = fc.property(record, (given) => {
+    const { properties, routingKey } = fromRecord(given, 's', undefined).envelope;
+    expect(decodeProperties(properties).headers.get('x-stream-offset').integer).toBe(given.offset);
+    expect(properties.length).toBeLessThan(131_000);
+    expect(routingKey.length).toBeLessThan(256);
+  });
+  fc.assert(property, { seed: 1, numRuns: 300 });
+});
+
+test('consumers skip aborted transactions, and wait at open ones', async () => {
+  await createTopic('txn');
+  const channel = await open();
+  const transact = async (value) => {
+    const producer = { producerId: await node.cluster.newProducerId(), producerEpoch: 0 };
+    await append('txn', value, { producer: { ...producer, baseSequence: 0, transactional: true } });
+    return (result) => node.partition('txn', 0).endTransaction({ ...producer, coordinatorEpoch: 0, result });
+  };
+  const end = await transact('aborted');
+  await fill(channel, await declare(channel, 'txn', STREAM), 'plain');
+  const { take, waiting } = await subscribe(channel, 'txn', FIRST);
+  expect([(await channel.checkQueue('txn')).messageCount, waiting]).toEqual([0, []]);
+  await end('abort');
+  await (await transact('committed'))('commit');
+  await (await transact('aborted'))('abort');
+  const messages = await take(2);
+  expect(messages.map(text)).toEqual(['plain', 'committed']);
+  expect(messages[1].properties.timestamp).toBe(1_700_000_000);
+  const last = await subscribe(channel, 'txn', { arguments: { 'x-stream-offset': 'last' } });
+  expect((await last.take(1)).map(text)).toEqual(['committed']);
+});
+
+test('a topic that existed needs its own rights, and outlives the stream unchanged', async () => {
+  await createTopic('theirs', {}, ['consume']);
+  await append('theirs', 'kept');
+  const denied = (right) => expect.stringContaining(`403 ACCESS_REFUSED - ${right} access to topic 'theirs'`);
+  expect(await refusal((c) => declare(c, 'theirs', STREAM))).toEqual(denied('write'));
+  topicRights.add('produce theirs');
+  expect(await refusal((c) => declare(c, 'theirs', { ...STREAM, 'x-max-age': '1s' }))).toContain('retentionMs');
+  const channel = await open();
+  await declare(channel, 'theirs', STREAM);
+  for (const right of ['produce', 'consume']) topicRights.delete(`${right} theirs`);
+  expect(await refusal((c) => c.consume('theirs', () => {}))).toEqual(denied('read'));
+  expect(await refusal((c) => c.sendToQueue('theirs', Buffer.from('x')))).toEqual(denied('write'));
+  expect(await refusal((c) => c.bindQueue('theirs', 'amq.fanout', ''))).toEqual(denied('write'));
+  await channel.deleteQueue('theirs');
+  expect((await recordsOf('theirs')).map(({ value }) => `${value}`)).toEqual(['kept']);
+  expect(topic('theirs').settings.retentionMs).toBe(-1);
+});
+
+test("a topic that takes the place of a stream's own is out of its reach", async () => {
+  const channel = await open();
+  const { take } = await subscribe(channel, await declare(channel, 'replaced', STREAM));
+  await node.cluster.deleteTopic('replaced');
+  expect(await take(1)).toEqual([null]);
+  await createTopic('replaced', {}, []);
+  expect(await fill(channel, 'replaced', 'x')).toEqual(['nack']);
+  expect(await refusal((c) => c.prefetch(1).then(() => c.consume('replaced', () => {})))).toContain('404');
+  expect(await refusal((c) => declare(c, 'replaced', STREAM))).toContain('created by somebody else');
+  await channel.deleteQueue('replaced');
+  expect(await recordsOf('replaced')).toEqual([]);
+});
+
+test('virtual hosts have separate topics, which are deleted with their streams', async () => {
+  const [first, second] = [await open(), await open('other')];
+  await fill(first, await declare(first, 'same', STREAM), 'first');
+  await fill(second, await declare(second, 'same', STREAM), 'second');
+  expect(`${(await recordsOf('amq.other.same'))[0].value}`).toBe('second');
+  expect(await refusal((c) => c.deleteQueue('same', { ifEmpty: true }))).toContain('not empty');
+  await subscribe(first, 'same');
+  expect(await refusal((c) => c.deleteQueue('same', { ifUnused: true }))).toContain('in use');
+  expect(await second.deleteQueue('same')).toEqual({ messageCount: 1 });
+  expect([topic('amq.other.same'), (await recordsOf('same')).length]).toEqual([undefined, 1]);
+});
+
+test('no two streams have the same topic, and none has an internal one', () => {
+  const parts = ['', '/', '.', '_', '__', 'a', 'é', 'a'.repeat(124)];
+  const texts = [...new Set(parts.flatMap((a) => parts.map((b) => a + b)))].filter(Boolean);
+  const topics = texts.flatMap((vhost) => texts.map((name) => topicNameOf(qualify(vhost, name))));
+  expect(new Set(topics).size).toBe(topics.length);
+  expect(topics.filter((name) => !TOPIC_PATTERN.test(name) || /^(__|\.+$)/.test(name))).toEqual([]);
+});
+
+test('a message that the topic cannot take, or not durably, is refused alone', async () => {
+  await createTopic('small', { maxBatchBytes: 2048 });
+  await createTopic('unflushed', { flush: 'async' });
+  await createTopic('compacted', { cleanup: 'compact' });
+  const channel = await open();
+  for (const name of ['small', 'unflushed', 'compacted']) await declare(channel, name, STREAM);
+  const bodies = [1000, 3000, 1000, 1000].map((length) => 'x'.repeat(length));
+  expect(await fill(channel, 'small', ...bodies)).toEqual(['ack', 'nack', 'ack', 'ack']);
+  expect([...(await fill(channel, 'unflushed', 'x')), ...(await fill(channel, 'compacted', 'x'))]).toEqual([
+    'nack',
+    'nack',
+  ]);
+});
+
+test('keys are placed as in Kafka, and a consumer reads every partition, also a new one', async () => {
+  await createTopic('wide', { partitions: 3 });
+  const channel = await open();
+  await channel.bindQueue(await declare(channel, 'wide', STREAM), 'amq.topic', 'wide.*');
+  const keys = ['a', 'b', 'c', 'd', 'e'].map((key) => `wide.${key}`);
+  const { take } = await subscribe(channel, 'wide');
+  for (const key of keys) await publish(channel, 'amq.topic', key, key);
+  await node.cluster.addPartitions('wide', 4);
+  await whenLeadersKnown(node, 'wide', 60_000);
+  await append('wide', 'added', { index: 3 });
+  const placed = (await take(6)).map((each) => [text(each), each.properties.headers['x-stream-partition']]);
+  expect(placed.sort()).toEqual([['added', 3], ...keys.map((key) => [key, partitionOfKey(key, 3)])]);
+  const one = await subscribe(channel, 'wide', { arguments: { 'x-stream-offset': 0, 'x-stream-partition': 3 } });
+  expect((await one.take(1)).map(text)).toEqual(['added']);
+  const ambiguous = { arguments: { 'x-stream-offset': 1 } };
+  expect(await refusal((c) => c.prefetch(1).then(() => c.consume('wide', () => {}, ambiguous)))).toContain('406');
+});
+
+test('a consumer that retention has overtaken goes on at the start', async () => {
+  const channel = await open();
+  await fill(channel, await declare(channel, 'cut', STREAM), 'a');
+  await channel.prefetch(1);
+  const { take } = await subscribe(channel, 'cut', FIRST);
+  const [first] = await take(1);
+  for (const body of 'bcd') await fill(channel, 'cut', body);
+  await node.partition('cut', 0).deleteBefore(3);
+  channel.ack(first);
+  expect((await take(1)).map(text)).toEqual(['d']);
+});
+
+test('retention follows the arguments and, while there is one, the policy', async () => {
+  await declare(await open(), 'aged', { ...STREAM, 'x-max-age': '2h', 'x-max-length-bytes': 5_000_000 });
+  const retention = () => `${topic('aged').settings.retentionMs} ${topic('aged').settings.retentionBytes}`;
+  expect(retention()).toBe('7200000 5000000');
+  const policy = { vhost: '/', name: 'p', pattern: '^aged', applyTo: 'streams', priority: 0 };
+  await node.access.change([{ type: 'set-policy', policy: { ...policy, definition: { 'max-age': '1D' } } }]);
+  await until('the topic follows', () => retention() === '86400000 5000000');
+  await node.access.change([{ type: 'remove-policy', vhost: '/', name: 'p' }]);
+  await until('the topic follows', () => retention() === '7200000 5000000');
+});
