@@ -7,7 +7,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { staticTopicId } from '../cluster/control/topic-id.js';
 import type { ResolvedTopic } from '../cluster/node-options.js';
-import { encodeConfiguration } from '../cluster/wire/control-batches.js';
+import { encodeConfiguration, encodeLogStart } from '../cluster/wire/control-batches.js';
 import { encodeFounding, FOUNDING_FILE, UNFINISHED_FILE } from '../cluster/wire/founding.js';
 import type { TopicSettings } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
@@ -100,6 +100,13 @@ export class OfflineNode {
     machine: Machine,
     change: (machine: Machine) => void,
   ): Promise<void> {
+    // Raft replicates whole segments, and a new replica that got the old history would apply it and skip the snapshot. This
+    // batch begins a segment, so that all before it can be deleted.
+    await this.withLog(this.nameOf(internal), internal.log, async (log) => {
+      log.appendControl(ControlKind.LogStart, encodeLogStart(log.end), log.lastEpoch, false);
+      await log.flush();
+      log.advanceHighWatermark(log.end);
+    });
     const { topic, topicId } = this.nameOf(internal);
     const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
     const running = runMachine(log, machine);
