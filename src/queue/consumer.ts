@@ -25,6 +25,8 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   #prefetch: number;
   #limit = CREDITS;
   #lastSeen = 0;
+  /** Received and not settled. What a transaction settles stays counted. */
+  #unsettledCount = 0;
   #isStarted = false;
   #isPaused = false;
   /** That of the current pause. */
@@ -82,8 +84,16 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   receive(delivery: HeldDelivery): void {
     if (delivery.number <= this.#yieldedUpTo) return;
     this.#waiting.push(delivery);
+    this.#unsettledCount++;
+    if (!this.#hasRoom) this.#session.hurry();
     this.#handOn();
     this.#watchWaiting();
+  }
+
+  onSettled(): boolean {
+    const mayWait = this.#options.lazyAcks === true && this.#ended === undefined && this.#hasRoom;
+    this.#unsettledCount--;
+    return mayWait;
   }
 
   end(reason: 'deleted' | 'lost'): void {
@@ -118,6 +128,11 @@ export class LocalConsumer implements QueueConsumer, Receiver {
       // A session that fails takes its consumers with it.
       .catch(() => {});
     return this.#cancelling;
+  }
+
+  /** The shard would go on delivering to it without the settlements that wait on this node. */
+  get #hasRoom(): boolean {
+    return this.#prefetch === 0 || 2 * (this.#unsettledCount + this.#session.unsentCount) <= this.#prefetch;
   }
 
   #begin(): void {
@@ -162,6 +177,7 @@ export class LocalConsumer implements QueueConsumer, Receiver {
   /** A session that fails takes its consumers with it. */
   #yield(onYield: (reclaim: () => Promise<void>) => void): void {
     const session = this.#session;
+    this.#unsettledCount -= this.#waiting.length;
     this.#waiting = [];
     // Only the answer tells which of the deliveries on their way have gone back, so `resume` waits for it.
     this.#yieldedUpTo = Infinity;

@@ -4,7 +4,7 @@
  *
  * Deliveries are pulled by number, so a leader change neither repeats nor skips one.
  */
-import { invariant, type MachineHandle, type MachineSession, VarveError } from '../main.js';
+import { invariant, type MachineHandle, type MachineSession, type Timer, VarveError } from '../main.js';
 import { check, DURATION } from './contract/arguments.js';
 import { encodeMessage, type MessageLimits } from './contract/message-format.js';
 import {
@@ -29,6 +29,7 @@ import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 
 /** Keeps a `settle` command well below the size of a batch. */
 const SETTLE_DELIVERIES = 20_000;
+const LAZY_MS = 20;
 
 export interface Encoded {
   readonly bytes: Buffer;
@@ -40,6 +41,19 @@ export interface Receiver {
   readonly queue: Queue;
   receive(delivery: HeldDelivery): void;
   end(reason: 'deleted' | 'lost'): void;
+  /** One of its deliveries is being settled. @returns whether an acknowledgement may wait */
+  onSettled?(): boolean;
+}
+
+/** Settlements that are not submitted yet. Any other command takes them along. */
+interface Unsent {
+  readonly list: Settlement[];
+  count: number;
+  /** They go in this turn of the event loop. */
+  isDue: boolean;
+  timer: Timer | undefined;
+  readonly done: Promise<boolean>;
+  send(): void;
 }
 
 export class HeldDelivery implements Delivery {
@@ -49,40 +63,47 @@ export class HeldDelivery implements Delivery {
   readonly redeliveries: number;
   readonly ticket: number | undefined;
   readonly #session: ShardSession;
+  readonly #receiver: Receiver;
   readonly number: number;
   readonly spent: number;
 
-  constructor(session: ShardSession, queue: Queue, delivery: DeliveryRow, stored: StoredMessage) {
+  constructor(session: ShardSession, receiver: Receiver, delivery: DeliveryRow, stored: StoredMessage) {
+    const { queue } = receiver;
     const [number, , spent, [, storedAt, failures, , seq]] = delivery;
     this.queue = queue;
     this.storedAt = storedAt;
     this.redeliveries = failures;
     this.ticket = queue.settings.tickets ? seq : undefined;
     this.#session = session;
+    this.#receiver = receiver;
     this.number = number;
     this.spent = spent;
     withMessage(this, stored);
   }
 
   ack(): Promise<boolean> {
-    return this.#session.settle('ack', this.number);
+    return this.#settle('ack');
   }
 
   release(delayMs?: number): Promise<boolean> {
     if (delayMs !== undefined) check('delayMs', delayMs, DURATION);
-    return this.#session.settle(delayMs ?? 'release', this.number);
+    return this.#settle(delayMs ?? 'release');
   }
 
   postpone(): Promise<boolean> {
-    return this.#session.settle(this.#session.isUpgraded() ? 'postpone' : 'release', this.number);
+    return this.#settle(this.#session.isUpgraded() ? 'postpone' : 'release');
   }
 
   requeue(): Promise<boolean> {
-    return this.#session.settle('unseen', this.number);
+    return this.#settle('unseen');
   }
 
   reject(): Promise<boolean> {
-    return this.#session.settle('reject', this.number);
+    return this.#settle('reject');
+  }
+
+  #settle(outcome: Outcome): Promise<boolean> {
+    return this.#session.settle(outcome, this.number, this.#receiver.onSettled?.() === true && outcome === 'ack');
   }
 }
 
@@ -103,8 +124,7 @@ export class ShardSession {
   /** Deliveries up to this number have been received, or never will be. */
   #after = 0;
   #lastCommand: Promise<unknown> | undefined;
-  /** Not submitted yet. */
-  #unsent: { readonly list: Settlement[]; count: number; readonly done: Promise<boolean>; send(): void } | undefined;
+  #unsent: Unsent | undefined;
 
   constructor(
     handle: MachineHandle<ShardMachine>,
@@ -122,6 +142,11 @@ export class ShardSession {
 
   get isEnded(): boolean {
     return this.#session.ended !== undefined || this.lifetime.isClosed;
+  }
+
+  /** Settlements that the shard has not been sent. */
+  get unsentCount(): number {
+    return this.#unsent?.count ?? 0;
   }
 
   submit<Name extends CommandName>(command: CommandOf<Name>, body?: Buffer): Promise<AnswerOf<Name>> {
@@ -148,13 +173,22 @@ export class ShardSession {
     await this.#lastCommand?.catch(() => {});
   }
 
-  settle(outcome: Outcome, number: number): Promise<boolean> {
+  settle(outcome: Outcome, number: number, mayWait: boolean): Promise<boolean> {
     const unsent = this.#unsent ?? this.#collectSettlements();
     const last = unsent.list.at(-1);
     if (last?.[0] === outcome) last[1].push(number);
     else unsent.list.push([outcome, [number]]);
     if (++unsent.count >= SETTLE_DELIVERIES) unsent.send();
+    else if (!mayWait) this.hurry();
+    else if (!unsent.isDue) unsent.timer ??= this.lifetime.environment.after(LAZY_MS, unsent.send);
     return unsent.done;
+  }
+
+  /** Sends the settlements before the session closes its batch of this turn. */
+  hurry(): void {
+    if (this.#unsent === undefined || this.#unsent.isDue) return;
+    this.#unsent.isDue = true;
+    queueMicrotask(this.#unsent.send);
   }
 
   /** @returns the id under which deliveries reach it */
@@ -208,12 +242,13 @@ export class ShardSession {
     return this.submit<'select'>(['select', consumer, priority, checked, matches]);
   }
 
-  #collectSettlements() {
+  #collectSettlements(): Unsent {
     const list: Settlement[] = [];
     let send!: () => void;
     const done = new Promise<boolean>((resolve) => {
       send = () => {
         if (this.#unsent?.list !== list) return;
+        this.lifetime.environment.cancel(this.#unsent.timer);
         this.#unsent = undefined;
         this.submit<'settle'>(['settle', list]).then(
           () => resolve(true),
@@ -221,9 +256,7 @@ export class ShardSession {
         );
       };
     });
-    // Before the session closes its batch of this turn.
-    queueMicrotask(send);
-    this.#unsent = { list, count: 0, done, send };
+    this.#unsent = { list, count: 0, isDue: false, timer: undefined, done, send };
     return this.#unsent;
   }
 
@@ -257,7 +290,7 @@ export class ShardSession {
       const [number, consumer] = row;
       invariant(number > this.#after, 'a session receives each delivery once, in order');
       const receiver = this.receivers.get(consumer);
-      receiver?.receive(new HeldDelivery(this, receiver.queue, row, messages[i]!));
+      receiver?.receive(new HeldDelivery(this, receiver, row, messages[i]!));
       this.#after = number;
     }
     invariant(page.after >= this.#after, 'the feed of deliveries never goes back');

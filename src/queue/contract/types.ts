@@ -208,6 +208,11 @@ export interface ConsumeOptions {
    * are served earlier, and one with `ttlMs: 0` expires.
    */
   readonly filter?: MessageFilter | undefined;
+  /**
+   * While it has at least half of its `prefetch` left, an `ack()` may wait 20 ms for this node's next call to the shard, which saves a
+   * commit. For callers that do not await it.
+   */
+  readonly lazyAcks?: boolean | undefined;
   /** Whose it is, and what the client calls it. Operators see this. */
   readonly origin?: { readonly client: ClientIdentity; readonly tag: string } | undefined;
 }

@@ -100,6 +100,7 @@ export class Consumers {
       prefetch: noAck ? 0 : this.#limit(prefetch),
       priority: Math.max(-(2 ** 31), Math.min(priority, 2 ** 31 - 1)),
       exclusive,
+      lazyAcks: true,
       // RabbitMQ ignores the priority for the single active consumer of a classic queue.
       single: queue.settings.singleActiveConsumer === true && isQuorum(queue),
       origin: { client: this.#channel.connection.identity, tag },
