@@ -163,7 +163,9 @@ export class ShareState {
           records[i]![2],
         ];
         const allowed = key === NO_KEY ? left : blocked.has(key) ? 0 : claim.onePerKey ? 1 : left;
-        const count = Math.min(left, allowed, last - first + 1);
+        // A record that kills its consumers must not take others with it, so the last of several deliveries is made alone.
+        const isLast = maxDeliveries > 2 && run.deliveries + 1 >= maxDeliveries;
+        const count = Math.min(left, allowed, !isLast ? last - first + 1 : granted.length === 0 ? 1 : 0);
         if (claim.onePerKey) blocked.add(key);
         if (count > 0) {
           const deliveries = run.deliveries + 1;
@@ -173,6 +175,7 @@ export class ShareState {
           else granted.push([first, first + count - 1, deliveries]);
           left -= count;
         }
+        if (isLast && granted.length > 0) left = 0;
         if (first + count <= last) keep({ ...run, first: first + count, last, key });
       }
       if (run.last >= to) keep({ ...run, first: to });

@@ -111,6 +111,12 @@ export class SharedPartition {
     this.partition = partition;
   }
 
+  /** Where the next acquisition would read, as far as this node knows. */
+  get nextOffset(): number | undefined {
+    const view = this.#known?.view;
+    return view?.ready[0]?.[0] ?? view?.end;
+  }
+
   /** Acquires and decodes records. Does not wait for any. @throws VarveError those of `acquire`; CORRUPT_BATCH, UNSUPPORTED_CODEC */
   async receive(options: ReceiveOptions): Promise<Received[]> {
     const { filter, orderKey, maxBytes = DEFAULT_MAX_BYTES, isolation = 'read_committed' } = options;
@@ -200,6 +206,11 @@ export class SharedPartition {
   /** Creates the group's state in this partition, unless it exists. */
   async open(start: AcquireOptions['start']): Promise<void> {
     if ((await this.#sighting())?.view === undefined) await this.#open(start);
+  }
+
+  /** The group's first unfinished offset, and the first that it has never acquired. Undefined if it has no state here. */
+  async bounds(): Promise<{ readonly start: number; readonly end: number } | undefined> {
+    return (await this.#shard.ask<Sighting>({ type: 'sighting', key: this.#key }))?.view;
   }
 
   /** Whether the record was accepted, rejected, dropped or skipped. */

@@ -73,7 +73,7 @@ export class KafkaClient {
   ): Promise<Decoded<A['response']>> {
     const key = JSON.stringify(route);
     return this.process.retry(async () => {
-      const nodeId = this.#routes.get(key) ?? (await this.#find(route));
+      const nodeId = this.#routes.get(key) ?? (await this.find(route));
       this.#routes.delete(key);
       if (!this.nodeIds.includes(nodeId)) throw new Outage(`${key} is on node ${nodeId}`);
       const response = await this.#send(nodeId, api, version, body, waitMs);
@@ -107,7 +107,7 @@ export class KafkaClient {
     return { messages, next, isAtEnd: next >= result.highWatermark };
   }
 
-  async #find(route: Route): Promise<number> {
+  async find(route: Route): Promise<number> {
     const any = this.process.random.pick(this.nodeIds);
     if ('key' in route) return (await this.#send(any, FindCoordinator, 3, route)).nodeId;
     const { topics } = await this.#send(any, Metadata, 12, { topics: [{ name: route[0] }] });
@@ -206,7 +206,7 @@ export class KafkaProducer {
   }
 }
 
-function frameLength(bytes: Buffer): number {
+export function frameLength(bytes: Buffer): number {
   return bytes.length < 4 ? 0 : 4 + bytes.readInt32BE(0);
 }
 

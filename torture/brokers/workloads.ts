@@ -52,5 +52,6 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   openwire: async () => (await import('./openwire-workload.js')).openWireWorkload,
   queues: async () => (await import('./queues-workload.js')).queueWorkload,
   rocketmq: async () => (await import('./rocketmq-workload.js')).rocketmqWorkload,
+  share: async () => (await import('./share-workload.js')).shareWorkload,
   stomp: async () => (await import('./stomp-workload.js')).stompWorkload,
 };

@@ -6,6 +6,7 @@
  * - seek: to an offset, to both ends and to a time.
  * - transactions: a commit with consumed offsets, an abort and a fenced producer; reads at both isolation levels.
  *
+ * `java-share` runs KafkaShareConsumer and kafka-share-groups.sh, and `franz-go-share` that library's own tests of share groups.
  * `requests` is no library: it sends error cases and boundary values through the project's codec.
  */
 import { join } from 'node:path';
@@ -23,6 +24,7 @@ const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m'];
 const REFERENCE_PROPERTIES = `default.replication.factor=3
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
+share.coordinator.state.topic.num.partitions=3
 group.initial.rebalance.delay.ms=0
 transaction.abort.timed.out.transaction.cleanup.interval.ms=1000
 log.segment.delete.delay.ms=60000
@@ -30,6 +32,11 @@ log.segment.delete.delay.ms=60000
 
 export const JAVA_CLIENT = mavenPackage('kafka-clients-4.4.0', [
   'org.apache.kafka:kafka-clients:4.4.0',
+  'org.slf4j:slf4j-simple:1.7.36',
+]);
+
+const JAVA_TOOLS = mavenPackage('kafka-tools-4.4.0', [
+  'org.apache.kafka:kafka-tools:4.4.0',
   'org.slf4j:slf4j-simple:1.7.36',
 ]);
 
@@ -64,6 +71,11 @@ export default {
       package: JAVA_CLIENT,
       command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Scenarios.java'],
     },
+    {
+      name: 'java-share',
+      package: JAVA_TOOLS,
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'ShareScenarios.java'],
+    },
     { name: 'kafkajs', command: () => [process.execPath, 'kafkajs.mjs'] },
     {
       name: 'kcat',
@@ -77,6 +89,7 @@ export default {
       command: (folder) => [join(folder, 'node_modules', NODE_PACKAGE, 'bin/node'), 'platformatic.mjs', folder],
     },
     goClient('franz-go'),
+    { name: 'franz-go-share', isOptional: true, needs: GO, command: () => [process.execPath, 'franz-go-share.mjs'] },
     goClient('sarama'),
     {
       name: 'confluent',

@@ -66,9 +66,11 @@ function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
   if (resourceType === RESOURCES.group) {
     const own = storedConfigs(view, 'group', resourceName);
     const fixed = context.broker.service(groupDefaults);
-    return Array.from(GROUP_CONFIGS, ([name, { type }]) =>
-      entry(type, [name, own.get(name), SOURCES.group], [`group.${name}`, fixed.get(`group.${name}`), SOURCES.default]),
-    );
+    return Array.from(GROUP_CONFIGS, ([name, { type, default: value }]) => {
+      // Members of share groups have the timeouts of KIP-848 members.
+      const byDefault = fixed.get(`group.${name.replace(/^share/, 'consumer')}`) ?? value;
+      return entry(type, [name, own.get(name), SOURCES.group], [`group.${name}`, byDefault, SOURCES.default]);
+    });
   }
   if (resourceType !== RESOURCES.broker) return [];
   const shared = storedConfigs(view, 'broker', '');

@@ -3,7 +3,16 @@
  * every node has them in its view.
  */
 import type { ClusterView } from '../../../main.js';
-import { type ConfigTable, type ConfigValues, int, LONG_MAX, long } from './definition.js';
+import {
+  boolean,
+  choice,
+  type ConfigDefinition,
+  type ConfigTable,
+  type ConfigValues,
+  int,
+  LONG_MAX,
+  long,
+} from './definition.js';
 
 export const CONFIG_STORE = '__consumer_offsets';
 
@@ -22,10 +31,37 @@ export const BROKER_CONFIGS: ConfigTable = new Map([
   ['sasl.kerberos.min.time.before.relogin', long(60_000)],
 ]);
 
-/** For groups of the KIP-848 protocol, with Kafka's default bounds. */
+const BY_DURATION =
+  /^by_duration:P(?=.)(?:(\d{1,9})D)?(?:T(?=.)(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,9}(?:\.\d{0,9})?)S)?)?$/i;
+
+/** Of `by_duration:` and an ISO 8601 duration; undefined for any other text. */
+export function durationMsOf(offsetReset: string): number | undefined {
+  const parts = BY_DURATION.exec(offsetReset)?.slice(1);
+  return (
+    parts &&
+    Math.round([86_400, 3600, 60, 1].reduce((sum, seconds, i) => sum + 1000 * seconds * Number(parts[i] ?? 0), 0))
+  );
+}
+
+const OFFSET_RESET: ConfigDefinition = {
+  type: 'string',
+  default: 'latest',
+  expected: 'latest, earliest, or a duration such as by_duration:PT1H',
+  parse: (text) => (text === 'latest' || text === 'earliest' || durationMsOf(text) !== undefined ? text : undefined),
+};
+
+/** For groups of the KIP-848 protocol and share groups, with Kafka's default bounds. */
 export const GROUP_CONFIGS: ConfigTable = new Map([
   ['consumer.heartbeat.interval.ms', int(5000, 5000, 15_000)],
   ['consumer.session.timeout.ms', int(45_000, 45_000, 60_000)],
+  ['share.auto.offset.reset', OFFSET_RESET],
+  ['share.delivery.count.limit', int(5, 2, 10)],
+  ['share.heartbeat.interval.ms', int(5000, 5000, 15_000)],
+  ['share.isolation.level', choice('read_uncommitted', 'read_committed')],
+  ['share.partition.max.record.locks', int(2000, 100, 4000)],
+  ['share.record.lock.duration.ms', int(30_000, 15_000, 60_000)],
+  ['share.renew.acknowledge.enable', boolean(true)],
+  ['share.session.timeout.ms', int(45_000, 45_000, 60_000)],
 ]);
 
 export type StoredKind = 'broker' | 'group';
@@ -50,7 +86,7 @@ export function storedConfigs(view: ClusterView, kind: StoredKind, resource: str
 }
 
 /** A group's own value of a config, if it has one. */
-export function groupConfigOf(view: ClusterView, groupId: string, name: `consumer.${string}.ms`): number | undefined {
+export function groupConfigOf(view: ClusterView, groupId: string, name: `${string}.ms`): number | undefined {
   const value = storedConfigs(view, 'group', groupId).get(name);
   return value === undefined ? undefined : Number(value);
 }

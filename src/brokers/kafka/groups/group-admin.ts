@@ -67,7 +67,7 @@ export const consumerGroupDescribe: Handler<typeof ConsumerGroupDescribe> = asyn
   ),
 });
 
-function describeEach<Description extends { errorCode?: number | undefined }>(
+export function describeEach<Description extends { errorCode?: number | undefined }>(
   context: RequestContext,
   groupIds: readonly string[],
   withOperations: boolean,
@@ -154,7 +154,7 @@ function describeConsumer(machine: GroupMachine, groupId: string, context: Reque
   };
 }
 
-function notFound(machine: GroupMachine, groupId: string): KafkaError {
+export function notFound(machine: GroupMachine, groupId: string): KafkaError {
   const type = machine.groups.get(groupId)?.membership.type;
   return new KafkaError('GROUP_ID_NOT_FOUND', `group "${groupId}" ${type ? `is a ${type} group` : 'does not exist'}`);
 }
@@ -165,6 +165,10 @@ export const deleteGroups: Handler<typeof DeleteGroups> = async ({ groupsNames }
     try {
       const leader = await leaderFor(context, 'delete', groupId);
       const group = await storedId(leader.machine, groupId);
+      if (leader.machine.share(group)?.members.size === 0) {
+        await leader.confirm();
+        if (leader.machine.share(group)?.members.size === 0) await context.broker.hooks.deleteShareState?.(group);
+      }
       return { groupId, errorCode: await leader.submit({ type: 'delete-group', group }) };
     } catch (error) {
       return { groupId, errorCode: errorCodeOf(error) };

@@ -7,9 +7,8 @@ import { type StoredTopic, storedTopic } from '../../shared/stored-topic.js';
 import { Errors, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, Broker, RequestContext } from '../server/contract.js';
 import { GroupLeader, TIMER_MAX_MS } from './group-leader.js';
-import type { Commit, Join, Subscribe, Sync } from './machine/commands.js';
 import type { GroupMachine } from './machine/group-machine.js';
-import { additionOf } from './machine/sizes.js';
+import { additionOf, type Growth } from './machine/sizes.js';
 
 /** How soon a new leader starts its session timers if no request reaches it. */
 const ADOPT_INTERVAL_MS = 1000;
@@ -96,8 +95,8 @@ export class GroupCoordinator {
     return new GroupLeader(
       running,
       node.environment,
-      (groupId) =>
-        groupConfigOf(node.cluster.view, groupId, 'consumer.session.timeout.ms') ?? options.consumerSessionTimeoutMs,
+      (groupId, type) =>
+        groupConfigOf(node.cluster.view, groupId, `${type}.session.timeout.ms`) ?? options.consumerSessionTimeoutMs,
     );
   }
 
@@ -156,11 +155,7 @@ export function leaderFor(context: RequestContext, operation: AclOperation, grou
  * Submits a command that may make a group grow.
  * @throws KafkaError INVALID_COMMIT_OFFSET_SIZE or GROUP_MAX_SIZE_REACHED if the coordinator is too full; a coordinator's
  */
-export function store(
-  context: RequestContext,
-  leader: GroupLeader,
-  command: Join | Subscribe | Sync | Commit,
-): Promise<number> {
+export function store(context: RequestContext, leader: GroupLeader, command: Growth): Promise<number> {
   const { machine } = leader;
   const refusal = command.type === 'commit' ? 'INVALID_COMMIT_OFFSET_SIZE' : 'GROUP_MAX_SIZE_REACHED';
   checkCapacity(context.broker, machine.bytes, refusal, () => additionOf(command, machine.groups.get(command.group)));

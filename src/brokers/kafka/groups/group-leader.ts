@@ -31,7 +31,7 @@ export class GroupLeader implements GroupObserver {
   readonly machine: GroupMachine;
   readonly #running: RunningMachine<GroupMachine>;
   readonly #environment: Environment;
-  readonly #consumerSessionMs: (groupId: string) => number;
+  readonly #consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number;
   /** By `sessionKey`. */
   readonly #sessions = new Map<string, Timer>();
   /** By member id, oldest first. */
@@ -44,7 +44,7 @@ export class GroupLeader implements GroupObserver {
   constructor(
     running: RunningMachine<GroupMachine>,
     environment: Environment,
-    consumerSessionMs: (groupId: string) => number,
+    consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number,
   ) {
     this.machine = running.machine;
     this.#running = running;
@@ -75,7 +75,7 @@ export class GroupLeader implements GroupObserver {
     const timeoutMs =
       membership.type === 'classic'
         ? membership.members.get(memberId)!.profile.sessionTimeoutMs
-        : this.#consumerSessionMs(groupId);
+        : this.#consumerSessionMs(groupId, membership.type);
     this.#startSession(groupId, memberId, timeoutMs);
   }
 

@@ -76,7 +76,8 @@ export class KafkaGroupStore implements GroupStore {
       const { local } = this.#topic.handle(index);
       if (local?.isLeading !== true) continue;
       for (const group of local.machine.groups.keys())
-        yield [shortName(group), this.#named(local.machine.offsetRows(group))];
+        if (local.machine.share(group) === undefined)
+          yield [shortName(group), this.#named(local.machine.offsetRows(group))];
     }
   }
 
@@ -93,6 +94,8 @@ export class KafkaGroupStore implements GroupStore {
 
   async #submit(group: string, command: GroupCommand): Promise<void> {
     const answer = await (await this.#handle(partitionOf(group)))?.submit(command);
+    if (answer === Errors.GROUP_ID_NOT_FOUND && command.type === 'commit')
+      throw new VarveError('INVALID_ARGUMENT', `"${group}" is a share group: use the protocol "kafka-share"`);
     if (answer !== Errors.NON_EMPTY_GROUP && answer !== Errors.UNKNOWN_MEMBER_ID) return;
     throw new VarveError('GROUP_IN_USE', `Kafka group "${group}" has members: stop its consumers first`);
   }

@@ -3,11 +3,15 @@ import type { MemberActivity, Node } from '../../../main.js';
 import { CoordinatorTopic, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { shortName } from '../coordinator/short-names.js';
 import { Reader } from '../protocol/reader.js';
-import { listOf } from './machine/commands.js';
+import { listOf, type PartitionList } from './machine/commands.js';
 import { partitionsOf } from './machine/consumer-group.js';
 import type { GroupMachine } from './machine/group-machine.js';
+import type { ShareGroup } from './machine/share-group.js';
 
 type Assignment = MemberActivity['assignment'];
+
+/** As `varve group` and the console show share groups. */
+export const SHARE_PROTOCOL = 'kafka-share';
 
 export function* ledMembers(node: Node): Iterable<MemberActivity> {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
@@ -18,15 +22,18 @@ export function* ledMembers(node: Node): Iterable<MemberActivity> {
         const assignment =
           'assigned' in member
             ? named(node, listOf(partitionsOf(member.assigned)))
-            : classicAssignment(node, membership.protocolType, member.assignment);
+            : 'assignment' in member
+              ? classicAssignment(node, membership.protocolType, member.assignment)
+              : named(node, (membership as ShareGroup).assignmentOf(member.memberId));
+        const protocol = membership.type === 'share' ? SHARE_PROTOCOL : 'kafka';
         const host = clientHost.replace(/^\//, '');
-        yield { group: shortName(group), protocol: 'kafka', id: member.memberId, clientId, host, assignment };
+        yield { group: shortName(group), protocol, id: member.memberId, clientId, host, assignment };
       }
     }
   }
 }
 
-function named(node: Node, topics: readonly (readonly [topicId: string, partitions: number[]])[]): Assignment {
+function named(node: Node, topics: PartitionList): Assignment {
   return topics.flatMap(([topicId, partitions]) => {
     const topic = node.cluster.view.topicById(topicId)?.name;
     return topic === undefined ? [] : partitions.map((partition) => ({ topic, partition }));

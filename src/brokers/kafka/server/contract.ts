@@ -132,6 +132,8 @@ export interface Hooks {
   allowed(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): boolean;
   /** Called when `RequestContext.allowed` says no. */
   denied?(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): void;
+  /** Called by DeleteGroups before it removes an empty share group. */
+  deleteShareState?(groupId: string): Promise<void>;
   /**
    * Called by Produce before it appends a batch that has a producer id, on the partition's leader (KIP-890). Return undefined to
    * have it appended at once, with nothing in between. Or return a promise: the connection's later requests wait for it, and the

@@ -15,7 +15,7 @@ export async function versions(s) {
   }
   const others = apiKeys.map(({ apiKey }) => apiKey).filter((apiKey) => !tables.some(({ key }) => key === apiKey));
   s.print('other keys', others.join(' ') || 'none');
-  for (const feature of ['group.version', 'transaction.version']) {
+  for (const feature of ['group.version', 'share.version', 'transaction.version']) {
     s.print(feature, finalizedFeatures.find(({ name }) => name === feature)?.maxVersionLevel ?? 'none');
   }
 

@@ -12,6 +12,7 @@ import * as groups from './groups.mjs';
 import * as leaders from './leaders.mjs';
 import * as produce from './produce.mjs';
 import { Session } from './session.mjs';
+import * as shareGroups from './share-groups.mjs';
 import * as topics from './topics.mjs';
 import * as transactions from './transactions.mjs';
 
@@ -19,7 +20,7 @@ const SECTIONS_AT_ONCE = 4;
 const [address, prefix] = process.argv.slice(2);
 
 // A section that takes `v` picks its versions with `v(oldest, newest)`.
-const sections = [cluster, produce, fetch, leaders, groups, consumerGroups, transactions, topics, configs]
+const sections = [cluster, produce, fetch, leaders, groups, consumerGroups, shareGroups, transactions, topics, configs]
   .flatMap(Object.entries)
   .flatMap(([name, run]) => {
     if (run.length === 1) return [{ name, run }];

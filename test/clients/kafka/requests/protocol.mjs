@@ -4,6 +4,7 @@ export * from '../../../../dist/src/brokers/kafka/protocol/apis/cluster.js';
 export * from '../../../../dist/src/brokers/kafka/protocol/apis/data.js';
 export * from '../../../../dist/src/brokers/kafka/protocol/apis/groups.js';
 export * from '../../../../dist/src/brokers/kafka/protocol/apis/security.js';
+export * from '../../../../dist/src/brokers/kafka/protocol/apis/share.js';
 export * from '../../../../dist/src/brokers/kafka/protocol/apis/transactions.js';
 export { decode, encode } from '../../../../dist/src/brokers/kafka/protocol/codec.js';
 export { Errors } from '../../../../dist/src/brokers/kafka/protocol/errors.js';

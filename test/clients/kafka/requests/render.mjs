@@ -6,7 +6,8 @@ import { describeBatches, T0 } from './batches.mjs';
 import { decode, Errors, parseFields } from './protocol.mjs';
 
 const ERROR_NAMES = new Map(Object.entries(Errors).map(([name, code]) => [code, name]));
-const IGNORED = /^(throttleTimeMs|errorMessage|batchIndexErrorMessage|documentation|nodeEndpoints)$/;
+const IGNORED =
+  /^(throttleTimeMs|errorMessage|acknowledgeErrorMessage|batchIndexErrorMessage|documentation|nodeEndpoints)$/;
 const KEPT_ON_ERROR =
   /^(name|topic|topicId|index|partition(Index|Id)?|key|user|groupId|memberId|transactionalId|resourceName|records)$/;
 const CHOSEN_IF_NOT_NEGATIVE =

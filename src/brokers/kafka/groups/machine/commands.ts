@@ -52,7 +52,7 @@ export interface Sync extends Claim {
   readonly assignments: readonly (readonly [memberId: string, assignment: Buffer])[];
 }
 
-/** Members of either protocol leave, or their sessions have expired. An empty member id stands for the instance's member. */
+/** Members of any protocol leave, or their sessions have expired. An empty member id stands for the instance's member. */
 export interface Leave {
   readonly type: 'leave';
   readonly group: string;
@@ -107,6 +107,29 @@ export interface Assign {
 /** Moves a KIP-848 member one step towards its target. With epoch -1 it leaves, and with -2 it leaves to come back. */
 export interface Reconcile extends ConsumerClaim {
   readonly type: 'reconcile';
+  readonly group: string;
+}
+
+/** What a member of a share group says about itself in ShareGroupHeartbeat. */
+export type ShareProfile = Pick<ConsumerProfile, 'clientId' | 'clientHost' | 'rackId' | 'topicNames'>;
+
+/** A member of a share group joins or changes its profile. The commands of share groups need feature level 5. */
+export interface ShareJoin extends MemberRef {
+  readonly type: 'share-join';
+  readonly group: string;
+  readonly profile: ShareProfile;
+}
+
+/** The topics whose partitions a share group's members are given. */
+export interface ShareTopics {
+  readonly type: 'share-topics';
+  readonly group: string;
+  readonly topics: readonly SubscribedTopic[];
+}
+
+/** Creates a share group, or finds that it has no members. */
+export interface ShareCreate {
+  readonly type: 'share-create';
   readonly group: string;
 }
 
@@ -167,6 +190,9 @@ export type GroupCommand =
   | Subscribe
   | Assign
   | Reconcile
+  | ShareJoin
+  | ShareTopics
+  | ShareCreate
   | Commit
   | EndTransaction
   | DeleteGroup

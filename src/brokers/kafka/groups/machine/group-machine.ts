@@ -20,12 +20,13 @@ import {
 } from './commands.js';
 import { ConsumerGroup, type ConsumerSnapshot } from './consumer-group.js';
 import { type CommittedOffset, GroupOffsets, type OffsetsSnapshot } from './group-offsets.js';
+import { ShareGroup, type ShareSnapshot } from './share-group.js';
 import { membershipBytes } from './sizes.js';
 
-export type Membership = ClassicGroup | ConsumerGroup;
+export type Membership = ClassicGroup | ConsumerGroup | ShareGroup;
 
 export interface Group {
-  /** Changes its protocol only while it is empty. */
+  /** Changes its protocol only while it is empty, and never to or from that of a share group. */
   membership: Membership;
   readonly offsets: GroupOffsets;
   /** When its last member left; 0 if it never had one. */
@@ -39,6 +40,8 @@ export interface GroupQuestion {
   readonly group?: string;
   /** Very long ids are given by their short names. */
   readonly isListing?: boolean;
+  /** Share groups instead of the others. */
+  readonly isShare?: boolean;
   /** Only the ids that have this short name. */
   readonly standsFor?: string;
 }
@@ -51,7 +54,7 @@ export type GroupsPart =
   | {
       readonly type: 'group';
       readonly id: string;
-      readonly membership: ClassicSnapshot | ConsumerSnapshot;
+      readonly membership: ClassicSnapshot | ConsumerSnapshot | ShareSnapshot;
       readonly offsets: OffsetsSnapshot;
       readonly emptiedAt: number;
     }
@@ -94,9 +97,14 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     return membership?.type === 'consumer' ? membership : undefined;
   }
 
+  share(groupId: string): ShareGroup | undefined {
+    const membership = this.groups.get(groupId)?.membership;
+    return membership?.type === 'share' ? membership : undefined;
+  }
+
   /** Whether a classic member with these protocols could join. */
   checkProtocols(groupId: string, protocolType: string, protocols: readonly Protocol[]): number {
-    if (this.consumer(groupId)?.members.size) return Errors.INCONSISTENT_GROUP_PROTOCOL;
+    if (this.consumer(groupId)?.members.size || this.share(groupId)) return Errors.INCONSISTENT_GROUP_PROTOCOL;
     return (this.classic(groupId) ?? new ClassicGroup()).checkProtocols(protocolType, protocols);
   }
 
@@ -125,9 +133,9 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     }
   }
 
-  answer({ group, isListing, standsFor }: GroupQuestion): OffsetRow[] | string[] {
+  answer({ group, isListing, isShare = false, standsFor }: GroupQuestion): OffsetRow[] | string[] {
     if (group !== undefined) return this.offsetRows(group);
-    const ids = [...this.groups.keys()];
+    const ids = [...this.groups.keys()].filter((id) => (this.share(id) !== undefined) === isShare);
     if (standsFor !== undefined)
       return ids.filter((id) => id.startsWith(standsFor.slice(0, 100)) && shortName(id) === standsFor);
     return isListing ? ids.map(listedNames()) : ids;
@@ -154,7 +162,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   wake(entry: Entry): void {
     for (const [id, deadline] of [...this.#deadlines]) {
       if (deadline > entry.time) continue;
-      this.#changeMembership(id, entry, () => this.groups.get(id)!.membership.wake(entry.time));
+      this.#changeMembership(id, entry, () => (this.classic(id) ?? this.consumer(id))!.wake(entry.time));
     }
   }
 
@@ -194,7 +202,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
       return;
     }
     const { id, membership: stored, emptiedAt } = part;
-    const membership = stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
+    const membership = restoreMembership(stored);
     const group = { membership, offsets: new GroupOffsets(part.offsets), emptiedAt };
     this.groups.set(id, group);
     this.#weigh(id, group);
@@ -203,18 +211,21 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   }
 
   #applyToMembership(
-    command: Extract<GroupCommand, { type: 'join' | 'sync' | 'leave' | 'subscribe' | 'assign' | 'reconcile' }>,
+    command: Extract<
+      GroupCommand,
+      { type: 'join' | 'sync' | 'leave' | 'subscribe' | 'assign' | 'reconcile' | `share-${string}` }
+    >,
     time: number,
   ): number | number[] {
     const id = command.group;
     switch (command.type) {
       case 'join': {
-        if (this.consumer(id)?.members.size) return Errors.INCONSISTENT_GROUP_PROTOCOL;
+        if (this.consumer(id)?.members.size || this.share(id)) return Errors.INCONSISTENT_GROUP_PROTOCOL;
         const group = this.classic(id) ?? new ClassicGroup();
         return group.join(command, time) || this.#adopt(id, group);
       }
       case 'subscribe': {
-        if (this.classic(id)?.members.size) return Errors.GROUP_ID_NOT_FOUND;
+        if (this.classic(id)?.members.size || this.share(id)) return Errors.GROUP_ID_NOT_FOUND;
         const group = this.consumer(id) ?? new ConsumerGroup();
         return group.subscribe(command) || this.#adopt(id, group);
       }
@@ -226,6 +237,17 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
         return this.consumer(id)?.assign(command) ?? Errors.GROUP_ID_NOT_FOUND;
       case 'reconcile':
         return this.consumer(id)?.reconcile(command, time) ?? Errors.GROUP_ID_NOT_FOUND;
+      case 'share-join':
+      case 'share-create': {
+        const group = this.groups.has(id) ? this.share(id) : new ShareGroup();
+        if (group === undefined) return Errors.GROUP_ID_NOT_FOUND;
+        if (command.type === 'share-join') group.join(command);
+        else if (group.members.size > 0) return Errors.NON_EMPTY_GROUP;
+        return this.#adopt(id, group);
+      }
+      case 'share-topics':
+        this.share(id)?.setTopics(command.topics);
+        return Errors.NONE;
       default:
         throw new Error(`unknown command "${(command as GroupCommand).type}": upgrade this node`);
     }
@@ -243,7 +265,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     const result = change();
     const group = this.groups.get(id);
     if (group === undefined) return result;
-    group.membership.checkInvariants();
+    if (group.membership.type !== 'share') group.membership.checkInvariants();
     if (hadMembers && group.membership.members.size === 0) group.emptiedAt = entry.time;
     this.#setDeadline(id, group.membership.deadline);
     this.#weigh(id, group, true);
@@ -286,7 +308,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
       this.#adopt(id, new ClassicGroup());
     }
     const group = this.groups.get(id)!;
-    const error = group.membership.checkCommit(commit);
+    const error = group.membership.type === 'share' ? Errors.GROUP_ID_NOT_FOUND : group.membership.checkCommit(commit);
     if (error !== Errors.NONE) return error;
     group.offsets.commit(commit, entry.time, entry.offset);
     this.#weigh(id, group);
@@ -323,7 +345,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
 
   #deleteOffsets({ group: id, partitions }: DeleteOffsets): number {
     const group = this.groups.get(id);
-    if (group === undefined) return Errors.GROUP_ID_NOT_FOUND;
+    if (group === undefined || group.membership.type === 'share') return Errors.GROUP_ID_NOT_FOUND;
     const subscribed = subscribedWithOffsets(group);
     if (subscribed === undefined) return Errors.NON_EMPTY_GROUP;
     const keys = new Set(keysOf(partitions));
@@ -351,8 +373,14 @@ export function idsOf(machine: GroupMachine): Iterable<string> {
   return machine.groups.keys();
 }
 
+function restoreMembership(stored: ClassicSnapshot | ConsumerSnapshot | ShareSnapshot): Membership {
+  if (stored.type === 'share') return ShareGroup.restore(stored);
+  return stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
+}
+
+/** A share group's progress is kept elsewhere, so it stays until it is deleted. */
 function isUnused({ membership, offsets }: Group): boolean {
-  return membership.members.size === 0 && offsets.isEmpty;
+  return membership.type !== 'share' && membership.members.size === 0 && offsets.isEmpty;
 }
 
 function subscribedWithOffsets({ membership, offsets }: Group): ReadonlySet<string> | undefined {

@@ -6,6 +6,9 @@ import {
   type ConsumerProfile,
   type Join,
   partitionKey,
+  type ShareCreate,
+  type ShareJoin,
+  type ShareProfile,
   type Subscribe,
   type Sync,
 } from './commands.js';
@@ -19,9 +22,9 @@ const PROTOCOL_BYTES = 200;
 const TOPIC_NAME_BYTES = 40;
 const PARTITION_BYTES = 200;
 
-const profiles = new WeakMap<ClassicProfile | ConsumerProfile, number>();
+const profiles = new WeakMap<ClassicProfile | ConsumerProfile | ShareProfile, number>();
 
-function profileBytes(profile: ClassicProfile | ConsumerProfile): number {
+function profileBytes(profile: ClassicProfile | ConsumerProfile | ShareProfile): number {
   let bytes = profiles.get(profile);
   if (bytes !== undefined) return bytes;
   bytes = 2 * profile.clientId.length;
@@ -32,8 +35,9 @@ function profileBytes(profile: ClassicProfile | ConsumerProfile): number {
       bytes += PROTOCOL_BYTES + 2 * name.length + metadata.length + topics * TOPIC_NAME_BYTES;
     }
   } else {
-    bytes += 2 * (profile.regex.length + (profile.rackId?.length ?? 0));
-    for (const name of [...profile.topicNames, ...profile.matched]) bytes += TOPIC_NAME_BYTES + idBytes(name);
+    const { regex, matched } = 'regex' in profile ? profile : { regex: '', matched: [] };
+    bytes += 2 * (regex.length + (profile.rackId?.length ?? 0));
+    for (const name of [...profile.topicNames, ...matched]) bytes += TOPIC_NAME_BYTES + idBytes(name);
   }
   profiles.set(profile, bytes);
   return bytes;
@@ -41,23 +45,29 @@ function profileBytes(profile: ClassicProfile | ConsumerProfile): number {
 
 function memberBytes(
   groupId: string,
-  { memberId, instanceId, profile }: Pick<Join | Subscribe, 'memberId' | 'instanceId' | 'profile'>,
+  { memberId, instanceId, profile }: Pick<Join | Subscribe | ShareJoin, 'memberId' | 'instanceId' | 'profile'>,
 ): number {
   return MEMBER_BYTES + idBytes(groupId) + idBytes(memberId) + idBytes(instanceId ?? '') + profileBytes(profile);
 }
 
 /** All of a group but its offsets. */
-export function membershipBytes(groupId: string, { protocolType, members }: Membership): number {
+export function membershipBytes(groupId: string, membership: Membership): number {
+  const { protocolType, members } = membership;
   let bytes = GROUP_BYTES + idBytes(groupId) + 2 * protocolType.length;
+  if (membership.type === 'share')
+    for (const { partitions } of membership.topics) bytes += PARTITION_BYTES + 8 * partitions;
   for (const member of members.values()) {
     bytes += memberBytes(groupId, member);
-    bytes += 'target' in member ? member.target.length * PARTITION_BYTES : member.assignment.length;
+    if ('target' in member) bytes += member.target.length * PARTITION_BYTES;
+    else if ('assignment' in member) bytes += member.assignment.length;
   }
   return bytes;
 }
 
+export type Growth = Join | Subscribe | Sync | Commit | ShareJoin | ShareCreate;
+
 /** By how much a command would make its group grow. */
-export function additionOf(command: Join | Subscribe | Sync | Commit, group: Group | undefined): Addition {
+export function additionOf(command: Growth, group: Group | undefined): Addition {
   const id = command.group;
   const isNew = group === undefined;
   let bytes = isNew ? GROUP_BYTES + idBytes(id) : 0;
@@ -72,7 +82,7 @@ export function additionOf(command: Join | Subscribe | Sync | Commit, group: Gro
         bytes += offsetBytes(metadata) - (before === undefined ? 0 : offsetBytes(before.metadata));
       }
     }
-  } else {
+  } else if (command.type !== 'share-create') {
     const before = group?.membership.members.get(command.memberId);
     bytes += memberBytes(id, command) - (before === undefined ? 0 : memberBytes(id, before));
     if (command.type === 'join' && command.protocolType !== group?.membership.protocolType)

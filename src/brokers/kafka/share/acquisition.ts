@@ -1,0 +1,180 @@
+/** The fetching half of one ShareFetch: waits for records in the session's partitions, and acquires as many as the request allows. */
+import { isTransient, type Partition, sleep } from '../../../main.js';
+import type { Delivery, Offer, SharedPartition } from '../../../share/main.js';
+import { MAX_REQUEST_BYTES } from '../../shared/request-budget.js';
+import { checkLeader } from '../data/topics.js';
+import type { ShareFetch } from '../protocol/apis/share.js';
+import { Errors, errorCodeOf } from '../protocol/errors.js';
+import type { RequestOf } from '../protocol/schema.js';
+import type { RequestContext } from '../server/contract.js';
+import { sharedPartition } from './acknowledgements.js';
+import { OfferedBatches } from './offered-batches.js';
+import { type ShareConfig, sharesOf, startOf } from './share-groups.js';
+import type { SessionPartition, ShareSession } from './share-sessions.js';
+
+type Request = RequestOf<typeof ShareFetch>;
+
+const BATCH_OPTIMIZED = 0;
+const FIRST_READ_BYTES = 256 * 1024;
+const MIN_READ_BYTES = 16 * 1024;
+/** A request that is large enough to be charged must not keep its memory from the others for long. */
+const CHARGED_WAIT_MS = 1000;
+/** Clients repeat a failed fetch at once. */
+const FAILURE_PAUSE_MS = 100;
+const PARTITION_STEPS = 10;
+
+export interface Fetched extends Pick<SessionPartition, 'topicId' | 'index'> {
+  readonly errorCode?: number;
+  /** With an error, if it exists. */
+  readonly partition?: Partition | undefined;
+  readonly records?: readonly Buffer[];
+  readonly granted?: readonly Delivery[];
+}
+
+export class Acquisition {
+  readonly #request: Request;
+  readonly #session: ShareSession;
+  readonly #config: ShareConfig;
+  readonly #context: RequestContext;
+  readonly #results: Fetched[] = [];
+  #recordsLeft = 0;
+  #bytesLeft = 0;
+
+  constructor(request: Request, session: ShareSession, config: ShareConfig, context: RequestContext) {
+    this.#request = request;
+    this.#session = session;
+    this.#config = config;
+    this.#context = context;
+  }
+
+  /** @returns the partitions that have records or an error */
+  async run(): Promise<Fetched[]> {
+    const { node, connection, budget } = this.#context;
+    const { environment } = node;
+    const { maxWaitMs, minBytes } = this.#request;
+    const isCharged = budget.remainingBytes < MAX_REQUEST_BYTES;
+    const deadline = environment.monotonic() + (isCharged ? Math.min(maxWaitMs, CHARGED_WAIT_MS) : maxWaitMs);
+    const timeLeft = (): number => Math.max(0, Math.ceil(deadline - environment.monotonic()));
+    if (minBytes > 1) await this.#waitForBytes(timeLeft());
+    for (;;) {
+      // Slow clients may have used up the listener's memory during the wait.
+      if (!connection.transport.writable) await connection.transport.whenWritable();
+      const idle = await this.#round();
+      if (this.#results.length > 0 || idle.length === 0 || timeLeft() === 0 || this.#isOver) break;
+      await sharesOf(node).wait(idle, timeLeft(), this.#session.ended);
+    }
+    if (this.#results.length > 0 && this.#results.every(({ errorCode }) => errorCode === Errors.REPLICA_NOT_AVAILABLE))
+      await sleep(environment, Math.min(timeLeft(), FAILURE_PAUSE_MS));
+    return this.#results;
+  }
+
+  get #isOver(): boolean {
+    return this.#session.ended.aborted || this.#context.connection.closed.aborted;
+  }
+
+  async #waitForBytes(maxWaitMs: number): Promise<void> {
+    const { node, broker } = this.#context;
+    const poll = node.cluster.fetchSession();
+    const close = (): void => poll.close();
+    for (const [key, { partition, nextOffset }] of this.#session.used) {
+      if (this.#session.partitions.has(key) && nextOffset !== undefined && !partition.isDeleted)
+        poll.set(key, node.partition(partition.topic, partition.index), nextOffset, {
+          isolation: this.#config.isolation,
+        });
+    }
+    this.#session.ended.addEventListener('abort', close);
+    if (poll.size > 0)
+      await poll.wait({ minBytes: Math.min(this.#request.minBytes, broker.options.fetchMaxBytes), maxWaitMs });
+    this.#session.ended.removeEventListener('abort', close);
+    close();
+  }
+
+  /**
+   * Reads one partition after the other, each with what is left of the limits. Their claims are replicated together.
+   * @returns the partitions that were tried
+   */
+  async #round(): Promise<SharedPartition[]> {
+    const { partitions, groupId, used } = this.#session;
+    const context = this.#context;
+    this.#recordsLeft = this.#request.maxRecords;
+    this.#bytesLeft = Math.min(this.#request.maxBytes, context.broker.options.fetchMaxBytes);
+    const tried: SharedPartition[] = [];
+    const claims: Promise<void>[] = [];
+    for (const [key, entry] of [...partitions]) {
+      const waiting = context.budget.pace(PARTITION_STEPS);
+      if (waiting !== undefined) await waiting;
+      if (this.#recordsLeft <= 0 || this.#bytesLeft <= 0 || this.#isOver) break;
+      // To the back of the line.
+      if (partitions.delete(key)) partitions.set(key, entry);
+      let shared: SharedPartition | undefined;
+      try {
+        shared = sharedPartition(context, groupId, entry.topicId, entry.index);
+        checkLeader(context.node, shared.partition);
+      } catch (error) {
+        this.#results.push({ ...entry, errorCode: errorCodeOf(error), partition: shared?.partition });
+        continue;
+      }
+      used.set(key, shared);
+      tried.push(shared);
+      await new Promise<void>(
+        (onOffered) => void claims.push(this.#acquire(entry, shared, onOffered).finally(onOffered)),
+      );
+    }
+    await Promise.all(claims);
+    return tried;
+  }
+
+  async #acquire(entry: SessionPartition, shared: SharedPartition, onOffered: () => void): Promise<void> {
+    const { node, connection } = this.#context;
+    const { groupId, memberId } = this.#session;
+    const { durationMs, maxDeliveries, maxPending, isolation } = this.#config;
+    const { partition } = shared;
+    const start = () => startOf(node, groupId);
+    const maxRecords = this.#recordsLeft;
+    const options = {
+      holder: memberId,
+      durationMs,
+      maxRecords,
+      maxDeliveries,
+      maxPending,
+      isolation,
+      start,
+      epoch: partition.epoch,
+    };
+    let allowedBytes = this.#bytesLeft;
+    let hasOffered = false;
+    const reader = async (offer: Offer): Promise<OfferedBatches> => {
+      // Small batches are copied when they are read, so not much more is read than will be taken.
+      const expectedBytes = entry.bytesPerRecord === 0 ? FIRST_READ_BYTES : entry.bytesPerRecord * options.maxRecords;
+      const maxBytes = Math.min(allowedBytes, Math.ceil(expectedBytes) + MIN_READ_BYTES);
+      const read = await node.partition(partition.topic, partition.index).read(offer.from, { maxBytes, isolation });
+      const batches = new OfferedBatches(read, offer, this.#request.shareAcquireMode === BATCH_OPTIMIZED);
+      if (offer.count === 0) read.release?.();
+      else if (read.release !== undefined) connection.afterResponse(read.release);
+      if (offer.count === 0 || hasOffered) return batches;
+      // If this claim gets nothing, the next attempt must do with the same part of the limits.
+      hasOffered = true;
+      options.maxRecords = Math.min(maxRecords, offer.count);
+      allowedBytes = batches.bytes;
+      this.#recordsLeft -= offer.count;
+      this.#bytesLeft -= batches.bytes;
+      entry.bytesPerRecord = batches.bytes / batches.offsets;
+      onOffered();
+      return batches;
+    };
+    try {
+      const acquired = await shared.acquire(options, reader);
+      if (acquired === undefined) return;
+      this.#results.push({ ...entry, granted: acquired.granted, records: acquired.read.covering(acquired.granted) });
+    } catch (error) {
+      // Java's consumer gives up on most other codes.
+      const isPassing = isTransient(error) && partition.leader === node.options.nodeId;
+      const errorCode = isPassing
+        ? Errors.REPLICA_NOT_AVAILABLE
+        : isTransient(error)
+          ? Errors.NOT_LEADER_OR_FOLLOWER
+          : errorCodeOf(error);
+      this.#results.push({ ...entry, errorCode, partition });
+    }
+  }
+}

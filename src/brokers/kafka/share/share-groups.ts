@@ -1,0 +1,124 @@
+/** What the handlers of share groups have in common: the shared state, the group configs, and the view for `varve group`. */
+import { BROKER_SAFETY_LEVEL, type ClusterView, type GroupStore, type Node, VarveError } from '../../../main.js';
+import { Shares, type Start } from '../../../share/main.js';
+import { durationMsOf, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
+import {
+  COORDINATOR_PARTITIONS,
+  CoordinatorTopic,
+  GROUP_TOPIC,
+  partitionOf,
+} from '../coordinator/coordinator-topic.js';
+import { ORDINARY_LENGTH } from '../coordinator/short-names.js';
+import { catchUp } from '../data/topics.js';
+import type { GroupCommand } from '../groups/machine/commands.js';
+import type { GroupMachine } from '../groups/machine/group-machine.js';
+import { SHARE_PROTOCOL } from '../groups/members.js';
+import { Errors, KafkaError } from '../protocol/errors.js';
+import type { RequestContext } from '../server/contract.js';
+
+/** They serve all listeners of a node, and outlive them. */
+const sharesByNode = new WeakMap<Node, Shares>();
+
+export function sharesOf(node: Node): Shares {
+  let shares = sharesByNode.get(node);
+  if (shares === undefined) {
+    const created = new Shares(node, SHARE_PROTOCOL);
+    node.addGroupStore(storeOf(node, created));
+    void node.stopped.then(() => created.close());
+    sharesByNode.set(node, created);
+    shares = created;
+  }
+  return shares;
+}
+
+/** Nodes of earlier releases cannot apply the commands of share groups. @throws KafkaError UNSUPPORTED_VERSION */
+export async function requireFeatureLevel(context: RequestContext): Promise<void> {
+  const { cluster } = context.node;
+  if (cluster.view.featureLevel >= BROKER_SAFETY_LEVEL) return;
+  if (!(await catchUp(context))) throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
+  if (cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
+    throw new KafkaError(
+      'UNSUPPORTED_VERSION',
+      `share groups need feature level ${BROKER_SAFETY_LEVEL}: finish the upgrade`,
+    );
+}
+
+/** Ids are repeated in every command. @throws KafkaError INVALID_REQUEST */
+export function checkId(what: 'group' | 'member', id: string | null): string {
+  if (id !== null && id.trim() !== '' && id.length <= ORDINARY_LENGTH) return id;
+  throw new KafkaError('INVALID_REQUEST', `the ${what} id must have 1 to ${ORDINARY_LENGTH} characters`);
+}
+
+export interface ShareConfig {
+  readonly durationMs: number;
+  readonly maxDeliveries: number;
+  readonly maxPending: number;
+  readonly isolation: 'read_committed' | 'read_uncommitted';
+  readonly mayRenew: boolean;
+  readonly offsetReset: string;
+}
+
+export function shareConfigOf(view: ClusterView, groupId: string): ShareConfig {
+  const own = storedConfigs(view, 'group', groupId);
+  const get = (name: `share.${string}`): string => own.get(name) ?? GROUP_CONFIGS.get(name)!.default;
+  return {
+    durationMs: Number(get('share.record.lock.duration.ms')),
+    maxDeliveries: Number(get('share.delivery.count.limit')),
+    maxPending: Number(get('share.partition.max.record.locks')),
+    isolation: get('share.isolation.level') as ShareConfig['isolation'],
+    mayRenew: get('share.renew.acknowledge.enable') === 'true',
+    offsetReset: get('share.auto.offset.reset'),
+  };
+}
+
+/** The config may have been set a moment ago through another node, and the start is chosen only once. */
+export async function startOf(node: Node, groupId: string): Promise<Start> {
+  await node.cluster.sync();
+  const { offsetReset } = shareConfigOf(node.cluster.view, groupId);
+  const durationMs = durationMsOf(offsetReset);
+  if (durationMs !== undefined) return { time: node.environment.now() - durationMs };
+  return offsetReset === 'earliest' ? 'start' : 'end';
+}
+
+/** A share group is in two places: its members with its coordinator, and its progress in `shares`. */
+function storeOf(node: Node, shares: Shares): GroupStore {
+  const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
+  const submit = async (command: GroupCommand & { readonly group: string }): Promise<void> => {
+    const { group } = command;
+    if (node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
+      throw new VarveError('UNSUPPORTED_VERSION', `share groups need feature level ${BROKER_SAFETY_LEVEL}`);
+    if (group.length > ORDINARY_LENGTH)
+      throw new VarveError('INVALID_ARGUMENT', `the name of a share group has at most ${ORDINARY_LENGTH} characters`);
+    await coordinators.ensure().catch(({ message }: Error) => {
+      throw new VarveError('TIMEOUT', message);
+    });
+    const answer = await coordinators.handle(partitionOf(group)).submit(command);
+    if (answer === Errors.NON_EMPTY_GROUP)
+      throw new VarveError('GROUP_IN_USE', `share group "${group}" has members: stop its consumers first`);
+    if (answer !== Errors.NONE && command.type === 'share-create')
+      throw new VarveError('INVALID_ARGUMENT', `"${group}" is a Kafka consumer group: choose another name`);
+  };
+  const registered = async (index: number): Promise<string[]> =>
+    (await coordinators.handle(index).ask({ isListing: true, isShare: true })) as string[];
+  const store = shares.store();
+  return {
+    ...store,
+    async names() {
+      const started = await store.names();
+      // A coordinator of an earlier release would answer with all of its groups.
+      const count =
+        coordinators.exists && node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL ? COORDINATOR_PARTITIONS : 0;
+      const lists = await Promise.all(Array.from({ length: count }, (_, index) => registered(index)));
+      return [...new Set([...started, ...lists.flat()])];
+    },
+    async commit(group, offsets) {
+      await submit({ type: 'share-create', group });
+      await store.commit(group, offsets);
+    },
+    async delete(group) {
+      if (coordinators.exists && (await registered(partitionOf(group))).includes(group))
+        await submit({ type: 'delete-group', group });
+      await store.delete(group);
+    },
+  };
+}
