@@ -52,6 +52,8 @@ export const WORKLOADS: Readonly<Record<string, () => Promise<WorkloadFactory>>>
   openwire: async () => (await import('./openwire-workload.js')).openWireWorkload,
   queues: async () => (await import('./queues-workload.js')).queueWorkload,
   rocketmq: async () => (await import('./rocketmq-workload.js')).rocketmqWorkload,
+  'rocketmq-grpc': async () => (await import('./rocketmq-grpc-workload.js')).rocketmqGrpcWorkload,
   share: async () => (await import('./share-workload.js')).shareWorkload,
   stomp: async () => (await import('./stomp-workload.js')).stompWorkload,
+  streams: async () => (await import('./streams-workload.js')).streamsWorkload,
 };
