@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs one host's folder of "varve cluster init" in /etc/varve, and starts its nodes with systemd. Run it as root.
-# A later run replaces the certificates and adds what is missing. It keeps every other file, and restarts no node.
+# A later run replaces the nodes' certificates and adds what is missing. It keeps every other file, and restarts no node.
 set -eu
 cd "$(dirname "$0")"
 config=/etc/varve
@@ -20,8 +20,11 @@ for file in node-*.yaml; do
   [ -f "$file" ] || fail "run the copy that \"varve cluster init\" has put in this host's folder"
   [ -n "$(data_of "$file")" ] || fail "$file: data must be an absolute path, without quotes or spaces"
 done
+# A certificate's first line holds its serial number. The installed file may have gained other CAs.
+[ ! -e "$config/ca.pem" ] || grep -qxF "$(sed -n 2p ca.pem)" "$config/ca.pem" ||
+  fail "$config belongs to another cluster: its ca.pem lacks this folder's CA"
 for key in *.key; do
-  [ ! -e "$config/$key" ] || cmp -s "$key" "$config/$key" || fail "$config/$key is another key; is this the folder of another cluster?"
+  [ ! -e "$config/$key" ] || cmp -s "$key" "$config/$key" || fail "$config/$key is another key: move it away to replace it"
 done
 # The service has this search path, and cannot see home directories.
 env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin varve --version >/dev/null ||
@@ -31,7 +34,7 @@ id varve >/dev/null 2>&1 || useradd --system --user-group --home-dir /var/lib/va
 install -d -m 750 -g varve "$config"
 for file in *.pem *.key *.yaml; do
   [ -f "$file" ] || continue
-  if [ ! -e "$config/$file" ] || [ "${file%.pem}" != "$file" ]; then
+  if [ ! -e "$config/$file" ] || [ -z "${file##node-*.pem}" ]; then
     install -m 640 -g varve "$file" "$config/$file.new"
     mv "$config/$file.new" "$config/$file"
   elif ! cmp -s "$file" "$config/$file"; then

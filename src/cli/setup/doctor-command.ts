@@ -1,8 +1,8 @@
 /** `varve doctor`: checks this host and a running cluster, and says what to do. It changes nothing. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { Command } from 'commander';
-import { onFiles } from '../../backup/files.js';
 import type { NodeStatus } from '../../cluster/status.js';
 import { VarveError } from '../../errors.js';
 import { formatAddress } from '../../input/address.js';
@@ -90,7 +90,9 @@ async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
 
 async function installedConfigs(): Promise<string[]> {
   if (!existsSync(CONFIG_DIRECTORY)) return [];
-  const names = await onFiles(CONFIG_DIRECTORY, async () => readdirSync(CONFIG_DIRECTORY), 'INVALID_CONFIG');
+  const names = await readdir(CONFIG_DIRECTORY).catch(({ code }: NodeJS.ErrnoException) => {
+    throw new VarveError('INVALID_CONFIG', `cannot read ${CONFIG_DIRECTORY} (${code}): use sudo, or give --broker`);
+  });
   return names.filter((name) => /^node-\d+\.yaml$/.test(name)).map((name) => join(CONFIG_DIRECTORY, name));
 }
 
