@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { chmodSync, copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { freePorts } from '../../../harness/free-ports.js';
 import { judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
 import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
@@ -41,22 +41,22 @@ test('a host and its running node are checked, and an address that nobody serves
 
   edit(`kafka: 127.0.0.1:${kafka}`, `kafka: 127.0.0.1:${unused}`);
   await startVarve('node', '--config', config);
-  const found = () => doctor('--config', config);
-  await expect
-    .poll(async () => problems((await found()).cluster, 'nodes', 'replicas', 'listeners', 'certificates', 'addresses'))
-    .toEqual([
+  // The node's first election may be under way.
+  await vi.waitFor(async () => {
+    const { code, host, cluster } = await doctor('--config', config);
+    expect(problems(cluster, 'nodes', 'replicas', 'listeners', 'certificates', 'addresses')).toEqual([
       `failure: node 1 advertises 127.0.0.1:${unused} for kafka, which this machine cannot reach (ECONNREFUSED)`,
     ]);
-  const { code, host } = await found();
-  expect(code).toBe(1);
-  expect(problems(host, 'config', 'certificates')).toEqual([]);
-  expect(host.map(({ message }) => message)).toContainEqual(expect.stringMatching(/^node 1 may open \d+ files/));
+    expect(code).toBe(1);
+    expect(problems(host, 'config', 'certificates')).toEqual([]);
+    expect(host.map(({ message }) => message)).toContainEqual(expect.stringMatching(/^node 1 may open \d+ files/));
+  }, 100_000);
 
   const admin = ['cert-file', 'admin/admin.pem', 'key-file', 'admin/admin.key', 'ca-file', 'ca.pem'];
   const tls = admin.map((word, i) => (i % 2 === 0 ? `--tls-${word}` : join(out, word)));
-  const { stdout } = await varve('doctor', '--broker', `127.0.0.1:${port}`, '--timeout', '2m', ...tls);
-  expect(stdout).toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node/);
-  expect(stdout).toMatch(/FAILURE +addresses .*\n +Set advertise.kafka on that node/);
+  await expect
+    .poll(async () => (await varve('doctor', '--broker', `127.0.0.1:${port}`, '--timeout', '2m', ...tls)).stdout)
+    .toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node.*FAILURE +addresses [^\n]*\n +Set advertise.kafka on/s);
 });
 
 test('mistakes in the files of a host are found before its node starts', async () => {

@@ -57,6 +57,7 @@ test.each([HOUR, -HOUR])("a jump of the leader's clock by %i ms ends nothing, an
       await cluster.sleep(12_000);
       expect(await state(1)).toEqual(WAITING);
       expect(await skewOf(cluster, 1)).toBe(jumpMs / 1000);
+      expect(Math.round(cluster.sim(1).node.status().clockSkewMs / 1000)).toBe(jumpMs / 1000);
       expect(Math.abs(await skewOf(cluster, 2))).toBe(0);
 
       cluster.sim(1).machine.wallOffsetMs = 0;

@@ -1,0 +1,65 @@
+// Gives the files of deploy/ to their own tools: systemd-analyze, ShellCheck, Compose, promtool and a Kubernetes API server.
+// It needs Debian, systemd-analyze, micromamba and network namespaces, and exits with 3 without them.
+//
+//   node test/deploy/formats.mjs
+import { spawn, spawnSync } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { cached, conda, eventually, need, queries, root, run, skip } from './tools.mjs';
+
+const ISOLATED = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
+need('systemd-analyze', 'ip', 'unshare');
+if (spawnSync('unshare', [...ISOLATED, 'true']).status !== 0) skip('needs network namespaces');
+const packages = ['docker-compose', 'kubernetes-server', 'kubernetes-client', 'etcd', 'shellcheck'];
+// conda-forge's Prometheus has no promtool.
+const prometheus = cached('prometheus', (folder) =>
+  run('sh', ['-ec', 'mkdir "$0"; cd "$0"; apt-get download prometheus; dpkg -x ./*.deb .', folder]),
+);
+const checkers = cached('checkers', (folder) => conda(folder, ...packages));
+process.env.PATH = `${checkers}/bin:${prometheus}/usr/bin:${process.env.PATH}`;
+
+const { VARVE_DEPLOY_FOLDER: folder } = process.env;
+if (folder === undefined) {
+  const env = { ...process.env, VARVE_DEPLOY_FOLDER: mkdtempSync(join(tmpdir(), 'varve-deploy-')) };
+  const { status } = spawnSync('unshare', [...ISOLATED, ...process.argv], { stdio: 'inherit', env });
+  rmSync(env.VARVE_DEPLOY_FOLDER, { recursive: true });
+  process.exit(status ?? 1);
+}
+
+/** A warning fails it too. */
+function check(command) {
+  const { status, stdout, stderr } = spawnSync('sh', ['-c', command], { cwd: join(root, 'deploy'), encoding: 'utf8' });
+  if (status !== 0 || stderr !== '') throw new Error(`${command}\n${stdout}${stderr}`);
+  console.log(`passed: ${command}`);
+}
+
+function write(name, text) {
+  writeFileSync(join(folder, name), text);
+  return join(folder, name);
+}
+
+check('systemd-analyze verify systemd/varve@.service');
+check('systemd-analyze security --offline=true --threshold=20 systemd/varve@.service');
+check('shellcheck systemd/install.sh');
+check('docker-compose --file docker/compose.yaml config --quiet');
+check('promtool check rules prometheus/alerts.yaml');
+const rules = queries().panels.map((expr, i) => ({ record: `panel${i}`, expr }));
+check(`promtool check rules ${write('panels.yaml', JSON.stringify({ groups: [{ name: 'panels', rules }] }))}`);
+
+run('ip', ['link', 'set', 'lo', 'up']);
+const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+const key = write('key.pem', privateKey.export({ type: 'sec1', format: 'pem' }));
+const servers = [
+  `etcd --data-dir ${folder}/etcd`,
+  `kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir ${folder} --advertise-address 10.0.0.1 --service-cluster-ip-range 10.1.0.0/24
+   --service-account-issuer test --service-account-key-file ${key} --service-account-signing-key-file ${key}
+   --token-auth-file ${write('tokens.csv', 'test,test,1,system:masters\n')}`,
+];
+// They end with this process, whose PID namespace they are in.
+for (const [program, ...args] of servers.map((line) => line.split(/\s+/)))
+  spawn(program, args, { stdio: 'ignore' }).unref();
+const kubectl = `kubectl --kubeconfig /dev/null --cache-dir ${folder} -s https://127.0.0.1:6443 --insecure-skip-tls-verify --token test`;
+await eventually(() => check(`${kubectl} label namespace default pod-security.kubernetes.io/warn=restricted`));
+check(`${kubectl} apply --validate=strict --filename kubernetes/varve.yaml`);
