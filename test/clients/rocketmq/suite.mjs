@@ -1,9 +1,9 @@
-/** RocketMQ's Java client, against three nodes. Both brokers check half messages every second, eight times. */
+/** RocketMQ's classic clients and mqadmin, against three nodes. Both brokers check half messages every second, eight times. */
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { install } from '../../../dist/bench/peers/install.js';
+import { GO, install, mavenPackage } from '../../../dist/bench/peers/install.js';
 import { ROCKETMQ_CLIENT, rocketmq, startRocketmq } from '../../../dist/bench/peers/rocketmq.js';
 import { untilReady } from '../../../dist/harness/server-process.js';
 import { launchCluster } from '../../../dist/harness/cluster/launcher.js';
@@ -11,7 +11,10 @@ import { launchCluster } from '../../../dist/harness/cluster/launcher.js';
 /** These runs are too short for the optimizing compiler to pay off. */
 const JVM_FLAGS = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx768m'];
 
-const REFERENCE_PROPERTIES = `enablePropertyFilter=true
+const TOOLS_VERSION = '5.5.0';
+
+const REFERENCE_PROPERTIES = `traceTopicEnable=true
+enablePropertyFilter=true
 transactionTimeOut=1000
 transactionCheckInterval=1000
 transactionCheckMax=8
@@ -33,6 +36,14 @@ export default {
       package: ROCKETMQ_CLIENT,
       command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Scenarios.java'],
     },
+    {
+      name: 'mqadmin',
+      isOptional: true,
+      package: mavenPackage(`rocketmq-tools-${TOOLS_VERSION}`, [`org.apache.rocketmq:rocketmq-tools:${TOOLS_VERSION}`]),
+      command: (folder) => ['java', ...JVM_FLAGS, '-cp', join(folder, 'libs', '*'), 'Operations.java'],
+    },
+    // Go downloads the modules of go/go.mod into its own cache.
+    { name: 'go', isOptional: true, needs: GO, command: () => ['go', 'run', '-C', 'go', '-buildvcs=false', '.'] },
   ],
 
   async startVarve(context) {
