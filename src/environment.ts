@@ -30,6 +30,8 @@ export interface Environment {
   readonly now: () => number;
   /** A log has reached this time. Of clocks that disagree, `now` then prefers one that is not behind it. */
   readonly observe?: (time: number) => void;
+  /** Whether `now` is the time of a majority of the nodes. It is not until a node has heard them. Absent: there is one clock. */
+  readonly isTimeAgreed?: () => boolean;
   /** Only in a broker of `varve/testing`. */
   readonly testClock?: TestClock;
   /** Milliseconds of a clock that never goes back; only differences count. */

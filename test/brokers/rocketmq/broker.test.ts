@@ -302,6 +302,7 @@ test('requests with odd fields are answered, and break nothing', async () => {
     offset: `${1n << 42n}`,
     delayLevel: 2,
     maxMsgNums: 1,
+    ...{ key: 'k', maxNum: 1, beginTimestamp: 0, endTimestamp: 2 ** 50 },
   };
   const ending = { commitLogOffset: 1, tranStateTableOffset: 1, commitOrRollback: COMMIT };
   const valid = { ...sendFields(topic), ...common, ...numbers, ...ending, sysFlag: 5, subscription: '*', m: false };
@@ -327,13 +328,37 @@ test('requests with odd fields are answered, and break nothing', async () => {
   const body = fc.record({
     clientID: odd,
     clientId: odd,
+    groupName: odd,
+    groupRetryPolicy: json,
     consumerGroup: odd,
     consumerDataSet: list,
     producerDataSet: list,
     mqSet: list,
     subscriptionData: json,
   });
-  const codes = fc.constantFrom(11, 14, 15, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 41, 42, 46, 105, 310, 320);
+  const admin = [12, 21, 28, 106, 200, 201, 202, 203, 204, 206, 207, 208, 222, 300, 307, 325, 351, 352];
+  const codes = fc.constantFrom(
+    ...admin,
+    11,
+    14,
+    15,
+    29,
+    30,
+    31,
+    32,
+    33,
+    34,
+    35,
+    36,
+    37,
+    38,
+    41,
+    42,
+    46,
+    105,
+    310,
+    320,
+  );
   const changes = fc.dictionary(fc.constantFrom(...Object.keys(valid)), odd, { maxKeys: 6 });
   const seen = new Set<number>();
   const property = fc.asyncProperty(codes, changes, body, async (code, changed, content) => {

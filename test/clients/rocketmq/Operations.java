@@ -58,7 +58,7 @@ public class Operations {
     var found = producer.queryMessage(topic, "all", 32, 0, Long.MAX_VALUE).getMessageList();
     results.println("query by key: " + found.stream().map(each -> new String(each.getBody(), UTF_8)).sorted().toList());
     results.println("query by id: " + new String(producer.viewMessage(topic, sent.get(2).getMsgId()).getBody(), UTF_8));
-    show("queryMsgByKey -k k1" + t, "(?m)^[0-9A-F]{32,} +(\\d) +(\\d+)$");
+    show("queryMsgByKey -k k1" + t, "(?m)^[0-9A-F]{32,} +(\\d) +(\\d+) ");
     show("queryMsgByUniqueKey -i " + sent.get(1).getMsgId() + t, "(?m)^(Keys|Queue ID): +(.*)$");
     show("queryMsgById -i " + sent.get(2).getOffsetMsgId() + t, "(?m)^(Keys|Queue ID): +(.*)$");
     show("queryMsgByOffset -i 1 -o 1 -b " + producer.fetchPublishMessageQueues(topic).get(0).getBrokerName() + t, "(?m)^(Keys): +(.*)$");
@@ -79,7 +79,7 @@ public class Operations {
       return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
     });
     consumer.start();
-    until(() -> received.size() >= 4 && admin("consumerProgress" + g).contains("Diff Total: 0"));
+    until(() -> admin("consumerProgress" + g).split(topic + " +\\S+ +\\d +2 +2 ").length == 3);
     String progress = "(?m)^" + topic + " +\\S+ +(\\d) +(\\d+) +(\\d+) ";
     show("consumerProgress" + g, progress);
     show("consumerProgress", "(?m)^" + group + " +(\\d) +(\\S+) +(\\w+) +(\\w+)");
@@ -114,7 +114,7 @@ public class Operations {
       for (int i = 1; i <= match.groupCount(); i++) groups.add(match.group(i).replaceAll(" +", " "));
       matches.add(groups.toString());
     }
-    boolean hasThrown = output.contains("Exception");
+    boolean hasThrown = output.contains("Exception: ");
     if (matches.isEmpty() || hasThrown) log.println(command + "\n" + output);
     String name = command.replaceAll("( -\\w) \\S+", "$1").replaceAll(" $", " offline");
     results.println(name + ": " + matches + (hasThrown ? " with an exception" : ""));

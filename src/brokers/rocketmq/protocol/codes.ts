@@ -24,6 +24,7 @@ export const Request = {
   Lock: 41,
   Unlock: 42,
   CheckSubscription: 46,
+  DeleteKey: 102,
   Route: 105,
   ClusterInfo: 106,
   UpdateGroup: 200,

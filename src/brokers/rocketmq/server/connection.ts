@@ -30,6 +30,8 @@ const HANDLERS: ReadonlyMap<number, Handler> = new Map([
   [Request.CreateTopic, createTopic],
   [Request.DeleteTopic, deleteTopic],
   [Request.DeleteRoute, deleteTopic],
+  // mqadmin deletes a topic's entry in the name server's key-value store, which is always empty here.
+  [Request.DeleteKey, () => ({})],
   [Request.ClusterInfo, clusterInfo],
   [Request.TopicList, topicList],
   [Request.TopicsOfCluster, topicList],

@@ -87,6 +87,7 @@ export const resetOffsets: Handler = async (broker, client, request) => {
   const group = groups.admit(client.group(request.text('group')));
   const name = client.topic('consume', request.text('topic'));
   const [queueId, timestamp] = [request.int('queueId', -1), request.long('timestamp', -1)];
+  const isForce = queueId >= 0 || request.optional('isForce') !== 'false';
   const topic = await topics.require(name, queueId);
   const consumers = await directory.consumers(group);
   if (consumers.some(({ mode }) => mode.consumeType === 'CONSUME_ACTIVELY'))
@@ -96,8 +97,7 @@ export const resetOffsets: Handler = async (broker, client, request) => {
     );
   const targetOf = async (queue: MessageQueue): Promise<QueueEntry<number>> => {
     const offset = await resetTarget(queue, request, timestamp);
-    const mayAdvance = queueId >= 0 || request.optional('isForce') !== 'false';
-    const limit = mayAdvance ? undefined : await groups.offset(group, topic, queue.partition);
+    const limit = isForce ? undefined : await groups.offset(group, topic, queue.partition);
     return [name, queue.partition.index, Math.min(offset, limit ?? offset)];
   };
   const entries =
@@ -106,8 +106,8 @@ export const resetOffsets: Handler = async (broker, client, request) => {
     entries.map(([, id, offset]) => groups.commitNow(group, topics.queue(topic, id).partition, offset)),
   );
   const { body } = offsetTable(entries);
-  const fields = { group, topic: name, queueId: `${queueId}`, timestamp: `${timestamp}`, isForce: 'true' };
-  const given = queueId < 0 ? { isForce: request.optional('isForce') ?? 'true' } : { offset: `${entries[0]![2]}` };
+  const fields = { group, topic: name, queueId: `${queueId}`, timestamp: `${timestamp}`, isForce: `${isForce}` };
+  const given = queueId < 0 ? {} : { offset: `${entries[0]![2]}` };
   await Promise.all(consumers.map((consumer) => directory.reset(group, consumer, { ...fields, ...given }, body)));
   return { body };
 };

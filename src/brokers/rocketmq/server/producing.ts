@@ -14,6 +14,7 @@ import {
   parseProperties,
   SysFlag,
 } from '../protocol/message.js';
+import { isUpgraded } from '../storage/groups.js';
 import { type MessageQueue, storedBytes } from '../storage/message-queue.js';
 import { DLQ_PREFIX, groupOf, RETRY_PREFIX } from '../storage/names.js';
 import { MIN_OVERHEAD_BYTES, overheadBytes } from '../storage/records.js';
@@ -388,7 +389,10 @@ export function takeDelay(properties: Properties, { node, settings }: Broker): n
   const at = number('TIMER_DELIVER_MS');
   for (const name of RELATIVE_DELAYS) properties.delete(name);
   if (level > 0) return delayOf(level, settings.delayLevelsMs);
-  const { now, testClock } = node.environment;
+  const { now, testClock, isTimeAgreed } = node.environment;
+  // The date becomes a delay, which would keep this clock's error. Clocks are compared from feature level 5 on.
+  if (at !== undefined && (seconds ?? ms) === undefined && isTimeAgreed?.() === false && isUpgraded(node))
+    throw new Refusal(Status.ServiceNotAvailable, 'this node has not yet compared its clock with a majority');
   // A client's clock does not follow a test's `advanceTime`.
   const untilMs = at === undefined ? 0 : at - now() + (testClock?.advancedMs ?? 0);
   const delayMs = seconds === undefined ? (ms ?? untilMs) : 1000 * seconds;

@@ -117,7 +117,13 @@ func transactions() {
 func requests() {
 	name := topic("requests", 1)
 	subscribe("requests", name, "*", func(_ context.Context, request *primitive.MessageExt) bool {
-		must(sender.SendSync(ctx, must(consumer.CreateReplyMessage(request, append([]byte("re:"), request.Body...)))))
+		reply := must(consumer.CreateReplyMessage(request, nil))
+		reply.Body = append([]byte("re:"), request.Body...)
+		// RocketMQ refuses a reply until the requester's first heartbeat.
+		for _, err := sender.SendSync(ctx, reply); err != nil; _, err = sender.SendSync(ctx, reply) {
+			fmt.Fprintln(os.Stderr, err)
+			time.Sleep(time.Second)
+		}
 		return true
 	})
 	say("reply", string(must(newProducer("requester").Request(ctx, patience, message(name, "ping"))).Body))
@@ -203,10 +209,13 @@ func topic(name string, queues int) string {
 	tool := must(admin.NewAdmin(admin.WithResolver(resolver())))
 	// RocketMQ's name server is on 9876, and its broker is not.
 	broker := strings.Replace(nameServers[0], ":9876", ":10911", 1)
-	check(tool.CreateTopic(ctx, admin.WithTopicCreate(prefix+name), admin.WithBrokerAddrCreate(broker),
-		admin.WithReadQueueNums(queues), admin.WithWriteQueueNums(queues)))
 	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		if _, err := tool.FetchPublishMessageQueues(ctx, prefix+name); err == nil || time.Now().After(deadline) {
+		err := tool.CreateTopic(ctx, admin.WithTopicCreate(prefix+name), admin.WithBrokerAddrCreate(broker),
+			admin.WithReadQueueNums(queues), admin.WithWriteQueueNums(queues))
+		if err == nil {
+			_, err = tool.FetchPublishMessageQueues(ctx, prefix+name)
+		}
+		if err == nil || time.Now().After(deadline) {
 			check(err)
 			return prefix + name
 		}
