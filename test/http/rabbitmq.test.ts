@@ -87,6 +87,18 @@ test('a message is published through a binding, looked at and taken', async () =
   expect(await call(200, 'POST /exchanges/a%2Fb//publish', message('50%', ''))).toEqual({ routed: true });
 });
 
+test('a stream has the counts of its topic, which goes with its virtual host', async () => {
+  await call(201, 'PUT /vhosts/logs');
+  await call(201, 'PUT /queues/logs/audit', { durable: true, type: 'stream' });
+  await call(200, 'POST /exchanges/logs/amq.default/publish', message('audit', 'hello'));
+  expect(await call(200, 'GET /queues/logs/audit')).toMatchObject({ type: 'stream', messages: 1 });
+  await call(400, 'POST /queues/logs/audit/get', take('ack_requeue_true'));
+  await call(400, 'DELETE /queues/logs/audit/contents');
+  expect(node.cluster.view.topic('amq.logs.audit')).toBeDefined();
+  await call(204, 'DELETE /vhosts/logs');
+  expect(node.cluster.view.topic('amq.logs.audit')).toBeUndefined();
+});
+
 test('deleting a virtual host deletes what is in it', async () => {
   await call(201, 'PUT /vhosts/gone');
   await call(201, 'PUT /queues/gone/q');

@@ -49,6 +49,20 @@ export const amqpMutants = [
     killer: { ...simulation, flags: ['--only', 'clock-jump'] },
   },
   {
+    name: 'amqp-stream-confirms-early',
+    says: 'a message is confirmed when only the leader of its stream has it',
+    file: 'src/brokers/amqp/streams/writer.ts',
+    changes: [["append(builder, 'all',", 'append(builder, 1,']],
+    killer: { workload: 'streams', seeds: [1, 10] },
+  },
+  {
+    name: 'amqp-stream-consumer-skips',
+    says: 'a consumer of a stream skips the message at which its prefetch was used up',
+    file: 'src/brokers/amqp/streams/consumer.ts',
+    changes: [['while (!this.#hasRoom) {', 'if (!this.#hasRoom) continue;\nwhile (!this.#hasRoom) {']],
+    killer: { workload: 'streams', seeds: [1, 10] },
+  },
+  {
     name: 'amqp-ignores-password',
     says: 'a listener with users accepts any password',
     file: 'src/brokers/amqp/server/handshake.ts',

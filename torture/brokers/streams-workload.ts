@@ -122,9 +122,10 @@ class StreamsWorkload implements Workload {
     return this.#use(client, async (channel) => {
       const producer = ++this.#lastId;
       await channel.call('tx.select');
-      for (let sequence = 0; !this.#world.isStopped; await channel.idle(random.below(4000))) {
+      for (let sequence = 0, isLast = false; !isLast; await channel.idle(random.below(4000))) {
+        isLast = this.#world.isStopped;
         const identities = [1, 2].map(() => `transaction ${producer} ${sequence++}`);
-        const rollsBack = random.chance(0.2);
+        const rollsBack = !isLast && random.chance(0.2);
         for (const identity of identities) channel.publish('hash', random.pick(KEYS), identity);
         if (rollsBack) for (const identity of identities) this.#rolledBack.add(identity);
         await channel.call(rollsBack ? 'tx.rollback' : 'tx.commit');

@@ -1,5 +1,6 @@
 /** Streams as topics, on one node. What RabbitMQ can answer too is in test/clients/streams. */
 import { execFile, spawnSync } from 'node:child_process';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
@@ -9,13 +10,13 @@ import { qualify } from '../../../src/brokers/amqp/routing/names.js';
 import { fromRecord } from '../../../src/brokers/amqp/streams/records.js';
 import { topicNameOf } from '../../../src/brokers/amqp/streams/topics.js';
 import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
-import { BatchBuilder, decodeRead, Node, partitionOfKey } from '../../../src/main.js';
+import { BatchBuilder, createBackup, decodeRead, Node, partitionOfKey, restoreBackup } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { startBroker } from '../../../src/testing/main.js';
 import { TOPIC_PATTERN } from '../../../src/topic-name.js';
 import { declare, fill, publish, Session, subscribe, text } from '../../clients/amqp/amqplib/session.mjs';
 import { until } from '../../cluster/harness.js';
-import { sharedDirectory } from '../../temporary-directory.js';
+import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.js';
 
 const STREAM = { 'x-queue-type': 'stream' };
 const FIRST = { arguments: { 'x-stream-offset': 'first' } };
@@ -33,7 +34,8 @@ beforeAll(async () => {
     listen: { host: '127.0.0.1', port: 0 },
     formatIfMissing: true,
     machines: amqpMachines,
-    authorize: ({ operation, topic }) => topic === undefined || topicRights.has(`${operation} ${topic}`),
+    authorize: ({ operation, topic }) =>
+      topic === undefined || topicRights.has('all') || topicRights.has(`${operation} ${topic}`),
   });
   await openQueues(node, { shards: 1 });
   address = `127.0.0.1:${(await listenAmqp(node, { allowAnonymous: true, vhosts: ['/', 'other'] })).port}`;
@@ -246,4 +248,38 @@ test('retention follows the arguments and, while there is one, the policy', asyn
   await until('the topic follows', () => retention() === '86400000 5000000');
   await node.access.change([{ type: 'remove-policy', vhost: '/', name: 'p' }]);
   await until('the topic follows', () => retention() === '7200000 5000000');
+});
+
+test('a binary key arrives in a header', () => {
+  const key = Buffer.from([0, 255]);
+  const { envelope } = fromRecord({ offset: 0, timestamp: 0, key, value: null, headers: [] }, 's', undefined);
+  expect(envelope.routingKey).toBe('s');
+  expect(decodeProperties(envelope.properties).headers.get('x-stream-key').bytes.subarray(5)).toEqual(key);
+});
+
+test('a restored stream has its messages, its bindings and its own topic', async () => {
+  const channel = await open();
+  await channel.bindQueue(await declare(channel, 'saved', STREAM), 'amq.direct', 'save');
+  await publish(channel, 'amq.direct', 'save', 'before');
+  const [directory, restored] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name));
+  topicRights.add('all');
+  onTestFinished(() => void topicRights.delete('all'));
+  await createBackup({ node, directory });
+  await restoreBackup({ directory, dataDirectory: restored, clusterId: 'restored' });
+  const listen = { host: '127.0.0.1', port: 0 };
+  const other = await Node.start({
+    nodeId: 1,
+    clusterId: 'restored',
+    dataDirectory: restored,
+    listen,
+    machines: amqpMachines,
+  });
+  onTestFinished(() => other.close());
+  const session = new Session([`127.0.0.1:${(await listenAmqp(other, { allowAnonymous: true })).port}`], '');
+  const again = await session.channel();
+  await publish(again, 'amq.direct', 'save', 'after');
+  await again.prefetch(2);
+  expect((await (await subscribe(again, 'saved', FIRST)).take(2)).map(text)).toEqual(['before', 'after']);
+  await again.deleteQueue('saved');
+  expect(other.cluster.view.topic('saved')).toBeUndefined();
 });

@@ -5,6 +5,8 @@ import { simulate } from '../../../torture/simulate.js';
 test.each([
   ['amqp', 1, 'commits'],
   ['amqp', 2, 'dead letters'],
+  ['streams', 1, 'transaction'],
+  ['streams', 2, 'transaction'],
   ['queues', 1, 'half messages appended'],
 ])(
   'under faults, the workload %s loses, repeats and reorders nothing (seed %i)',

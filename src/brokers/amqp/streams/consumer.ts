@@ -2,6 +2,7 @@
  * A consumer of a stream. Its position is only here: the client learns offsets from its deliveries, and names one when it comes back.
  * Settling a delivery, in any way, only makes room for the next.
  */
+import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, retry, turn, VarveError } from '../../../main.js';
 import type { ConsumeOptions, Delivery, Message, Queue, QueueConsumer } from '../../../queue/main.js';
 import { EMPTY } from '../../shared/bytes.js';
@@ -48,6 +49,8 @@ export class StreamConsumer implements QueueConsumer {
     this.#options = options;
     this.#readers = readers;
     this.#prefetch = options.prefetch ?? 0;
+    // One for each partition that is waiting to retry.
+    setMaxListeners(0, this.ended);
   }
 
   get ended(): AbortSignal {

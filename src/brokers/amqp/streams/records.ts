@@ -118,8 +118,9 @@ export function fromRecord(record: TopicRecord, stream: string, partition: numbe
     properties['deliveryMode'] ??= 2;
     if (timestamp >= 0) properties['timestamp'] ??= Field.timestamp(Math.floor(timestamp / 1000)).bytes.subarray(1);
   }
-  const isLongKey = key !== null && key.length > SHORT_STRING_BYTES_MAX;
-  if (isLongKey) headers.set('x-stream-key', fieldOf(key));
+  // Some clients fail on a routing key that is not text.
+  const isUnfit = key !== null && (key.length > SHORT_STRING_BYTES_MAX || (exchange === undefined && !isUtf8(key)));
+  if (isUnfit) headers.set('x-stream-key', fieldOf(key));
   const filterValue = headers.get(FILTER_HEADER)?.text;
   const omitted = trim(headers);
   if (omitted > 0) headers.set('x-stream-omitted-headers', Field.long(omitted));
@@ -127,7 +128,7 @@ export function fromRecord(record: TopicRecord, stream: string, partition: numbe
   properties['headers'] = headers.set('x-stream-offset', Field.long(offset));
   const envelope: Envelope = {
     exchange: exchange ?? '',
-    routingKey: key === null || isLongKey ? impliedKey(exchange ?? '', stream) : key.toString('latin1'),
+    routingKey: key === null || isUnfit ? impliedKey(exchange ?? '', stream) : key.toString('latin1'),
     annotations: NO_FIELDS,
     properties: encodeProperties(properties),
     body: value ?? EMPTY,

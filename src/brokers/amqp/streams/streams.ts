@@ -14,7 +14,16 @@ import {
   type TopicView,
   VarveError,
 } from '../../../main.js';
-import type { ConsumeOptions, Declaration, Message, Queue, QueueConsumer, QueueSettings } from '../../../queue/main.js';
+import type {
+  ConsumeOptions,
+  DeadLetter,
+  DeadLetterRoute,
+  Declaration,
+  Message,
+  Queue,
+  QueueConsumer,
+  QueueSettings,
+} from '../../../queue/main.js';
 import { Pacer, Turns } from '../../shared/pacer.js';
 import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { AmqpError, describe, notFound } from '../protocol/errors.js';
@@ -37,6 +46,8 @@ const FIRST_LEADER_MS = 5000;
 const UNCONFIRMED_BYTES_MAX = 16 * 2 ** 20;
 /** What an unconfirmed message costs besides its bytes. */
 const PUBLISH_BYTES = 512;
+/** The partitions that the consumers of one connection may start to read. */
+const READS_MAX = 20_000;
 const THROUGH_ELECTIONS = { when: isTransient, timeoutMs: LEADER_WAIT_MS };
 
 const instances = new WeakMap<Router, Streams>();
@@ -48,6 +59,8 @@ export class Streams {
   readonly #writers = new WeakMap<Queue, StreamWriter>();
   readonly #pages = new WeakMap<Partition, Pages>();
   readonly #readers: Readers;
+  /** By the address of the connection. */
+  readonly #reads = new Map<string, number>();
   readonly #throttled: (() => void)[] = [];
   #unconfirmedBytes = 0;
   #published = 0;
@@ -68,17 +81,7 @@ export class Streams {
     void node.stopped.then(() => this.#stopped.abort());
     followPolicies(router, this.#stopped.signal);
     node.addMetrics(() => this.#metrics());
-    router.engine.route(STREAM_ROUTER, async ({ queue, message }) => {
-      const stream = router.engine.topology.queueById(queue.id) ?? queue;
-      const writer = this.#writerOf(stream);
-      const record = toRecord(toEnvelope(message, queue.name), writer.name);
-      try {
-        return { partition: await writer.partitionFor(record), record };
-      } catch (error) {
-        if (router.engine.topology.queueById(queue.id) === undefined) return { queues: [], message };
-        throw error;
-      }
-    });
+    router.engine.route(STREAM_ROUTER, (letter) => this.#forward(letter));
   }
 
   /**
@@ -111,7 +114,7 @@ export class Streams {
    * Creates the stream's own topic if it is missing, also after a declaration that was interrupted.
    * @returns how many messages the stream has @throws AmqpError PRECONDITION_FAILED
    */
-  async complete({ queue: stream }: Declaration): Promise<number> {
+  async complete({ queue: stream, isNew }: Declaration): Promise<number> {
     const { cluster } = this.#node;
     const name = topicNameOf(stream.name);
     if (cluster.view.topic(name) === undefined && !isAdopted(stream)) {
@@ -124,6 +127,10 @@ export class Streams {
     }
     const topic = topicOf(cluster.view, stream);
     if (topic === undefined) {
+      if (isNew) {
+        await this.#router.engine.delete(stream);
+        throw refusal(stream.name, `topic '${name}' was created or deleted at the same time; try again`);
+      }
       const state = isAdopted(stream) ? 'has been deleted' : 'was created by somebody else';
       throw refusal(stream.name, `topic '${name}' ${state}; delete the stream and declare it again`);
     }
@@ -190,22 +197,28 @@ export class Streams {
     let known = topic.partitions.length;
     const subscription = subscriptionOf(args, known, environment.now(), describe('queue', vhost, name));
     const indexes = subscription.partition === undefined ? [...topic.partitions.keys()] : [subscription.partition];
-    const sources = indexes.map((index) => this.#pagesOf(topic, index, name));
-    const offsets = await Promise.all(
-      sources.map((pages) => retry(environment, THROUGH_ELECTIONS, () => pages.locate(subscription.start))),
-    );
     const consumer = new StreamConsumer(stream, subscription, { ...options, onError }, this.#readers);
     const { prefetch, exclusive, origin } = options;
-    // It takes nothing. Through it the consumer is counted and listed, and learns that the stream is deleted or the node cut off.
-    consumer.registration = await this.#router.engine.consume(stream, {
-      prefetch,
-      exclusive,
-      origin,
-      filter: () => false,
-      onDelivery: () => {},
-      onCancel: (reason) => consumer.end(reason),
-    });
-    for (const [i, pages] of sources.entries()) consumer.follow(pages, offsets[i]!);
+    this.#countReads(origin?.client.address ?? '', indexes.length, consumer.ended);
+    try {
+      const sources = indexes.map((index) => this.#pagesOf(topic, index, name));
+      const offsets = await Promise.all(
+        sources.map((pages) => retry(environment, THROUGH_ELECTIONS, () => pages.locate(subscription.start))),
+      );
+      // It takes nothing. Through it the consumer is counted and listed, and learns that the stream is deleted or the node cut off.
+      consumer.registration = await this.#router.engine.consume(stream, {
+        prefetch,
+        exclusive,
+        origin,
+        filter: () => false,
+        onDelivery: () => {},
+        onCancel: (reason) => consumer.end(reason),
+      });
+      for (const [i, pages] of sources.entries()) consumer.follow(pages, offsets[i]!);
+    } catch (error) {
+      await consumer.cancel();
+      throw error instanceof VarveError && error.code === 'UNKNOWN_TOPIC' ? notFound('queue', vhost, name) : error;
+    }
     const followAdded = (): void => {
       const now = cluster.view.topicById(topic.topicId);
       if (now === undefined) consumer.end('deleted');
@@ -215,6 +228,34 @@ export class Streams {
     consumer.ended.addEventListener('abort', cluster.watch(followAdded));
     environment.nextTurn(followAdded);
     return consumer;
+  }
+
+  /** @throws AmqpError RESOURCE_ERROR */
+  #countReads(connection: string, partitions: number, until: AbortSignal): void {
+    const add = (change: number): void => {
+      const count = (this.#reads.get(connection) ?? 0) + change;
+      if (count > READS_MAX)
+        throw new AmqpError('RESOURCE_ERROR', `a connection may read ${READS_MAX} partitions of streams: open another`);
+      if (count === 0) this.#reads.delete(connection);
+      else this.#reads.set(connection, count);
+    };
+    add(partitions);
+    until.addEventListener('abort', () => add(-partitions));
+  }
+
+  /** What was on its way to the own topic of a deleted stream is dropped, and never reaches a new stream of that name. */
+  async #forward({ queue, message }: DeadLetter): Promise<DeadLetterRoute> {
+    const { topology } = this.#router.engine;
+    const dropped = { queues: [], message };
+    if (!isAdopted(queue) && (topology.queue(queue.name)?.id ?? 0) > queue.id) return dropped;
+    const writer = this.#writerOf(topology.queueById(queue.id) ?? queue);
+    const record = toRecord(toEnvelope(message, queue.name), writer.name);
+    try {
+      return { partition: await writer.partitionFor(record), record };
+    } catch (error) {
+      if (error instanceof AmqpError && topology.queueById(queue.id) === undefined) return dropped;
+      throw error;
+    }
   }
 
   async #append(stream: Queue, message: Message): Promise<void> {
