@@ -10,7 +10,7 @@ const PREFETCH = 64;
 
 /** A producer of either protocol. */
 export interface CheckedProducer {
-  readonly transport: BrokerConnection;
+  readonly transport: Pick<BrokerConnection, 'closed' | 'writable' | 'whenWritable'>;
   readonly producerGroups: Set<string>;
   /** Asks it about a half message. @returns false if the ACLs no longer allow that */
   check(group: string, half: HeldMessage, delivery: Delivery): boolean;
