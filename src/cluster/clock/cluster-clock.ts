@@ -56,7 +56,11 @@ export class ClusterClock {
     this.#onEvent = onEvent;
     this.#own = machine.now() - machine.monotonic();
     this.#agreed = this.#own;
-    const agreed = { now: () => this.#now(), observe: (time: number) => this.#observe(time) };
+    const agreed = {
+      now: () => this.#now(),
+      observe: (time: number) => this.#observe(time),
+      isTimeAgreed: () => this.#isConfirmed,
+    };
     // Nodes that share a test's clock have nothing to agree on.
     this.environment = Object.freeze({ ...machine, ...(machine.testClock === undefined && agreed) });
   }
