@@ -97,6 +97,7 @@ export class FrameWriter {
     const mark = writer.int8(FrameType.HEADER).int16(channel).beginSize();
     writer.int16(BASIC_CLASS).int16(0).int64(body.length).bytes(properties).endSize(mark).int8(FRAME_END);
     const step = this.frameMax - OVERHEAD_BYTES;
+    if (body.length > step) writer.expect(body.length + Math.ceil(body.length / step) * OVERHEAD_BYTES);
     for (let start = 0; start < body.length; start += step) {
       this.#frame(FrameType.BODY, channel, body.length <= step ? body : body.subarray(start, start + step));
     }

@@ -1,25 +1,9 @@
-/** Runs the amqplib scenarios, several at once, and prints their results in order. */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { inParallel } from '../../../../dist/src/in-parallel.js';
+/** Runs the amqplib scenarios. */
 import { consuming } from './consuming.mjs';
 import { queueArguments } from './queue-arguments.mjs';
 import { refusals } from './refusals.mjs';
 import { routing } from './routing.mjs';
+import { runScenarios } from './scenarios.mjs';
 import { scheduling } from './scheduling.mjs';
-import { Session } from './session.mjs';
 
-const SCENARIOS_AT_ONCE = 8;
-const SCENARIO_LIMIT_MS = Number(process.env.SCENARIO_LIMIT_MS ?? 120_000);
-
-const [address, prefix] = process.argv.slice(2);
-const scenarios = Object.entries({ ...routing, ...consuming, ...queueArguments, ...refusals, ...scheduling });
-const lines = [];
-await inParallel([...scenarios.entries()], SCENARIOS_AT_ONCE, async ([i, [name, scenario]]) => {
-  const session = new Session(address.split(','), `${prefix}${i}-`);
-  const late = sleep(SCENARIO_LIMIT_MS, 'timed out', { ref: false });
-  const result = await Promise.race([scenario(session), late]).catch((error) => `failed: ${error.message}`);
-  const shown = typeof result === 'string' ? result : JSON.stringify(result);
-  lines[i] = `${name}: ${shown.replaceAll(session.name(''), '')}\n`;
-  await session.close();
-});
-process.stdout.write(lines.join(''), () => process.exit());
+await runScenarios({ ...routing, ...consuming, ...queueArguments, ...refusals, ...scheduling });
