@@ -53,7 +53,7 @@ export const amqpMutants = [
     says: 'a message is confirmed when only the leader of its stream has it',
     file: 'src/brokers/amqp/streams/writer.ts',
     changes: [["append(builder, 'all',", 'append(builder, 1,']],
-    killer: { workload: 'streams', seeds: [1, 10] },
+    killer: { workload: 'streams', seeds: [1, 10], flags: ['--only', 'kill,partition', '--fault-every', '1'] },
   },
   {
     name: 'amqp-stream-consumer-skips',
