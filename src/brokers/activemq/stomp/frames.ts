@@ -37,6 +37,9 @@ const ESCAPED: Readonly<Record<string, string>> = {
 /** 1.0 has no escapes, but a line break or a NUL from another protocol must not begin a header or a frame. */
 const SPECIAL: Readonly<Record<Version, RegExp>> = { '1.0': /[\n\0]/g, '1.1': /[\n:\\\0]/g, '1.2': /[\n\r:\\\0]/g };
 
+/** They repeat the broker's ids and names, which have colons. go-stomp escapes those even in 1.0, and ActiveMQ accepts that. */
+const ECHOED: ReadonlySet<string> = new Set(['message-id', 'destination', 'reply-to']);
+
 export type Headers = Map<string, string>;
 
 export interface Frame {
@@ -109,7 +112,9 @@ export class FrameDecoder {
       const colon = line.indexOf(':');
       const name = this.#unescape(colon < 0 ? line : line.slice(0, colon));
       const value = colon < 0 ? '' : this.#unescape(line.slice(colon + 1));
-      if (!this.#headers.has(name)) this.#headers.set(name, (this.version ?? '1.0') === '1.0' ? value.trim() : value);
+      if (this.#headers.has(name)) return;
+      if ((this.version ?? '1.0') !== '1.0') this.#headers.set(name, value);
+      else this.#headers.set(name, (ECHOED.has(name) ? value.replaceAll('\\c', ':') : value).trim());
     }
   }
 
