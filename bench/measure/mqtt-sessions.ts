@@ -20,7 +20,8 @@ import { startServer } from '../peers/server.js';
 const MIB = 2 ** 20;
 const LIMIT_BYTES_EACH = (150 * MIB) / 10_000;
 const AT_ONCE = 200;
-const IDLE_MS = 5000;
+/** V8 gives back the garbage of the connecting once the process has been idle for a while. */
+const IDLE_MS = 30_000;
 
 const { count, clean } = script('measure mqtt-sessions', 'memory of idle MQTT sessions')
   .option('--count <n>', 'sessions', integerArgument(1, 16_000), 10_000)
@@ -56,9 +57,12 @@ try {
   await openSession(port, 'first');
   const before = memoryBytes(server.pid!, 'RssAnon');
   await inParallel([...Array(count).keys()], AT_ONCE, (i) => openSession(port, `device-${i}`));
+  const atFirst = memoryBytes(server.pid!, 'RssAnon') - before;
   await delay(IDLE_MS);
   const added = memoryBytes(server.pid!, 'RssAnon') - before;
-  console.log(`${count} sessions: ${Math.round(added / MIB)} MiB more than the ${Math.round(before / MIB)} MiB before`);
+  console.log(
+    `${count} sessions: ${Math.round(added / MIB)} MiB more than the ${Math.round(before / MIB)} MiB before (${Math.round(atFirst / MIB)} at first)`,
+  );
   if (added > count * LIMIT_BYTES_EACH) process.exitCode = 1;
 } finally {
   await cleanup.finish();

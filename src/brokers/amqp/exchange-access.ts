@@ -71,7 +71,9 @@ export class ExchangeAccess {
   queueSettings(args: AmqpFields): QueueSettings {
     const declaration = { durable: true, exclusive: false, autoDelete: false, arguments: tableOf(args) };
     try {
-      return settingsOf(declaration, 'a queue', this.#nodeId);
+      const settings = Object.entries(settingsOf(declaration, 'a queue', this.#nodeId));
+      // Every node keeps several copies of them for each queue.
+      return Object.fromEntries(settings.filter(([, value]) => value !== undefined));
     } catch (error) {
       return rethrow(error);
     }

@@ -6,7 +6,6 @@ import {
   type MachineHandle,
   type MachineSession,
   type Node,
-  qualifyName,
   retry,
   sleep,
   VarveError,
@@ -32,21 +31,9 @@ export interface Member {
   end(reason: VarveError): Promise<void>;
 }
 
-/** In the `metadata` of a session's queue. It is stored, so it must stay readable. */
-export interface QueueMark {
-  readonly client: string;
-  readonly session: number;
-}
-
-export const clientKey = (vhost: string, clientId: string): string => `${vhost}\0${clientId}`;
-export const splitClient = (key: string): string[] => key.split(/\0(?=[^\0]*$)/);
-export const markOf = ({ settings }: Queue): QueueMark | undefined =>
-  (settings.metadata as { mqtt?: QueueMark } | null | undefined)?.mqtt;
-
-/** RabbitMQ's name, so that its permissions and policies apply. */
-export function queueNameOf(client: string): string {
-  const [vhost, clientId] = splitClient(client);
-  return qualifyName(vhost!, `mqtt-subscription-${clientId}qos1`);
+/** The id of the session that a queue belongs to. It is stored in the queue's `metadata`. */
+export function sessionOf({ settings }: Queue): number | undefined {
+  return (settings.metadata as { mqtt?: number } | null | undefined)?.mqtt;
 }
 
 export class Broker {
@@ -79,7 +66,7 @@ export class Broker {
     this.handle = node.machine(TOPIC, 0);
     this.maxRetainedBytes = maxRetainedBytes;
     this.#owner = this.engine.owner();
-    this.#queueSettings = exchanges.queueSettings({ 'x-single-active-consumer': true });
+    this.#queueSettings = { ...exchanges.queueSettings({}), singleActiveConsumer: true };
     this.#evictions = node.channel('mqtt-evictions');
     this.#evictions.serve((connection) => this.#evict(connection));
     void this.#watchHolder();
@@ -88,6 +75,8 @@ export class Broker {
   static async open(node: Node, maxRetainedBytes: number): Promise<Broker> {
     const topic = { machine: MACHINE_KIND, offsets: 'sparse', maxBatchBytes: 2 * MAX_RETAINED_PACKET_BYTES } as const;
     const [exchanges] = await Promise.all([openExchanges(node), ensureInternalTopic(node.cluster, TOPIC, topic)]);
+    // A subscriber must be able to connect, in order to drain a full disk. The engine keeps measuring it.
+    await node.keepHeadroom([TOPIC]);
     return new Broker(node, exchanges, maxRetainedBytes);
   }
 
@@ -141,16 +130,15 @@ export class Broker {
   }
 
   /** Creates a session's queue, in place of that of an earlier session. @throws Refusal */
-  async declare(mark: QueueMark, isExclusive: boolean): Promise<Queue> {
-    const name = queueNameOf(mark.client);
-    const settings = { ...this.#queueSettings, metadata: { ...(this.#queueSettings.metadata as object), mqtt: mark } };
+  async declare(name: string, id: number, isExclusive: boolean): Promise<Queue> {
+    const settings = { ...this.#queueSettings, metadata: { ...(this.#queueSettings.metadata as object), mqtt: id } };
     for (;;) {
       const { queue } = await this.engine.declare(name, settings, isExclusive ? this.#owner : undefined);
-      const session = markOf(queue)?.session;
-      if (session === mark.session) return queue;
+      const session = sessionOf(queue);
+      if (session === id) return queue;
       if (session === undefined)
         throw new Refusal(Reason.implementationSpecific, `queue ${JSON.stringify(name)} is not of MQTT: delete it`);
-      if (session > mark.session) throw takenOver();
+      if (session > id) throw takenOver();
       await this.delete(queue);
     }
   }

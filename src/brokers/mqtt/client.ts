@@ -2,7 +2,6 @@
 import type { IConnectPacket } from 'mqtt-packet';
 import { type Node, type Operation, qualifyName, type VarveError } from '../../main.js';
 import type { BrokerConnection } from '../shared/kit.js';
-import { clientKey, queueNameOf } from './broker.js';
 import type { Will } from './machine.js';
 import { messageOf, pack } from './messages.js';
 import type { Receiver } from './outbox.js';
@@ -19,13 +18,12 @@ export class Client implements Receiver {
   readonly fail: (error: unknown) => void;
   readonly id: string;
   readonly vhost: string;
-  /** In the replicated state. */
+  /** The name of its session's queue, which also stands for the client in the replicated state. */
   readonly key: string;
   readonly version: number;
   readonly receiveMaximum: number;
   readonly maxPacketBytes: number;
   readonly #node: Node;
-  readonly #names: { readonly exchange: string; readonly queue: string };
 
   /** @throws Refusal */
   constructor(node: Node, transport: BrokerConnection, packet: IConnectPacket, fail: (error: unknown) => void) {
@@ -45,29 +43,26 @@ export class Client implements Receiver {
     this.fail = fail;
     this.id = clientId || `varve-${node.environment.randomBytes(16).toString('base64url')}`;
     this.vhost = prefix !== '' && node.access.virtualHost(prefix) !== undefined ? prefix : DEFAULT_VHOST;
-    this.key = clientKey(this.vhost, this.id);
+    // RabbitMQ's name, so that its permissions and policies apply.
+    this.key = qualifyName(this.vhost, `mqtt-subscription-${this.id}qos1`);
     this.version = protocolVersion!;
     this.receiveMaximum = receiveMaximum;
     this.maxPacketBytes = maximumPacketSize;
-    this.#names = { exchange: qualifyName(this.vhost, EXCHANGE), queue: queueNameOf(this.key) };
     [transport.name, transport.vhost] = [this.id, this.vhost];
-  }
-
-  get queueName(): string {
-    return this.#names.queue;
   }
 
   /** A user name may be `vhost:user`. A listener without users ignores it. @throws Refusal */
   async logIn({ username = '', password }: IConnectPacket): Promise<void> {
     const { transport, vhost } = this;
-    const refusal = new Refusal(Reason.badLogin, 'wrong or missing user name or password', 'AUTHENTICATION_FAILED');
+    const refusal = (): Refusal =>
+      new Refusal(Reason.badLogin, 'wrong or missing user name or password', 'AUTHENTICATION_FAILED');
     if (username !== '' && transport.mechanisms.length > 0) {
       const user = username.startsWith(`${vhost}:`) ? username.slice(vhost.length + 1) : username;
       await transport.login(user, password?.toString() ?? '').catch((error: VarveError) => {
-        throw error.code === 'AUTHENTICATION_FAILED' ? refusal : error;
+        throw error.code === 'AUTHENTICATION_FAILED' ? refusal() : error;
       });
     }
-    if (!transport.isAuthenticated) throw refusal;
+    if (!transport.isAuthenticated) throw refusal();
     this.checkVirtualHost();
   }
 
@@ -87,7 +82,12 @@ export class Client implements Receiver {
       throw new Refusal(Reason.qosNotSupported, 'the QoS of a will must be 0 or 1');
     const message = messageOf(will, userProperties);
     this.require('produce', 'exchange');
-    return { packet: pack(message), delayMs: 1000 * (will.properties?.willDelayInterval ?? 0) };
+    return {
+      vhost: this.vhost,
+      clientId: this.id,
+      packet: pack(message),
+      delayMs: 1000 * (will.properties?.willDelayInterval ?? 0),
+    };
   }
 
   /** What it takes to declare a queue, bind it and consume from it. */
@@ -99,12 +99,16 @@ export class Client implements Receiver {
   /** @throws Refusal */
   require(operation: Operation, type: 'exchange' | 'queue'): void {
     if (this.#may(operation, type)) return;
-    const message = `no right to ${operation} on ${type} ${JSON.stringify(this.#names[type])}`;
+    const message = `no right to ${operation} on ${type} ${JSON.stringify(this.#nameOf(type))}`;
     throw new Refusal(Reason.notAuthorized, message, 'NOT_AUTHORIZED');
   }
 
+  #nameOf(type: 'exchange' | 'queue'): string {
+    return type === 'queue' ? this.key : qualifyName(this.vhost, EXCHANGE);
+  }
+
   #may(operation: Operation, type: 'exchange' | 'queue'): boolean {
-    const [{ access }, resource] = [this.transport, { type, name: this.#names[type] }];
+    const [{ access }, resource] = [this.transport, { type, name: this.#nameOf(type) }];
     if (access.allows(operation, resource)) return true;
     access.denied(operation, resource);
     return false;

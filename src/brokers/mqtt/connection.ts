@@ -2,7 +2,7 @@
 import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
 import { isTransient, type Node, VarveError } from '../../main.js';
 import type { BrokerConnection, FrameHandler } from '../shared/kit.js';
-import { type Broker, type Member, markOf } from './broker.js';
+import { type Broker, type Member, sessionOf } from './broker.js';
 import { Client } from './client.js';
 import type { Connected } from './machine.js';
 import type { MqttSettings } from './options.js';
@@ -118,10 +118,10 @@ export class MqttConnection implements FrameHandler, Member {
   }
 
   /** Call it about once a second. While the broker has packets to answer, it may not be reading. */
-  check(now: number): void {
+  check(now: number, hasAccessChanged: boolean): void {
     if (this.#transport.closed) return;
     try {
-      if (this.#state === 'open') this.#session!.client.checkVirtualHost();
+      if (this.#state === 'open' && hasAccessChanged) this.#session!.client.checkVirtualHost();
       if (this.#state === 'open' && this.#unanswered > 0) this.#heardAt = Math.max(this.#heardAt, now);
       if (now - this.#heardAt <= this.#patienceMs) return;
       if (this.#state === 'open' || this.#state === 'new')
@@ -146,10 +146,9 @@ export class MqttConnection implements FrameHandler, Member {
       case 'pingreq':
         return void this.#write({ cmd: 'pingresp' });
       case 'subscribe': {
-        const mark = { client: client.key, session: connected.session };
         const declare = (): ReturnType<Broker['declare']> => {
           session.isEmpty = false;
-          return broker.declare(mark, session.expiryMs === 0);
+          return broker.declare(client.key, connected.session, session.expiryMs === 0);
         };
         const answer = (codes: number[]): void => {
           const granted = this.#version === 5 ? codes : codes.map((code) => Math.min(code, Reason.unspecified));
@@ -193,7 +192,7 @@ export class MqttConnection implements FrameHandler, Member {
     const { topology } = broker.engine;
     await topology.whenCurrent();
     // Without this, anybody could end another's session.
-    if (topology.queue(client.queueName) !== undefined) client.require(clean ? 'admin' : 'consume', 'queue');
+    if (topology.queue(client.key) !== undefined) client.require(clean ? 'admin' : 'consume', 'queue');
     if (transport.closed) return;
     const connected = await broker.join(this, client.key, clean, expiryMs, will);
     const [publisher, subscriptions] = [new Publisher(broker, client), new Subscriptions(broker, client)];
@@ -201,8 +200,8 @@ export class MqttConnection implements FrameHandler, Member {
     const session = { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill: false, isEmpty: false };
     this.#session = session;
     await topology.whenCurrent();
-    const queue = topology.queue(client.queueName);
-    const sessionPresent = queue !== undefined && markOf(queue)?.session === connected.session;
+    const queue = topology.queue(client.key);
+    const sessionPresent = queue !== undefined && sessionOf(queue) === connected.session;
     if (sessionPresent && !transport.closed) await subscriptions.attach(queue);
     if (transport.closed) return;
     [this.#state, session.sendsWill, session.isEmpty] = ['open', true, !sessionPresent && will === undefined];

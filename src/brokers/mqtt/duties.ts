@@ -1,6 +1,6 @@
 /** What the leader of the machine does: it publishes wills, and deletes the queues of ended sessions. Both may be repeated. */
 import { isTransient } from '../../main.js';
-import { type Broker, markOf, queueNameOf, splitClient } from './broker.js';
+import { type Broker, sessionOf } from './broker.js';
 import type { MqttMachine, PendingWill } from './machine.js';
 import { unpack } from './messages.js';
 
@@ -19,8 +19,8 @@ export async function runDuties(broker: Broker): Promise<void> {
   };
   const deleteIfEnded = (machine: MqttMachine, name: string): void => {
     const queue = topology.queue(name);
-    const mark = queue && markOf(queue);
-    if (mark && machine.hasEnded(mark.client, mark.session)) broker.delete(queue).catch(report);
+    const session = queue && sessionOf(queue);
+    if (session !== undefined && machine.hasEnded(name, session)) broker.delete(queue!).catch(report);
   };
 
   while (!broker.signal.aborted) {
@@ -29,7 +29,7 @@ export async function runDuties(broker: Broker): Promise<void> {
     if (running?.isLeading && topology.isCurrent) {
       const { machine } = running;
       machine.onWork = (client) => {
-        if (client !== undefined) return deleteIfEnded(machine, queueNameOf(client));
+        if (client !== undefined) return deleteIfEnded(machine, client);
         hasWork = true;
         wake();
       };
@@ -37,7 +37,7 @@ export async function runDuties(broker: Broker): Promise<void> {
         sweptAt = environment.monotonic();
         for (const { name } of topology.queues()) deleteIfEnded(machine, name);
       }
-      const wills = [...machine.dueWills()].slice(0, WILLS_AT_ONCE);
+      const wills = broker.engine.blocked === undefined ? [...machine.dueWills()].slice(0, WILLS_AT_ONCE) : [];
       await Promise.all(wills.map((will) => publishWill(broker, will).then(() => (hasWork = true), report)));
     } else sweptAt = -Infinity;
     if (hasWork) continue;
@@ -48,8 +48,10 @@ export async function runDuties(broker: Broker): Promise<void> {
   }
 }
 
-async function publishWill(broker: Broker, { client, connection, packet }: PendingWill): Promise<void> {
-  const [vhost, clientId] = splitClient(client) as [string, string];
+async function publishWill(
+  broker: Broker,
+  { client, connection, vhost, clientId, packet }: PendingWill,
+): Promise<void> {
   const message = unpack(packet);
   if (message.retain && !(await broker.retain(vhost, message))) broker.counts.dropped++;
   await broker.engine.topology.whenCurrent();

@@ -57,13 +57,14 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
   const settings = resolveMqttSettings(options);
   const connections = new Set<MqttConnection>();
   const host: Host = { node, settings, connections, broker: () => brokerOf(node, settings.maxRetainedBytes) };
-  const check = (): void => {
+  const check = (hasAccessChanged: boolean): void => {
     const now = environment.monotonic();
-    for (const connection of connections) connection.check(now);
+    for (const connection of connections) connection.check(now, hasAccessChanged);
   };
   // After a blocked event loop, what clients have sent meanwhile is read first.
-  const timer = environment.every(CHECK_MS, () => environment.nextTurn(check));
+  const timer = environment.every(CHECK_MS, () => environment.nextTurn(() => check(false)));
   timer.unref();
+  const unwatch = node.access.watch(() => environment.nextTurn(() => check(true)));
   const { listener, opened } = await startListener(
     node,
     { ...shared, maxConnections },
@@ -80,6 +81,7 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
       open: host.broker,
       finish() {
         environment.cancel(timer);
+        unwatch();
         return Promise.all(Array.from(connections, (connection) => connection.release()));
       },
     },

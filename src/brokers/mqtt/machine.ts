@@ -17,12 +17,14 @@ const MAX_WAITING_WILL_BYTES = 64 * 2 ** 20;
 const PART_ITEMS = 64;
 
 export interface Will {
+  readonly vhost: string;
+  readonly clientId: string;
   readonly packet: Uint8Array;
   readonly delayMs: number;
 }
 
 export interface Session {
-  /** Its virtual host, NUL, and its client id. */
+  /** The name of its queue, which has the virtual host and the client id in it. */
   readonly client: string;
   /** The stamp of its first connection. */
   readonly id: number;
@@ -36,10 +38,9 @@ export interface Session {
 }
 
 /** The will of a connection that has ended. */
-export interface PendingWill {
+export interface PendingWill extends Will {
   readonly client: string;
   readonly connection: number;
-  readonly packet: Uint8Array;
   /** 0 once it is to be published. */
   dueAt: number;
   /** It waits for its delay, and is dropped if the session is resumed. */
@@ -262,8 +263,8 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | 
   }
 }
 
-function pending({ client, connection }: Session, { packet }: Will, isDelayed: boolean): PendingWill {
-  return { client, connection, packet, dueAt: 0, isDelayed };
+function pending({ client, connection }: Session, will: Will, isDelayed: boolean): PendingWill {
+  return { ...will, client, connection, dueAt: 0, isDelayed };
 }
 
 /** Or it would keep its whole batch in memory. */

@@ -19,6 +19,8 @@ export class Publisher {
   readonly #aliases: string[] = [];
   /** Set while a message has to wait before it goes to the engine. Later ones wait behind it, and fail with it. */
   #routed: Promise<unknown> | undefined;
+  /** Set while messages wait for disk space, before they are retained. */
+  #unblocked: Promise<void> | undefined;
 
   constructor(broker: Broker, client: Client) {
     this.#broker = broker;
@@ -78,14 +80,30 @@ export class Publisher {
 
   /** @returns undefined if it cannot be retained */
   async #routeLater(message: MqttMessage): Promise<RoutedMessage[] | undefined> {
-    const { vhost, transport } = this.#client;
-    const [isKept] = await Promise.all([!message.retain || this.#broker.retain(vhost, message), this.#routed]);
+    const earlier = this.#routed;
+    if (this.#broker.engine.blocked !== undefined) this.#unblocked ??= this.#whenUnblocked();
+    if (this.#unblocked !== undefined) await this.#unblocked;
+    const [isKept] = await Promise.all([!message.retain || this.#broker.retain(this.#client.vhost, message), earlier]);
+    // With QoS 0, closing is the only way to tell the publisher.
+    if (!isKept && message.qos === 0)
+      throw new Refusal(Reason.quotaExceeded, 'there is no room for a retained message', 'OVERLOADED');
     if (!isKept) return undefined;
+    await this.#whenRoutable();
+    return this.#route(message);
+  }
+
+  async #whenUnblocked(): Promise<void> {
+    await this.#whenRoutable();
+    // Not at once, or a new message could pass those that have waited.
+    this.#client.transport.environment.nextTurn(() => (this.#unblocked = undefined));
+  }
+
+  /** @throws VarveError CLOSED */
+  async #whenRoutable(): Promise<void> {
     while (!this.#mayRoute) {
-      if (transport.closed) throw new VarveError('CLOSED', 'the connection has ended');
+      if (this.#client.transport.closed) throw new VarveError('CLOSED', 'the connection has ended');
       await this.#broker.pause(WAIT_MS);
     }
-    return this.#route(message);
   }
 
   get #mayRoute(): boolean {

@@ -68,7 +68,12 @@ export class Subscriptions {
       const { topic: filter, qos, nl = false, rap = false, rh = ALWAYS } = wanted;
       const refusal = this.#refusalOf(wanted, known);
       if (refusal !== undefined) return refusal;
-      const options: Options = { qos: qos ? 1 : 0, 'no-local': nl, 'retain-as-published': rap, ...(id && { id }) };
+      const options: Options = {
+        qos: qos ? 1 : 0,
+        ...(nl && { 'no-local': nl }),
+        ...(rap && { 'retain-as-published': rap }),
+        ...(id && { id }),
+      };
       accepted.set(filter, { filter, options });
       if (rh === ALWAYS || (rh === IF_NEW && !known.has(filter))) wantRetained.push({ filter, options });
       known.add(filter);

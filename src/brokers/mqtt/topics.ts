@@ -15,7 +15,9 @@ export function isFilter(filter: string): boolean {
 }
 
 export function matches(filter: string, topic: string): boolean {
-  if (filter === topic) return true;
+  const wildcard = filter.search(/[+#]/);
+  if (wildcard < 0) return filter === topic;
+  if (wildcard > 1 && !topic.startsWith(filter.slice(0, wildcard - 1))) return false;
   if (topic.startsWith('$') && !filter.startsWith('$')) return false;
   const [wanted, levels] = [filter.split('/'), topic.split('/')];
   for (const [i, level] of wanted.entries()) {
