@@ -1,6 +1,6 @@
 /**
- * `npm run measure -- mqtt-sessions`: what idle MQTT sessions add to the anonymous memory of one node, which has all connections and
- * every replica. Each session is connected, and has a subscription and a will.
+ * `npm run measure -- mqtt-sessions`: what idle MQTT sessions add to the anonymous memory of each node. They are spread over
+ * the nodes, and each is connected and has a will and a subscription.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -20,14 +20,14 @@ import { startServer } from '../peers/server.js';
 const MIB = 2 ** 20;
 const LIMIT_BYTES_EACH = (150 * MIB) / 10_000;
 const AT_ONCE = 200;
-/** V8 gives back the garbage of the connecting once the process has been idle for a while. */
-const IDLE_MS = 30_000;
+const IDLE_MS = 10_000;
 
-const { count, clean } = script('measure mqtt-sessions', 'memory of idle MQTT sessions')
+const { count, nodes, clean } = script('measure mqtt-sessions', 'memory of idle MQTT sessions')
   .option('--count <n>', 'sessions', integerArgument(1, 16_000), 10_000)
+  .option('--nodes <n>', 'size of the cluster', integerArgument(1, 5), 3)
   .option('--clean', 'sessions that end with their connection')
   .parse()
-  .opts<{ count: number; clean?: true }>();
+  .opts<{ count: number; nodes: number; clean?: true }>();
 
 async function openSession(port: number, clientId: string): Promise<void> {
   const socket = connect(port, '127.0.0.1');
@@ -49,21 +49,23 @@ async function openSession(port: number, clientId: string): Promise<void> {
 
 const cleanup = new Cleanup();
 try {
-  const [own, port] = (await freePorts(2)) as [number, number];
-  const flags = `node --id 1 --cluster-id measure --data data --format-if-missing --listen 127.0.0.1:${own} --mqtt-listen 127.0.0.1:${port}`;
-  const args = [compiled('src/cli/main.js'), ...flags.split(' ')];
-  const server = startServer({ name: 'varve', command: process.execPath, args, folder: cleanup.folder() }, cleanup);
-  await server.logged('"ready"');
-  await openSession(port, 'first');
-  const before = memoryBytes(server.pid!, 'RssAnon');
-  await inParallel([...Array(count).keys()], AT_ONCE, (i) => openSession(port, `device-${i}`));
-  const atFirst = memoryBytes(server.pid!, 'RssAnon') - before;
+  const free = await freePorts(2 * nodes);
+  const ports = free.slice(nodes);
+  const peers = ports.map((_, i) => `${i + 1}@127.0.0.1:${free[i]}`);
+  const servers = ports.map((port, i) => {
+    const flags = `node --id ${i + 1} --cluster-id measure --data data --format-if-missing --peers ${peers}`;
+    const addresses = `--listen 127.0.0.1:${free[i]} --mqtt-listen 127.0.0.1:${port}`;
+    const args = [compiled('src/cli/main.js'), ...`${flags} ${addresses}`.split(' ')];
+    return startServer({ name: `varve-${i + 1}`, command: process.execPath, args, folder: cleanup.folder() }, cleanup);
+  });
+  await Promise.all(servers.map((server) => server.logged('"ready"')));
+  for (const port of ports) await openSession(port, `first-${port}`);
+  const before = servers.map(({ pid }) => memoryBytes(pid!));
+  await inParallel([...Array(count).keys()], AT_ONCE, (i) => openSession(ports[i % nodes]!, `device-${i}`));
   await delay(IDLE_MS);
-  const added = memoryBytes(server.pid!, 'RssAnon') - before;
-  console.log(
-    `${count} sessions: ${Math.round(added / MIB)} MiB more than the ${Math.round(before / MIB)} MiB before (${Math.round(atFirst / MIB)} at first)`,
-  );
-  if (added > count * LIMIT_BYTES_EACH) process.exitCode = 1;
+  const added = servers.map(({ pid }, i) => memoryBytes(pid!) - before[i]!);
+  console.log(`${count} sessions add ${added.map((bytes) => Math.round(bytes / MIB)).join(', ')} MiB`);
+  if (Math.max(...added) > count * LIMIT_BYTES_EACH) process.exitCode = 1;
 } finally {
   await cleanup.finish();
 }

@@ -65,7 +65,17 @@ export function readInPlace(accepted: Socket): InPlaceSocket {
   if (typeof handle?.useUserBuffer !== 'function') return accepted.resume();
   internals._handle = null;
   const socket = inPlaceSocket({ handle, allowHalfOpen: accepted.allowHalfOpen } as SocketConstructorOpts);
-  // The server counts the connection until then.
-  socket.once('close', () => accepted.destroy());
+  socket.once('close', uncount(accepted));
   return socket;
+}
+
+/** The server counts a connection until its accepted socket is destroyed. Where it can, this does without that 1.5 KiB object. */
+function uncount(accepted: Socket): () => void {
+  const server = (accepted as { _server?: { _connections?: number; _emitCloseIfDrained?(): void } })._server;
+  if (typeof server?._connections !== 'number' || !server._emitCloseIfDrained)
+    return accepted.destroy.bind(accepted, undefined);
+  return () => {
+    server._connections!--;
+    server._emitCloseIfDrained!();
+  };
 }

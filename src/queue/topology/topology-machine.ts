@@ -4,6 +4,7 @@
  */
 import { invariant, type PartedStateMachine } from '../../main.js';
 import type { Notice } from '../shard/shard-commands.js';
+import { ownBuffers } from '../contract/own-buffers.js';
 import type { Queue, TopologyChange, TopologyEntry } from '../contract/types.js';
 import { Signal } from '../contract/waiting.js';
 
@@ -39,6 +40,7 @@ export class Catalog {
   }
 
   apply(change: TopologyChange): void {
+    if (change.type.endsWith('added')) ownBuffers(change);
     if (change.type === 'entry-added') {
       this.entries.set(change.entry.key, change.entry);
     } else if (change.type === 'queue-added') {
