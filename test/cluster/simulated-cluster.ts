@@ -9,61 +9,89 @@ import { SimNetwork } from '../../torture/sim/sim-network.js';
 import { SimNode } from '../../torture/sim/sim-node.js';
 
 const LIMIT_MS = 300_000;
+const PORT = 1000;
+
+/** The same for all nodes, or by node id. */
+type Overrides = Partial<NodeOptions> | ((id: number) => Partial<NodeOptions>);
 
 export class SimulatedCluster {
   readonly events: (NodeEvent & { node: number })[] = [];
-  readonly nodes: SimNode[];
+  readonly nodes: SimNode[] = [];
   readonly #loop = new EventLoop();
+  readonly #random: Prng;
   readonly #network: SimNetwork;
+  readonly #overrides: Overrides;
   readonly #client: SimMachine;
   readonly #engines = new Map<Node, QueueEngine>();
 
-  constructor(seed: number, overrides: Partial<NodeOptions>) {
-    const random = new Prng(seed);
-    const fork = () => new Prng(random.below(2 ** 32));
-    this.#network = new SimNetwork(this.#loop, fork());
-    const peers = [1, 2, 3].map((id) => ({ id, host: `n${id}`, port: 1000 }));
-    this.nodes = peers.map(({ id, host, port }) => {
-      const machine = new SimMachine(this.#loop, host, id, fork());
-      this.#network.add(machine);
-      const options = {
-        ...{ nodeId: id, clusterId: 'sim', dataDirectory: `/${host}`, listen: { host, port }, peers },
-        ...{
-          machines: queueMachines(),
-          formatIfMissing: true,
-          allowPlaintext: true,
-          balanceAfterMs: 0,
-          topics: [{ name: 'events' }],
-        },
-        store: { journalFileBytes: 1 << 20, journalMaxBytes: 8 << 20, reserveBytes: 64 << 10 },
-        ...overrides,
-      };
-      return new SimNode(machine, this.#network, options, {
-        onStart: (_, node) => void openQueues(node).then((engine) => this.#engines.set(node, engine)),
-        onEvent: (_, event) => this.events.push({ ...event, node: id }),
-        onEnd: () => {},
-      });
-    });
-    this.#client = new SimMachine(this.#loop, 'client', 0, fork());
+  constructor(seed: number, overrides: Overrides, size = 3) {
+    this.#random = new Prng(seed);
+    this.#overrides = overrides;
+    this.#network = new SimNetwork(this.#loop, this.#fork());
+    while (this.nodes.length < size) this.#createNode(size);
+    this.#client = new SimMachine(this.#loop, 'client', 0, this.#fork());
     this.#network.add(this.#client);
   }
 
-  /** Starts three nodes, and runs the simulation until the scenario has ended. */
+  /** Starts the nodes, and runs the simulation until the scenario has ended. */
   static async run<T>(
     seed: number,
     scenario: (cluster: SimulatedCluster) => Promise<T>,
-    overrides: Partial<NodeOptions> = {},
+    overrides: Overrides = {},
+    { size = 3, limitMs = LIMIT_MS } = {},
   ): Promise<T> {
-    const cluster = new SimulatedCluster(seed, overrides);
+    const cluster = new SimulatedCluster(seed, overrides, size);
     let isOver = false;
     for (const node of cluster.nodes) node.start();
-    const result = cluster.until(() => cluster.#engines.size === 3).then(() => scenario(cluster));
+    const result = cluster.until(() => cluster.#engines.size === size).then(() => scenario(cluster));
     void Promise.allSettled([result]).then(() => (isOver = true));
     await runToEnd(() => {
-      if (cluster.now > LIMIT_MS) throw new Error(`stuck: ${JSON.stringify(cluster.events.slice(-20), undefined, 1)}`);
+      if (cluster.now > limitMs) throw new Error(`stuck: ${JSON.stringify(cluster.events.slice(-20), undefined, 1)}`);
       return !isOver && cluster.#loop.step();
     });
     return result;
+  }
+
+  /** Starts one more node, and resolves when it has joined. */
+  async grow(admin: Admin): Promise<void> {
+    const node = this.#createNode(this.nodes.length + 1);
+    node.start();
+    await this.until(() => node.node);
+    await admin.addNode(node.id, { host: node.machine.host, port: PORT });
+    await this.until(() => this.engine(node.id));
+    await this.until(() => this.nodes.every((each) => each.node.cluster.view.nodes.every(({ isUp }) => isUp)));
+  }
+
+  #fork(): Prng {
+    return new Prng(this.#random.below(2 ** 32));
+  }
+
+  #createNode(peerCount: number): SimNode {
+    const id = this.nodes.length + 1;
+    const peers = Array.from({ length: peerCount }, (_, i) => ({ id: i + 1, host: `n${i + 1}`, port: PORT }));
+    const { host, port } = peers[id - 1];
+    const machine = new SimMachine(this.#loop, host, id, this.#fork());
+    machine.fileSystem.reservesAddresses = false;
+    this.#network.add(machine);
+    const options = {
+      ...{ nodeId: id, clusterId: 'sim', dataDirectory: `/${host}`, listen: { host, port }, peers },
+      ...{
+        machines: queueMachines(),
+        formatIfMissing: true,
+        allowPlaintext: true,
+        balanceAfterMs: 0,
+        topics: [{ name: 'events' }],
+      },
+      store: { journalFileBytes: 1 << 20, journalMaxBytes: 8 << 20, reserveBytes: 64 << 10 },
+      ...(typeof this.#overrides === 'function' ? this.#overrides(id) : this.#overrides),
+    };
+    const node = new SimNode(machine, this.#network, options, {
+      onStart: (_, node) => void openQueues(node).then((engine) => this.#engines.set(node, engine)),
+      onEvent: (_, event) => this.events.push({ ...event, node: id }),
+      onEnd: () => {},
+    });
+    this.nodes.push(node);
+    return node;
   }
 
   get now(): number {
@@ -78,10 +106,16 @@ export class SimulatedCluster {
     return this.#engines.get(this.sim(id).node);
   }
 
-  admin(): Admin {
-    const process = this.#client.startProcess();
+  /** The arguments for a client's constructor. */
+  client<Options>(options?: Options) {
+    const process = this.#client.process ?? this.#client.startProcess();
+    const brokers = this.nodes.map(({ machine }) => `${machine.host}:${PORT}`);
     const runtime = { environment: process.environment, transport: this.#network.transportOf(process) };
-    return new Admin({ brokers: this.nodes.map(({ machine }) => `${machine.host}:1000`) }, runtime);
+    return [{ brokers, ...options }, runtime] as const;
+  }
+
+  admin(): Admin {
+    return new Admin(...this.client());
   }
 
   sleep(ms: number): Promise<void> {

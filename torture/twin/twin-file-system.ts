@@ -77,6 +77,11 @@ class TwinVolatileFile implements VolatileFile {
 }
 
 export class TwinFileSystem {
+  /**
+   * A segment reserves addresses for its whole size, which takes two of the 65,530 mappings of a Linux process. False: it is copied
+   * as it grows, so older views miss damage that is done to it later.
+   */
+  reservesAddresses = true;
   readonly #root: TwinDirectory;
   #pending: PendingChange[] = [];
   #sequence = 0;

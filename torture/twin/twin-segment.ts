@@ -57,7 +57,8 @@ export class TwinSegment implements SegmentFile {
     this.#hasKeptTail = parts.hasKeptTail;
     this.#size = parts.size;
     this.#allocated = parts.size;
-    this.file.reserve(roundUp(parts.writable ? parts.reserveBytes : parts.size));
+    if (parts.process.fileSystem.reservesAddresses)
+      this.file.reserve(roundUp(parts.writable ? parts.reserveBytes : parts.size));
   }
 
   get isClosed(): boolean {

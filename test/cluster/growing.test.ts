@@ -1,0 +1,181 @@
+// Growing, balancing and losing a rack, on simulated time. SCALE_NODES=30 SCALE_PARTITIONS=10000 is the size in docs/SCALE.md.
+import { expect, test } from 'vitest';
+import { type Admin, type BalancePlan, Consumer, Producer } from '../../src/main.js';
+import { SimulatedCluster } from './simulated-cluster.js';
+
+const NODES = Number(process.env.SCALE_NODES ?? 6);
+const PARTITIONS = Number(process.env.SCALE_PARTITIONS ?? 12);
+const PARTITIONS_PER_TOPIC = Math.min(50, PARTITIONS);
+const SEED = Number(process.env.SCALE_SEED ?? 1);
+const MIB = 2 ** 20;
+
+/** Writers that each send one message after the other, and remember what was acknowledged and the longest wait. */
+class Load {
+  readonly acknowledged = new Set<string>();
+  longestMs = 0;
+  readonly #cluster: SimulatedCluster;
+  readonly #writers: Promise<void>[] = [];
+  #isOn = true;
+
+  constructor(cluster: SimulatedCluster) {
+    this.#cluster = cluster;
+  }
+
+  add(name: string, pauseMs: number, send: (value: string) => Promise<unknown>): void {
+    const write = async (): Promise<void> => {
+      for (let i = 0; this.#isOn; i++) {
+        const waitedMs = await this.#cluster.time(() => send(`${name}/${i}`));
+        this.longestMs = Math.max(this.longestMs, waitedMs);
+        this.acknowledged.add(`${name}/${i}`);
+        await this.#cluster.sleep(pauseMs);
+      }
+    };
+    this.#writers.push(write());
+  }
+
+  async addTopic(topic: string, partitions: number, pauseMs: number): Promise<void> {
+    const producer = new Producer(...this.#cluster.client());
+    for (let partition = 0; partition < partitions; partition++) {
+      await this.#cluster.admin().waitForLeader(topic, partition);
+      this.add(`${topic}-${partition}`, pauseMs, (value) => producer.send({ topic, partition, value }));
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isOn = false;
+    await Promise.all(this.#writers);
+  }
+}
+
+async function valuesOf(cluster: SimulatedCluster, topic: string): Promise<string[]> {
+  const consumer = new Consumer(...cluster.client({ topic, maxWaitMs: 500 }));
+  const values: string[] = [];
+  for (let empty = 0; empty < 3; ) {
+    const records = await consumer.poll();
+    empty = records.length === 0 ? empty + 1 : 0;
+    for (const { value } of records) values.push(`${value}`);
+  }
+  await consumer.close();
+  return values;
+}
+
+function expectEven({ nodes, moves, atRisk, skipped }: BalancePlan): void {
+  expect({ moves, skipped, atRisk: atRisk.before }).toEqual({ moves: [], skipped: [], atRisk: 0 });
+  for (const name of ['replicas', 'leaders']) {
+    const counts = nodes.map(({ before }) => before[name]);
+    expect(Math.max(...counts) - Math.min(...counts), name).toBeLessThanOrEqual(1);
+  }
+}
+
+async function balanceAll(admin: Admin, options = {}): Promise<number> {
+  const moved = await admin.balance(options);
+  expect(moved.filter(({ error }) => error !== undefined)).toEqual([]);
+  return moved.length;
+}
+
+test('three nodes grow to five under load: even, nothing lost, and no writer waits for a second', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    await admin.createTopic('orders', { partitions: 14 });
+    const load = new Load(cluster);
+    await load.addTopic('orders', 14, 100);
+    const engine = cluster.engine(1);
+    const queues = await Promise.all([...'abcdef'].map(async (name) => (await engine.declare(name)).queue));
+    for (const queue of queues)
+      load.add(queue.name, 100, (body) => engine.publish([queue], { body: Buffer.from(body) }));
+    for (const _ of [4, 5]) await cluster.grow(admin);
+
+    const interrupt = new AbortController();
+    const { signal } = interrupt;
+    await expect(admin.balance({ signal, onDone: () => interrupt.abort('enough') })).rejects.toBe('enough');
+    expect(await balanceAll(admin)).toBeGreaterThan(0);
+    // The leaders are the preferred ones, so they come back after a restart.
+    await load.stop();
+    await cluster.sim(4).stop();
+    cluster.sim(4).start();
+    await cluster.sleep(3000);
+
+    expectEven(await admin.planBalance());
+    const stored = await valuesOf(cluster, 'orders');
+    for (const queue of queues)
+      for await (const { message } of cluster.engine(5).browse(queue)) stored.push(`${message.body}`);
+    expect(stored.sort()).toEqual([...load.acknowledged].sort());
+    return load.longestMs;
+  };
+  const longestMs = await SimulatedCluster.run(SEED, scenario, { balanceAfterMs: 1000 });
+  if (process.env.SCALE_SEED) console.log({ longestMs });
+  expect(longestMs).toBeLessThan(1000);
+});
+
+test('a throttled copy takes its time, and ends by itself after an interruption', async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    await admin.createTopic('large');
+    const producer = new Producer(...cluster.client());
+    for (let i = 0; i < 12; i++) await producer.send({ topic: 'large', value: Buffer.alloc(MIB / 2) });
+    await cluster.grow(admin);
+    const interrupt = new AbortController();
+    const onProgress = ({ topic }) => topic === 'large' && interrupt.abort('enough');
+    const beganAt = cluster.now;
+    await expect(admin.balance({ throttle: MIB, signal: interrupt.signal, onProgress })).rejects.toBe('enough');
+    const replicas = () => cluster.sim(3).node.cluster.view.topic('large').partitions[0].replicas;
+    expect(replicas()).toHaveLength(4);
+    await cluster.until(() => replicas().length === 3);
+    expect(replicas()).toContain(4);
+    expect(cluster.now - beganAt).toBeGreaterThan(4000);
+  };
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ rack: 'aabc'[id - 1] }));
+});
+
+test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive the loss of a rack`, async () => {
+  const scenario = async (cluster: SimulatedCluster) => {
+    const admin = cluster.admin();
+    const step = async (name: string, work: () => Promise<unknown>): Promise<void> => {
+      const tookMs = await cluster.time(work);
+      if (process.env.SCALE_NODES)
+        console.log(
+          `${name}: ${Math.round(tookMs)} simulated ms after ${Math.round(process.cpuUsage().user / 1e6)} s of CPU`,
+        );
+    };
+    const allLed = async (): Promise<void> => {
+      while (cluster.sim(2).node.status().replication.offline > 0) await cluster.sleep(100);
+    };
+    await step('create and elect', async () => {
+      for (let i = 0; i < PARTITIONS / PARTITIONS_PER_TOPIC; i++)
+        await admin.createTopic(`t${i}`, { partitions: PARTITIONS_PER_TOPIC, segmentBytes: MIB });
+      await allLed();
+    });
+    const load = new Load(cluster);
+    await load.addTopic('t0', PARTITIONS_PER_TOPIC, 2000);
+    while (cluster.nodes.length < NODES) await cluster.grow(admin);
+    await step('balance', async () => {
+      const moved = await balanceAll(admin, { parallel: 64 });
+      if (process.env.SCALE_NODES) console.log({ moved, longestMs: load.longestMs });
+    });
+    expectEven(await admin.planBalance());
+    expect(load.longestMs).toBeLessThan(1000);
+
+    const lost = cluster.nodes.filter(({ id }) => id % 3 === 1);
+    await step('elect without a rack', async () => {
+      for (const node of lost) node.cutPower(() => 0, false);
+      await cluster.until(() =>
+        cluster.sim(2).node.cluster.view.nodes.every(({ id, isUp }) => isUp === (id % 3 !== 1)),
+      );
+      await allLed();
+    });
+    const producer = new Producer(...cluster.client());
+    const { topics } = await admin.metadata();
+    for (const { name: topic, partitions } of topics.filter(({ name }) => /^t\d/.test(name))) {
+      await Promise.all(partitions.map((_, partition) => producer.send({ topic, partition, value: 'after' })));
+    }
+    await load.stop();
+    const stored = (await valuesOf(cluster, 't0')).filter((value) => value !== 'after');
+    expect(stored.sort()).toEqual([...load.acknowledged].sort());
+    expect(cluster.events.filter(({ level }) => level === 'error')).toEqual([]);
+  };
+  const size = Math.min(NODES - 3, 3 * Math.floor((0.8 * NODES) / 3));
+  await SimulatedCluster.run(SEED, scenario, (id) => ({ rack: `r${id % 3}`, topics: [] }), {
+    size,
+    limitMs: 3_600_000,
+  });
+}, 3_600_000);
