@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: '{{ $value }} partitions have fewer replicas than they should'
           description: Add nodes, or run "varve cluster replicate".
+      - alert: VarvePartitionsAtRisk
+        expr: varve_cluster_partitions_at_risk > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} partitions have a majority of their replicas in one rack'
+          description: Run "varve cluster balance", with nodes in at least three racks.
       - alert: VarveDiskFailed
         expr: varve_disk_failed > 0
         labels: { severity: critical }
