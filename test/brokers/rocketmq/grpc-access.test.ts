@@ -67,6 +67,15 @@ test('over TLS, each call of a connection has the rights of the user who signed 
   client.headers = signedBy('app');
   expect(await client.code('QueryRoute', { topic: { name: 'new' }, endpoints })).toBe(Code.Forbidden);
   expect(await client.ack(message!)).toBe(Code.Ok);
+
+  const stranger = new GrpcClient(port, { ca: readFileSync(authority.caFile) });
+  const closed = new Promise((resolve) => stranger.http2.once('close', resolve));
+  for (let i = 0; i < 20; i++) stranger.open('Telemetry').resume();
+  await closed;
+  const metrics = await node.addedMetrics();
+  expect(metrics.find(({ name }) => name === 'varve_listener_dropped_connections_total')!.samples).toEqual([
+    [1, { listener: 'rocketmq', code: 'AUTHENTICATION_FAILED' }],
+  ]);
 });
 
 test('a restored cluster knows which messages were acknowledged, and the attempts of the others', async () => {

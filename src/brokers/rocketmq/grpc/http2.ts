@@ -27,7 +27,10 @@ const OPTIONS = {
   maxSessionMemory: 96,
   settings: { maxConcurrentStreams: 1024, maxHeaderListSize: 8192, initialWindowSize: MIB },
 };
-/** For a client to finish a message, or to read the end of a response. */
+/** About what an open stream takes. */
+const STREAM_BYTES = 4096;
+const MAX_CALLS_BEFORE_LOGIN = 16;
+/** For a client to finish a message, or to read a response. */
 const PATIENCE_MS = 30_000;
 const HEADERS = { ':status': 200, 'content-type': 'application/grpc' };
 const GrpcStatus = { Ok: 0, ResourceExhausted: 8, Unimplemented: 12 };
@@ -41,6 +44,7 @@ export class Http2Connection implements FrameHandler {
   readonly #session: Session;
   readonly #bytes: Duplex;
   #isPaused = false;
+  #anonymousCalls = 0;
 
   constructor(service: Service, transport: BrokerConnection, firstByte: number) {
     this.#transport = transport;
@@ -74,12 +78,21 @@ export class Http2Connection implements FrameHandler {
   }
 
   #serve(stream: Duplex): void {
+    this.#session.service.dropIfCutOff(this.#transport);
+    if (this.#transport.closed) return;
     const http2 = performServerHandshake(stream, OPTIONS);
     http2.on('error', this.#fail);
     http2.on('connect', () => http2.destroyed || http2.setLocalWindowSize(4 * MIB));
     http2.on('close', () => this.#transport.close());
     http2.on('stream', (opened, headers) => {
+      // 'close' follows.
+      opened.on('error', () => {});
+      if (this.#transport.closed) return opened.destroy();
       try {
+        if (!this.#transport.isAuthenticated && ++this.#anonymousCalls > MAX_CALLS_BEFORE_LOGIN)
+          throw new VarveError('AUTHENTICATION_FAILED', 'too many calls without a valid signature');
+        this.#transport.retained.charge(STREAM_BYTES, 'open calls');
+        opened.on('close', () => this.#transport.retained.release(STREAM_BYTES));
         new CallStream(this.#session, opened, headers).read();
       } catch (error) {
         this.#transport.close(error);
@@ -115,8 +128,6 @@ class CallStream implements Reply {
   constructor(session: Session, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) {
     this.#session = session;
     this.#stream = stream;
-    // 'close' follows.
-    stream.on('error', () => {});
     this.#expectProgress();
     const path = headers[':path'] ?? '';
     if (headers[':method'] !== 'POST' || !headers['content-type']?.startsWith('application/grpc')) {
@@ -159,7 +170,11 @@ class CallStream implements Reply {
     }
     this.#unsentBytes += bytes.length;
     if (!this.#stream.headersSent) this.#stream.respond(HEADERS, { waitForTrailers: true });
-    this.#stream.write(bytes, () => this.#onSent(Math.min(bytes.length, this.#unsentBytes)));
+    this.#expectProgress();
+    this.#stream.write(bytes, () => {
+      this.#onSent(Math.min(bytes.length, this.#unsentBytes));
+      this.#onProgress();
+    });
   }
 
   end(): void {
@@ -203,8 +218,7 @@ class CallStream implements Reply {
     if (at > 0) {
       // The call keeps its messages, so the rest moves to new memory.
       this.#resize(filledBytes - at, at);
-      this.#session.transport.environment.cancel(this.#deadline);
-      this.#deadline = undefined;
+      this.#onProgress();
     }
     if (this.#filledBytes > 0) this.#expectProgress();
   }
@@ -218,6 +232,13 @@ class CallStream implements Reply {
     const kept = this.#buffer.subarray(start, this.#filledBytes);
     this.#buffer = Buffer.allocUnsafe(bytes);
     this.#filledBytes = kept.copy(this.#buffer);
+  }
+
+  /** The deadline ends when nothing is left that the client has to read or to finish. */
+  #onProgress(): void {
+    if (this.#hasEnded || this.#unsentBytes > 0 || this.#filledBytes > 0) return;
+    this.#session.transport.environment.cancel(this.#deadline);
+    this.#deadline = undefined;
   }
 
   #expectProgress(): void {

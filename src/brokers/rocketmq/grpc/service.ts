@@ -1,6 +1,7 @@
 /** What the gRPC connections of a listener share. */
-import type { Channel, MemberActivity, Metric } from '../../../main.js';
+import { type Channel, type MemberActivity, type Metric, VarveError } from '../../../main.js';
 import { Shares } from '../../../share/main.js';
+import type { BrokerConnection } from '../../shared/connection.js';
 import type { Broker } from '../server/broker.js';
 import type { GroupSettings } from '../storage/group-machine.js';
 import { Leases } from './leases.js';
@@ -48,6 +49,13 @@ export class Service {
     return settings;
   }
 
+  /** A client tries its next address only when it cannot get or keep a connection. */
+  dropIfCutOff(transport: BrokerConnection): void {
+    const { nodes } = this.broker.node.cluster.view;
+    if (2 * nodes.filter(({ isUp }) => isUp).length <= nodes.length)
+      transport.close(new VarveError('NOT_ENOUGH_NODES', 'this node is cut off from the majority'));
+  }
+
   close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     return this.shares.close();
@@ -60,10 +68,10 @@ export class Service {
   }
 
   *#localMembers(): Iterable<MemberActivity> {
-    for (const { group, context, transport } of this.peers) {
+    for (const { group, context } of this.peers) {
       if (group === undefined) continue;
-      const { clientId } = context;
-      yield { group, protocol: PROTOCOL, id: clientId, clientId, host: transport.remote.host, assignment: [] };
+      const { clientId, caller } = context;
+      yield { group, protocol: PROTOCOL, id: clientId, clientId, host: caller.transport.remote.host, assignment: [] };
     }
   }
 

@@ -145,10 +145,21 @@ export class Session {
     if (this.#unsentBytes < HIGH_WATER_BYTES) this.#wake();
   }
 
+  get closed(): boolean {
+    return this.transport.closed;
+  }
+
+  get writable(): boolean {
+    return !this.#isHeldBack && this.transport.writable;
+  }
+
+  get #isHeldBack(): boolean {
+    return this.#unsentBytes >= HIGH_WATER_BYTES && !this.closed;
+  }
+
   /** Also resolves when the connection closes. */
   async whenWritable(): Promise<void> {
-    while (this.#unsentBytes >= HIGH_WATER_BYTES && !this.transport.closed)
-      await new Promise<void>((resolve) => this.#waiters.push(resolve));
+    while (this.#isHeldBack) await new Promise<void>((resolve) => this.#waiters.push(resolve));
     await this.transport.whenWritable();
   }
 

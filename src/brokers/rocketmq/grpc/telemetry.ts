@@ -1,6 +1,5 @@
 /** The stream on which a client says what it is, gets its settings, and is asked about half messages. */
 import type { Delivery } from '../../../queue/main.js';
-import type { BrokerConnection } from '../../shared/connection.js';
 import type { CheckedProducer } from '../server/check-backs.js';
 import { MAX_GROUPS } from '../server/client.js';
 import type { HeldMessage } from '../storage/held-messages.js';
@@ -25,20 +24,18 @@ const REGISTRATION_BYTES = 512;
 
 /** A client with an open stream. */
 export class Peer implements CheckedProducer {
-  readonly transport: BrokerConnection;
+  readonly transport: Session;
   readonly producerGroups = new Set<string>();
   readonly context: CallContext<'Command'>;
   /** Of a consumer. */
   group: string | undefined;
   /** It is a push consumer that takes care of the order within a batch. */
   isFifo = false;
-  readonly #session: Session;
 
   constructor(session: Session, context: CallContext<'Command'>) {
     const { peers, service, transport } = session;
-    this.transport = transport;
+    this.transport = session;
     this.context = context;
-    this.#session = session;
     peers.set(context.clientId, this);
     service.peers.add(this);
     context.signal.addEventListener('abort', () => {
@@ -56,9 +53,9 @@ export class Peer implements CheckedProducer {
     if (!this.producerGroups.has(group)) {
       if (this.producerGroups.size >= MAX_GROUPS)
         throw new CallError(Code.BadRequest, `a producer can have up to ${MAX_GROUPS} topics`);
-      this.transport.retained.charge(REGISTRATION_BYTES, "the producers' topics");
+      this.context.caller.transport.retained.charge(REGISTRATION_BYTES, "the producers' topics");
     }
-    this.#session.service.broker.checkBacks.register(this, group);
+    this.transport.service.broker.checkBacks.register(this, group);
   }
 
   check(_group: string, { message, topic, partition }: HeldMessage, { queue, ticket, storedAt }: Delivery): boolean {
@@ -109,8 +106,9 @@ async function consumerSettings(
   };
 }
 
-/** Registering again replaces a consumer of half messages that was lost. */
-export const heartbeat: Method<'Empty', 'Response'> = async ({ peers, service }, _, { clientId }) => {
+export const heartbeat: Method<'Empty', 'Response'> = async ({ peers, service, transport }, _, { clientId }) => {
+  service.dropIfCutOff(transport);
+  // Registering again replaces a consumer of half messages that was lost.
   const peer = peers.get(clientId);
   for (const group of peer?.producerGroups ?? []) service.broker.checkBacks.register(peer!, group);
   return {};
