@@ -21,6 +21,8 @@ const NAMES = [...METHODS.keys()];
 const END = 255;
 const HEAD_BYTES = 9;
 const TELEMETRY_CALL = 0;
+/** The real listener's. It ends the renewals for a client that vanished without closing its connection. */
+const IDLE_MS = 120_000;
 /** The real clients'. */
 const TIMEOUT_MS = 3000;
 
@@ -38,7 +40,7 @@ export async function listenWithoutHttp2(node: Node, options: RocketmqOptions): 
     protocol: {
       name: 'rocketmq',
       maxFrameBytes: 2 ** 20,
-      idleMs: 0,
+      idleMs: IDLE_MS,
       accept: (transport): FrameHandler => serve(opened, transport),
     },
     needs: {},

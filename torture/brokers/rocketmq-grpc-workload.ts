@@ -36,6 +36,10 @@ const POLL_MS = 4000;
 const CLOCK_ERROR_MS = 2600;
 const COUNTED = ['consumed', 'redelivered', 'in order', 'check-backs', 'dead letters'];
 
+/** What a consumer does with a message. */
+type Choice = 'ack' | 'retry' | 'forget' | 'dead';
+const CHOICES: readonly Choice[] = ['retry', 'retry', 'forget', 'dead', ...Array<Choice>(8).fill('ack')];
+
 /** What is known of a message. Times are true ones. */
 interface Sent {
   /** It was acknowledged or committed. */
@@ -215,7 +219,8 @@ class RocketmqGrpcWorkload implements Workload {
       const failed = new Set<string | undefined>();
       for (const got of batch) {
         const mayConsume = got.messageGroup === undefined || !failed.has(got.messageGroup);
-        if (!(await client.model.retry(() => this.#process(client, got, mayConsume)))) failed.add(got.messageGroup);
+        const choice = mayConsume ? client.model.random.pick(CHOICES) : 'retry';
+        if (!(await client.model.retry(() => this.#process(client, got, choice)))) failed.add(got.messageGroup);
       }
     }
   }
@@ -240,12 +245,10 @@ class RocketmqGrpcWorkload implements Workload {
   }
 
   /** @returns whether the message is finished */
-  async #process(client: GrpcClient, got: Wire<'System'>, mayConsume: boolean): Promise<boolean> {
-    const { random } = client.model;
+  async #process(client: GrpcClient, got: Wire<'System'>, choice: Choice): Promise<boolean> {
     const { receipt, messageId } = got;
     const sent = this.#sent.get(messageId!)!;
     const isPush = client.model.name === 'push';
-    const choice = mayConsume ? random.pick(['retry', 'retry', 'forget', 'dead', ...Array(8).fill('ack')]) : 'retry';
     if (choice === 'forget' && !isPush) return false;
     if (sent.hold?.attempt === got.attempt) sent.hold = undefined;
     this.#world.sending();
