@@ -1,4 +1,5 @@
 /** Starts `varve dev` for a suite. */
+import { readFileSync } from 'node:fs';
 import { startServer } from '../../dist/bench/peers/server.js';
 import { freePorts } from '../../dist/harness/free-ports.js';
 import { compiled } from '../../dist/harness/package-root.js';
@@ -7,9 +8,10 @@ const NODES = 3;
 
 /**
  * Three nodes, with the listener that `flag` enables. Returns that listener's `host:port` on each node.
+ * The nodes' process ids are added to `pids`, if the context has it.
  * @param more further flags of `varve dev`
  */
-export async function startDevCluster(flag, { folder, cleanup }, more = []) {
+export async function startDevCluster(flag, { folder, cleanup, pids }, more = []) {
   const ports = await freePorts(2 * NODES, { consecutive: true });
   const args = [
     compiled('src/cli/main.js'),
@@ -21,6 +23,8 @@ export async function startDevCluster(flag, { folder, cleanup }, more = []) {
     `${ports[NODES]}`,
     ...more,
   ];
-  await startServer({ name: 'varve', command: process.execPath, args, folder }, cleanup).logged('"ready"');
+  const server = startServer({ name: 'varve', command: process.execPath, args, folder }, cleanup);
+  await server.logged('"ready"');
+  pids?.push(...JSON.parse(/"pids":(\[.*?\])/.exec(readFileSync(server.logFile, 'utf8'))[1]));
   return ports.slice(NODES).map((port) => `127.0.0.1:${port}`);
 }

@@ -63,6 +63,18 @@ const goClient = (name) => ({
   command: () => ['go', 'run', '-C', 'go', '-buildvcs=false', `./${name}`],
 });
 
+/** Resolves when all of Kafka's nodes know each other. */
+export async function whenReady({ address, servers }) {
+  const session = new Session(address.split(','), '', 'start');
+  await untilReady('Kafka', servers, async () => {
+    for (const to of NODES) {
+      const { brokers } = await session.send(Metadata, 12, { topics: [] }, { to });
+      if (brokers.length < NODES.length) throw new Error(`only ${brokers.length} nodes have joined`);
+    }
+  });
+  session.close();
+}
+
 export default {
   clients: [
     { name: 'requests', command: () => [process.execPath, 'requests/main.mjs'] },
@@ -104,14 +116,7 @@ export default {
   async startReference(context) {
     const jars = kafka.find() ?? join(install(kafka.server, context.say), 'libs');
     const { address, servers } = await startKafka(jars, context, JVM_FLAGS, REFERENCE_PROPERTIES);
-    const session = new Session(address.split(','), '', 'start');
-    await untilReady('Kafka', servers, async () => {
-      for (const to of NODES) {
-        const { brokers } = await session.send(Metadata, 12, { topics: [] }, { to });
-        if (brokers.length < NODES.length) throw new Error(`only ${brokers.length} nodes have joined`);
-      }
-    });
-    session.close();
+    await whenReady({ address, servers });
     return address;
   },
 };
