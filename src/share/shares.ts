@@ -100,6 +100,7 @@ export class Shares {
 
   /** Starts over at these offsets: holds and delivery counts are forgotten. @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
   async reset(group: string, offsets: readonly GroupOffset[]): Promise<void> {
+    if (offsets.length === 0) return;
     await this.#node.cluster.sync();
     const positions = offsets.map(({ topic, partition, offset }) => {
       if (!Number.isSafeInteger(offset + 1) || offset < 0)

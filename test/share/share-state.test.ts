@@ -110,6 +110,16 @@ test('every record is finished, held by one consumer at a time, counted, and giv
   for (let seed = 1; seed <= SEEDS; seed++) run(seed);
 });
 
+test('the last of several deliveries is made alone', () => {
+  const state = new ShareState({ end: 0, epoch: 0, runs: [] });
+  const claim = { holder: 'a', durationMs: 1, maxRecords: 10, maxDeliveries: 3, onePerKey: false };
+  const deliver = (time: number) => {
+    state.expire(time);
+    return state.acquire({ from: 0, to: 2, records: [[0, 1, 0]] }, claim, time);
+  };
+  expect([0, 1, 2, 3, 4].map(deliver)).toEqual([[[0, 1, 1]], [[0, 1, 2]], [[0, 0, 3]], [[1, 1, 3]], []]);
+});
+
 test('a full state refuses a settlement that would split a run, and takes one that does not', () => {
   const state = new ShareState({ end: 0, epoch: 0, runs: [] });
   const claim = { holder: 'a', durationMs: 1, maxRecords: 10, maxDeliveries: 0, onePerKey: false };

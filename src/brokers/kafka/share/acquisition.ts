@@ -37,6 +37,8 @@ export class Acquisition {
   readonly #config: ShareConfig;
   readonly #context: RequestContext;
   readonly #results: Fetched[] = [];
+  /** The session, or the request's connection, has ended. */
+  readonly #ended: AbortSignal;
   #recordsLeft = 0;
   #bytesLeft = 0;
 
@@ -45,6 +47,9 @@ export class Acquisition {
     this.#session = session;
     this.#config = config;
     this.#context = context;
+    const { connection } = context;
+    this.#ended =
+      connection === session.connection ? session.ended : AbortSignal.any([session.ended, connection.closed]);
   }
 
   /** @returns the partitions that have records or an error */
@@ -60,16 +65,12 @@ export class Acquisition {
       // Slow clients may have used up the listener's memory during the wait.
       if (!connection.transport.writable) await connection.transport.whenWritable();
       const idle = await this.#round();
-      if (this.#results.length > 0 || idle.length === 0 || timeLeft() === 0 || this.#isOver) break;
-      await sharesOf(node).wait(idle, timeLeft(), this.#session.ended);
+      if (this.#results.length > 0 || idle.length === 0 || timeLeft() === 0 || this.#ended.aborted) break;
+      await sharesOf(node).wait(idle, timeLeft(), this.#ended);
     }
     if (this.#results.length > 0 && this.#results.every(({ errorCode }) => errorCode === Errors.REPLICA_NOT_AVAILABLE))
       await sleep(environment, Math.min(timeLeft(), FAILURE_PAUSE_MS));
     return this.#results;
-  }
-
-  get #isOver(): boolean {
-    return this.#session.ended.aborted || this.#context.connection.closed.aborted;
   }
 
   async #waitForBytes(maxWaitMs: number): Promise<void> {
@@ -82,10 +83,10 @@ export class Acquisition {
           isolation: this.#config.isolation,
         });
     }
-    this.#session.ended.addEventListener('abort', close);
+    this.#ended.addEventListener('abort', close);
     if (poll.size > 0)
       await poll.wait({ minBytes: Math.min(this.#request.minBytes, broker.options.fetchMaxBytes), maxWaitMs });
-    this.#session.ended.removeEventListener('abort', close);
+    this.#ended.removeEventListener('abort', close);
     close();
   }
 
@@ -103,7 +104,7 @@ export class Acquisition {
     for (const [key, entry] of [...partitions]) {
       const waiting = context.budget.pace(PARTITION_STEPS);
       if (waiting !== undefined) await waiting;
-      if (this.#recordsLeft <= 0 || this.#bytesLeft <= 0 || this.#isOver) break;
+      if (this.#recordsLeft <= 0 || this.#bytesLeft <= 0 || this.#ended.aborted) break;
       // To the back of the line.
       if (partitions.delete(key)) partitions.set(key, entry);
       let shared: SharedPartition | undefined;

@@ -95,6 +95,24 @@ const ROWS: Row[] = [
   ['DeleteGroups', { groupsNames: [groupId] }, GROUP, { 'no-admin': GROUP }],
   ['ListGroups', {}, FILTERED],
 
+  [
+    'ShareGroupHeartbeat',
+    { ...member, subscribedTopicNames: [name] },
+    GROUP,
+    { 'no-consume': GROUP, 'no-topic': TOPIC },
+  ],
+  ['ShareGroupDescribe', { groupIds: [groupId] }, GROUP],
+  ['ShareFetch', { ...member, maxRecords: 1, topics }, GROUP, { 'no-consume': GROUP, 'no-topic': TOPIC }],
+  ['ShareAcknowledge', { ...member, topics }, GROUP, { 'no-consume': GROUP }],
+  [
+    'DescribeShareGroupOffsets',
+    { groups: [{ groupId, topics: [{ topicName: name, partitions: [0] }] }] },
+    GROUP,
+    { 'no-topic': TOPIC },
+  ],
+  ['AlterShareGroupOffsets', { groupId: 'secret-share', topics }, GROUP, { 'no-consume': GROUP, 'no-topic': TOPIC }],
+  ['DeleteShareGroupOffsets', { groupId, topics }, GROUP, { 'no-admin': GROUP }],
+
   ['InitProducerId', { transactionalId: null }, CLUSTER, { 'no-produce': CLUSTER }],
   ['InitProducerId', { transactionalId, transactionTimeoutMs: 1000 }, TXN, { 'no-produce': TXN }],
   [
