@@ -33,6 +33,7 @@ import {
   type Settlement,
   type ShardCommand,
 } from './shard-commands.js';
+import { ownBuffers } from '../contract/own-buffers.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '../contract/types.js';
 
@@ -236,6 +237,7 @@ export class ShardState implements QueueHost {
   }
 
   addQueue(queue: Queue, counters: QueueCounters): QueueState {
+    ownBuffers(queue);
     const state = new QueueState(queue, counters, this);
     this.queues.set(queue.id, state);
     this.#byName.set(queue.name, state);
