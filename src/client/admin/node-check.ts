@@ -38,7 +38,9 @@ export async function checkNewNode(
   } catch (error) {
     if (!(error instanceof VarveError)) throw error;
     if (WRONG.has(error.code)) throw refusal(error.code, error.message);
-    if (link.peer.id === 0 || link.peer.id === node) return error;
+    if (link.peer.id === 0) return error;
+    // A node with ACLs answers nothing but the handshake until it has joined.
+    if (link.peer.id === node) return undefined;
     throw refusal('WRONG_NODE', `${at} is node ${link.peer.id}`);
   } finally {
     link.close();
