@@ -123,7 +123,7 @@ export type {
 } from './cluster/node-options.js';
 export type { PartitionState } from './cluster/control/metadata.js';
 export type { Cluster, RetryOptions } from './cluster/partition/cluster.js';
-export type { ClusterView, NodeView, Reassignment, TopicView } from './cluster/partition/cluster-view.js';
+export type { ClusterView, NodeView, QuorumView, Reassignment, TopicView } from './cluster/partition/cluster-view.js';
 export { type DecodedPage, decodePage } from './cluster/partition/decode-page.js';
 export { decodeRead } from './cluster/partition/decode-read.js';
 export type { FetchResult, FetchSession } from './cluster/partition/fetch-session.js';

@@ -78,11 +78,11 @@ export class GroupClock {
   }
 
   /**
-   * Whether the heartbeats of this node stand for those of a group that it leads, also while that is busy. State machines on
-   * followers hear of each commit at once.
+   * Whether the heartbeats of this node stand for those of a group that it leads, also while that is busy. State machines and
+   * readers on followers hear of each commit at once.
    */
   speaksFor(replica: Replica, follower: Member): boolean {
-    if (replica.isMachine || this.#isAbsent(follower)) return false;
+    if (replica.isMachine || replica.host.now() < replica.followerReadsUntil || this.#isAbsent(follower)) return false;
     const roll = this.#rolls.get(follower.id)!;
     return !this.#isUnanswered(roll) && roll.speakFor(replica);
   }

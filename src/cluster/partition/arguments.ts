@@ -12,7 +12,7 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 /** Longer timers fire at once. */
 const MAX_MS = 0x7fff_ffff;
 
-export const LIMIT_NAMES = ['maxBytes', 'isolation'];
+export const LIMIT_NAMES = ['maxBytes', 'isolation', 'fromFollower'];
 export const WAIT_NAMES = ['minBytes', 'maxWaitMs'];
 export const READ_NAMES = [...LIMIT_NAMES, ...WAIT_NAMES];
 const APPEND_NAMES = ['acks', 'timeoutMs'];
@@ -60,9 +60,13 @@ export function checkMarker(marker: EndTransactionOptions): number {
 }
 
 /** A negative offset is out of range, not invalid. */
-export function readRequest(offset: number, { maxBytes = DEFAULT_MAX_BYTES, isolation }: ReadLimits): ReadRequest {
+export function readRequest(
+  offset: number,
+  { maxBytes = DEFAULT_MAX_BYTES, isolation, fromFollower = false }: ReadLimits,
+): ReadRequest {
+  if (typeof fromFollower !== 'boolean') throw invalid('fromFollower', fromFollower, 'true or false');
   if (!Number.isSafeInteger(offset)) throw invalid('offset', offset, 'an integer');
-  return { offset, maxBytes: integer('maxBytes', maxBytes, 0), isolation: isolationOf(isolation) };
+  return { offset, maxBytes: integer('maxBytes', maxBytes, 0), isolation: isolationOf(isolation), fromFollower };
 }
 
 export function waitOptions({ minBytes = 1, maxWaitMs = 0 }: WaitOptions): Required<WaitOptions> {

@@ -41,6 +41,16 @@ export interface Reassignment {
   readonly to: readonly number[];
 }
 
+/** The Raft group of the controller's log. */
+export interface QuorumView {
+  /** The leader epoch. */
+  readonly epoch: number;
+  /** As this node knows it. */
+  readonly highWatermark: number;
+  /** `logEnd` is known on the controller only, and −1 elsewhere. */
+  readonly members: readonly { readonly id: number; readonly isVoter: boolean; readonly logEnd: number }[];
+}
+
 /** Always shows the latest state that this node has. That may be a moment old: `node.cluster.sync()` catches up. */
 export interface ClusterView {
   readonly clusterId: string;
@@ -48,6 +58,8 @@ export interface ClusterView {
   readonly nodeId: number;
   /** The node that leads the controller's log; 0: none. */
   readonly controller: number;
+  /** Who holds the controller's log. */
+  readonly quorum: QuorumView;
   /** False until this node has caught up once after its start. Until then, a topic that is missing may exist. */
   readonly isCurrent: boolean;
   /** The feature level in effect: docs/CONTROLLER.md. It only rises, and `watch` calls back when it reaches 5. */
@@ -81,6 +93,17 @@ export class LiveClusterView implements ClusterView {
 
   get controller(): number {
     return this.#plane.controller.replica.leader;
+  }
+
+  get quorum(): QuorumView {
+    const { term, highWatermark, logEnd, role, membership, followers } = this.#plane.controller.replica.status();
+    const { voters, learners } = membership.configuration;
+    const ends = new Map(followers.map(({ id, written }) => [id, written]));
+    if (role === 'leader') ends.set(this.nodeId, logEnd);
+    const members = [...voters, ...learners].map(({ id }, i) => {
+      return { id, isVoter: i < voters.length, logEnd: ends.get(id) ?? -1 };
+    });
+    return { epoch: term, highWatermark, members };
   }
 
   get isCurrent(): boolean {

@@ -49,6 +49,8 @@ const RETRIED: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'CLOSED',
 ]);
+/** Twice the time after which a Kafka consumer asks the leader again where to read. */
+const FOLLOWER_READS_MS = 600_000;
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;
 /** A node that was just started connects within this time. */
@@ -112,6 +114,18 @@ export class Cluster {
   /** A long poll over many partitions. */
   fetchSession<Key = unknown>(): FetchSession<Key> {
     return new FetchSession(this.#environment);
+  }
+
+  /**
+   * Tells the leader of a partition that readers are being sent to its followers. For ten minutes it then announces each commit to
+   * them at once, instead of with the next records or within two heartbeats. Does nothing on another node.
+   * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION
+   */
+  expectFollowerReads(topic: string, index: number): void {
+    const replica = this.#host.partitions.find(this.localPartition(topic, index).topicId, index);
+    if (!replica?.isLeader) return;
+    replica.followerReadsUntil = replica.host.now() + FOLLOWER_READS_MS;
+    replica.host.wake(replica);
   }
 
   /**

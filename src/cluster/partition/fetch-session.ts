@@ -39,7 +39,7 @@ interface Entry<Key> {
 const UNKNOWN = -1;
 
 /**
- * Reads many partitions that this node leads, with one long poll: `set` the positions, `wait`, then `read`. It can serve one
+ * Reads many partitions that this node leads (or follows, see `fromFollower`), with one long poll: `set` the positions, `wait`, then `read`. It can serve one
  * request, or be kept as an incremental fetch session (KIP-227). Close it when done.
  */
 export class FetchSession<Key = unknown> {

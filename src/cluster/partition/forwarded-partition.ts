@@ -148,7 +148,9 @@ export class ForwardedPartition implements Partition {
   async read(offset: number, options: PartitionReadOptions = {}): Promise<PartitionRead> {
     if (!this.isRemote) return this.#local.read(offset, options);
     checkOptionNames(options, READ_NAMES);
-    const { maxBytes, isolation } = readRequest(offset, options);
+    const wanted = readRequest(offset, options);
+    if (this.#local.canServeAsFollower(wanted)) return this.#local.read(offset, options);
+    const { maxBytes, isolation } = wanted;
     const { minBytes, maxWaitMs } = waitOptions(options);
     const request: FetchHeader = [
       this.topic,

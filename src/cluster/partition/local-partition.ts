@@ -6,6 +6,7 @@
  *   - A new leader answers reads only after its first commit: until then it does not know how far the log is committed.
  *   - A leader may have been replaced without knowing it. An answer that a client takes as final (a sequence error, fencing, an
  *     end offset, an offset beyond the end) is given only after a majority has confirmed the leadership.
+ *   - A follower serves only what it knows to be committed, and leaves it to the leader to call an offset out of range.
  *   - A leader whose disk is full hands the partition over.
  *   - Raw offsets never leave it.
  */
@@ -30,7 +31,7 @@ import {
   waitOptions,
 } from './arguments.js';
 import { FetchSession, type FetchSource } from './fetch-session.js';
-import { availableBytes, limitOf, type ReadRequest, readReplica, warm } from './replica-reads.js';
+import { availableBytes, isInRange, limitOf, type ReadRequest, readReplica, warm } from './replica-reads.js';
 import type {
   AppendOptions,
   AppendResult,
@@ -189,7 +190,8 @@ export class LocalPartition implements Partition, FetchSource {
     const wait = waitOptions(options);
     if (wait.maxWaitMs > 0) {
       const session = new FetchSession(this.host.environment);
-      session.set(this, this, offset, { maxBytes: request.maxBytes, isolation: request.isolation });
+      const { maxBytes, isolation, fromFollower = false } = request;
+      session.set(this, this, offset, { maxBytes, isolation, fromFollower });
       await session.wait(wait);
       session.close();
     }
@@ -200,7 +202,7 @@ export class LocalPartition implements Partition, FetchSource {
     const replica = this.found;
     if (replica === undefined || this.isDeleted) return Number.POSITIVE_INFINITY;
     // A new leader can answer in a moment; anybody else has an error to report.
-    if (!this.#mayRead(replica)) return replica.isLeader ? 0 : Number.POSITIVE_INFINITY;
+    if (!this.#mayRead(replica, request)) return replica.isLeader ? 0 : Number.POSITIVE_INFINITY;
     try {
       return availableBytes(replica, request, enough);
     } catch {
@@ -211,14 +213,22 @@ export class LocalPartition implements Partition, FetchSource {
 
   /** Reads what there is. Synchronous unless it needs the disk or a majority. */
   readNow(request: ReadRequest): PartitionRead | Promise<PartitionRead> {
-    const replica = this.#readable;
+    const replica = this.#readable(request);
     const { hidden, end } = replica.log;
     if (request.offset > hidden.toDense(end) && replica.isLeader) {
       // The consumer may come from a newer leader, and would reset its position.
-      return replica.readIndex().then(() => readReplica(this.#readable, request));
+      return replica.readIndex().then(() => readReplica(this.#readable(request), request));
     }
     const cold = warm(replica, request);
-    return cold === undefined ? readReplica(replica, request) : cold.then(() => readReplica(this.#readable, request));
+    return cold === undefined
+      ? readReplica(replica, request)
+      : cold.then(() => readReplica(this.#readable(request), request));
+  }
+
+  /** True if this node follows, and has records to return for the request. */
+  canServeAsFollower(request: ReadRequest): boolean {
+    const replica = this.found;
+    return replica !== undefined && this.#followerMayRead(replica, request) && this.available(request, 1) > 0;
   }
 
   watch(onChange: () => void): () => void {
@@ -289,13 +299,19 @@ export class LocalPartition implements Partition, FetchSource {
     return log === undefined ? -1 : log.hidden.toDense(log[name]);
   }
 
-  #mayRead(replica: Replica): boolean {
-    return replica.mayRead || this.host.hasDiskFailed();
+  #mayRead(replica: Replica, request: ReadRequest): boolean {
+    return replica.mayRead || this.host.hasDiskFailed() || this.#followerMayRead(replica, request);
   }
 
-  get #readable(): Replica {
+  #followerMayRead(replica: Replica, { fromFollower, offset }: ReadRequest): boolean {
+    if (fromFollower !== true || replica.isLeader || replica.leader === 0) return false;
+    const isSound = replica.log.health === 'sound' && !replica.log.producerState.hasGaps && !replica.isAbstaining;
+    return isSound && isInRange(replica, offset) && this.inSyncReplicas.includes(replica.host.self.id);
+  }
+
+  #readable(request: ReadRequest): Replica {
     const { replica } = this;
-    if (this.#mayRead(replica)) return replica;
+    if (this.#mayRead(replica, request)) return replica;
     throw replica.notLeader();
   }
 

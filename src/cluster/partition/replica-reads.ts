@@ -16,6 +16,7 @@ export interface ReadRequest {
   readonly offset: number;
   readonly maxBytes: number;
   readonly isolation: Isolation;
+  readonly fromFollower?: boolean;
   /** Leaves out Raft's control batches and the batches that compaction has emptied. */
   readonly skipsGaps?: boolean;
 }
@@ -31,7 +32,7 @@ export function limitOf({ log, name }: Replica, isolation: Isolation): number {
   throw new VarveError('CORRUPT_LOG', `${name}: transactions cannot be decided until corrupted batches are repaired`);
 }
 
-function isInRange({ start, log: { hidden, end } }: Replica, offset: number): boolean {
+export function isInRange({ start, log: { hidden, end } }: Replica, offset: number): boolean {
   return offset >= hidden.toDense(start) && offset <= hidden.toDense(end);
 }
 

@@ -48,6 +48,11 @@ export interface ReadLimits {
   readonly maxBytes?: number;
   /** 'read_committed' stops at the last stable offset and lists aborted transactions. Default 'read_uncommitted'. */
   readonly isolation?: Isolation;
+  /**
+   * Lets this node's replica answer although it only follows, if it is in sync and holds the offset. It returns committed records
+   * only, but its watermarks may lag the leader's. Otherwise the read fails with NOT_LEADER, or is forwarded. Default false.
+   */
+  readonly fromFollower?: boolean;
 }
 
 /** A long poll. */

@@ -90,13 +90,13 @@ class PartitionWithoutRaftBatches extends LocalPartition {
   #translated(request: ReadRequest): ReadRequest {
     const { replica } = this;
     const { log } = replica;
-    const { maxBytes, isolation } = request;
+    const { maxBytes, isolation, fromFollower = false } = request;
     const start = log.hidden.toDense(replica.start);
     const limit = limitOf(replica, isolation);
     let { offset } = request;
     if (offset < start && offset >= endBelow(log, replica.start)) offset = start;
     if (offset >= endBelow(log, limit)) offset = Math.max(offset, log.hidden.toDense(limit));
-    return { offset, maxBytes, isolation, skipsGaps: true };
+    return { offset, maxBytes, isolation, fromFollower, skipsGaps: true };
   }
 }
 

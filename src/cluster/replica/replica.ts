@@ -66,6 +66,8 @@ export class Replica {
   isAwake = false;
   /** A state machine runs on this log: clients may read it, and nobody else writes to it. */
   isMachine = false;
+  /** Until this time of the host's clock, clients may be waiting for records on followers. */
+  followerReadsUntil = Number.NEGATIVE_INFINITY;
   /** Set while a backup copies this log: its state machine does not trim it. */
   trimHold: { readonly ended: Promise<void>; renew(): void; end(): void } | undefined;
 

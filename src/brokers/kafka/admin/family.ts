@@ -5,6 +5,7 @@ import { serveCreateTopics } from './create-topics.js';
 import { serveDeleteTopics } from './delete-topics.js';
 import { serveDescribeCluster } from './describe-cluster.js';
 import { serveDescribeConfigs } from './describe-configs.js';
+import { serveDescribeQuorum } from './describe-quorum.js';
 import { serveReplicas } from './replicas.js';
 
 export const admin: Family = {
@@ -14,6 +15,7 @@ export const admin: Family = {
     serveDescribeConfigs(broker);
     serveAlterConfigs(broker);
     serveDescribeCluster(broker);
+    serveDescribeQuorum(broker);
     serveReplicas(broker);
   },
 };

@@ -1,7 +1,7 @@
 /**
- * Fetch, versions 4 to 18. Only the leader serves a partition. Records go to the socket as the views that the log returns.
+ * Fetch, versions 4 to 18. Records go to the socket as the views that the log returns.
  *
- *   4   isolation levels      7   fetch sessions      9   leader epochs      13   topics by id      16   leader hints
+ *   4   isolation levels      7   fetch sessions      9   leader epochs      11   racks      13   topics by id      16   leader hints
  *
  * A fetch session (KIP-227) belongs to its connection, which has at most one. A client that reconnects is told that its session is
  * gone, and sends a full request.

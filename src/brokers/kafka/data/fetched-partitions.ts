@@ -15,7 +15,8 @@ import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
 import type { RequestContext } from '../server/contract.js';
 import { LeaderHints } from './leader-hints.js';
-import { checkLeader, isInternal, partitionOf, topicNamed, topicWithId } from './topics.js';
+import { preferredReplica } from './preferred-replica.js';
+import { checkEpoch, checkLeader, isInternal, partitionOf, topicNamed, topicWithId } from './topics.js';
 
 type Request = RequestOf<typeof Fetch>;
 type Response = ResponseOf<typeof Fetch>;
@@ -31,6 +32,8 @@ interface Entry {
   partition: Partition | undefined;
   /** As last sent; undefined after an error. */
   sent: Watermarks | undefined;
+  /** The follower to which the client is sent instead. The entry then counts as failed, with no error. */
+  preferred?: number | undefined;
 }
 
 /** A session with more partitions that cannot be read is closed: they are names that the client has made up, in our memory. */
@@ -48,6 +51,8 @@ export class FetchedPartitions {
   readonly #poll: FetchSession<Entry>;
   readonly #failed = new Map<Entry, number>();
   #isolation: Isolation = 'read_uncommitted';
+  /** The client's; empty if it names none. */
+  #rack = '';
   readonly #retained: RequestBudget;
   #bytes = 0;
   #chargedBytes = 0;
@@ -74,7 +79,9 @@ export class FetchedPartitions {
   /** Adds, moves and forgets positions as the request says, and tries the failed ones again. */
   async update(request: Request, context: RequestContext): Promise<void> {
     const isolation = request.isolationLevel === 1 ? 'read_committed' : 'read_uncommitted';
-    const stale = new Set(isolation === this.#isolation ? this.#failed.keys() : this.#entries());
+    const isAsBefore = isolation === this.#isolation && request.rackId === this.#rack;
+    const stale = new Set(isAsBefore ? this.#failed.keys() : this.#entries());
+    this.#rack = request.rackId;
     this.#isolation = isolation;
     for (const { topic, topicId, partitions } of request.topics) {
       for (const position of partitions) stale.add(this.#set(this.usesIds ? topicId : topic, position));
@@ -113,7 +120,7 @@ export class FetchedPartitions {
         if (!context.allowed('read', 'topic', entry.partition!.topic))
           throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
         if (error !== undefined) throw error;
-        checkLeader(context.node, entry.partition!, entry.position.currentLeaderEpoch);
+        this.#checkServed(entry, context);
         if (read.release !== undefined) context.connection.afterResponse(read.release);
         if (read.bytes > 0 || !isSame(entry.sent, read)) results.set(entry, this.#resultOf(entry, read));
       } catch (error) {
@@ -122,6 +129,13 @@ export class FetchedPartitions {
     }
     const hints = new LeaderHints(context);
     for (const [entry, errorCode] of this.#failed) {
+      if (entry.preferred !== undefined) {
+        results.set(entry, {
+          ...this.#resultOf(entry, unread(entry.partition!)),
+          preferredReadReplica: entry.preferred,
+        });
+        continue;
+      }
       const currentLeader = context.version < 16 ? undefined : hints.leaderOf(entry.partition, errorCode);
       const partitionIndex = entry.position.partition;
       results.set(entry, {
@@ -177,16 +191,23 @@ export class FetchedPartitions {
   }
 
   #watch(entry: Entry, context: RequestContext): void {
-    const { partition: index, currentLeaderEpoch, fetchOffset, partitionMaxBytes } = entry.position;
+    const { partition: index, fetchOffset, partitionMaxBytes } = entry.position;
     try {
       const topic = (this.usesIds ? topicWithId : topicNamed)(context, 'read', entry.topic);
       if (isInternal(topic)) throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
       entry.partition = withoutRaftBatches(partitionOf(context.node, topic, index));
-      checkLeader(context.node, entry.partition, currentLeaderEpoch);
+      this.#checkServed(entry, context);
       if (!Number.isSafeInteger(fetchOffset)) throw new KafkaError('OFFSET_OUT_OF_RANGE');
+      entry.preferred = preferredReplica(context.node, entry.partition, fetchOffset, this.#rack);
+      if (entry.preferred !== undefined) {
+        this.#failed.set(entry, Errors.NONE);
+        this.#poll.delete(entry);
+        return;
+      }
       this.#poll.set(entry, entry.partition, fetchOffset, {
         maxBytes: Math.max(0, Math.min(partitionMaxBytes, context.broker.options.fetchMaxBytes)),
         isolation: this.#isolation,
+        fromFollower: this.#isInRack(context),
       });
       this.#failed.delete(entry);
     } catch (error) {
@@ -194,7 +215,18 @@ export class FetchedPartitions {
     }
   }
 
+  #isInRack({ node }: RequestContext): boolean {
+    return this.#rack !== '' && this.#rack === node.options.rack;
+  }
+
+  /** Whether a follower can serve the offset shows at the read. */
+  #checkServed({ partition, position }: Entry, context: RequestContext): void {
+    if (this.#isInRack(context)) checkEpoch(partition!, position.currentLeaderEpoch);
+    else checkLeader(context.node, partition!, position.currentLeaderEpoch);
+  }
+
   #fail(entry: Entry, error: unknown): void {
+    entry.preferred = undefined;
     const errorCode = errorCodeOf(error);
     const isIdGone =
       this.usesIds && entry.partition?.isDeleted === true && errorCode === Errors.UNKNOWN_TOPIC_OR_PARTITION;

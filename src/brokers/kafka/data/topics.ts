@@ -6,7 +6,7 @@ import type { AclOperation, RequestContext } from '../server/contract.js';
 /** How long a request that only reads waits for the controller. */
 const CATCH_UP_MS = 3000;
 /** Kafka's tools take a topic of this name for the metadata log. */
-const METADATA_TOPIC = '__cluster_metadata';
+export const METADATA_TOPIC = '__cluster_metadata';
 
 export function isTopicName(name: string): boolean {
   return /^(?!\.+$)[a-zA-Z0-9._-]{1,249}$/.test(name);
@@ -69,6 +69,11 @@ export function partitionOf(node: Node, topic: TopicView, index: number): Partit
  */
 export function checkLeader(node: Node, partition: Partition, epoch = -1): void {
   if (partition.leader !== node.options.nodeId) throw new KafkaError('NOT_LEADER_OR_FOLLOWER');
+  checkEpoch(partition, epoch);
+}
+
+/** @throws KafkaError FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH */
+export function checkEpoch(partition: Partition, epoch: number): void {
   if (epoch < 0 || epoch === partition.epoch) return;
   throw new KafkaError(epoch < partition.epoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH');
 }

@@ -154,6 +154,7 @@ export class MessageQueue {
       this.partition.read(offset, {
         maxBytes: READ_BYTES,
         isolation: 'read_committed',
+        fromFollower: true,
         maxWaitMs: Math.max(0, Math.ceil(deadline - environment.monotonic())),
       }),
     );

@@ -17,6 +17,8 @@ export interface TestKafkaOptions {
   readonly nodes?: number;
   readonly kafka?: KafkaOptions;
   readonly node?: Partial<NodeOptions>;
+  /** Of nodes 1, 2 … */
+  readonly racks?: readonly string[];
   /** Started after the real ones: for test handlers and hooks. */
   readonly families?: readonly Family[];
 }
@@ -76,6 +78,7 @@ export class TestKafka {
       balanceAfterMs: 0,
       store: { journalFileBytes: 4 * 1024 * 1024 },
       onEvent: (event) => this.events.push(event),
+      ...(this.#options.racks && { rack: this.#options.racks[id - 1] }),
       ...this.#options.node,
       machines: { ...kafkaMachines, ...this.#options.node?.machines },
     });

@@ -26,10 +26,18 @@ export async function fetchFrom(
   client: RawClient,
   topic: string,
   fetchOffset: number,
-  { partition = 0, version = 12, isolationLevel = 0, maxWaitMs = 0, minBytes = 1, currentLeaderEpoch = -1 } = {},
+  {
+    partition = 0,
+    version = 12,
+    isolationLevel = 0,
+    maxWaitMs = 0,
+    minBytes = 1,
+    currentLeaderEpoch = -1,
+    rackId = '',
+  } = {},
 ) {
   const topics = [{ topic, partitions: [{ partition, fetchOffset, currentLeaderEpoch, partitionMaxBytes: 1 << 20 }] }];
-  const { responses } = await client.send(Fetch, version, { maxWaitMs, minBytes, isolationLevel, topics });
+  const { responses } = await client.send(Fetch, version, { maxWaitMs, minBytes, isolationLevel, topics, rackId });
   const result = responses[0]!.partitions[0]!;
   return { ...result, values: recordsOf(result.records!).map(({ value }) => String(value)) };
 }

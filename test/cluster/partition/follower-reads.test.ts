@@ -1,0 +1,64 @@
+import { expect, test } from 'vitest';
+import { decodeRead } from '../../../src/main.js';
+import { batchOf } from '../../brokers/kafka/support/records.js';
+import { SimulatedCluster } from '../simulated-cluster.js';
+
+const fromFollower = true;
+const valuesOf = async (read) => (await decodeRead(await read)).map(({ value }) => String(value));
+
+async function setUp(cluster: SimulatedCluster) {
+  const partitionOn = (id: number, options?) => cluster.sim(id).node.partition('t', 0, options);
+  await cluster.sim(1).node.cluster.createTopic('t');
+  await cluster.sleep(5000);
+  const { leader } = partitionOn(1);
+  const append = (value: string) => partitionOn(leader).append(batchOf([value], undefined, 1));
+  await append('a');
+  await cluster.sleep(5000);
+  return { partitionOn, leader, follower: (leader % 3) + 1, append };
+}
+
+test('a follower serves nothing uncommitted, and nothing once it has lost its leader', () =>
+  SimulatedCluster.run(1, async (cluster) => {
+    const { partitionOn, leader, follower, append } = await setUp(cluster);
+    const local = partitionOn(follower);
+    await expect(local.read(0)).rejects.toMatchObject({ code: 'NOT_LEADER' });
+    expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
+
+    const before = local.sizeBytes;
+    partitionOn(leader).watch(() => partitionOn(leader).highWatermark === 2 && cluster.isolate(follower));
+    cluster.isolate(6 - leader - follower);
+    await append('b');
+    expect(local.sizeBytes).toBeGreaterThan(before);
+    expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
+    expect(await valuesOf(partitionOn(follower, { forward: true }).read(0, { fromFollower }))).toEqual(['a']);
+    const waiting = () =>
+      expect(local.read(1, { fromFollower, maxWaitMs: 60_000 })).rejects.toMatchObject({ code: 'NOT_LEADER' });
+    expect(await cluster.time(waiting)).toBeLessThan(5000);
+  }));
+
+test('a forwarding handle asks the leader for what its replica does not know to be committed', () =>
+  SimulatedCluster.run(2, async (cluster) => {
+    const { partitionOn, follower, append } = await setUp(cluster);
+    await append('b');
+    expect(await valuesOf(partitionOn(follower, { forward: true }).read(1, { fromFollower }))).toEqual(['b']);
+  }));
+
+test('a leader that expects readers on its followers announces each commit at once', () =>
+  SimulatedCluster.run(3, async (cluster) => {
+    const { partitionOn, leader, follower, append } = await setUp(cluster);
+    const worstDelay = async () => {
+      let worst = 0;
+      for (let i = 0; i < 20; i++) {
+        await cluster.sleep(30);
+        const { baseOffset } = await append('b');
+        const read = () => partitionOn(follower).read(baseOffset, { fromFollower, maxWaitMs: 60_000 });
+        await cluster.until(() => partitionOn(follower).sizeBytes === partitionOn(leader).sizeBytes);
+        worst = Math.max(worst, await cluster.time(read));
+      }
+      return worst;
+    };
+    expect(await worstDelay()).toBeGreaterThan(20);
+    cluster.sim(leader).node.cluster.expectFollowerReads('t', 0);
+    await cluster.sleep(5000);
+    expect(await worstDelay()).toBeLessThan(5);
+  }));
