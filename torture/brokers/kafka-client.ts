@@ -82,11 +82,12 @@ export class KafkaClient {
     });
   }
 
-  /** One read-committed fetch. */
-  async read(route: TopicPartition, fetchOffset: number, maxWaitMs: number) {
+  /** One read-committed fetch. @param rackId of all nodes: any one is asked first, and the leader only if that has nothing */
+  async read(route: TopicPartition, fetchOffset: number, maxWaitMs: number, rackId?: string) {
     const topics = [{ topic: route[0], partitions: [{ partition: route[1], fetchOffset, partitionMaxBytes: 2000 }] }];
     const request = { maxWaitMs, minBytes: 1, isolationLevel: 1, topics };
-    const result = (await this.call(route, Fetch, 12, request, maxWaitMs)).responses[0]!.partitions[0]!;
+    const nearby = rackId === undefined ? undefined : await this.#fetchAnywhere({ ...request, maxWaitMs: 0, rackId });
+    const result = (nearby ?? (await this.call(route, Fetch, 12, request, maxWaitMs))).responses[0]!.partitions[0]!;
     const aborted = [...result.abortedTransactions!];
     const messages: (Message & { readonly offset: number })[] = [];
     let next = fetchOffset;
@@ -104,7 +105,19 @@ export class KafkaClient {
       }
       [next, rest] = [lastOffset + 1, rest.subarray(size)];
     }
-    return { messages, next, isAtEnd: next >= result.highWatermark };
+    return { messages, next, isAtEnd: nearby === undefined && next >= result.highWatermark };
+  }
+
+  async #fetchAnywhere(
+    request: Encodable<(typeof Fetch)['request']>,
+  ): Promise<Decoded<(typeof Fetch)['response']> | undefined> {
+    try {
+      const response = await this.#send(this.process.random.pick(this.nodeIds), Fetch, 12, request);
+      return response.responses[0]!.partitions[0]!.records!.length > 0 ? response : undefined;
+    } catch (error) {
+      if (error instanceof Outage) return undefined;
+      throw error;
+    }
   }
 
   async find(route: Route): Promise<number> {

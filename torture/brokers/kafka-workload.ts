@@ -20,6 +20,8 @@ const RESULTS: readonly TopicPartition[] = [...PARTITIONS.map((each) => ['output
 const TRANSACTION_MS = 6000;
 /** More than the nodes' clocks differ without a jump. */
 const SKEW_MS = 1000;
+/** Of all nodes, so that the output is also read from followers. */
+const RACK = 'a';
 const POLL_MS = 700;
 const FENCED: readonly ErrorName[] = [
   'PRODUCER_FENCED',
@@ -78,6 +80,7 @@ class KafkaWorkload implements Workload {
     const changelog = { ...topic, ...compacted, name: CHANGELOG[0], partitions: 1 };
     this.nodeOptions = {
       machines: kafkaMachines,
+      rack: RACK,
       topics: [{ ...topic, name: 'input' }, { ...topic, name: 'output' }, changelog],
     };
   }
@@ -302,7 +305,7 @@ class KafkaWorkload implements Workload {
     );
     for (let position = 0; ; ) {
       const isLast = isComplete;
-      const { messages, next, isAtEnd } = await client.read(['output', partition], position, isLast ? 200 : 2000);
+      const { messages, next, isAtEnd } = await client.read(['output', partition], position, isLast ? 200 : 2000, RACK);
       for (const { key, value } of messages) {
         const [input, number] = value.split('@');
         assert(this.#transactions[Number(number)] !== 'open', `the output shows ${value}, which was never committed`);

@@ -300,7 +300,13 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   #mayRead(replica: Replica, request: ReadRequest): boolean {
-    return replica.mayRead || this.host.hasDiskFailed() || this.#followerMayRead(replica, request);
+    if (replica.mayRead) return true;
+    if (!this.host.hasDiskFailed()) return this.#followerMayRead(replica, request);
+    // The other replicas go on without this one, so its end is not the partition's.
+    const { hidden, end, highWatermark } = replica.log;
+    return request.fromFollower
+      ? request.offset < hidden.toDense(highWatermark)
+      : request.offset <= hidden.toDense(end);
   }
 
   #followerMayRead(replica: Replica, { fromFollower, offset }: ReadRequest): boolean {

@@ -62,3 +62,15 @@ test('a leader that expects readers on its followers announces each commit at on
     await cluster.sleep(5000);
     expect(await worstDelay()).toBeLessThan(5);
   }));
+
+test("a node whose disk has failed serves what it has, and does not take its end for the partition's", () =>
+  SimulatedCluster.run(4, async (cluster) => {
+    const { partitionOn, follower, append } = await setUp(cluster);
+    cluster.sim(follower).faults = ({ operation }) => (operation === 'write' ? 'EIO' : undefined);
+    for (const value of 'bcd') await append(value);
+    await cluster.until(() => cluster.events.some(({ event }) => event === 'disk-failed'));
+    const local = partitionOn(follower);
+    expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
+    await expect(local.read(1, { fromFollower })).rejects.toMatchObject({ code: 'NOT_LEADER' });
+    await expect(local.read(100)).rejects.toMatchObject({ code: 'NOT_LEADER' });
+  }));
