@@ -55,6 +55,11 @@ test('any headers and body come back, however the bytes are split', () => {
   fc.assert(property, RUNS);
 });
 
+test.each(VERSIONS)("in %s, an escaped colon in the broker's own id is understood", (version) => {
+  const [frame] = decodeAll(Buffer.from('ACK\nmessage-id:ID\\c1\npath:C\\cache\n\n\0'), version, 1000);
+  expect([...frame!.headers.values()]).toEqual(['ID:1', version === '1.0' ? 'C\\cache' : 'C:ache']);
+});
+
 test.each(VERSIONS)('in %s, a header from another protocol cannot begin a header or a frame', (version) => {
   const hostile = 'x\nack:1\n\n\0ERROR\n\n';
   const frames = decodeAll(joined(encodeFrame('MESSAGE', [[hostile, hostile]], version)), version, 1000);

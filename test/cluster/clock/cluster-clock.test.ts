@@ -112,3 +112,14 @@ test('time follows a majority of the clocks', () =>
     },
     OPTIONS,
   ));
+
+test("a restarted node's time is not agreed until it has heard a majority", () =>
+  SimulatedCluster.run(1, async (cluster) => {
+    for (const node of cluster.nodes) node.kill();
+    cluster.sim(1).start();
+    await cluster.sleep(5000);
+    const { environment } = cluster.sim(1).node;
+    expect(environment.isTimeAgreed()).toBe(false);
+    cluster.sim(2).start();
+    await cluster.until(environment.isTimeAgreed);
+  }));
