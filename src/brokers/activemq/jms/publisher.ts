@@ -18,8 +18,6 @@ const HELD_OVERHEAD_BYTES = 4096;
 const UNCONFIRMED_COPIES = 20_000;
 /** A shard applies its part of a transaction in one step. */
 const MAX_TRANSACTION_COPIES = 250_000;
-/** A message is copied for each shard that it goes to. This is their default number. */
-const SHARDS = 4;
 
 export class Publisher {
   readonly #router: Router;
@@ -65,7 +63,8 @@ export class Publisher {
       const { steps, ...publication } = this.#router.route(send, this.#client.clientId, undefined);
       if (publication.queues.length > 0) publications.push(publication);
       copies += publication.queues.length;
-      bytes += send.bytes * (1 + Math.min(publication.queues.length, SHARDS));
+      // A message is copied for each shard that it goes to.
+      bytes += send.bytes * (1 + Math.min(publication.queues.length, this.#router.shardCount));
       if (copies > MAX_TRANSACTION_COPIES) {
         const limit = `${MAX_TRANSACTION_COPIES} copies of messages in queues and subscriptions`;
         throw new JmsError('ResourceAllocation', `a transaction may store ${limit}: commit sooner`);

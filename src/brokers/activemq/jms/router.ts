@@ -151,6 +151,10 @@ export class Router {
     });
   }
 
+  get shardCount(): number {
+    return this.#node.cluster.view.topic('__queue_shards')?.partitions.length ?? 1;
+  }
+
   /** The cluster's clock, to compare with the times that clients send. Theirs do not follow a test's `advanceTime`. */
   now(): number {
     const { environment } = this.#node;
