@@ -38,7 +38,7 @@ export interface RocketmqListener extends RunningListener {
 export async function listenRocketmq(node: Node, options: RocketmqOptions = {}): Promise<RocketmqListener> {
   const { settings, listener: listenerOptions } = resolveRocketmqOptions(options);
   let connections = 0;
-  let grpc: Service;
+  let grpc: Service | undefined;
   const protocol: Protocol = {
     name: ROCKETMQ_LISTENER,
     maxFrameBytes: MAX_FRAME_BYTES,
@@ -47,7 +47,7 @@ export async function listenRocketmq(node: Node, options: RocketmqOptions = {}):
     idleMs: IDLE_MS,
     accept: (transport): DualConnection => {
       const remoting = new RocketmqConnection(opened, transport, ++connections, listener.port);
-      return new DualConnection(transport, remoting, () => grpc);
+      return new DualConnection(transport, remoting, () => grpc!);
     },
   };
   const { listener, opened } = await startListener<Broker>(node, listenerOptions, {
@@ -58,10 +58,15 @@ export async function listenRocketmq(node: Node, options: RocketmqOptions = {}):
       grpc = new Service(broker);
       return broker;
     },
-    finish: (broker) => broker?.then((each) => Promise.all([each.close(), grpc.close()])).catch(() => {}),
+    finish: (broker) => broker?.then((each) => Promise.all([each.close(), grpc!.close()])).catch(() => {}),
   });
   const ready = opened.then(() => {});
   // The failure is reported as an event too.
   ready.catch(() => {});
-  return { ...(settings.vip ? await withVipPort(node, listener, protocol, listenerOptions) : listener), ready };
+  const running = settings.vip ? await withVipPort(node, listener, protocol, listenerOptions) : listener;
+  const close = async (): Promise<void> => {
+    if (grpc?.farewells.size) await grpc.endConnections();
+    await running.close();
+  };
+  return { ...running, ready, close };
 }

@@ -1,8 +1,9 @@
 /** The gRPC protocol on a node of its own: TLS, signatures, ACLs and backups. */
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
-import { toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { encode, toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { Code } from '../../../src/brokers/rocketmq/grpc/status.js';
 import { listenRocketmq, type RocketmqOptions, rocketmqMachines } from '../../../src/brokers/rocketmq/main.js';
 import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
@@ -11,14 +12,17 @@ import { brokersOf } from '../../backup/clients.js';
 import { type Overrides, startCluster } from '../../cluster/harness.js';
 import { Authority } from '../../security/authority.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
-import { GrpcClient, receiveRequest, sendRequest, signedBy, texts } from './grpc-client.js';
+import { framed, GrpcClient, receiveRequest, sendRequest, signedBy, texts } from './grpc-client.js';
 
-async function start(overrides: Overrides, options: RocketmqOptions = {}): Promise<{ node: Node; port: number }> {
+async function start(
+  overrides: Overrides,
+  options: RocketmqOptions = {},
+): Promise<{ node: Node; port: number; close(): Promise<void> }> {
   const node = (await startCluster(1, { topics: [], machines: rocketmqMachines, ...overrides })).node(1);
   const listener = await listenRocketmq(node, { ...options, authenticationTimeoutMs: 120_000 });
   onTestFinished(() => listener.close());
   await listener.ready;
-  return { node, port: listener.port };
+  return { node, port: listener.port, close: listener.close };
 }
 
 test('over TLS, each call of a connection has the rights of the user who signed it', async () => {
@@ -76,6 +80,22 @@ test('over TLS, each call of a connection has the rights of the user who signed 
   expect(metrics.find(({ name }) => name === 'varve_listener_dropped_connections_total')!.samples).toEqual([
     [1, { listener: 'rocketmq', code: 'AUTHENTICATION_FAILED' }],
   ]);
+});
+
+test('closing the listener ends telemetry streams with a status', async () => {
+  const { port, close } = await start({});
+  const client = new GrpcClient(port);
+  const stream = client.open('Telemetry').resume();
+  const trailers = once(stream, 'trailers');
+  stream.write(framed(encode('Command', { settings: { clientType: 1 } })));
+  await client.call('Heartbeat', {});
+  // The listener waits only so long for its clients.
+  const after = vi.spyOn(globalThis, 'setTimeout').mockImplementation(() => undefined as never);
+  const closed = close();
+  after.mockRestore();
+  stream.end();
+  await closed;
+  expect((await trailers)[0]['grpc-status']).toBe('0');
 });
 
 test('a restored cluster knows which messages were acknowledged, and the attempts of the others', async () => {

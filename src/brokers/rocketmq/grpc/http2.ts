@@ -98,7 +98,18 @@ export class Http2Connection implements FrameHandler {
         this.#transport.close(error);
       }
     });
-    this.#bytes.on('close', () => http2.destroy());
+    const farewell = (): Promise<void> =>
+      new Promise((resolve) => {
+        this.#bytes.on('close', resolve);
+        this.#session.windUp();
+        http2.close();
+      });
+    const { farewells } = this.#session.service;
+    farewells.add(farewell);
+    this.#bytes.on('close', () => {
+      farewells.delete(farewell);
+      http2.destroy();
+    });
   }
 
   readonly #fail = ({ message }: Error): void => {

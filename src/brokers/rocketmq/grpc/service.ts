@@ -1,5 +1,5 @@
 /** What the gRPC connections of a listener share. */
-import { type Channel, type MemberActivity, type Metric, VarveError } from '../../../main.js';
+import { type Channel, type MemberActivity, type Metric, sleep, VarveError } from '../../../main.js';
 import { Shares } from '../../../share/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import type { Broker } from '../server/broker.js';
@@ -11,12 +11,15 @@ import type { Peer } from './telemetry.js';
 const PROTOCOL = 'rocketmq-grpc';
 /** Every receive needs its group's settings, so a change takes this long to reach a node. */
 const SETTINGS_MS = 1000;
+const FAREWELL_MS = 1000;
 
 export class Service {
   readonly broker: Broker;
   readonly shares: Shares;
   readonly leases: Leases;
   readonly peers = new Set<Peer>();
+  /** Each ends a connection gracefully, and resolves when it has closed. */
+  readonly farewells = new Set<() => Promise<void>>();
   /** By method. */
   readonly calls = new Map<string, number>();
   /** Asks a node whether it has a member of a group. */
@@ -54,6 +57,14 @@ export class Service {
     const { nodes } = this.broker.node.cluster.view;
     if (2 * nodes.filter(({ isUp }) => isUp).length <= nodes.length)
       transport.close(new VarveError('NOT_ENOUGH_NODES', 'this node is cut off from the majority'));
+  }
+
+  /** Before the listener closes. The Node.js client crashes if a telemetry stream that it has just given up is cut. */
+  async endConnections(): Promise<void> {
+    const timer = new AbortController();
+    const ended = Promise.all([...this.farewells].map((farewell) => farewell()));
+    await Promise.race([ended, sleep(this.broker.node.environment, FAREWELL_MS, timer.signal)]);
+    timer.abort();
   }
 
   close(): Promise<void> {

@@ -60,7 +60,8 @@ export class Session {
   readonly reads = new Gate(CONCURRENT_READS);
   /** For calls without credentials, if the listener admits those. */
   readonly #anonymous: Caller | undefined;
-  readonly #calls = new Set<Call>();
+  /** Each with the function that makes it end soon. */
+  readonly #calls = new Map<Call, () => void>();
   #lastUser: Caller | undefined;
   #unsentBytes = 0;
   #waiters: (() => void)[] = [];
@@ -116,7 +117,7 @@ export class Session {
       },
     };
     if (transport.closed) return call;
-    this.#calls.add(call);
+    this.#calls.set(call, isStream ? end : () => stop.abort(null));
     this.service.calls.set(name, (this.service.calls.get(name) ?? 0) + 1);
     try {
       known = { caller: this.#authenticate(headers), clientId: clientIdOf(headers) };
@@ -127,8 +128,13 @@ export class Session {
     return call;
   }
 
+  /** Ends the telemetry streams and the long polls. */
+  windUp(): void {
+    for (const hurry of this.#calls.values()) hurry();
+  }
+
   close(): void {
-    for (const call of this.#calls) call.cancel();
+    for (const call of this.#calls.keys()) call.cancel();
     this.service.leases.abandon(this);
     this.#wake();
   }
