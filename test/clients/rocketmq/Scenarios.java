@@ -28,6 +28,8 @@ public class Scenarios {
   static String nameServers;
   static String prefix;
   static DefaultMQProducer producer;
+  /** Creating a topic has a fixed timeout, after which the client closes the connection under all its other requests. */
+  static DefaultMQProducer creator;
 
   interface Action {
     void run() throws Exception;
@@ -38,6 +40,7 @@ public class Scenarios {
     nameServers = args[0];
     prefix = args[1];
     producer = started(new DefaultMQProducer(prefix + "producer"));
+    creator = started(new DefaultMQProducer(prefix + "creator"));
     List<Action> scenarios = List.of(
         Scenarios::sends, Scenarios::fields, Scenarios::refusals, Scenarios::pulls, Scenarios::litePull,
         Scenarios::clustering, Scenarios::broadcasting, Scenarios::orderly, Scenarios::orderlyFailure, Scenarios::filters,
@@ -491,7 +494,7 @@ public class Scenarios {
   }
 
   static List<MessageQueue> topic(String name, int count) throws Exception {
-    until(() -> code(() -> producer.createTopic("TBW102", prefix + name, count, null)).equals("accepted"));
+    until(() -> code(() -> creator.createTopic("TBW102", prefix + name, count, null)).equals("accepted"));
     return queues(name, count);
   }
 
