@@ -33,6 +33,17 @@ export const BROKERS = {
     topics: [],
     loadClients: () => import('amqplib').then((amqplib) => (options) => new AmqpWorkload(amqplib, options)),
   },
+  mqtt: {
+    about: 'MQTT clients with QoS 1, persistent sessions and takeovers, through the same faults',
+    listener: 'mqtt',
+    topics: [],
+    loadClients: () =>
+      import('./mqtt/mqtt-workload.js').then(
+        ({ MqttWorkload }) =>
+          (options) =>
+            new MqttWorkload(options),
+      ),
+  },
   rocketmq: {
     about: 'RocketMQ clients with order, timers, retries and half messages, through the same faults (needs Java)',
     listener: 'rocketmq',
