@@ -81,11 +81,12 @@ export function statusOf(error: unknown): CallStatus {
   return { code: OF_ERROR[error.code] ?? Code.InternalError, message: `${error.code}: ${error.message}` };
 }
 
-/** Runs a check that both protocols share, and gives its refusal a more exact code. */
+/** Runs a check that both protocols share, and gives a bad request a more exact code. */
 export function withCode<T>(code: number, check: () => T): T {
   try {
     return check();
   } catch (error) {
-    throw error instanceof Refusal ? new CallError(code, error.message) : error;
+    const isBadRequest = error instanceof Refusal && OF_REFUSAL[error.status] === Code.BadRequest;
+    throw isBadRequest ? new CallError(code, error.message) : error;
   }
 }
