@@ -3,24 +3,27 @@
  * happened, where, and what to do about it, and (where there is one) the underlying error as `cause`.
  */
 export const ERROR_CODES = [
-  /** The native addon that a store or node needs (Linux x64 and arm64), or the package of a codec, is not available. */
+  /** A store or node on Linux lacks the native addon, or a codec lacks its package. The message says how to get it. */
   'UNSUPPORTED_PLATFORM',
-  /** A caller passed an argument or option that cannot be right. */
+  /** An argument or option is invalid. */
   'INVALID_ARGUMENT',
-  /** A configuration file or flag cannot be right; the message names the key and the line. */
+  /** A flag or configuration file is invalid, or a port is in use. The message names the key and the line. */
   'INVALID_CONFIG',
-  /** A topic name that is empty, too long or has characters outside [a-zA-Z0-9._-]. */
+  /** A topic name is empty, too long or has characters outside `a-zA-Z0-9._-`; or a client tried to change an internal topic. */
   'INVALID_TOPIC',
   /** The bytes are not a well-formed record batch (magic 2). */
   'CORRUPT_BATCH',
   /**
-   * A well-formed batch that the producer path refuses: control bit set, record count ≠ last offset delta + 1,
-   * impossible producer fields, or malformed records under a valid CRC.
+   * A well-formed batch that a producer may not send: a control batch, a wrong record count, invalid producer fields, malformed
+   * records, or a keyless record for a compacted topic.
    */
   'INVALID_BATCH',
-  /** A gap in the sequence numbers of an idempotent producer: a batch before this one is missing. Nothing was appended. */
+  /**
+   * An earlier batch of an idempotent producer is missing, and nothing was appended. Resolve it, then continue with a new
+   * producer epoch.
+   */
   'OUT_OF_ORDER_SEQUENCE',
-  /** A newer epoch of this producer id has written: somebody else took its place. Nothing was appended. */
+  /** A newer epoch of this producer id has taken over. Nothing was appended, and this producer must stop. */
   'PRODUCER_FENCED',
   /** A transaction marker of an older transaction coordinator. Nothing was appended. */
   'COORDINATOR_FENCED',
@@ -30,40 +33,43 @@ export const ERROR_CODES = [
   'UNSUPPORTED_CODEC',
   /** The offset lies before the log start or after the log end (or the high watermark, for consumers). */
   'OFFSET_OUT_OF_RANGE',
-  /** The log no longer holds what this consumer had already been given. */
+  /** Records that this consumer had read were lost. Reconcile derived state, then `seek`. */
   'LOG_TRUNCATED',
-  /** A later consumer of the same name has taken the partition over: what this one commits counts no more. */
+  /** A later consumer of the group has taken the partition over. This one must stop. */
   'CONSUMER_FENCED',
-  /** A write or sync failed; the store accepts nothing until it is reopened. */
+  /** A write or fsync failed, and only committed reads are served. Fix or replace the disk, then restart. */
   'DISK_FAILED',
-  /** No space left; the append was refused and nothing was lost. Recovers by itself when space returns. */
+  /**
+   * No space, file descriptors or address space. Nothing was lost, and writes resume by themselves. At startup: the journal and
+   * the reserve do not fit.
+   */
   'DISK_FULL',
   /** Another process (or another handle in this one) has the data directory open. */
   'DIRECTORY_LOCKED',
-  /** The data directory does not exist or was never formatted. */
+  /** The data directory is missing or unformatted. If it should exist, find it before formatting a new one. */
   'DIRECTORY_MISSING',
-  /** The data directory belongs to another cluster or node, or has another format version. */
+  /**
+   * The data directory has another node id, cluster id or format version, is already formatted, or was left unfinished by a
+   * restore or `varve cluster recover`.
+   */
   'DIRECTORY_MISMATCH',
-  /** Bytes that were durable once no longer read back right. Never truncated, never deleted. */
+  /** Durable records are corrupted. They are never truncated or deleted; a node repairs them from its peers. */
   'CORRUPT_LOG',
-  /** A journal group that was durable once no longer reads back right. */
+  /** A durable part of the journal is corrupted. Keep the directory, and replace the disk. */
   'CORRUPT_JOURNAL',
   /** The checkpoint (and its predecessor) cannot be read. */
   'CORRUPT_CHECKPOINT',
-  /** The handle was closed. */
+  /** The handle or its node was closed. */
   'CLOSED',
-  /** This node does not lead the partition; ask again for metadata. */
+  /** This node does not lead the partition. Clients refresh their metadata. */
   'NOT_LEADER',
-  /**
-   * A change of a partition's replicas or of its leader was given up, or its state does not allow one; nothing was changed,
-   * and the message says why.
-   */
+  /** A replica move, leadership transfer or recovery was not carried out. The message says why. */
   'CHANGE_FAILED',
-  /** No such topic. */
+  /** No such topic. Clients wait 2 s for a new topic to appear. */
   'UNKNOWN_TOPIC',
-  /** There is a topic of this name already. */
+  /** A topic of this name exists. */
   'TOPIC_EXISTS',
-  /** Too few nodes, or too few that are up, for the replicas that were asked for. Nothing was changed. */
+  /** Too few nodes, or too few live ones, for the replication factor; or fewer replicas in sync than `minInSyncReplicas`. */
   'NOT_ENOUGH_NODES',
   /** No such partition of a topic that exists. */
   'UNKNOWN_PARTITION',
@@ -75,11 +81,11 @@ export const ERROR_CODES = [
   'WRONG_CLUSTER',
   /** The peer is not the node that was expected at this address. */
   'WRONG_NODE',
-  /** A certificate is missing, has ended, is of another authority, or is not that of the node it is shown for. */
+  /** A certificate is missing, expired, from another CA or for another node. */
   'AUTHENTICATION_FAILED',
-  /** Whoever this client's certificate names may not do that; nothing was done. */
+  /** The ACLs denied the request. Nothing was done. */
   'NOT_AUTHORIZED',
-  /** The peer speaks no protocol version that we speak, or a log follows rules that this code does not know. */
+  /** An incompatible protocol, feature level or state machine version. Upgrade the older side. */
   'UNSUPPORTED_VERSION',
   /** The connection ended; requests that were not sent did not happen. */
   'CONNECTION_LOST',
@@ -89,19 +95,19 @@ export const ERROR_CODES = [
   'TIMEOUT',
   /** A limit on memory or requests in flight was reached. */
   'OVERLOADED',
-  /** A history that `varve check` cannot read: no such file, or a line of another form; the message names file and line. */
+  /** `varve check` cannot read the history. The message names the file and the line. */
   'INVALID_HISTORY',
-  /** A state machine threw where it must not; it has ended on this node. The log under it is as it was. */
+  /** A state machine threw, and has stopped on this node. Restart with code that can apply the entry. */
   'MACHINE_FAILED',
   /** A message of an older leader epoch. */
   'FENCED_LEADER_EPOCH',
-  /** A broken invariant; the node stops. Better down than wrong. */
+  /** An internal assertion stopped the node. Keep its log and data directory, and report the bug. */
   'INVARIANT_BROKEN',
   /** A backup is missing, incomplete or corrupted; the message names the file. */
   'INVALID_BACKUP',
   /** No such consumer group. */
   'UNKNOWN_GROUP',
-  /** A broker's consumer group cannot be changed while it has members. */
+  /** A broker's consumer group cannot be changed while it has members. Stop its consumers first. */
   'GROUP_IN_USE',
   /** A session of a state machine has ended without being closed. The command was not applied; open a new session. */
   'SESSION_EXPIRED',

@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join, resolve } from 'node:path';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { VarveError } from '../src/errors.js';
 import { WORKLOADS } from './brokers/workloads.js';
 import { about, EXIT_HELP, exitCodeOf, INTERRUPTED, NOT_COVERED, versionLine } from './outcome/exit.js';
@@ -58,7 +58,11 @@ export function simCommand(): Command {
     .option('--workload <name>', `clients of a broker as the load: ${Object.keys(WORKLOADS).join(', ')}`)
     .option('--seed <n>', 'seed of one run, decimal or 0x…; fixes every event', seedOf)
     .option('--seeds <a..b>', 'range of seeds (default: random)', rangeOf)
-    .option('--jobs <n>', 'parallel runs', number(1, 1024), availableParallelism())
+    .addOption(
+      new Option('--jobs <n>', 'parallel runs')
+        .argParser(number(1, 1024))
+        .default(availableParallelism(), 'one for each core'),
+    )
     .option(
       '--budget <time>',
       'start new seeds for this long: 90s, 10m, 2h (default: 5m; unlimited with --seeds)',

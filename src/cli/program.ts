@@ -71,7 +71,7 @@ function configure(command: Command): void {
  * Only the code of the command that is run is loaded: a node brings much along, the benchmark and the simulator more, and whoever
  * asks for a status in a script should not wait for them. The list of commands, and a name that is none, take all.
  */
-const COMMANDS: ReadonlyMap<string, () => Promise<Command>> = new Map([
+export const COMMANDS: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['dev', async () => (await import('./dev-command.js')).devCommand()],
   ['produce', async () => (await import('./produce-command.js')).produceCommand()],
   ['consume', async () => (await import('./consume-command.js')).consumeCommand()],

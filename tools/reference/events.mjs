@@ -1,0 +1,94 @@
+/** What each log event means. The names come from the source: `emittedEvents` finds them, and must find exactly these. */
+export const EVENTS = {
+  "access-changed": "A stored user, rule, virtual host or policy was changed, `by` this client",
+  "access-denied": "The ACLs refused `who` an `operation` on a `resource`. In 10 s, up to 10 different lines for each of 100 clients; `suppressed` counts those left out",
+  "append-refused": "A follower could not store an append. The leader sends it again",
+  "authorize-failed": "The `authorize` hook threw; access was denied",
+  "bad-batches": "A peer reported corrupted batches from this node",
+  "bad-message": "A peer sent an unreadable message",
+  "client-closed-by-operator": "An operator closed a connection",
+  "client-disconnected": "A broker listener closed a connection. Logged at most once a second for each `code`",
+  "clock-in-sync": "This machine's clock has rejoined the cluster's time",
+  "clock-skewed": "This machine's clock has left the cluster's time",
+  "clock-stepped": "A majority of the clocks jumped, and timers follow",
+  "closed": "It has shut down cleanly",
+  "closing": "It has got a signal to stop",
+  "damaged": "A replica found corruption in its log",
+  "delete-failed": "Deleting records failed, and will be retried",
+  "deleted": "The local data of a deleted topic was removed",
+  "disk-failed": "A write or fsync failed, and the node left replication",
+  "disk-full": "A replica found no space, and pauses",
+  "fatal": "The node stopped. Keep its log and data directory",
+  "fenced": "A replica whose log has diverged from the leader has stopped",
+  "FILES-refused": "The new files are invalid, and the old ones stay in use",
+  "FILES-renewed": "The files were reloaded. FILES is `certificates`, `access-rules` or `users`",
+  "forgetful": "A replica may have lost unflushed data, and abstains",
+  "founded": "The nodes have agreed on the initial voters",
+  "founding-delayed": "There is no space to record the initial voters",
+  "growth-delayed": "Adding replicas towards a partition's target failed, and will be retried",
+  "hanging-transaction-aborted": "A Kafka transaction that its coordinator does not know was aborted",
+  "http-change": "A request to the HTTP listener changed something. The line has the user, the address and the request",
+  "http-error": "The HTTP listener's socket reported an error",
+  "http-login": "A user logged in to the console",
+  "kafka-config-ignored": "A Kafka client set a config that has no effect here",
+  "kafka-coordinator-full": "A coordinator refuses new groups or producers. Delete unused groups, or raise `--kafka-coordinator-max-bytes`",
+  "kafka-request-failed": "A Kafka request failed unexpectedly. Report it with the `stack`",
+  "leaders-handed-back": "Leaderships were returned to their preferred node",
+  "leadership": "A replica's role, term or leader changed",
+  "legacy-name-in-use": "Version 0.1.0 misread `data` or `clusterId` (`~/d`, `007`), and the node keeps the value it was formatted with. Put `used` into the configuration, in quotes",
+  "LISTENER-close-failed": "A listener failed to close when its node stopped",
+  "LISTENER-unavailable": "Another listener cannot open its replicated state. LISTENER is its name, such as `rocketmq`",
+  "log-given-up": "A diverged replica discarded its log, as `longest-log` allows",
+  "login-failed": "A listener refused a login. A broker listener logs it at most once a second",
+  "machine-ended": "A state machine stopped. If it is the controller, the node serves its partitions but misses topic changes",
+  "membership": "A partition's replicas changed",
+  "moved-away": "A partition was reassigned, and its replica left this node",
+  "mqtt-work-failed": "Background work of the MQTT broker failed",
+  "peer-down": "A peer disconnected, also for a planned stop, or was silent for two election timeouts",
+  "peer-refused": "A peer has the wrong cluster id, node id, certificate or version",
+  "peer-up": "A peer connected",
+  "queue-work-failed": "Background work of the queues, such as routing a dead letter, failed",
+  "queues-unavailable": "The AMQP, OpenWire or STOMP listener cannot open the queues",
+  "ready": "`varve node` serves",
+  "reassignment-delayed": "A step of a replica move failed, and will be retried",
+  "reassignment-dropped": "A replica move was given up, because a target node has left the cluster",
+  "recovered": "Result of a partition's crash recovery",
+  "repair-failed": "A repair failed, and will be retried",
+  "repaired": "A corrupted range was repaired from a peer",
+  "request-failed": "An AMQP or HTTP request failed unexpectedly. Report it with the line",
+  "reset": "A follower fell behind the leader's log start, or missed a transaction marker that compaction has removed, and copies the log anew",
+  "retention-failed": "Retention failed, and will be retried",
+  "snapshot-refused": "A state machine's state holds a value that cannot be stored, so its log is not trimmed. The message has the path",
+  "stranger": "This data directory is not a member of the cluster. After replacing a disk, run `varve node replace`",
+  "topic-not-opened": "A topic's settings are invalid. Fix them with `varve topic alter`",
+  "topics-delayed": "Opening or removing replicas failed, and will be retried",
+  "twin-refused": "A process with a copy of a connected node's directory tried to connect. Stop it",
+  "unclean-recovery": "A leader was elected that may lack acknowledged records",
+  "unknown-option": "`Node.start` ignored an option, and emitted a process warning. A misspelled `accessFile`, `authorize`, `usersFile` or `tls` fails instead",
+  "unknown-topics": "The `directories` belong to no known topic. They are kept but not served",
+  "waiting-for-peers": "At the first start, the node waits for those in `missing`",
+  "whole-again": "That replica has caught up, and votes again",
+};
+
+const NAME = String.raw`(?:'([a-z-]+)'|\x60\$\{(\w+)[.\w]*\}([a-z-]+)\x60)`;
+const LEVEL = "'(?:info|warn|error)'";
+
+/** The ways in which the source names an event. */
+const SITES = [
+  String.raw`level: ${LEVEL},\s+event: `,
+  String.raw`(?:event|emit|#log)\((?:[^,()]+ : )?${LEVEL},\s+(?:\w+ \? )?`,
+  String.raw`emit\(.*, \w+ \? '[a-z-]+' : `,
+  String.raw`host\.warn\(\s*\w+,\s+`,
+  String.raw`#pause\(error, `,
+  String.raw`\blog\.(?:info|warn|error)\((?:.*, )?(?=\S+\))`,
+  'unavailableEvent(?::| =) ',
+  String.raw`\breport\((?=\x60\$\{protocol)`,
+].map((before) => new RegExp(before + NAME, 'g'));
+
+/** For the variable part of a name. */
+const PLACEHOLDERS = { name: 'FILES', protocol: 'LISTENER' };
+
+export function emittedEvents(source) {
+  const matches = SITES.flatMap((site) => [...source.matchAll(site)]);
+  return new Set(matches.map(([, name, variable, rest]) => name ?? PLACEHOLDERS[variable] + rest));
+}
