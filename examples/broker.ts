@@ -1,5 +1,5 @@
 /**
- * A broker with a text protocol of its own, on three nodes. docs/BROKERS.md explains the calls.
+ * A broker with a text protocol of its own, on three nodes. docs/reference/broker-api.md explains the calls.
  *
  *   npx tsc --ignoreConfig --types node --module nodenext --target es2023 broker.ts
  *   node broker.js 1            and 2, and 3, each in its own terminal; each prints the port for its clients

@@ -1,6 +1,6 @@
 /**
  * A work queue that three nodes keep together, written with the public API alone. A job that was taken and not finished in
- * time is given to somebody else; no job is lost or finished twice when a node stops. docs/MACHINES.md explains every part.
+ * time is given to somebody else; no job is lost or finished twice when a node stops. docs/reference/machines.md explains every part.
  *
  *   npx tsc --ignoreConfig --types node --module nodenext --target es2023 job-queue.ts
  *   node job-queue.js <directory> [port port port]

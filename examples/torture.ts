@@ -1,6 +1,6 @@
 /**
  * A state machine of one's own in a simulated cluster: nodes are killed, cut off, paused and lose their power, and nobody may ever find
- * that two customers have the same seat, or that a seat is gone which he was told was his. docs/MACHINES.md explains every part.
+ * that two customers have the same seat, or that a seat is gone which he was told was his. docs/reference/machines.md explains every part.
  *
  *   npx tsc --ignoreConfig --types node --module nodenext --target es2023 torture.ts
  *   node torture.js [first seed] [last seed]

@@ -1,5 +1,5 @@
 /**
- * `npm run test:long -- spec`: the model checker spin visits every state of the models in spec/ within bounds (docs/SPEC.md). It needs
+ * `npm run test:long -- spec`: the model checker spin visits every state of the models in spec/ within bounds (docs/internals/spec.md). It needs
  * spin and gcc (Debian packages of these names) and installs nothing.
  *
  *   npm run test:long -- spec                     every claim and every control, some minutes; one on each core, as far as memory goes

@@ -1,5 +1,5 @@
 /*
- * One store's commit step (docs/STORE.md, "Direct flush"): two logs, each flushed directly or journalled in any step, with a power
+ * One store's commit step (docs/internals/store.md, "Direct flush"): two logs, each flushed directly or journalled in any step, with a power
  * cut at any point, and recovery. It checks that recovery tells a torn tail from a lost one:
  *
  *   - A power cut alone loses no acknowledged batch, and nothing is reported as corrupted.

@@ -1,5 +1,5 @@
 /*
- * The replicated log of docs/RAFT.md with relaxed flush and forgetful replicas, for a model checker (docs/SPEC.md).
+ * The replicated log of docs/internals/raft.md with relaxed flush and forgetful replicas, for a model checker (docs/internals/spec.md).
  *
  * Three voters, TERMS leader epochs, logs of at most ENTRIES entries. A single process picks one enabled step at a time;
  * every step is indivisible. The environment may cut the power of any node, or kill its process, at any time and as often
@@ -14,7 +14,7 @@
  *   LED_DURABLE   the highest term led survives the process, as DESIGN allows
  *   LED_KEPT      ... and a replica that forgets, which the code does not rely on
  *   FORGOT_NOW    a leader also counts who forgot in its own term: it has not heard of it yet
- *   BUG_...       planted bugs, each of which must be found; HELD, ACKS_1: claims that must be refuted (docs/SPEC.md)
+ *   BUG_...       planted bugs, each of which must be found; HELD, ACKS_1: claims that must be refuted (docs/internals/spec.md)
  */
 #ifndef TERMS
 #define TERMS 2
@@ -173,7 +173,7 @@ inline heldByMajority(n, to) {
 #define HOLDERS 1
 #endif
 
-/* Holds under sync: a committed entry is on the disks of a majority for ever. Under async it is refuted (docs/SPEC.md). */
+/* Holds under sync: a committed entry is on the disks of a majority for ever. Under async it is refuted (docs/internals/spec.md). */
 inline held() {
 #if (defined(SYNC) && !defined(ACKS_1)) || defined(HELD)
   for (k : 0 .. ENTRIES - 1) {

@@ -28,7 +28,7 @@ export function checkCommand(): Command {
     .addHelpText(
       'after',
       `
-docs/HISTORY.md describes the format and each anomaly. Losses that the acks and flush settings permit under the
+docs/reference/history.md describes the format and each anomaly. Losses that the acks and flush settings permit under the
 recorded faults are counted, but are not anomalies.
 
 Exit code: 0 no anomaly, 1 anomalies, 2 unreadable history, invalid line or invalid flag.

@@ -144,7 +144,7 @@ const MACHINE_DEFAULTS = {
 /**
  * Runs a state machine of yours in a simulated cluster, as `simulate` does: every node applies its log to a machine, and clients of yours
  * ask whichever node leads, under all faults that the simulator has but the loss of a whole disk. Equal seeds give equal runs, as long as
- * nothing but the seed decides what your code does. docs/MACHINES.md has an example.
+ * nothing but the seed decides what your code does. docs/reference/machines.md has an example.
  *
  * @param options default: 20 simulated seconds; one partition and one client process of the ordinary topic, with 4 batches a second
  * @throws SimulationError also when the trial's own functions throw, or replicas come to different states

@@ -35,7 +35,7 @@ const noLoss = (source: string): DocumentedPromise => ({ text: 'no loss', covers
 const none = (source: string): DocumentedPromise => ({ text: 'none', covers: [], source });
 const OF_THE_LEADER: readonly Fault[] = ['kill-leader', 'power-leader', 'cut-off'];
 
-const VARVE = 'docs/DURABILITY.md';
+const VARVE = 'docs/reference/durability.md';
 const KAFKA_ACKS = 'https://kafka.apache.org/documentation/#producerconfigs_acks';
 const KAFKA_FLUSH = 'https://kafka.apache.org/documentation/#topicconfigs_flush.messages';
 const RABBITMQ = 'https://www.rabbitmq.com/docs/confirms#when-publishes-are-confirmed';
@@ -107,7 +107,7 @@ export const STRIKE_SYSTEMS: readonly StrikeSystem[] = [
     title: 'Varve for AMQP',
     broker: varveAmqp,
     nodes: 3,
-    rows: [{ ...QUORUM_QUEUE, promise: noLoss('docs/AMQP.md') }],
+    rows: [{ ...QUORUM_QUEUE, promise: noLoss('docs/reference/amqp.md') }],
   },
   {
     title: 'RocketMQ',
@@ -125,7 +125,7 @@ export const STRIKE_SYSTEMS: readonly StrikeSystem[] = [
     title: 'Varve for RocketMQ',
     broker: varveRocketmq,
     nodes: 1,
-    rows: [{ settings: 'flush=sync', options: {}, promise: noLoss('docs/ROCKETMQ.md') }],
+    rows: [{ settings: 'flush=sync', options: {}, promise: noLoss('docs/reference/rocketmq.md') }],
   },
   {
     title: 'ActiveMQ',
@@ -142,6 +142,6 @@ export const STRIKE_SYSTEMS: readonly StrikeSystem[] = [
     broker: varveOpenWire,
     nodes: 1,
     load: JMS_LOAD,
-    rows: [{ ...PERSISTENT, promise: noLoss('docs/ACTIVEMQ.md') }],
+    rows: [{ ...PERSISTENT, promise: noLoss('docs/reference/activemq.md') }],
   },
 ];

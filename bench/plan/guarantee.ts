@@ -1,4 +1,4 @@
-/** What each setting may lose in each fault: docs/DURABILITY.md as a function. Measured losses are checked against it. */
+/** What each setting may lose in each fault: docs/reference/durability.md as a function. Measured losses are checked against it. */
 import type { Acks } from '../../src/client/options.js';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { resolveStoreOptions } from '../../src/log/resolved-options.js';

@@ -7,7 +7,7 @@
 #   docker run --detach --network host --ipc host --volume /etc/varve:/etc/varve:ro --volume varve:/var/lib/varve \
 #     varve node --config /etc/varve/node-1.yaml
 #
-# --ipc host keeps /dev/shm over a restart; see docs/DURABILITY.md.
+# --ipc host keeps /dev/shm over a restart; see docs/reference/durability.md.
 FROM node:22-bookworm-slim
 
 COPY varve-*.tgz /tmp/varve.tgz

@@ -44,7 +44,7 @@ const PARALLEL_COPIES = 4;
 const MAX_PASSES = 10;
 
 /**
- * Backs up a running cluster: docs/OPERATIONS.md. Every partition needs a leader.
+ * Backs up a running cluster: docs/guides/operations.md. Every partition needs a leader.
  * @throws VarveError INVALID_ARGUMENT if the directory is not empty; TIMEOUT, also if no consistent cut can be copied;
  *   NOT_AUTHORIZED, UNSUPPORTED_VERSION, DISK_FULL, DISK_FAILED; the signal's reason
  */

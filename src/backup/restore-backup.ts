@@ -40,7 +40,7 @@ const OPTION_NAMES = ['directory', 'dataDirectory', 'clusterId', 'nodeId', 'clea
 const MAX_EPOCH = 2 ** 31 - 1;
 
 /**
- * Verifies a backup and restores it: docs/OPERATIONS.md. After a failure the data directory is empty again.
+ * Verifies a backup and restores it: docs/guides/operations.md. After a failure the data directory is empty again.
  * @throws VarveError INVALID_BACKUP, INVALID_ARGUMENT, DIRECTORY_MISMATCH if the data directory is in use; DISK_FULL, DISK_FAILED
  */
 export async function restoreBackup(options: RestoreOptions): Promise<BackupManifest> {
@@ -136,7 +136,7 @@ async function copyInto(log: Log, directory: string, source: BackupLog): Promise
   );
 }
 
-/** The states of machines cannot be rewritten here, and may refer to the topic by its id: docs/BROKERS.md. */
+/** The states of machines cannot be rewritten here, and may refer to the topic by its id: docs/reference/broker-api.md. */
 function withFormerId({ topicId, properties = {} }: TopicRecord): Pick<TopicRecord, 'properties'> {
   const formerIds = [properties['formerIds'], topicId].filter((ids) => ids !== undefined).join(' ');
   return { properties: { ...properties, formerIds } };

@@ -23,7 +23,7 @@ export interface TopicMetadata {
   readonly name: string;
   /** 32 hex digits; another topic of the same name has another one. */
   readonly topicId: string;
-  /** When an append counts as stored: 'sync', 'async' or 'none' (docs/DURABILITY.md). */
+  /** When an append counts as stored: 'sync', 'async' or 'none' (docs/reference/durability.md). */
   readonly flush: string;
   readonly partitions: readonly PartitionMetadata[];
   /** The largest record batch that it takes. Undefined: the node that was asked is older, and does not say. */

@@ -19,7 +19,7 @@ import {
   type ScramMechanism,
 } from './users.js';
 
-/** One change of a cluster's users, ACL rules, permissions, virtual hosts or policies: docs/ACCESS.md. */
+/** One change of a cluster's users, ACL rules, permissions, virtual hosts or policies: docs/reference/access.md. */
 export type AccessChange =
   | PlainAccessChange
   /** Adds or changes a user. What is left out stays. `password` or `passwordHash` replaces all of the user's secrets. */

@@ -32,7 +32,7 @@ export interface PartitionSettings {
    */
   readonly uncleanRecovery?: (typeof UNCLEAN_RECOVERY_MODES)[number];
   /**
-   * Every replica runs a state machine of this kind, from `NodeOptions.machines`: docs/MACHINES.md. It cannot be changed, and excludes
+   * Every replica runs a state machine of this kind, from `NodeOptions.machines`: docs/reference/machines.md. It cannot be changed, and excludes
    * retention and compaction. Default: none.
    */
   readonly machine?: string;

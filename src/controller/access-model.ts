@@ -1,4 +1,4 @@
-/** Users, ACL rules, virtual hosts, permissions and policies, as the cluster stores them: docs/ACCESS.md. All of it is plain data. */
+/** Users, ACL rules, virtual hosts, permissions and policies, as the cluster stores them: docs/reference/access.md. All of it is plain data. */
 
 /**
  * What a rule allows. 'produce', 'consume' and 'admin' are the operations of the ACL file, and 'all' is every right. The others are

@@ -1,5 +1,5 @@
 /**
- * What the cluster as a whole must agree on, as a state machine (docs/MACHINES.md) on a log of its own that every node
+ * What the cluster as a whole must agree on, as a state machine (docs/reference/machines.md) on a log of its own that every node
  * follows: which nodes there are, which topics, where each partition began, which producer ids were given out.
  *
  * A partition's **initial voters** are the first voters of its Raft group, each a node and its data directory. They are decided once,
@@ -27,7 +27,7 @@ export const CONTROLLER_TOPIC = '__controller';
 /** Producer ids that one node may give out. */
 export const PRODUCER_ID_BLOCK = 1000;
 
-/** The newest feature level that this code supports: see docs/CONTROLLER.md. */
+/** The newest feature level that this code supports: see docs/internals/controller.md. */
 export const FEATURE_LEVEL = 5;
 
 /** The feature level from which queues and brokers may store and send what nodes of level 4 cannot read. */

@@ -1,5 +1,5 @@
 /**
- * How far consumers have come, by name: a state machine (docs/MACHINES.md) on a log of its own, `__positions`, that every node
+ * How far consumers have come, by name: a state machine (docs/reference/machines.md) on a log of its own, `__positions`, that every node
  * holds.
  *
  * Under each name every partition has one position, and one consumer that may move it. Who takes the partition over raises its

@@ -1,5 +1,5 @@
 /**
- * Decodes the bytes of the journal, which native/src/journal/journal_format.h draws and docs/FORMAT.md explains. Everything here
+ * Decodes the bytes of the journal, which native/src/journal/journal_format.h draws and docs/internals/format.md explains. Everything here
  * is pure and trusts nothing: bytes that are not a whole, right group are simply no group.
  */
 import { VarveError } from '../errors.js';

@@ -109,7 +109,7 @@ export interface TraceFault {
 const SHORT_WRITE = -1;
 
 /**
- * Records, in one order, what a store does to its files, and makes calls fail on demand: for tests (docs/TESTING.md).
+ * Records, in one order, what a store does to its files, and makes calls fail on demand: for tests (docs/internals/testing.md).
  */
 export class Trace {
   /** For src/disk. @internal */

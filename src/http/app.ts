@@ -54,7 +54,11 @@ export function createApp(parts: AppParts): Hono<HttpEnv> {
   app.route('/', metricsRoute(data));
 
   app.notFound((c) => {
-    throw new HttpError(404, 'NOT_FOUND', `there is no route ${c.req.method} ${c.req.path}: see docs/HTTP.md`);
+    throw new HttpError(
+      404,
+      'NOT_FOUND',
+      `there is no route ${c.req.method} ${c.req.path}: see docs/reference/http.md`,
+    );
   });
   app.onError((error, c) => {
     const { status, ...failure } = (c.req.path.startsWith('/api/') ? managementFailureOf : failureOf)(error);

@@ -1,5 +1,5 @@
 /**
- * The HTTP listener, with the JSON API and the web console: docs/HTTP.md.
+ * The HTTP listener, with the JSON API and the web console: docs/reference/http.md.
  * @module varve/http
  */
 export { type HttpListener, listenHttp } from './listener.js';

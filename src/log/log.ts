@@ -3,7 +3,7 @@
  * `Disk`; src/cluster replicates it; embedded users get it from `Store.openLog`.
  *
  * Cursors, each the end of a gap-free prefix: durable ≤ written ≤ end. With mapped segments bytes are written (in the
- * page cache) as soon as they are accepted, so written = end, except while a journal record is awaited (docs/STORE.md).
+ * page cache) as soon as they are accepted, so written = end, except while a journal record is awaited (docs/internals/store.md).
  */
 import type { Configuration } from '../journal/configuration-history.js';
 import type { OffsetTranslation } from '../journal/hidden-batches.js';
@@ -377,7 +377,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   // ---- embedded use: one replica, the high watermark follows durable (sync) or written (async, none) ----
 
   /**
-   * Encodes and appends one batch; resolves when the log's flush mode says it is acknowledged (docs/DURABILITY.md). Until then
+   * Encodes and appends one batch; resolves when the log's flush mode says it is acknowledged (docs/reference/durability.md). Until then
    * the records, and their buffers, must stay as they are: they may be encoded later.
    * @throws VarveError INVALID_ARGUMENT for records that cannot be encoded, BATCH_TOO_LARGE, DISK_FULL (nothing was
    *   appended), DISK_FAILED, LOG_TRUNCATED, CLOSED

@@ -36,7 +36,7 @@ export interface StoreOptions {
   readonly asyncMaxBytes: number;
   /**
    * Once this many bytes wait for a sync, logs with a large share of them are made durable in their segments, without a copy
-   * in the journal (docs/STORE.md, "Direct flush"). 0: never. Default 256 KiB.
+   * in the journal (docs/internals/store.md, "Direct flush"). 0: never. Default 256 KiB.
    */
   readonly directFlushBytes: number;
   /**
@@ -85,7 +85,7 @@ export type Cleanup = 'delete' | 'compact' | 'compact,delete' | 'compact+delete'
 
 /** Settings of one partition's log. */
 export interface LogOptions {
-  /** When acknowledged appends are on disk: docs/DURABILITY.md. Default 'sync'. */
+  /** When acknowledged appends are on disk: docs/reference/durability.md. Default 'sync'. */
   readonly flush: FlushMode;
   /** A segment is rolled at this size. Default 256 MiB, at least 1 MiB, at most 1 GiB. */
   readonly segmentBytes: number;

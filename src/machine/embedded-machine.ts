@@ -7,7 +7,7 @@ import { type MachineOptions, RunningMachine } from './running-machine.js';
 import type { AnyStateMachine } from './state-machine.js';
 
 /**
- * Runs a state machine on an embedded log that nobody else writes to: docs/MACHINES.md. Whatever the log's flush mode, what is
+ * Runs a state machine on an embedded log that nobody else writes to: docs/reference/machines.md. Whatever the log's flush mode, what is
  * answered is on disk. For a replicated one see `Node.runMachine`.
  * @throws VarveError INVALID_ARGUMENT for a log with retention or compaction
  */

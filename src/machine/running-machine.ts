@@ -49,7 +49,7 @@ export interface MachineOptions {
 
 const DEFAULT_SNAPSHOT_BYTES = 16 * 1024 * 1024;
 
-/** A state machine at work on this replica: docs/MACHINES.md. */
+/** A state machine at work on this replica: docs/reference/machines.md. */
 export class RunningMachine<Machine extends AnyStateMachine> {
   /** As this replica has it: what others were acknowledged may still be missing. `query` waits for that. */
   readonly machine: Machine;

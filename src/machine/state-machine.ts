@@ -1,6 +1,6 @@
 /**
  * What a broker's author writes: a state machine whose commands are the records of a log, so that every replica comes to the
- * same state. Coordinators, registries and queues are such machines. docs/MACHINES.md is the manual.
+ * same state. Coordinators, registries and queues are such machines. docs/reference/machines.md is the manual.
  *
  * The contract. State changes in `apply`, `wake`, `sessionEnded` and the restoring methods alone, and depends on nothing but
  * what these are given: no clock, no randomness, no files, no settings that differ between nodes. What the world is to see of

@@ -1,5 +1,5 @@
 /**
- * Replicated queues for message brokers: docs/QUEUES.md.
+ * Replicated queues for message brokers: docs/reference/queues.md.
  * @module varve/queue
  */
 export { type DeferredOutcome, halfMessageQueue, outcomeOf, timerQueue } from './contract/deferred.js';

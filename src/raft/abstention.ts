@@ -42,7 +42,7 @@ export interface AbstentionParts {
 export class Abstention {
   readonly #parts: AbstentionParts;
   /**
-   * Highest term led since this process started, or forgot; 0: none. To forget it is not needed for safety (docs/SPEC.md,
+   * Highest term led since this process started, or forgot; 0: none. To forget it is not needed for safety (docs/internals/spec.md,
    * `led-kept`): whoever campaigns again has taken over the log of a later leader. It keeps the rule to one sentence.
    */
   #led = 0;

@@ -100,7 +100,7 @@ export class Progress {
   #retired: string[] = [];
   written = 0;
   durable = 0;
-  /** It abstains: what it has counts for nothing. An answer from before it forgot may come late (docs/SPEC.md, forgot-now). */
+  /** It abstains: what it has counts for nothing. An answer from before it forgot may come late (docs/internals/spec.md, forgot-now). */
   abstaining = false;
   /** The most that was ever counted of it in this term, whichever process it was. */
   countedMax = 0;

@@ -20,7 +20,7 @@
  *     a reader wants to see all          raft.readIndex(id)          (answered by ready.reads)
  *     the log is corrupted, or repaired  raft.setDamaged(…)          (a leader hands over)
  *
- *   Ticks may be left out while nothing is going on, and heartbeats for whom the driver speaks (docs/RAFT.md, Quiet groups):
+ *   Ticks may be left out while nothing is going on, and heartbeats for whom the driver speaks (docs/internals/raft.md, Quiet groups):
  *     a leader                           while `quietFollowers` names those who need no heartbeat of its own
  *     a follower                         while its leader's process is heard; before anything else: raft.leaderHeard(ago)
  *

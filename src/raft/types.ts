@@ -377,7 +377,7 @@ export interface RaftOptions {
   readonly budgetOf?: (follower: Member) => InflightBudget;
   /**
    * Whether the driver lets this follower know that its leader is there, and hears that the follower is: then the group sends it
-   * no heartbeats as long as it answers (docs/RAFT.md, Quiet groups). Default: nobody.
+   * no heartbeats as long as it answers (docs/internals/raft.md, Quiet groups). Default: nobody.
    */
   readonly speaksFor?: (follower: Member) => boolean;
   /** Bytes of one append message, unless one batch is larger. */

@@ -1,5 +1,5 @@
 /**
- * A real broker for tests, without a container: docs/FIXTURE.md.
+ * A real broker for tests, without a container: docs/guides/testing.md.
  * @module varve/testing
  */
 export type {

@@ -1,4 +1,4 @@
-/** The options and methods of a test broker: docs/FIXTURE.md. */
+/** The options and methods of a test broker: docs/guides/testing.md. */
 import type { StompOptions } from '../brokers/activemq/listener.js';
 import type { AmqpOptions } from '../brokers/amqp/server/options.js';
 import type { KafkaOptions } from '../brokers/kafka/server/options.js';

@@ -34,7 +34,7 @@ test("the reason for each difference stands in the protocol's manual", () => {
   for (const protocol of readdirSync(import.meta.dirname)) {
     const file = join(import.meta.dirname, protocol, 'differences.txt');
     if (!existsSync(file)) continue;
-    const manual = readFileSync(join(import.meta.dirname, `../../docs/${protocol.toUpperCase()}.md`), 'utf8');
+    const manual = readFileSync(join(import.meta.dirname, `../../docs/reference/${protocol}.md`), 'utf8');
     const reasons = new Set(parseDifferences(readFileSync(file, 'utf8')).map(({ reason }) => reason));
     expect([...reasons].filter((reason) => !manual.includes(reason))).toEqual([]);
   }

@@ -1,4 +1,4 @@
-// Growing, balancing and losing a rack, on simulated time. SCALE_NODES=30 SCALE_PARTITIONS=10000 is the size in docs/SCALE.md.
+// Growing, balancing and losing a rack, on simulated time. SCALE_NODES=30 SCALE_PARTITIONS=10000 is the size in docs/internals/scale.md.
 import { expect, test } from 'vitest';
 import { type Admin, type BalancePlan, Consumer, Producer } from '../../src/main.js';
 import { SimulatedCluster } from './simulated-cluster.js';

@@ -1,4 +1,4 @@
-// The TypeScript examples of the README, docs/EMBEDDING.md and docs/MACHINES.md compile against the published types and print what they say.
+// The TypeScript examples of the README, docs/reference/embedding.md and docs/reference/machines.md compile against the published types and print what they say.
 import { execFile } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -33,27 +33,27 @@ test('the embedded example of the README is at most 15 lines, compiles and print
   await expectToPrintWhatItSays(example!);
 });
 
-test('the blocks of docs/EMBEDDING.md, one behind the other, are a program that prints what it says', async () => {
-  const page = await readFile(join(root, 'docs/EMBEDDING.md'), 'utf8');
+test('the blocks of docs/reference/embedding.md, one behind the other, are a program that prints what it says', async () => {
+  const page = await readFile(join(root, 'docs/reference/embedding.md'), 'utf8');
   const blocks = [...page.matchAll(/```(\w*)\n([\s\S]*?)```/g)];
   expect(blocks.map(([, language]) => language)).toEqual(blocks.map(() => 'ts'));
   await expectToPrintWhatItSays(blocks.map(([, , code]) => code).join('\n'));
 });
 
-test('the example of docs/MACHINES.md prints what it says, and ends', async () => {
-  const page = await readFile(join(root, 'docs/MACHINES.md'), 'utf8');
+test('the example of docs/reference/machines.md prints what it says, and ends', async () => {
+  const page = await readFile(join(root, 'docs/reference/machines.md'), 'utf8');
   const example = /```ts\n([\s\S]*?)```/.exec(page)![1]!;
   const [port] = await freePorts(1);
   await expectToPrintWhatItSays(example.replace('9301', String(port)));
 });
 
-test('the blocks of docs/QUEUES.md are a program whose consumer is idempotent', async () => {
-  const page = await readFile(join(root, 'docs/QUEUES.md'), 'utf8');
+test('the blocks of docs/reference/queues.md are a program whose consumer is idempotent', async () => {
+  const page = await readFile(join(root, 'docs/reference/queues.md'), 'utf8');
   await expectToPrintWhatItSays([...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code).join('\n'));
 });
 
-test('the examples of docs/CLIENTS.md compile, and so do the published declarations', async () => {
-  const page = await readFile(join(root, 'docs/CLIENTS.md'), 'utf8');
+test('the examples of docs/reference/clients.md compile, and so do the published declarations', async () => {
+  const page = await readFile(join(root, 'docs/reference/clients.md'), 'utf8');
   const blocks = [...page.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code!);
   const surroundings = [
     'const brokers: string[] = [];',

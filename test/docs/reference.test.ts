@@ -26,7 +26,7 @@ function anchors(page: URL) {
 }
 
 test('the operations guide lists every error code and node flag', () => {
-  const page = read('docs/OPERATIONS.md');
+  const page = read('docs/guides/operations.md');
   // The flags that every broker has are listed once, for Kafka.
   const shared = ['listen', ...LISTENER_SETTINGS.map(([option]) => option)];
   const repeated = [...BROKERS.slice(1), { name: 'http' }].flatMap(({ name }) =>

@@ -1,4 +1,4 @@
-// The scan of stored batches, from the page about the format (docs/FORMAT.md) alone: it shares nothing with src/ or native/.
+// The scan of stored batches, from the page about the format (docs/internals/format.md) alone: it shares nothing with src/ or native/.
 export interface ReferenceScan {
   readonly end: 'complete' | 'short' | 'malformed' | 'bad-crc' | 'out-of-order';
   readonly validEnd: number;

@@ -1,4 +1,4 @@
-// The example of docs/MACHINES.md compiles against the published types and runs, on three nodes.
+// The example of docs/reference/machines.md compiles against the published types and runs, on three nodes.
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';

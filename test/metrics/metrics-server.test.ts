@@ -127,7 +127,7 @@ describe('the metrics of a node', () => {
   });
 });
 
-test('the alerts in docs/OPERATIONS.md are about metrics that there are', async () => {
+test('the alerts in docs/guides/operations.md are about metrics that there are', async () => {
   const authority = new Authority();
   const cluster = await startCluster(1, { tls: authority.node(1), machines: queueMachines(), authorize: () => false });
   await openQueues(cluster.node(1), { shards: 1 });
@@ -137,7 +137,7 @@ test('the alerts in docs/OPERATIONS.md are about metrics that there are', async 
   const { host, port } = cluster.peers[0]!;
   await dial({ host, port, handshake, transport: clientTransport(authority.client('a')) }).catch(() => {});
   const { text } = await (await serve(cluster.node(1)))('/metrics');
-  const page = readFileSync(new URL('../../docs/OPERATIONS.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../docs/guides/operations.md', import.meta.url), 'utf8');
   const { groups } = parse(/```yaml\n(groups:[\s\S]*?)```/.exec(page)![1]!) as {
     groups: [{ rules: { expr: string }[] }];
   };

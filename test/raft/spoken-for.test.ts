@@ -1,4 +1,4 @@
-/** What a leader sends to followers that the driver speaks for (docs/RAFT.md, Quiet groups). */
+/** What a leader sends to followers that the driver speaks for (docs/internals/raft.md, Quiet groups). */
 import { beforeEach, expect, test } from 'vitest';
 import { Configurations } from '../../src/raft/configurations.js';
 import { Replication } from '../../src/raft/replication.js';

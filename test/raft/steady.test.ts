@@ -1,4 +1,4 @@
-/** The short path of steady groups (docs/RAFT.md) against the general one. */
+/** The short path of steady groups (docs/internals/raft.md) against the general one. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../harness/prng.js';
 import { Raft } from '../../src/raft/raft.js';

@@ -1,4 +1,4 @@
-/** Everything the checker can find wrong, by the name it reports. docs/HISTORY.md explains each. */
+/** Everything the checker can find wrong, by the name it reports. docs/reference/history.md explains each. */
 export const ANOMALIES = {
   'lost-write': 'an acknowledged record is missing from an offset that a consumer passed',
   unseen: 'an acknowledged record lies after the end of the final read',
@@ -38,10 +38,10 @@ export const ANOMALIES = {
   'unbounded-retry': 'a client retried without limit',
 } as const;
 
-/** docs/HISTORY.md says when each is found. */
+/** docs/reference/history.md says when each is found. */
 export type AnomalyName = keyof typeof ANOMALIES;
 
-/** Why a loss or a duplicate is permitted. docs/HISTORY.md, "What a setting permits". */
+/** Why a loss or a duplicate is permitted. docs/reference/history.md, "What a setting permits". */
 export type PermitReason = 'acks-0' | 'leader-replaced' | 'power-cut' | 'disks-lost' | 'unclean-recovery' | 'retried';
 
 /** A broken promise, with the lines of the history that show it. */

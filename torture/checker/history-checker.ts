@@ -1,5 +1,5 @@
 /**
- * Judges a history (docs/HISTORY.md): takes its lines one after the other, and says at the end what was wrong. What lines
+ * Judges a history (docs/reference/history.md): takes its lines one after the other, and says at the end what was wrong. What lines
  * say at once, is judged at once; what needs the rest of the history (was it ever sent, is it ever read?) at the end. Memory
  * grows with the number of records, not with that of reads. Time is O(n log n).
  */

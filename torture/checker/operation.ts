@@ -1,5 +1,5 @@
 /**
- * One line of a history (docs/HISTORY.md). The types are for those who write histories; whatever is read is checked against
+ * One line of a history (docs/reference/history.md). The types are for those who write histories; whatever is read is checked against
  * the tables of operation-fields.ts before anybody looks at it.
  */
 import type { FlushMode } from './settings.js';
@@ -22,7 +22,7 @@ interface OfPartition extends Timed {
   readonly partition: Name;
 }
 
-/** The first line of a history. docs/HISTORY.md has every field of every line, with its default. */
+/** The first line of a history. docs/reference/history.md has every field of every line, with its default. */
 export interface HistoryHeader {
   readonly op: 'history';
   readonly version: 1;

@@ -1,6 +1,6 @@
 /**
- * What a cell of acks × flush permits to be lost under the faults of a history (docs/HISTORY.md, "What a setting permits";
- * docs/DURABILITY.md is the contract). Asked once everything is known.
+ * What a cell of acks × flush permits to be lost under the faults of a history (docs/reference/history.md, "What a setting permits";
+ * docs/reference/durability.md is the contract). Asked once everything is known.
  */
 import type { PermitReason } from './anomaly.js';
 import type { Fault } from './operation.js';

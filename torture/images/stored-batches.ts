@@ -1,5 +1,5 @@
 /**
- * A reader of record batches, segment files and checkpoints that shares nothing with the store: written from docs/FORMAT.md
+ * A reader of record batches, segment files and checkpoints that shares nothing with the store: written from docs/internals/format.md
  * and Kafka's description of magic 2, with a CRC32C of its own.
  */
 import { readdirSync, readFileSync } from 'node:fs';

@@ -1,7 +1,7 @@
 /**
  * The reference model: a replicated log with epochs, asynchronous flush and abstention, as a permission for each step. A run
  * tells it step by step what happened on which node; it follows along with state of its own, shares no code with what it
- * watches, and throws at the first step that the protocol (docs/RAFT.md) does not permit.
+ * watches, and throws at the first step that the protocol (docs/internals/raft.md) does not permit.
  *
  * Steps are told when the node makes them, in its order: `lead` before the batch that begins the epoch, the `decide` of a
  * vote before its `vote`, `durable` and `decided` when the disk has it, before the core hears of it. Messages that are lost
@@ -408,7 +408,7 @@ export class ReplicatedLogModel {
     const agrees = this.#agreesWithLeader(replica, counted);
     permit(agrees, `its log does not equal the leader's up to ${counted}`);
     // An abstaining replica counts for no commit of later terms. In the term in which it forgot the leader may hear of that late;
-    // no harm is done (docs/SPEC.md, forgot-now), since it votes for nobody but that leader and later ones.
+    // no harm is done (docs/internals/spec.md, forgot-now), since it votes for nobody but that leader and later ones.
     if (replica.forgot !== undefined && replica.forgot < term) return;
     const key = `${term}:${node}:${replica.incarnation}`;
     this.#acknowledged.set(key, Math.max(this.#acknowledged.get(key) ?? 0, counted));

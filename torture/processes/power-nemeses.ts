@@ -1,6 +1,6 @@
 /**
  * Power cuts: each node has an ext4 of its own, which loses what was not synced (harness/power/powered-disk.ts). Under flush=sync nothing
- * acknowledged may be lost, whoever is struck; the relaxed modes may lose what docs/DURABILITY.md says when it strikes a majority.
+ * acknowledged may be lost, whoever is struck; the relaxed modes may lose what docs/reference/durability.md says when it strikes a majority.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../harness/prng.js';

@@ -13,7 +13,7 @@ import type { SimNode } from './sim-node.js';
 import type { Choose } from '../twin/twin-file.js';
 
 /**
- * The kinds of faults that the simulator makes (docs/TESTING.md says what each does); the option `faults` takes some of them:
+ * The kinds of faults that the simulator makes (docs/internals/testing.md says what each does); the option `faults` takes some of them:
  * `simulate(1, { faults: faults.filter((name) => name.startsWith('power')) })`.
  */
 export const FAULTS = Object.freeze([

@@ -232,7 +232,7 @@ export class PartitionReferee {
     this.#deletableToDense = Math.max(this.#deletableToDense, toDense(this.committed, offset));
   }
 
-  /** A replica lacked what is deleted, and begins behind it: it may store a batch from there once more (docs/DURABILITY.md). */
+  /** A replica lacked what is deleted, and begins behind it: it may store a batch from there once more (docs/reference/durability.md). */
   begunBehindDeleted(): void {
     this.#forgottenBelow = this.#deletableTo;
     this.#history.forgetsProducers(this.name, this.#forgottenBelow);

@@ -1,5 +1,5 @@
 /**
- * What the clients, nodes and faults of a simulation saw, as a history that the checker judges at the end (docs/HISTORY.md).
+ * What the clients, nodes and faults of a simulation saw, as a history that the checker judges at the end (docs/reference/history.md).
  * The clock is simulated time: nothing is uncertain about what came first.
  *
  * What a single answer says of high watermark and log start is left out: a leader that was replaced and does not know it yet

@@ -1,5 +1,5 @@
 /**
- * The twin of the native disk: the same interface, the same bytes, in memory and deterministic. docs/TESTING.md says how
+ * The twin of the native disk: the same interface, the same bytes, in memory and deterministic. docs/internals/testing.md says how
  * to use it.
  *
  * Each cold call is the same chain of system calls as in src/disk/native-disk.ts, and each of these is one event of the

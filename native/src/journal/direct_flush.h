@@ -1,6 +1,6 @@
 // Direct flush: under load, a log's batches are not copied into the journal; its segment is synced instead. This is the
 // part that decides which records those are, and that keeps the durable marks which say so. The journal does the syncs
-// (docs/STORE.md has the rules and what each is for; spec/flush.pml models them).
+// (docs/internals/store.md has the rules and what each is for; spec/flush.pml models them).
 //
 // A run is a row of stored records of any logs, in the order they were submitted. Two kinds of record end a run:
 //  - any record that is no stored batch: order is one stream, so it is durable before what follows it;

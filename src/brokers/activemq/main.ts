@@ -1,5 +1,5 @@
 /**
- * ActiveMQ's protocols on Varve: docs/ACTIVEMQ.md.
+ * ActiveMQ's protocols on Varve: docs/reference/activemq.md.
  * @module varve/activemq
  */
 

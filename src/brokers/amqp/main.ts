@@ -1,5 +1,5 @@
 /**
- * AMQP 0-9-1 on Varve, for RabbitMQ's clients: docs/AMQP.md.
+ * AMQP 0-9-1 on Varve, for RabbitMQ's clients: docs/reference/amqp.md.
  * @module varve/amqp
  */
 

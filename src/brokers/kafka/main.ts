@@ -1,5 +1,5 @@
 /**
- * Kafka's protocol on Varve: docs/KAFKA.md.
+ * Kafka's protocol on Varve: docs/reference/kafka.md.
  * @module varve/kafka
  */
 

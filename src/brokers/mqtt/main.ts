@@ -1,5 +1,5 @@
 /**
- * MQTT on Varve: docs/MQTT.md.
+ * MQTT on Varve: docs/reference/mqtt.md.
  * @module varve/mqtt
  */
 

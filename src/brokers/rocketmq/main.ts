@@ -1,5 +1,5 @@
 /**
- * RocketMQ's remoting and gRPC protocols on Varve: docs/ROCKETMQ.md.
+ * RocketMQ's remoting and gRPC protocols on Varve: docs/reference/rocketmq.md.
  * @module varve/rocketmq
  */
 

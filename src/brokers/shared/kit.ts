@@ -1,5 +1,5 @@
 /**
- * What a broker needs besides its protocol: a port with TLS, logins, memory limits, metrics and WebSocket. See docs/BROKERS.md.
+ * What a broker needs besides its protocol: a port with TLS, logins, memory limits, metrics and WebSocket. See docs/reference/broker-api.md.
  * @module varve/broker
  */
 export type { SaslExchange } from './authenticator.js';

@@ -422,7 +422,7 @@ export class Admin {
   }
 
   /**
-   * Users, ACL rules, permissions, virtual hosts and policies, without secrets: docs/ACCESS.md. Those of files and flags are the
+   * Users, ACL rules, permissions, virtual hosts and policies, without secrets: docs/reference/access.md. Those of files and flags are the
    * ones of the node that answers.
    * @throws VarveError NOT_AUTHORIZED, TIMEOUT, CLOSED
    */

@@ -116,7 +116,7 @@ export async function removeNode(
  */
 async function shrinkableTopics(cluster: ClusterClient, node: number): Promise<Set<string>> {
   const growing = (await listTopics(cluster)).filter(
-    // Other brokers ask for the same with such a name and a target: docs/BROKERS.md.
+    // Other brokers ask for the same with such a name and a target: docs/reference/broker-api.md.
     ({ name, settings }) => isInternal(name, settings.machine) || (name.startsWith('__') && settings.targetReplicas),
   );
   const names = new Set([...INTERNAL_LOGS, ...growing].map(({ name }) => name));

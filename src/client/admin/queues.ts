@@ -14,7 +14,7 @@ const CHANGE_TIMEOUT_MS = 60_000;
 /** The request travels in the header of a frame. */
 const BODY_BYTES = 512 * 1024;
 
-/** Options of `Admin.createQueue`. They are those of `QueueSettings`: docs/QUEUES.md. */
+/** Options of `Admin.createQueue`. They are those of `QueueSettings`: docs/reference/queues.md. */
 export interface CreateQueueOptions {
   /** Messages expire after this long. */
   readonly ttlMs?: number | undefined;

@@ -48,7 +48,7 @@ interface TopicState {
  * Writes records to a replicated topic.
  *
  * Promises.
- *   - A send that succeeded is as safe as `acks` and the topic's flush mode say (docs/DURABILITY.md).
+ *   - A send that succeeded is as safe as `acks` and the topic's flush mode say (docs/reference/durability.md).
  *   - The records of one partition that are acknowledged lie in the order in which they were sent, also across a change
  *     of leader. Only records whose outcome is unknown may turn up later than their place.
  *   - With `idempotence` (the default under acks 'all') a record is stored once, also when its request got no answer (the node

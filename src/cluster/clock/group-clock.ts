@@ -1,6 +1,6 @@
 /**
  * The clock of all groups on a node. A group gets ticks only while something is going on in it; all others rest, and cost
- * nothing (docs/RAFT.md, Quiet groups):
+ * nothing (docs/internals/raft.md, Quiet groups):
  *
  *   a leader rests     when its followers have everything and their processes answer this one's heartbeats
  *   a follower rests   while its leader's process is heard to speak for the group

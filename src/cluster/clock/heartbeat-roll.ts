@@ -1,5 +1,5 @@
 /**
- * One heartbeat for many groups (docs/RAFT.md, Quiet groups). Two nodes tell each other once per heartbeat interval that they are
+ * One heartbeat for many groups (docs/internals/raft.md, Quiet groups). Two nodes tell each other once per heartbeat interval that they are
  * there, on behalf of all groups on the *roll*: one of them leads, the other follows and has confirmed that it has everything. This
  * is one end of it, for as long as the control connection lasts: what one side adds and removes, the other side hears in order,
  * or the connection ends and both begin with an empty roll.

@@ -22,7 +22,7 @@ export interface ChannelServeOptions {
   readonly admins?: boolean;
 }
 
-/** Named requests between nodes: docs/BROKERS.md. Requests and responses are plain data of up to 4 MiB. */
+/** Named requests between nodes: docs/reference/broker-api.md. Requests and responses are plain data of up to 4 MiB. */
 export class Channel<Request = unknown, Response = unknown> {
   readonly #name: string;
   readonly #cluster: Cluster;

@@ -9,7 +9,7 @@ import { deliver, type MachineRoute, NOT_APPLIED, REPEATABLE } from './machine-r
 import { MachineSession } from './machine-session.js';
 
 /**
- * The state machine of a partition, whether or not this node has a replica: docs/MACHINES.md. Calls go to the leader, and wait up
+ * The state machine of a partition, whether or not this node has a replica: docs/reference/machines.md. Calls go to the leader, and wait up
  * to 30 s for one. They fail with UNKNOWN_TOPIC once the topic is deleted, and with CLOSED when the node stops.
  */
 export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {

@@ -36,7 +36,7 @@ export interface ClusterAccessParts {
   readonly onEvent: (event: NodeEvent) => void;
 }
 
-/** The cluster's users, ACL rules, permissions, virtual hosts and policies, with the node's own rights: docs/ACCESS.md. */
+/** The cluster's users, ACL rules, permissions, virtual hosts and policies, with the node's own rights: docs/reference/access.md. */
 export class ClusterAccess {
   readonly #parts: ClusterAccessParts;
   readonly #watchers = new Watchers();

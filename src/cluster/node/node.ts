@@ -99,7 +99,7 @@ export class Node {
   readonly options: ResolvedNodeOptions;
   /** Resolves when the node has stopped, with the error if it stopped by itself. */
   readonly stopped: Promise<Error | undefined>;
-  /** Users, ACLs and certificates, for brokers: docs/BROKERS.md. */
+  /** Users, ACLs and certificates, for brokers: docs/reference/broker-api.md. */
   readonly security: BrokerSecurity;
 
   readonly #store: Store;
@@ -273,18 +273,18 @@ export class Node {
     return this.#listener?.port ?? 0;
   }
 
-  /** Metadata and administration, with this node's rights: docs/BROKERS.md. */
+  /** Metadata and administration, with this node's rights: docs/reference/broker-api.md. */
   get cluster(): Cluster {
     return this.#cluster!;
   }
 
-  /** The users, ACL rules, virtual hosts and policies that the cluster stores: docs/ACCESS.md. */
+  /** The users, ACL rules, virtual hosts and policies that the cluster stores: docs/reference/access.md. */
   get access(): ClusterAccess {
     return this.#access!;
   }
 
   /**
-   * A partition, to append to and read from in this process: docs/BROKERS.md. It need not have a replica here. Handles are cached,
+   * A partition, to append to and read from in this process: docs/reference/broker-api.md. It need not have a replica here. Handles are cached,
    * so this is cheap enough for every request.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION: as far as this node knows, see `cluster.sync`
    */
@@ -355,7 +355,7 @@ export class Node {
   }
 
   /**
-   * Measures the disk, and keeps part of it for these topics, whose logs must write in order to shrink: docs/QUEUES.md. Call it a few
+   * Measures the disk, and keeps part of it for these topics, whose logs must write in order to shrink: docs/reference/queues.md. Call it a few
    * times a second for as long as the node runs. Once that part is used up too, the node hands their partitions over to others.
    * @throws VarveError DISK_FAILED, CLOSED
    */
@@ -437,7 +437,7 @@ export class Node {
   }
 
   /**
-   * The state machine of a partition whose topic has a `machine` setting, from any node: docs/MACHINES.md. Handles are cached.
+   * The state machine of a partition whose topic has a `machine` setting, from any node: docs/reference/machines.md. Handles are cached.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION: as far as this node knows, see `cluster.sync`; INVALID_ARGUMENT for
    *   a topic without a machine
    */
@@ -445,7 +445,7 @@ export class Node {
     return this.#handles.of(topic, index) as unknown as MachineHandle<Machine>;
   }
 
-  /** Requests between nodes, under a name: docs/BROKERS.md. Channels are cached. @throws VarveError INVALID_ARGUMENT */
+  /** Requests between nodes, under a name: docs/reference/broker-api.md. Channels are cached. @throws VarveError INVALID_ARGUMENT */
   channel<Request = unknown, Response = unknown>(name: string): Channel<Request, Response> {
     return this.#channels.of(name) as unknown as Channel<Request, Response>;
   }
@@ -459,7 +459,7 @@ export class Node {
   }
 
   /**
-   * Runs a state machine on the log of a partition, which is the machine's alone from now on: docs/MACHINES.md. Call it on
+   * Runs a state machine on the log of a partition, which is the machine's alone from now on: docs/reference/machines.md. Call it on
    * every node, right after `start`.
    * @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; INVALID_ARGUMENT when there is one already, or the topic has
    *   retention or compaction

@@ -22,7 +22,7 @@ export interface TopicView {
   readonly name: string;
   /** 32 hex digits. */
   readonly topicId: string;
-  /** It belongs to the queue engine or to a coordinator, and nobody can delete or reconfigure it: docs/CONTROLLER.md. */
+  /** It belongs to the queue engine or to a coordinator, and nobody can delete or reconfigure it: docs/internals/controller.md. */
   readonly isInternal: boolean;
   /** With the defaults filled in. */
   readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | 'machine'>> & Pick<TopicOptions, 'machine'>;
@@ -62,7 +62,7 @@ export interface ClusterView {
   readonly quorum: QuorumView;
   /** False until this node has caught up once after its start. Until then, a topic that is missing may exist. */
   readonly isCurrent: boolean;
-  /** The feature level in effect: docs/CONTROLLER.md. It only rises, and `watch` calls back when it reaches 5. */
+  /** The feature level in effect: docs/internals/controller.md. It only rises, and `watch` calls back when it reaches 5. */
   readonly featureLevel: number;
   /** The highest `maxBatchBytes` that a topic can be given: 20 MiB, or 4 MiB while a node is below feature level 5. */
   readonly maxBatchBytes: number;

@@ -56,7 +56,7 @@ const PAUSE_MAX_MS = 250;
 /** A node that was just started connects within this time. */
 const ABSENT_MAX_MS = 10_000;
 
-/** The cluster that a node belongs to: docs/BROKERS.md. Its promises reject with CLOSED when the node stops. */
+/** The cluster that a node belongs to: docs/reference/broker-api.md. Its promises reject with CLOSED when the node stops. */
 export class Cluster {
   readonly #environment: Environment;
   readonly #plane: ControlPlane;
@@ -244,7 +244,7 @@ export class Cluster {
 
   /**
    * Lets the longest log among the reachable voters lead a partition that has no leader, once. **This can lose acknowledged
-   * records**: see "Unclean recovery" in docs/OPERATIONS.md. Resolves when `view` shows a leader.
+   * records**: see "Unclean recovery" in docs/guides/operations.md. Resolves when `view` shows a leader.
    * @throws VarveError NOT_ENOUGH_NODES unless a majority of the voters is reachable; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT
    */
   async electUnclean(topic: string, index: number, options: RetryOptions = {}): Promise<void> {

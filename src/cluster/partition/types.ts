@@ -1,4 +1,4 @@
-/** The contract of `node.partition()`. docs/BROKERS.md is the guide. */
+/** The contract of `node.partition()`. docs/reference/broker-api.md is the guide. */
 import type { Isolation, ProducerDescription } from '../../log/log.js';
 import type { AbortedRange } from '../../record/aborted-records.js';
 import type { TransactionResult } from '../../record/transaction-marker.js';

@@ -19,7 +19,7 @@ import type { Partition, PartitionOffset, PartitionRead } from './types.js';
 const handles = new WeakMap<Partition, Partition>();
 
 /**
- * The same partition without Raft's control batches: docs/BROKERS.md, "Dense offsets". The handle is cached.
+ * The same partition without Raft's control batches: docs/reference/broker-api.md, "Dense offsets". The handle is cached.
  * @param partition not one that forwards
  * @throws VarveError INVALID_ARGUMENT
  */

@@ -1,5 +1,5 @@
 /**
- * The JSON API of the HTTP listener, as types: docs/HTTP.md. This file imports nothing, so that browser code can import it.
+ * The JSON API of the HTTP listener, as types: docs/reference/http.md. This file imports nothing, so that browser code can import it.
  *
  * A GET route takes its request as query parameters, and a POST route as a JSON body. Names are never part of a path, where "." and
  * ".." would be lost. Times are milliseconds since 1970, by the cluster's clock. A failure has a 4xx or 5xx status and an `ApiFailure`.

@@ -83,5 +83,5 @@ function bodyOf(c: Context<HttpEnv>): Given {
 }
 
 function notImplemented(what: string): HttpError {
-  return new HttpError(501, 'INVALID_ARGUMENT', `not implemented: ${what}. See docs/HTTP.md`);
+  return new HttpError(501, 'INVALID_ARGUMENT', `not implemented: ${what}. See docs/reference/http.md`);
 }

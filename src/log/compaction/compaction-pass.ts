@@ -1,5 +1,5 @@
 /**
- * One compaction of one log (docs/STORE.md, "Compaction").
+ * One compaction of one log (docs/internals/store.md, "Compaction").
  *
  *   1. Sealed segments below the last stable offset and the durable end are chosen.
  *   2. Their headers are read for the last batches of producers; from the offset where the last pass ended, the keys of

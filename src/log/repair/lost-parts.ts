@@ -88,7 +88,7 @@ export interface LostBatches {
 /**
  * Judges batches that somebody offers in the place of lost ones. Right are whole batches with a good CRC that join on to
  * each other from `offset` on, do not go beyond `end`, and have the epochs that the log had there: one leader wrote all
- * batches of an epoch, each offset once, so they are the lost ones (docs/RAFT.md, "Damage and repair").
+ * batches of an epoch, each offset once, so they are the lost ones (docs/internals/raft.md, "Damage and repair").
  *
  * Of batches that compaction has changed the same is true of their records. A run of removed ones may reach out of the lost
  * part on either side, and the batch that holds the log start may begin before it.

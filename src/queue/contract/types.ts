@@ -1,4 +1,4 @@
-/** The public interface of the queue engine: docs/QUEUES.md. */
+/** The public interface of the queue engine: docs/reference/queues.md. */
 import type { ClientIdentity, Partition, RecordInput } from '../../main.js';
 
 /** A typed value that selectors and other protocols can read. */

@@ -1,4 +1,4 @@
-/** The example of docs/BROKERS.md, as three processes. */
+/** The example of docs/reference/broker-api.md, as three processes. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';

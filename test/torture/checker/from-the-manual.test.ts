@@ -1,4 +1,4 @@
-// Histories that were written from docs/HISTORY.md alone, an empty line between two. The note of each: `name: all that must be found`.
+// Histories that were written from docs/reference/history.md alone, an empty line between two. The note of each: `name: all that must be found`.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * The rules of docs/HISTORY.md once more, as loops over everything, for small histories: no tables, no order of claims, no
+ * The rules of docs/reference/history.md once more, as loops over everything, for small histories: no tables, no order of claims, no
  * binary search. Returns how often each anomaly is there, by `anomaly partition`. Times are compared as the page says: one
  * operation came before another if its time is below the other's begin.
  */

@@ -1,5 +1,5 @@
 /**
- * What the files of a data directory are, and which kinds of bytes each consists of: written from docs/FORMAT.md, so that
+ * What the files of a data directory are, and which kinds of bytes each consists of: written from docs/internals/format.md, so that
  * damage hits every kind, however few bytes it has.
  */
 import type { Files } from './corruption-store.js';

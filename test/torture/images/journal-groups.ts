@@ -1,4 +1,4 @@
-/** The groups of journal files and what they say of logs, read without any code of the store (docs/FORMAT.md). */
+/** The groups of journal files and what they say of logs, read without any code of the store (docs/internals/format.md). */
 import type { Files } from './corruption-store.js';
 
 export const JOURNAL_BLOCK = 4096;

@@ -1,5 +1,5 @@
 /**
- * Writes down what clients, nodes and nemeses of a run see, as a history that `varve check` judges (docs/HISTORY.md). Times are
+ * Writes down what clients, nodes and nemeses of a run see, as a history that `varve check` judges (docs/reference/history.md). Times are
  * milliseconds of this process, since it began.
  */
 import { closeSync, openSync, writeFileSync } from 'node:fs';

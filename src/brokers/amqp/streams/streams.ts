@@ -1,5 +1,5 @@
 /**
- * Streams: docs/STREAMS.md. A stream is a topic, which holds the messages, and a queue of the engine, which holds the name, the
+ * Streams: docs/reference/streams.md. A stream is a topic, which holds the messages, and a queue of the engine, which holds the name, the
  * arguments, the bindings and the list of consumers.
  *
  * `publish` appends straight to the topic. What is stored through the engine instead (transactions, dead letters, delayed messages,

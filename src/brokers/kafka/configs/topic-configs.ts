@@ -1,5 +1,5 @@
 /**
- * Kafka 4.4's topic configs, and the topic settings that they map to. docs/KAFKA.md has the table for users.
+ * Kafka 4.4's topic configs, and the topic settings that they map to. docs/reference/kafka.md has the table for users.
  *
  * A config that a client has set is stored as the topic property `kafka.<name>`, so it is reported as it was set even where the
  * engine's range is narrower, except for max.message.bytes, by which clients size their batches. The settings are what takes effect. If one differs from what the stored configs give, because the
