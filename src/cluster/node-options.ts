@@ -38,7 +38,7 @@ export interface TopicOptions extends Partial<LogOptions>, PartitionSettings {
   readonly partitions?: number;
 }
 
-/** Settings of a `Node`. docs/guides/operations.md has them as flags and as YAML. */
+/** Settings of a `Node`. docs/reference/configuration.md has them as flags and as YAML. */
 export interface NodeOptions {
   /** 1 … 2^31 − 1, unique in the cluster. */
   readonly nodeId: number;
@@ -69,9 +69,9 @@ export interface NodeOptions {
    * names it with `DNS:node-<id>.<cluster id>`. All nodes of a cluster have it, or none. Default: plain text.
    */
   readonly tls?: TlsOptions;
-  /** YAML file with the rules of who may do what (docs/guides/operations.md). Default: whoever can connect may do everything. */
+  /** YAML file with the rules of who may do what (docs/guides/security.md). Default: whoever can connect may do everything. */
   readonly accessFile?: string;
-  /** YAML file with the users whom brokers authenticate (docs/guides/operations.md). Reloaded like `accessFile`. Default: no users. */
+  /** YAML file with the users whom brokers authenticate (docs/guides/security.md). Reloaded like `accessFile`. Default: no users. */
   readonly usersFile?: string;
   /**
    * Decides instead of a file. Asked once for each connection, operation and topic, and again after `Node.reload`. It must answer at

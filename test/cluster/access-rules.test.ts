@@ -47,8 +47,8 @@ describe('rules of access', () => {
     );
   });
 
-  test('the example in docs/guides/operations.md can be used as it stands', () => {
-    const page = readFileSync(new URL('../../docs/guides/operations.md', import.meta.url), 'utf8');
+  test('the example in docs/guides/security.md can be used as it stands', () => {
+    const page = readFileSync(new URL('../../docs/guides/security.md', import.meta.url), 'utf8');
     const example = /```yaml\n(rules:[\s\S]*?)```/.exec(page)![1]!;
     const may = parseAccessRules(example, 'access.yaml');
     expect(may({ names: ['URI:spiffe://demo/operators'], operation: 'admin', topic: undefined })).toBe(true);

@@ -1,4 +1,4 @@
-// The commands of docs/guides/operations.md make certificates with which nodes start and commands are answered.
+// The commands of docs/guides/security.md make certificates with which nodes start and commands are answered.
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -36,7 +36,7 @@ test('the commands of the page make certificates that a node and `varve status` 
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'varve'), `#!/bin/sh\nexec ${process.execPath} ${program} "$@"\n`);
   chmodSync(join(folder, 'varve'), 0o755);
-  const page = readFileSync(join(root, 'docs/guides/operations.md'), 'utf8');
+  const page = readFileSync(join(root, 'docs/guides/security.md'), 'utf8');
   const section = /\n## Certificates\n([\s\S]*?)\n## /.exec(page)![1]!;
   const blocks = [...section.matchAll(/```sh\n([\s\S]*?)```/g)].map((match) => match[1]!);
   const status = blocks.pop()!;

@@ -1,18 +1,18 @@
-// The manual stays in step with the code: it lists every error code and node flag, and its links resolve.
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+// The manual stays in step with the code: the generated pages are current, and what the others name exists.
+import { existsSync, readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { BROKERS, LISTENER_SETTINGS } from '../../src/cli/brokers/table.js';
-import { SETTINGS } from '../../src/cli/settings.js';
-import { ERROR_CODES } from '../../src/errors.js';
+import { COMMANDS } from '../../src/cli/program.js';
+import { emittedEvents } from '../../tools/reference/events.mjs';
+import { FOLDER, PAGES } from '../../tools/reference/pages.mjs';
+import { blocksOf, commandsOf, filesOf, manual, read, root } from './pages.js';
 
-const root = new URL('../../', import.meta.url);
-const read = (page: string | URL) => readFileSync(new URL(page, root), 'utf8');
+const pages = [
+  ...readdirSync(root).filter((name) => name.endsWith('.md')),
+  ...manual,
+  ...['bench', 'tools/peers', 'test/clients'].flatMap((folder) => filesOf(folder, /\.md$/)),
+];
 const withoutCode = (text: string) => text.replaceAll(/```[\s\S]*?```/g, '');
-const pages = ['', 'docs/'].flatMap((folder) =>
-  readdirSync(new URL(folder, root))
-    .filter((name) => name.endsWith('.md'))
-    .map((name) => folder + name),
-);
+const pathOf = (url: URL) => url.pathname.slice(root.pathname.length);
 
 /** The anchors that GitHub generates for a page's headings. */
 function anchors(page: URL) {
@@ -25,23 +25,95 @@ function anchors(page: URL) {
   );
 }
 
-test('the operations guide lists every error code and node flag', () => {
-  const page = read('docs/guides/operations.md');
-  // The flags that every broker has are listed once, for Kafka.
-  const shared = ['listen', ...LISTENER_SETTINGS.map(([option]) => option)];
-  const repeated = [...BROKERS.slice(1), { name: 'http' }].flatMap(({ name }) =>
-    shared.map((option) => `${name}.${option}`),
-  );
-  const settings = SETTINGS.filter(({ key }) => !repeated.includes(key));
-  const names = [...ERROR_CODES, ...settings.map(({ flag }) => flag.split(' ')[0])];
-  expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
+function linksOf(page: string): URL[] {
+  const links = withoutCode(read(page)).matchAll(/\]\((?!\w+:)([^)]+)\)/g);
+  return Array.from(links, ([, link]) => new URL(link!, new URL(page, root)));
+}
+
+const isBroken = (target: URL) => !existsSync(target) || (target.hash !== '' && !anchors(target).includes(target.hash));
+
+test.each(Object.keys(PAGES))('%s is what "npm run docs:reference" writes', async (file) => {
+  expect(read(new URL(file, FOLDER))).toBe(await PAGES[file]());
 });
 
-test.each(pages)('relative links in %s resolve', (page) => {
-  const links = [...withoutCode(read(page)).matchAll(/\]\((?!\w+:)([^)]+)\)/g)].map(([, link]) => link!);
-  const broken = links.filter((link) => {
-    const target = new URL(link, new URL(page, root));
-    return !existsSync(target) || (target.hash !== '' && !anchors(target).includes(target.hash));
-  });
+test('the generator finds an event however the source logs it', () => {
+  const source = `
+    onEvent({ level: 'warn', event: 'a', details });
+    this.emit(isBad ? 'warn' : 'info', isBad ? 'b' : 'c', {});
+    host.warn(
+      replica,
+      'd',
+    log.info({ signal }, 'e');`;
+  expect([...emittedEvents(source)].sort()).toEqual(['a', 'b', 'c', 'd', 'e']);
+});
+
+test('relative links resolve', () => {
+  const broken = pages.flatMap((page) =>
+    linksOf(page)
+      .filter(isBroken)
+      .map((link) => `${page}: ${link}`),
+  );
   expect(broken).toEqual([]);
+});
+
+test('the pages of the package link only to what it holds', () => {
+  const files: string[] = [...JSON.parse(read('package.json')).files, 'README.md', 'LICENSE', 'package.json'];
+  const isPacked = (path: string) => files.some((file) => `${path}/`.startsWith(`${file}/`));
+  const targets = (page: string) => linksOf(page).map(pathOf);
+  const outside = pages.filter(isPacked).flatMap((page) =>
+    targets(page)
+      .filter((path) => !isPacked(path))
+      .map((path) => `${page}: ${path}`),
+  );
+  expect(outside).toEqual([]);
+});
+
+test('the index links to every page', () => {
+  expect(['docs/README.md', ...linksOf('docs/README.md').map(pathOf)]).toEqual(expect.arrayContaining(manual));
+});
+
+test('the pages that the source names exist', () => {
+  const folders = [
+    'bench',
+    'console',
+    'deploy',
+    'examples',
+    'harness',
+    'native/src',
+    'scripts',
+    'spec',
+    'src',
+    'torture',
+  ];
+  const files = folders.flatMap((folder) => filesOf(folder, /\.(tsx?|mjs|cc|h|pml|yaml|service)$|Dockerfile$/));
+  const named = new Set(files.flatMap((file) => read(file).match(/(?<!\/)docs\/[\w/-]+\.md(#[\w-]+)?/g) ?? []));
+  expect(named.size).toBeGreaterThan(0);
+  expect([...named].filter((page) => isBroken(new URL(page, root)))).toEqual([]);
+});
+
+test('the source files that the manual names exist', () => {
+  const named = manual.flatMap(
+    (page) => read(page).match(/(?<=`)(src|native|torture|test|spec)\/[\w./-]+(?=`)/g) ?? [],
+  );
+  expect(named.filter((path) => !existsSync(new URL(path, root)))).toEqual([]);
+});
+
+test('the metrics that the manual, the alerts and the dashboard name exist', () => {
+  const reference = read('docs/reference/generated/metrics.md');
+  const files = [...manual, 'deploy/prometheus/alerts.yaml', 'deploy/grafana/dashboard.json'];
+  const named = files.flatMap((file) => read(file).match(/\b(varve|nodejs)_\w+[a-z]\b/g) ?? []);
+  expect(named.filter((name) => !reference.includes(`\`${name.replace(/_(bucket|sum|count)$/, '')}\``))).toEqual([]);
+});
+
+test("the manual's commands and their flags exist", async () => {
+  const commands = await Promise.all(Array.from(COMMANDS.values(), (load) => load()));
+  const isValid = ([first, ...words]: string[]): boolean => {
+    const top = commands.find((each) => each.name() === first);
+    const command = top?.commands.find((each) => each.name() === words[0]) ?? top;
+    if (command === undefined || (command.commands.length > 0 && /^\w/.test(words[0] ?? ''))) return false;
+    return words.every((word) => !word.startsWith('--') || command.options.some(({ long }) => long === word));
+  };
+  const lines = manual.flatMap((page) => blocksOf(page, 'sh').flatMap(commandsOf));
+  expect(lines.length).toBeGreaterThan(50);
+  expect(lines.filter((words) => !isValid(words)).map((words) => words.join(' '))).toEqual([]);
 });

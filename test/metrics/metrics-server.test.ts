@@ -127,7 +127,7 @@ describe('the metrics of a node', () => {
   });
 });
 
-test('the alerts in docs/guides/operations.md are about metrics that there are', async () => {
+test('the alerts of deploy/ are about metrics that there are', async () => {
   const authority = new Authority();
   const cluster = await startCluster(1, { tls: authority.node(1), machines: queueMachines(), authorize: () => false });
   await openQueues(cluster.node(1), { shards: 1 });
@@ -137,11 +137,9 @@ test('the alerts in docs/guides/operations.md are about metrics that there are',
   const { host, port } = cluster.peers[0]!;
   await dial({ host, port, handshake, transport: clientTransport(authority.client('a')) }).catch(() => {});
   const { text } = await (await serve(cluster.node(1)))('/metrics');
-  const page = readFileSync(new URL('../../docs/guides/operations.md', import.meta.url), 'utf8');
-  const { groups } = parse(/```yaml\n(groups:[\s\S]*?)```/.exec(page)![1]!) as {
-    groups: [{ rules: { expr: string }[] }];
-  };
-  const names = groups[0].rules.flatMap(({ expr }) => expr.match(/\b(varve|nodejs)_\w+/g)!);
+  const rules = readFileSync(new URL('../../deploy/prometheus/alerts.yaml', import.meta.url), 'utf8');
+  const { groups } = parse(rules) as { groups: { rules: { expr: string }[] }[] };
+  const names = groups.flatMap(({ rules }) => rules).flatMap(({ expr }) => expr.match(/\b(varve|nodejs)_\w+/g) ?? []);
   expect(names.length).toBeGreaterThan(9);
   for (const name of names) expect(text).toMatch(new RegExp(`^${name}[ {]`, 'm'));
 });

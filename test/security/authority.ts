@@ -1,4 +1,4 @@
-/** Certificates as docs/guides/operations.md makes them, by the `openssl` command. */
+/** Certificates as docs/guides/security.md makes them, by the `openssl` command. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { TlsOptions } from '../../src/rpc/tls-credentials.js';

@@ -10,6 +10,9 @@ import { NodeMetrics } from '../../dist/src/metrics/node-metrics.js';
 const listen = { host: '127.0.0.1', port: 0 };
 const ATTEMPTS = 1000;
 
+/** Within a family, the order is the node's own, since a help text may refer to the one before. */
+const family = ({ name }) => name.split('_', 2).join('_');
+
 /** Metrics appear as the brokers open, so this waits for each name, or start of a name, that `source` has. */
 export async function scrapeMetrics(source) {
   const expected = Array.from(source.matchAll(/(?:name(?::| =) )['`](varve_\w+)/g), ([, name]) => name);
@@ -33,7 +36,7 @@ export async function scrapeMetrics(source) {
       const lines = (await metrics.text()).matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\w+)$/gm);
       const found = Array.from(lines, ([, name, help, type]) => ({ name, type, help }));
       const missing = expected.filter((start) => !found.some(({ name }) => name.startsWith(start)));
-      if (missing.length === 0) return found.sort((a, b) => (a.name < b.name ? -1 : 1));
+      if (missing.length === 0) return found.sort((a, b) => (family(a) > family(b)) - (family(a) < family(b)));
       if (attempt === ATTEMPTS) throw new Error(`the node does not report ${missing.join(', ')}`);
       await sleep(50);
     }

@@ -4,6 +4,7 @@ import { COMMANDS } from '../../dist/src/cli/program.js';
 import { SETTINGS } from '../../dist/src/cli/settings.js';
 import { ERROR_CODES, VarveError } from '../../dist/src/errors.js';
 import { STORE_RANGES } from '../../dist/src/log/resolved-options.js';
+import { ANOMALIES } from '../../dist/torture/checker/anomaly.js';
 import { EVENTS, emittedEvents } from './events.mjs';
 import { scrapeMetrics } from './metrics.mjs';
 
@@ -64,7 +65,9 @@ function sections(command, parent) {
 async function flags() {
   const commands = await Promise.all(Array.from(COMMANDS.values(), (load) => load()));
   const status = commands.find((each) => each.name() === 'status');
-  const connection = status.options.filter(({ envVar }) => envVar !== undefined).map((each) => [code(each.flags), escaped(status.createHelp().optionDescription(each))]);
+  const connection = status.options
+    .filter(({ envVar }) => envVar !== undefined)
+    .map((each) => [code(each.flags), escaped(status.createHelp().optionDescription(each))]);
   return page(
     'Commands and flags',
     '[Configuration](../configuration.md) explains the file, sizes and durations. `--help` adds examples.',
@@ -99,19 +102,39 @@ function logEvents() {
   );
 }
 
-function errorCodes() {
-  const comments = read('errors.ts').matchAll(/^ {2}\/\*\*((?:(?!\*\/).)*)\*\/\n {2}'(\w+)',$/gms);
-  const meanings = new Map(Array.from(comments, ([, text, name]) => [name, text.replaceAll(/\s+\*?\s+/g, ' ').trim()]));
-  const rows = ERROR_CODES.toSorted().map((name) => {
-    if (!meanings.has(name)) throw new Error(`src/errors.ts has no comment on ${name}`);
-    return [code(name), new VarveError(name, '').retriable ? 'yes' : '', meanings.get(name)];
+/** The doc comments of a list's items or an object's keys. */
+function commentsOn(names, file) {
+  const comments = read(file).matchAll(/^ {2}\/\*\*((?:(?!\*\/).)*)\*\/\n {2}'?([\w-]+)'?[,:]/gms);
+  const texts = new Map(Array.from(comments, ([, text, name]) => [name, text.replaceAll(/\s+\*?\s+/g, ' ').trim()]));
+  return names.map((name) => {
+    if (!texts.has(name)) throw new Error(`${file} has no comment on ${name}`);
+    return [name, texts.get(name)];
   });
+}
+
+function errorCodes() {
+  const errors = commentsOn(ERROR_CODES.toSorted(), 'errors.ts');
+  const anomalies = commentsOn(Object.keys(ANOMALIES), '../torture/checker/anomaly.ts');
   return page(
     'Error codes',
     'Every error is a `VarveError` with one of these codes. If `error.retriable` is true, the request had no effect and may succeed later.',
-    table(['Code', 'Retriable', 'Meaning and action'], rows),
+    table(
+      ['Code', 'Retriable', 'Meaning and action'],
+      errors.map(([name, text]) => [code(name), new VarveError(name, '').retriable ? 'yes' : '', text]),
+    ),
+    '## Anomalies',
+    'What the [history checker](../history.md) reports.',
+    table(
+      ['Anomaly', 'Condition'],
+      anomalies.map(([name, text]) => [code(name), text]),
+    ),
   );
 }
 
 /** What makes each file. */
-export const PAGES = { 'flags.md': flags, 'metrics.md': metrics, 'log-events.md': logEvents, 'error-codes.md': errorCodes };
+export const PAGES = {
+  'flags.md': flags,
+  'metrics.md': metrics,
+  'log-events.md': logEvents,
+  'error-codes.md': errorCodes,
+};

@@ -1,4 +1,4 @@
-// The bytes of the journal (docs/internals/format.md tells the same story at length). All integers are little-endian; CRC is
+// The bytes of the journal (docs/internals/format.md has the rest of the directory). All integers are little-endian; CRC is
 // CRC-32C. A file is named by its number, 20 digits and ".wal":
 //
 //    0      4096                                                  4096-aligned

@@ -28,7 +28,7 @@ constexpr uint64_t kBehindBytes = uint64_t{2} << 20;
 constexpr uint64_t kBehindPieceBytes = uint64_t{256} << 10;
 
 // A page that is stored to costs a fault, on this thread or on the one that touches pages ahead, and more to sync than one that
-// is written by a call (docs/internals/store.md has the figures). But where pages were touched in time, storing keeps
+// is written by a call. But where pages were touched in time, storing keeps
 // the appending thread for half as long. So appends up to this length, whose callers may wait for them, find pages touched
 // ahead; bulk is written.
 constexpr size_t kTouchToBytes = size_t{128} << 10;

@@ -244,7 +244,7 @@ export class Cluster {
 
   /**
    * Lets the longest log among the reachable voters lead a partition that has no leader, once. **This can lose acknowledged
-   * records**: see "Unclean recovery" in docs/guides/operations.md. Resolves when `view` shows a leader.
+   * records**: see "Unclean recovery" in docs/guides/troubleshooting.md. Resolves when `view` shows a leader.
    * @throws VarveError NOT_ENOUGH_NODES unless a majority of the voters is reachable; UNKNOWN_TOPIC, UNKNOWN_PARTITION, TIMEOUT
    */
   async electUnclean(topic: string, index: number, options: RetryOptions = {}): Promise<void> {

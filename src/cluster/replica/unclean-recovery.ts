@@ -1,6 +1,6 @@
 /**
  * What an unclean recovery costs. When a majority of a partition's replicas forgot acknowledged records, an operator may let
- * the longest log of those that vote lead (docs/guides/operations.md). All logs agree up to where that one ends, so what is lost is
+ * the longest log of those that vote lead (docs/guides/troubleshooting.md). All logs agree up to where that one ends, so what is lost is
  * exactly what had been acknowledged from there on.
  */
 import { VarveError } from '../../errors.js';

@@ -38,7 +38,10 @@ test.each(Object.entries(others))('%s', async (name, expected) => {
   expect(Object.keys(verdict.counts)).toEqual(expected);
 });
 
-test('docs/reference/history.md explains every anomaly', () => {
-  const page = readFileSync(fileURLToPath(new URL('../../../docs/reference/history.md', import.meta.url)), 'utf8');
+test('the reference explains every anomaly', () => {
+  const page = readFileSync(
+    fileURLToPath(new URL('../../../docs/reference/generated/error-codes.md', import.meta.url)),
+    'utf8',
+  );
   for (const name of Object.keys(ANOMALIES)) expect(page).toContain(`\n| \`${name}\` |`);
 });

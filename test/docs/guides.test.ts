@@ -1,0 +1,53 @@
+// The guides' code and commands run. test/deploy and test/migration have those that need hosts or other brokers.
+import { execFile } from 'node:child_process';
+import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { startAmqp } from '../../src/brokers/amqp/main.js';
+import { varve, varveWithInput } from '../cli/varve.js';
+import { blocksOf, commandsOf, root } from './pages.js';
+
+let folder: string;
+let broker: Awaited<ReturnType<typeof startAmqp>>;
+let address: string;
+
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'varve-guides-'));
+  await mkdir(join(folder, 'node_modules'));
+  await symlink(fileURLToPath(root), join(folder, 'node_modules/varve'));
+  await symlink(fileURLToPath(new URL('node_modules/amqplib', root)), join(folder, 'node_modules/amqplib'));
+  broker = await startAmqp();
+  address = `127.0.0.1:${broker.node.port}`;
+});
+afterAll(async () => {
+  await broker?.close();
+  await rm(folder, { recursive: true, force: true });
+});
+
+test.each(['testing', 'tuning', 'build-a-broker'])('the program of %s.md prints what it says', async (guide) => {
+  const [program] = blocksOf(`docs/guides/${guide}.md`, 'js');
+  await writeFile(join(folder, 'guide.mjs'), program!.replace('127.0.0.1:9101', address));
+  const { stdout } = await promisify(execFile)(process.execPath, ['guide.mjs'], { cwd: folder });
+  expect(stdout).toBe(Array.from(program!.matchAll(/\/\/ prints: (.*\n)/g), ([, line]) => line).join(''));
+});
+
+test('the commands for operating and troubleshooting a running node succeed', async () => {
+  vi.stubEnv('VARVE_BROKERS', address);
+  await expect.poll(() => broker.node.cluster.view.featureLevel).toBeGreaterThanOrEqual(5);
+  const paths: Record<string, string> = { monday: 'backup', './r1': 'restored', './d1': 'restored' };
+  const commands = (guide: string) =>
+    blocksOf(`docs/guides/${guide}.md`, 'sh')
+      .filter((block) => !block.includes('varve node '))
+      .flatMap(commandsOf)
+      .map((words) => words.map((word) => (word in paths ? join(folder, paths[word]!) : word)));
+
+  for (const words of commands('operations')) {
+    expect(await varveWithInput('a=1\nb=2\n', ...words), words.join(' ')).toMatchObject({ code: 0 });
+  }
+  expect((await broker.readTopic('events')).map(({ key }) => key).sort()).toEqual(['a', 'b']);
+  // They report a problem until the added shards have leaders.
+  for (const words of commands('troubleshooting')) await expect.poll(() => varve(...words)).toMatchObject({ code: 0 });
+});

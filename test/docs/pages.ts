@@ -1,0 +1,26 @@
+/** The repository's Markdown pages, as the tests of this folder read them. */
+import { readdirSync, readFileSync } from 'node:fs';
+
+export const root = new URL('../../', import.meta.url);
+export const read = (file: string | URL): string => readFileSync(new URL(file, root), 'utf8');
+
+/** Paths from the root, of the files in a folder and below it. */
+export function filesOf(folder: string, pattern: RegExp): string[] {
+  const names = readdirSync(new URL(folder, root), { recursive: true, encoding: 'utf8' });
+  return names
+    .filter((name) => pattern.test(name) && !name.includes('node_modules'))
+    .map((name) => `${folder}/${name}`);
+}
+
+export const manual = filesOf('docs', /\.md$/);
+
+export function blocksOf(page: string, language: string): string[] {
+  const blocks = [...read(page).matchAll(/```(\w*)\n(.*?)```/gs)];
+  return blocks.filter(([, name]) => name === language).map(([, , code]) => code!);
+}
+
+/** The words of each `varve` command in a shell block. */
+export function commandsOf(block: string): string[][] {
+  const commands = block.replaceAll('\\\n', ' ').matchAll(/(?:^|\| |npx |sudo )varve (.*?)(?: +#.*| -- .*)?$/gm);
+  return Array.from(commands, ([, words]) => words!.split(/ +/));
+}
