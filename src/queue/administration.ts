@@ -45,6 +45,8 @@ export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
   readonly name: string;
   readonly shard: number;
   readonly isExclusive: boolean;
+  /** Of a stream. Its messages count as ready, while the topic has its leaders. */
+  readonly topic?: string;
 }
 
 export interface PeekedMessage extends QueuedMessage {
@@ -102,7 +104,8 @@ class Administration implements AdminRequests {
         const answers = (await handle.ask(['stats', ids, true])) as (QueueStats | undefined)[];
         for (const [i, id] of ids.entries()) stats.set(id, answers[i]);
       }
-      for (const queue of page) if (stats.get(queue.id)) summaries.push(this.#summary(queue, stats.get(queue.id)!));
+      const existing = page.filter(({ id }) => stats.get(id));
+      summaries.push(...(await Promise.all(existing.map((queue) => this.#summary(queue, stats.get(queue.id)!)))));
     }
     return summaries;
   }
@@ -113,12 +116,13 @@ class Administration implements AdminRequests {
     const { handle } = this.#engine.shards.of(queue);
     const [stats] = (await handle.ask(['stats', [queue.id], true])) as (QueueStats | undefined)[];
     if (stats === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} has been deleted`);
-    return { ...this.#summary(queue, stats), settings };
+    const summary = await this.#summary(queue, stats);
+    return { ...summary, settings: summary.topic === undefined ? settings : {} };
   }
 
   async peek(name: string, count: number): Promise<PeekedMessage[]> {
     check('count', count, integer(1, PEEK_MAX));
-    const messages = (await this.#engine.peek(this.#queue(name), count)).map(({ message, ...rest }) => {
+    const messages = (await this.#engine.peek(this.#plainQueue(name), count)).map(({ message, ...rest }) => {
       const { header, body, properties = {}, ...fields } = message;
       // The encoding of responses refuses this name.
       const shown = Object.fromEntries(Object.entries(properties).filter(([key]) => key !== '__proto__'));
@@ -132,7 +136,7 @@ class Administration implements AdminRequests {
   }
 
   purge(name: string): Promise<number> {
-    return this.#engine.purge(this.#queue(name));
+    return this.#engine.purge(this.#plainQueue(name));
   }
 
   create(name: string, settings: NewQueue): Promise<boolean> {
@@ -140,7 +144,9 @@ class Administration implements AdminRequests {
   }
 
   delete(name: string, ifUnused: boolean, ifEmpty: boolean): Promise<number> {
-    return this.#engine.delete(this.#clientsQueue(name), { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true });
+    const [queue, { topicQueues }] = [this.#clientsQueue(name), this.#engine];
+    const keeper = topicQueues?.topicOf(queue) === undefined ? this.#engine : topicQueues;
+    return keeper.delete(queue, { ifUnused: ifUnused === true, ifEmpty: ifEmpty === true });
   }
 
   publish(name: string, message: NewMessage): Promise<void> {
@@ -151,7 +157,7 @@ class Administration implements AdminRequests {
   /** It stops before a message without a target. One that cannot be moved is reported by the call that moves no other. */
   async redrive(name: string, to: string | null, limit: number): Promise<number> {
     check('limit', limit, integer(1));
-    const source = this.#queue(name);
+    const source = this.#plainQueue(name);
     if (to !== null) this.#queue(to);
     const head = await this.#engine.head(source, Math.min(limit, REDRIVE_MESSAGES));
     const end = head.findIndex(({ message }) => !this.#engine.topology.queue(to ?? message.deadLetterQueue ?? ''));
@@ -176,6 +182,14 @@ class Administration implements AdminRequests {
     throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist: see "varve queue list"`);
   }
 
+  #plainQueue(name: string): Queue {
+    const queue = this.#queue(name);
+    const topic = this.#engine.topicQueues?.topicOf(queue);
+    if (topic === undefined) return queue;
+    const message = `queue ${JSON.stringify(name)} is a stream: its messages are in topic ${JSON.stringify(topic)}`;
+    throw new VarveError('INVALID_ARGUMENT', message);
+  }
+
   /** Brokers rely on their own queues, such as those of delayed messages, and on what is in them. */
   #clientsQueue(name: string): Queue {
     const queue = this.#queue(name);
@@ -183,12 +197,15 @@ class Administration implements AdminRequests {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }
 
-  #summary(queue: Queue, stats: QueueStats): QueueSummary {
+  async #summary(queue: Queue, stats: QueueStats): Promise<QueueSummary> {
+    const { topicQueues } = this.#engine;
+    const topic = topicQueues?.topicOf(queue);
     return {
       name: queue.name,
       shard: this.#engine.shards.of(queue).index,
       isExclusive: queue.owner !== undefined,
       ...stats,
+      ...(topic !== undefined && { topic, ready: await topicQueues!.count(queue).catch(() => 0) }),
     };
   }
 }

@@ -43,6 +43,7 @@ import type {
   QueueSettings,
   QueueStats,
   QueueTransaction,
+  TopicQueues,
 } from './contract/types.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 
@@ -68,6 +69,7 @@ export class Engine implements QueueEngine {
   readonly topology: TopologyCopy;
   readonly shards: Shards;
   readonly alarm: DiskAlarm;
+  topicQueues: TopicQueues | undefined;
   readonly #node: Node;
   readonly #lifetime: Lifetime;
   readonly #routers = new Map<string, DeadLetterRouter>();
@@ -302,6 +304,11 @@ export class Engine implements QueueEngine {
     const follow = (): Promise<unknown> => Promise.allSettled(this.#adjustments.map((each) => each.follow(adjuster)));
     this.#node.access.watch(follow);
     void follow();
+  }
+
+  keepInTopics(queues: TopicQueues): void {
+    checkFields('topic queues', queues, { topicOf: FUNCTION, count: FUNCTION, delete: FUNCTION });
+    this.topicQueues = queues;
   }
 
   /** As declared, with what the adjuster changes. */

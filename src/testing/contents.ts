@@ -92,7 +92,7 @@ export class Contents {
   async #plainQueue(node: Node, name: string, options: VhostOption): ReturnType<typeof findQueue> {
     const found = await findQueue(this.#cluster, node, name, options);
     if (!isStream(found.queue)) return found;
-    const topic = quoted(topicNameOf(found.queue.name));
+    const topic = quoted(topicNameOf(found.queue));
     throw new VarveError('INVALID_ARGUMENT', `${quoted(name)} is a stream: use readTopic(${topic})`);
   }
 

@@ -34,8 +34,8 @@ export function renderQueues(queues: readonly QueueSummary[]): string {
 }
 
 export function renderQueue(queue: QueueSummary & Pick<Queue, 'settings'>): string {
-  const { shard, isExclusive, readyBytes, settings } = queue;
-  const facts = Object.entries({ readyBytes, shard, exclusive: isExclusive, ...settings });
+  const { shard, isExclusive, readyBytes, topic, settings } = queue;
+  const facts = Object.entries({ topic, readyBytes, shard, exclusive: isExclusive, ...settings });
   const lines = facts
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}: ${JSON.stringify(value)}`);

@@ -36,7 +36,7 @@ export async function queueFor({ caller, data }: Call, operation: Operation | 'a
   if (queue === undefined) throw new VarveError('UNKNOWN_QUEUE', `queue ${JSON.stringify(name)} does not exist`);
   if (queue.owner !== undefined && (operation === 'consume' || operation === 'admin')) caller.require('admin');
   if (operation === 'produce' && isAdopted(queue))
-    caller.require(operation, { type: 'topic', name: topicNameOf(name) });
+    caller.require(operation, { type: 'topic', name: topicNameOf(queue) });
   if (namesOf(name).kind === 'internal' && (operation === 'produce' || operation === 'admin')) {
     throw new VarveError('INVALID_ARGUMENT', `queue ${JSON.stringify(name)} is internal: only its broker changes it`);
   }

@@ -42,7 +42,7 @@ export class QueueCatalog {
     this.#lists.queues = queues.map((queue) => {
       const { name, owner } = queue;
       const isDeadLetterTarget = targets.has(name) || isSetAside(name, this.#router);
-      const stream = isStream(queue) && { topic: topicNameOf(name) };
+      const stream = isStream(queue) && { topic: topicNameOf(queue) };
       return { queue, name, ...namesOf(name), ...stream, isExclusive: owner !== undefined, isDeadLetterTarget };
     });
     return this.#lists.queues;

@@ -65,7 +65,7 @@ const publish = inVhost(async (host, { path, body, data }) => {
   if (engine.blocked !== undefined) throw new HttpError(503, 'DISK_FULL', engine.blocked);
   const pacer = new Pacer(new Turns(data.node.environment), { steps: 0, peakTurnSteps: 0 });
   const publications = await router.route([exchange], envelope, properties, (steps) => pacer.pace(steps));
-  for (const { queues } of publications) host.authorizeTopics('write', queues);
+  for (const { queues } of publications) host.authorizeRoute(exchange.name, queues);
   const results = await Promise.all(publications.map(({ queues, message }) => host.streams.publish(queues, message)));
   if (results.includes(false)) throw new AmqpError('PRECONDITION_FAILED', 'a full queue has rejected the message');
   return { routed: publications.length > 0 };

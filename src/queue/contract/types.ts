@@ -398,11 +398,23 @@ export interface QueueEngine {
    * engine has one; register it on every node. A new `ttlMs` applies to messages that are stored afterwards.
    */
   adjust(adjuster: QueueAdjuster): void;
+  /** Tells `varve queue` and `Admin` of queues that only stand for a topic. An engine has one such kind; register it on every node. */
+  keepInTopics(queues: TopicQueues): void;
   /**
    * Call it just before closing the node: other nodes then get this one's unsettled messages at once, instead of after
    * `sessionTimeoutMs`. It takes at most 2 s, and never rejects.
    */
   close(): Promise<void>;
+}
+
+/** Queues whose router moves every message to a topic, such as AMQP's streams. */
+export interface TopicQueues {
+  /** The name of its topic; undefined for any other queue. */
+  topicOf(queue: Queue): string | undefined;
+  /** The messages in its topic. It does not wait for a leader. */
+  count(queue: Queue): Promise<number>;
+  /** Takes the place of `QueueEngine.delete`. */
+  delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
 }
 
 /** For `openQueues`. */

@@ -1,14 +1,16 @@
 /** Streams as topics, on one node. What RabbitMQ can answer too is in test/clients/streams. */
 import { execFile, spawnSync } from 'node:child_process';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { listenStomp } from '../../../src/brokers/activemq/main.js';
 import { amqpMachines, listenAmqp } from '../../../src/brokers/amqp/main.js';
 import { decodeProperties } from '../../../src/brokers/amqp/protocol/properties.js';
 import { qualify } from '../../../src/brokers/amqp/routing/names.js';
 import { fromRecord } from '../../../src/brokers/amqp/streams/records.js';
-import { topicNameOf } from '../../../src/brokers/amqp/streams/topics.js';
+import { topicNameFor } from '../../../src/brokers/amqp/streams/topics.js';
 import { whenLeadersKnown } from '../../../src/brokers/shared/view-waits.js';
 import { BatchBuilder, createBackup, decodeRead, Node, partitionOfKey, restoreBackup } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
@@ -21,8 +23,8 @@ import { sharedDirectory, temporaryDirectory } from '../../temporary-directory.j
 const STREAM = { 'x-queue-type': 'stream' };
 const FIRST = { arguments: { 'x-stream-offset': 'first' } };
 const dataDirectory = sharedDirectory();
-/** As `operation topic`. Everybody has all rights on queues and exchanges. */
-const topicRights = new Set();
+/** As `operation topic`. Everybody has all other rights. */
+const withheld = new Set<string>();
 let node: Node;
 let address: string;
 
@@ -34,8 +36,7 @@ beforeAll(async () => {
     listen: { host: '127.0.0.1', port: 0 },
     formatIfMissing: true,
     machines: amqpMachines,
-    authorize: ({ operation, topic }) =>
-      topic === undefined || topicRights.has('all') || topicRights.has(`${operation} ${topic}`),
+    authorize: ({ operation, topic }) => !withheld.has(`${operation} ${topic}`),
   });
   await openQueues(node, { shards: 1 });
   address = `127.0.0.1:${(await listenAmqp(node, { allowAnonymous: true, vhosts: ['/', 'other'] })).port}`;
@@ -55,10 +56,13 @@ const refusal = (steps) => new Session([address], '').refusal(steps);
 const topic = (name) => node.cluster.view.topic(name);
 const recordsOf = async (name, index = 0) => decodeRead(await node.partition(name, index).read(0));
 
-async function createTopic(name, options = {}, rights = ['produce', 'consume']) {
+async function createTopic(name, options = {}) {
   await node.cluster.createTopic(name, options);
   await whenLeadersKnown(node, name, 60_000);
-  for (const right of rights) topicRights.add(`${right} ${name}`);
+}
+
+function withhold(topic: string, rights = ['produce', 'consume']): void {
+  for (const right of rights) withheld.add(`${right} ${topic}`);
 }
 
 function append(name, value, { index = 0, producer = undefined } = {}) {
@@ -145,15 +149,16 @@ test('consumers skip aborted transactions, and wait at open ones', async () => {
 });
 
 test('a topic that existed needs its own rights, and outlives the stream unchanged', async () => {
-  await createTopic('theirs', {}, ['consume']);
+  await createTopic('theirs');
+  withhold('theirs', ['produce']);
   await append('theirs', 'kept');
   const denied = (right) => expect.stringContaining(`403 ACCESS_REFUSED - ${right} access to topic 'theirs'`);
   expect(await refusal((c) => declare(c, 'theirs', STREAM))).toEqual(denied('write'));
-  topicRights.add('produce theirs');
+  withheld.delete('produce theirs');
   expect(await refusal((c) => declare(c, 'theirs', { ...STREAM, 'x-max-age': '1s' }))).toContain('retentionMs');
   const channel = await open();
   await declare(channel, 'theirs', STREAM);
-  for (const right of ['produce', 'consume']) topicRights.delete(`${right} theirs`);
+  withhold('theirs');
   expect(await refusal((c) => c.consume('theirs', () => {}))).toEqual(denied('read'));
   expect(await refusal((c) => c.sendToQueue('theirs', Buffer.from('x')))).toEqual(denied('write'));
   expect(await refusal((c) => c.bindQueue('theirs', 'amq.fanout', ''))).toEqual(denied('write'));
@@ -162,12 +167,66 @@ test('a topic that existed needs its own rights, and outlives the stream unchang
   expect(topic('theirs').settings.retentionMs).toBe(-1);
 });
 
+test('only a binding, or a queue whose declarer had the right, leads others into a topic that existed', async () => {
+  await createTopic('guarded');
+  const owner = await open();
+  const toStream = { 'x-message-ttl': 0, 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'guarded' };
+  await declare(owner, 'entitled', toStream);
+  await owner.bindQueue(await declare(owner, 'guarded', STREAM), 'amq.direct', 'bridge');
+  const { take } = await subscribe(owner, 'guarded');
+  withhold('guarded', ['produce']);
+
+  const channel = await open();
+  await fill(channel, await declare(channel, 'sneaky', toStream), 'dead letter');
+  const { topology } = await openQueues(node);
+  await until('it is set aside', () => topology.queue('sneaky/refused') !== undefined);
+  await channel.assertExchange('round', 'direct', { arguments: { 'alternate-exchange': '' } });
+  await publish(channel, 'round', 'guarded', 'by the alternate exchange');
+  const jms = await listenStomp(node, { allowAnonymous: true });
+  onTestFinished(() => jms.close());
+  let answers = '';
+  const socket = connect(jms.port, '127.0.0.1').on('data', (chunk) => (answers += chunk));
+  onTestFinished(() => void socket.destroy());
+  socket.write('CONNECT\n\n\0SEND\ndestination:/queue/guarded\nreceipt:1\n\nby STOMP\0');
+  await until('STOMP answers', () => /RECEIPT|ERROR/.test(answers));
+  expect(answers).toContain("not authorized to write to the stream's topic");
+
+  await publish(channel, 'amq.direct', 'bridge', 'bound');
+  await fill(channel, 'entitled', 'entitled');
+  expect((await take(2)).map(text)).toEqual(['bound', 'entitled']);
+});
+
+test('a client without rights on the topic of its name gets a stream on another topic', async () => {
+  withhold('payments', ['consume']);
+  const channel = await open();
+  await fill(channel, await declare(channel, 'payments', STREAM), 'own');
+  await createTopic('payments');
+  await append('payments', 'secret');
+  expect((await (await subscribe(channel, 'payments', FIRST)).take(1)).map(text)).toEqual(['own']);
+  await channel.deleteQueue('payments');
+  const names = node.cluster.view.topics.map(({ name }) => name);
+  expect(names.filter((name) => name.includes('payments'))).toEqual(['payments']);
+});
+
+test("an administrator's queue commands see the messages of a stream, and delete its topic", async () => {
+  const channel = await open();
+  await fill(channel, await declare(channel, 'seen', STREAM), 'a', 'b');
+  const ask = (...request) => node.channel('queue-admin').request(1, request);
+  expect(await ask('describe', 'seen')).toMatchObject({ ready: 2, topic: 'seen', settings: {} });
+  expect(await ask('list', 'see')).toContainEqual(expect.objectContaining({ name: 'seen', ready: 2 }));
+  await expect(ask('purge', 'seen')).rejects.toThrow('is a stream');
+  await expect(ask('peek', 'seen', 1)).rejects.toThrow('is a stream');
+  await expect(ask('delete', 'seen', false, true)).rejects.toThrow('not empty');
+  expect(await ask('delete', 'seen', false, false)).toBe(2);
+  expect(topic('seen')).toBeUndefined();
+});
+
 test("a topic that takes the place of a stream's own is out of its reach", async () => {
   const channel = await open();
   const { take } = await subscribe(channel, await declare(channel, 'replaced', STREAM));
   await node.cluster.deleteTopic('replaced');
   expect(await take(1)).toEqual([null]);
-  await createTopic('replaced', {}, []);
+  await createTopic('replaced');
   expect(await fill(channel, 'replaced', 'x')).toEqual(['nack']);
   expect(await refusal((c) => c.prefetch(1).then(() => c.consume('replaced', () => {})))).toContain('404');
   expect(await refusal((c) => declare(c, 'replaced', STREAM))).toContain('created by somebody else');
@@ -190,7 +249,8 @@ test('virtual hosts have separate topics, which are deleted with their streams',
 test('no two streams have the same topic, and none has an internal one', () => {
   const parts = ['', '/', '.', '_', '__', 'a', 'é', 'a'.repeat(124)];
   const texts = [...new Set(parts.flatMap((a) => parts.map((b) => a + b)))].filter(Boolean);
-  const topics = texts.flatMap((vhost) => texts.map((name) => topicNameOf(qualify(vhost, name))));
+  const topics = texts.flatMap((vhost) => texts.map((name) => topicNameFor(qualify(vhost, name))));
+  topics.push(...['a', 'aa', 'a.'].map((name) => topicNameFor(name, true)));
   expect(new Set(topics).size).toBe(topics.length);
   expect(topics.filter((name) => !TOPIC_PATTERN.test(name) || /^(__|\.+$)/.test(name))).toEqual([]);
 });
@@ -262,8 +322,7 @@ test('a restored stream has its messages, its bindings and its own topic', async
   await channel.bindQueue(await declare(channel, 'saved', STREAM), 'amq.direct', 'save');
   await publish(channel, 'amq.direct', 'save', 'before');
   const [directory, restored] = ['backup', 'data'].map((name) => join(temporaryDirectory(), name));
-  topicRights.add('all');
-  onTestFinished(() => void topicRights.delete('all'));
+  withheld.clear();
   await createBackup({ node, directory });
   await restoreBackup({ directory, dataDirectory: restored, clusterId: 'restored' });
   const listen = { host: '127.0.0.1', port: 0 };

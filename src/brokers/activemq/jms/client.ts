@@ -8,6 +8,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { VarveError } from '../../../main.js';
 import type { Queue, QueueEngine, QueueOwner, QueueSettings } from '../../../queue/main.js';
+import { isAdopted, isStream } from '../../amqp/routing/queue-declaration.js';
+import { topicNameOf } from '../../amqp/streams/topics.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { Consumer, type ConsumerEvents, RETAINED } from './consumer.js';
@@ -200,9 +202,9 @@ export class Client {
   #plainTarget({ destination, properties }: JmsMessage): Queue | undefined {
     const { topology, throttled } = this.#engine;
     if (throttled || !topology.isCurrent || destination.type !== 'queue' || isScheduled(properties)) return undefined;
-    return isPlain(destination) && !this.isBlocked && this.#allows('produce', destination)
-      ? topology.queue(queueNameOf(destination))
-      : undefined;
+    if (!isPlain(destination) || this.isBlocked || !this.#allows('produce', destination)) return undefined;
+    const queue = topology.queue(queueNameOf(destination));
+    return queue !== undefined && isAdopted(queue) ? undefined : queue;
   }
 
   async #send(
@@ -233,6 +235,8 @@ export class Client {
           ? [store()]
           : await this.inOrder(async () => {
               await Promise.all(missing.map((name) => this.#queue(name)));
+              // A queue that was unknown may have turned out to be a stream.
+              for (const part of parts) this.#checkSend(part, isDelayed);
               return [store()];
             });
       if (!(await stored)) throw full(message);
@@ -392,6 +396,7 @@ export class Client {
         if (queue === undefined && isPattern(part)) throw unsupported('deleting by a wildcard', 'InvalidDestination');
         if (part.type === 'topic' && this.#router.isSubscribed(part)) throw inUse(part);
         if (queue === undefined) continue;
+        if (isStream(queue)) throw new JmsError('InvalidDestination', 'a stream cannot be deleted over this protocol');
         this.#checkOwner(queue, part);
         const wasClaimed = this.#claims.delete(queue.id);
         await this.#engine.delete(queue, { ifUnused: true }).catch((error: unknown) => {
@@ -504,6 +509,7 @@ export class Client {
       const queue = topology.queue(name);
       if (queue === undefined && destination.type === 'queue') return name;
       if (queue === undefined && topology.isCurrent) throw missingTemporary(destination);
+      if (queue !== undefined && isAdopted(queue)) this.#authorizeTopic(topicNameOf(queue));
     }
     return isDelayed && isTopic(destination) && !topology.queue(SCHEDULE_QUEUE) ? SCHEDULE_QUEUE : undefined;
   }
@@ -549,6 +555,14 @@ export class Client {
     const what = { produce: 'write to', consume: 'read from', admin: 'create or remove' }[operation];
     const user = this.#transport.user ?? 'anonymous';
     throw new JmsError('Security', `User ${user} is not authorized to ${what}: ${uriOf(destination)}`);
+  }
+
+  /** A right on a stream gives none on a topic that others have created. */
+  #authorizeTopic(name: string): void {
+    const { access, user = 'anonymous' } = this.#transport;
+    if (access.allows('produce', { type: 'topic', name })) return;
+    access.denied('produce', { type: 'topic', name });
+    throw new JmsError('Security', `User ${user} is not authorized to write to the stream's topic: ${name}`);
   }
 
   /** Creates the queue if it is missing. */

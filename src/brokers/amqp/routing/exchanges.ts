@@ -12,6 +12,7 @@ import { HASH_ARGUMENTS } from './hash-matchers.js';
 import { isHashType, MATCHERS, type Matcher, type MatcherType, type Pattern } from './matchers.js';
 import { qualify } from './names.js';
 import { type Pace, runSearch, type Search } from './pacing.js';
+import { isAdopted } from './queue-declaration.js';
 
 export const DELAYED_TYPE = 'x-delayed-message';
 export const EXCHANGE_ARGUMENTS: readonly string[] = ['alternate-exchange', 'x-delayed-type', ...HASH_ARGUMENTS];
@@ -210,7 +211,8 @@ export class Exchanges {
       if (exchange.name === '') {
         for (const key of keys) {
           const queue = this.#topology.queue(qualify(exchange.vhost, textOf(key)));
-          if (queue !== undefined) queues.add(queue);
+          // As an alternate exchange it would lead to a topic on which nobody has shown a right.
+          if (queue !== undefined && (exchange === from[0] || !isAdopted(queue))) queues.add(queue);
           yield 1;
         }
       } else if (isDelayed && exchange.type === DELAYED_TYPE) {

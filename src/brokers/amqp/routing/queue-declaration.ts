@@ -37,7 +37,13 @@ interface Metadata {
   readonly amqp?: { readonly durable: boolean; readonly arguments: Uint8Array; readonly node: number };
   /** Of a stream whose topic existed before it. */
   readonly isAdopted?: true;
+  /** Of a stream whose declarer had no rights on the topic of its name. */
+  readonly hasPrivateTopic?: true;
+  /** Its declarer could produce to the topic of the stream that its `x-dead-letter-routing-key` names. */
+  readonly mayDeadLetterToTopic?: true;
 }
+
+type Mark = Exclude<keyof Metadata, 'amqp'>;
 
 interface Rule {
   readonly expected: string;
@@ -100,12 +106,15 @@ export function isStream({ settings: { deadLetter } }: Queue): boolean {
 }
 
 export function isAdopted(stream: Queue): boolean {
-  return (stream.settings.metadata as Metadata | null | undefined)?.isAdopted === true;
+  return hasMark(stream, 'isAdopted');
 }
 
-/** The settings of a stream whose topic exists already. */
-export function adopting(settings: QueueSettings): QueueSettings {
-  return { ...settings, metadata: { ...(settings.metadata as Metadata), isAdopted: true } satisfies Metadata };
+export function hasMark({ settings }: Queue, mark: Mark): boolean {
+  return (settings.metadata as Metadata | null | undefined)?.[mark] === true;
+}
+
+export function withMark(settings: QueueSettings, mark: Mark): QueueSettings {
+  return { ...settings, metadata: { ...(settings.metadata as Metadata), [mark]: true } };
 }
 
 /** Undefined unless it is a positive number and one of the units Y, M, D, h, m and s. */

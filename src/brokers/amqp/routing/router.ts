@@ -23,7 +23,7 @@ import { type Exchange, Exchanges, type Route } from './exchanges.js';
 import { delayQueueName, qualify, unqualify } from './names.js';
 import type { Pace } from './pacing.js';
 import { adjustmentOf } from './policies.js';
-import { DEAD_LETTER_ROUTER, declarationOf } from './queue-declaration.js';
+import { DEAD_LETTER_ROUTER, declarationOf, hasMark, isAdopted } from './queue-declaration.js';
 
 const DELAY_ROUTER = 'amqp-delayed';
 /** Twelve queues that dead-letter to each other through a fanout exchange would turn one message into a billion. */
@@ -132,6 +132,10 @@ export class Router {
     await this.#pace(reached.length);
     const cycle = new Set(queuesInCycle(properties).map((each) => qualify(vhost, each)));
     const queues = reached.filter((target) => !cycle.has(target.name));
+    if (exchange.name === '' && queues.some(isAdopted) && (key === undefined || !this.#mayNameTopic(queue))) {
+      const advice = 'bind the stream to a dead-letter exchange, or declare the queue with the right to produce there';
+      throw new AmqpError('ACCESS_REFUSED', `their target is a stream on an existing topic: ${advice}`);
+    }
     const before = reason === 'rejected' ? 1 : (dead.annotations.get('copies')?.integer ?? 1);
     const copies = before * Math.max(1, queues.length);
     if (before > 1 && queues.length > 1 && copies > COPIES_MAX) {
@@ -149,6 +153,13 @@ export class Router {
       atLeastOnce,
       withinLimits: true,
     };
+  }
+
+  /** Whether its dead-letter routing key is that of a policy, or of a client with the right on the topic. */
+  #mayNameTopic(queue: Queue): boolean {
+    const declared = this.engine.topology.queueById(queue.id) ?? queue;
+    const isOfPolicy = !declarationOf(declared).arguments.has('x-dead-letter-routing-key');
+    return isOfPolicy || hasMark(declared, 'mayDeadLetterToTopic');
   }
 }
 

@@ -1,6 +1,6 @@
 /** The exchange and queue classes: declare, delete, bind, unbind and purge. Checks come in RabbitMQ's order. */
 import { BROKER_SAFETY_LEVEL } from '../../../main.js';
-import type { Queue } from '../../../queue/main.js';
+import type { Queue, QueueSettings } from '../../../queue/main.js';
 import { AmqpError, notFound } from '../protocol/errors.js';
 import { encodeTable, Field, type Table } from '../protocol/field-table.js';
 import type { Arguments } from '../protocol/methods.js';
@@ -17,7 +17,9 @@ import {
   type QueueDeclaration,
   queueTypeOf,
   settingsOf,
+  withMark,
 } from '../routing/queue-declaration.js';
+import { topicNameFor } from '../streams/topics.js';
 import { hasCode, type VirtualHost } from './virtual-host.js';
 
 const RESERVED_PREFIX = 'amq.';
@@ -182,14 +184,25 @@ export async function declareQueue(
   }
   if (type === 'stream') checkUpgraded(host, 'a stream');
   const declared = await (type === 'stream'
-    ? host.streams.declare(qualify(host.name, name), settings, request.arguments, (topic) => {
-        host.authorize('read', 'topic', topic);
-        host.authorize('write', 'topic', topic);
+    ? host.streams.declare(qualify(host.name, name), settings, request.arguments, {
+        has: (topic) => host.mayUseTopic('read', topic) && host.mayUseTopic('write', topic),
+        require(topic) {
+          host.authorize('read', 'topic', topic);
+          host.authorize('write', 'topic', topic);
+        },
       })
-    : host.engine.declare(qualify(host.name, name), settings, owner));
+    : host.engine.declare(qualify(host.name, name), withTopicRight(host, settings, request.arguments), owner));
   assertMatches(declared.queue);
   const messageCount = type === 'stream' ? await host.streams.complete(declared) : declared.stats.ready;
   return { queue: name, messageCount, consumerCount: declared.stats.consumers };
+}
+
+/** Dead letters have no user, and the stream that they are sent to may be declared later. So the declarer's right is stored. */
+function withTopicRight(host: VirtualHost, settings: QueueSettings, args: Table): QueueSettings {
+  const target = args.get('x-dead-letter-routing-key')?.text;
+  if (target === undefined || args.get('x-dead-letter-exchange')?.text !== '') return settings;
+  const mayProduce = host.mayUseTopic('write', topicNameFor(qualify(host.name, target)));
+  return mayProduce ? withMark(settings, 'mayDeadLetterToTopic') : settings;
 }
 
 /** A queue that cannot be a quorum queue is a classic one, whatever the default of its virtual host. */

@@ -55,7 +55,7 @@ function dispose(
   publications: readonly Publication[],
   mandatory: boolean,
 ): void | Promise<void> {
-  for (const { queues } of publications) channel.host.authorizeTopics('write', queues);
+  for (const { queues } of publications) channel.host.authorizeRoute(envelope.exchange, queues);
   const isReturned = mandatory && publications.length === 0;
   if (channel.transaction !== undefined) {
     channel.transaction.publish(publications, envelope, isReturned);

@@ -66,7 +66,16 @@ export class VirtualHost {
 
   /** A right on a queue gives none on a topic that others have created. @throws AmqpError ACCESS_REFUSED */
   authorizeTopics(permission: 'read' | 'write', queues: readonly Queue[]): void {
-    for (const queue of queues) if (isAdopted(queue)) this.authorize(permission, 'topic', topicNameOf(queue.name));
+    for (const queue of queues) if (isAdopted(queue)) this.authorize(permission, 'topic', topicNameOf(queue));
+  }
+
+  /** A binding to a stream took the right on its topic, and passes it on. Without one, the publisher needs it. */
+  authorizeRoute(exchange: string, queues: readonly Queue[]): void {
+    if (exchange === '') this.authorizeTopics('write', queues);
+  }
+
+  mayUseTopic(permission: 'read' | 'write', name: string): boolean {
+    return this.#transport.access.allows(OPERATIONS[permission], { type: 'topic', name });
   }
 
   findExchange(name: string): Exchange | undefined {

@@ -30,14 +30,14 @@ import { AmqpError, describe, notFound } from '../protocol/errors.js';
 import type { Table } from '../protocol/field-table.js';
 import { toEnvelope } from '../routing/envelope.js';
 import { unqualify } from '../routing/names.js';
-import { adopting, isAdopted, isStream, STREAM_ROUTER } from '../routing/queue-declaration.js';
+import { isAdopted, isStream, STREAM_ROUTER, withMark } from '../routing/queue-declaration.js';
 import type { Router } from '../routing/router.js';
 import { type Readers, type StreamConsumeOptions, StreamConsumer } from './consumer.js';
 import { Pages } from './pages.js';
 import { toRecord } from './records.js';
 import { applyRetention, followPolicies, type Retention, retentionOf, wantedRetention } from './retention.js';
 import { subscriptionOf } from './subscription.js';
-import { isOwnedBy, OWNER_PROPERTY, topicNameOf, topicOf } from './topics.js';
+import { isOwnedBy, OWNER_PROPERTY, topicNameFor, topicNameOf, topicOf } from './topics.js';
 import { FORWARD, LEADER_WAIT_MS, StreamWriter, sizeOf } from './writer.js';
 
 const REPLICAS = 3;
@@ -49,6 +49,13 @@ const PUBLISH_BYTES = 512;
 /** The partitions that the consumers of one connection may start to read. */
 const READS_MAX = 20_000;
 const THROUGH_ELECTIONS = { when: isTransient, timeoutMs: LEADER_WAIT_MS };
+
+/** Of the client that declares a stream: whether it may produce to a topic and consume from it. */
+export interface TopicRights {
+  has(topic: string): boolean;
+  /** @throws AmqpError ACCESS_REFUSED */
+  require(topic: string): void;
+}
 
 const instances = new WeakMap<Router, Streams>();
 
@@ -82,32 +89,35 @@ export class Streams {
     followPolicies(router, this.#stopped.signal);
     node.addMetrics(() => this.#metrics());
     router.engine.route(STREAM_ROUTER, (letter) => this.#forward(letter));
+    router.engine.keepInTopics({
+      topicOf: (queue) => (isStream(queue) ? topicNameOf(queue) : undefined),
+      count: (stream) => this.count(stream, 0),
+      delete: (stream, conditions) => this.delete(stream, conditions),
+    });
   }
 
   /**
    * Creates the stream unless its name exists. Call `complete` afterwards, if the queue is the one that was meant.
-   * @param authorize is called before a topic that the stream has not created is adopted, and may throw
-   * @throws AmqpError PRECONDITION_FAILED
+   * @throws AmqpError PRECONDITION_FAILED, ACCESS_REFUSED
    */
-  async declare(
-    name: string,
-    settings: QueueSettings,
-    args: Table,
-    authorize: (topic: string) => void,
-  ): Promise<Declaration> {
+  async declare(name: string, settings: QueueSettings, args: Table, rights: TopicRights): Promise<Declaration> {
     const { engine } = this.#router;
     const { cluster } = this.#node;
     await cluster.sync();
-    const topic = cluster.view.topic(topicNameOf(name));
-    if (topic === undefined || isOwnedBy(topic, name) || engine.topology.queue(name) !== undefined)
-      return engine.declare(name, settings);
-    authorize(topic.name);
+    const wanted = topicNameFor(name);
+    const topic = cluster.view.topic(wanted);
+    if (topic === undefined || isOwnedBy(topic, name) || engine.topology.queue(name) !== undefined) {
+      // Or the client could read and delete what Kafka producers later send to this name.
+      const isPrivate = wanted === name && !rights.has(wanted);
+      return engine.declare(name, isPrivate ? withMark(settings, 'hasPrivateTopic') : settings);
+    }
+    rights.require(topic.name);
     if (topic.settings.machine !== undefined) throw refusal(name, `topic '${topic.name}' belongs to a state machine`);
     const asked = Object.entries(retentionOf(args));
     const setting = asked.find(([key, value]) => topic.settings[key as keyof Retention] !== value);
     if (setting !== undefined)
       throw refusal(name, `topic '${topic.name}' exists with another ${setting[0]}; declare it without that argument`);
-    return engine.declare(name, adopting(settings));
+    return engine.declare(name, withMark(settings, 'isAdopted'));
   }
 
   /**
@@ -116,7 +126,7 @@ export class Streams {
    */
   async complete({ queue: stream, isNew }: Declaration): Promise<number> {
     const { cluster } = this.#node;
-    const name = topicNameOf(stream.name);
+    const name = topicNameOf(stream);
     if (cluster.view.topic(name) === undefined && !isAdopted(stream)) {
       const retention = wantedRetention(this.#router, stream);
       const properties = { ...retention.properties, [OWNER_PROPERTY]: stream.name };
@@ -140,9 +150,9 @@ export class Streams {
   }
 
   /** The offsets that the stream holds, which include those of transaction markers and aborted records. */
-  async count(stream: Queue): Promise<number> {
+  async count(stream: Queue, timeoutMs = LEADER_WAIT_MS): Promise<number> {
     const topic = await this.#currentTopic(stream);
-    return topic === undefined ? 0 : this.#count(topic);
+    return topic === undefined ? 0 : this.#count(topic, timeoutMs);
   }
 
   /** As `engine.delete`, for any queue. A stream's own topic goes first, so that repeating an interrupted call finishes it. */

@@ -6,21 +6,25 @@ import { createHash } from 'node:crypto';
 import type { ClusterView, TopicView } from '../../../main.js';
 import type { Queue } from '../../../queue/main.js';
 import { DEFAULT_VHOST, unqualify } from '../routing/names.js';
-import { isAdopted } from '../routing/queue-declaration.js';
+import { hasMark, isAdopted } from '../routing/queue-declaration.js';
 
 /** The topic property that holds the qualified name of its stream. */
 export const OWNER_PROPERTY = 'amqp.stream';
 
 const TOPIC_NAME = /^(?!\.+$|__)[\w.-]{1,249}$/;
 
+export function topicNameOf(stream: Queue): string {
+  return topicNameFor(stream.name, hasMark(stream, 'hasPrivateTopic'));
+}
+
 /**
  * The stream's own name in the virtual host `/`, and `amq.VHOST.NAME` in others. No client can declare a name that begins with `amq.`,
- * so streams never share a topic. A name that no topic can have gets a hash.
+ * so streams never share a topic. A name that no topic can have gets a hash, and so does a private one.
  */
-export function topicNameOf(qualified: string): string {
+export function topicNameFor(qualified: string, isPrivate = false): string {
   const { vhost, name } = unqualify(qualified);
   const plain = vhost === DEFAULT_VHOST ? name : `amq.${vhost}.${name}`;
-  if (TOPIC_NAME.test(plain) && /^(\/|[\w-]+)$/.test(vhost)) return plain;
+  if (!isPrivate && TOPIC_NAME.test(plain) && /^(\/|[\w-]+)$/.test(vhost)) return plain;
   const hash = createHash('sha256').update(qualified).digest('hex').slice(0, 32);
   return `amq..${name.replace(/[^\w.-]/g, '_').slice(0, 150)}.${hash}`;
 }
@@ -30,7 +34,7 @@ export function isOwnedBy(topic: TopicView, qualified: string): boolean {
 }
 
 /** Undefined if it has been deleted. A topic that somebody else has created in place of the stream's own does not count. */
-export function topicOf(view: ClusterView, stream: Queue, name = topicNameOf(stream.name)): TopicView | undefined {
+export function topicOf(view: ClusterView, stream: Queue, name = topicNameOf(stream)): TopicView | undefined {
   const topic = view.topic(name);
   if (topic === undefined || topic.settings.machine !== undefined) return undefined;
   return isAdopted(stream) || isOwnedBy(topic, stream.name) ? topic : undefined;

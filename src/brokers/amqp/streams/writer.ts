@@ -39,7 +39,7 @@ export class StreamWriter {
     this.name = unqualify(stream.name).name;
     this.#node = node;
     this.#stream = stream;
-    this.#topicName = topicNameOf(stream.name);
+    this.#topicName = topicNameOf(stream);
     this.#stopped = stopped;
   }
 
