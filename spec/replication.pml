@@ -15,6 +15,21 @@
  *   LED_KEPT      ... and a replica that forgets, which the code does not rely on
  *   FORGOT_NOW    a leader also counts who forgot in its own term: it has not heard of it yet
  *   BUG_...       planted bugs, each of which must be found; HELD, ACKS_1: claims that must be refuted (docs/internals/spec.md)
+ *
+ * Simplifications, and why they are sound:
+ * - No pre-vote, check-quorum, timeouts or transfer. They only prevent or delay elections; here any node may campaign at any
+ *   time.
+ * - No refused votes. A refusal only raises the voter's term.
+ * - Acknowledgements arrive at once. More acknowledgements only allow more commits.
+ * - One entry per append. A longer append is several steps.
+ * - Appends arrive at once or never. With three voters, a late append can be moved back to when it was sent. async-late does not
+ *   assume this.
+ * - Truncation is durable at once. Undoing it equals an append that never arrived. The -cursors runs let the written cursor lag.
+ * - Under async, a power cut may take fsynced entries. This loses more than reality can. async-cursors is exact.
+ * - No forced leader-change batch. It only rules out histories.
+ * - No follower high watermarks. They never exceed the leader's.
+ * - Conflict search takes one step. Only its result matters.
+ * - Node 0 campaigns first. Nodes are symmetric.
  */
 #ifndef TERMS
 #define TERMS 2

@@ -275,7 +275,7 @@ export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
 /**
  * One ordered stream of records for a whole data directory. Each call that submits a record takes the next ticket:
  * 1, 2, 3 … `onDurable(t)` means that all records up to ticket t, of whatever log, are durable.
- * docs/internals/format.md draws the bytes.
+ * native/src/journal/journal_format.h draws the bytes.
  */
 export interface Journal {
   /**

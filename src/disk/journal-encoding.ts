@@ -1,5 +1,5 @@
 /**
- * Encodes journal groups in JavaScript: the same bytes as native/src/journal/journal_group.cc (docs/internals/format.md draws them). Written
+ * Encodes journal groups in JavaScript: the same bytes as native/src/journal/journal_group.cc (journal_format.h draws them). Written
  * apart from src/disk/journal-format.ts, which only decodes, so that each checks the other.
  */
 import { VarveError } from '../errors.js';

@@ -64,10 +64,10 @@ function sections(command, parent) {
 
 async function flags() {
   const commands = await Promise.all(Array.from(COMMANDS.values(), (load) => load()));
-  const status = commands.find((each) => each.name() === 'status');
-  const connection = status.options
+  const client = commands.find((each) => each.name() === 'produce');
+  const connection = client.options
     .filter(({ envVar }) => envVar !== undefined)
-    .map((each) => [code(each.flags), escaped(status.createHelp().optionDescription(each))]);
+    .map((each) => [code(each.flags), escaped(client.createHelp().optionDescription(each))]);
   return page(
     'Commands and flags',
     '[Configuration](../configuration.md) explains the file, sizes and durations. `--help` adds examples.',

@@ -13,32 +13,45 @@ import type { SimNode } from './sim-node.js';
 import type { Choose } from '../twin/twin-file.js';
 
 /**
- * The kinds of faults that the simulator makes (docs/internals/testing.md says what each does); the option `faults` takes some of them:
+ * The kinds of faults that the simulator makes; the option `faults` takes some of them:
  * `simulate(1, { faults: faults.filter((name) => name.startsWith('power')) })`.
  */
 export const FAULTS = Object.freeze([
   'kill',
   'power-cut',
   'power-cut-of-all',
+  /** A clean shutdown. */
   'stop',
   'pause',
+  /** SIGSTOP for two to four election timeouts. */
   'long-pause',
   'partition',
+  /** One direction of a link. */
   'one-way-cut',
   'slow-link',
+  /** Reset connections, and a firewall that refuses new ones. */
   'reset',
   'slow-disk',
+  /** One EIO. */
   'disk-error',
   'disk-full',
+  /** A wall clock jumps by up to an hour. */
   'clock-jump',
+  /** Between a client and a node. */
   'client-cut',
+  /** This and the next two strike only while other replicas have all the data. */
   'disk-lost',
   'bit-rot',
   'file-lost',
+  /** One node is paused for 35 s while all others lose power. */
   'left-behind',
+  /** A node loses its page cache without a reboot, and sometimes its shared memory. */
   'remount',
+  /** A node is killed, and its last segment shortened or removed. After this and `remount`, the opening may be killed too. */
   'tail-lost',
+  /** Ends a run with relaxed flush: all nodes lose power after an idle period, and no replica may abstain. */
   'idle-power-cut',
+  /** A record, a header or a file's length is corrupted on the leader. The consumer reads it again, and must not notice. */
   'rot-under-reader',
 ] as const);
 /** A kind of fault of the simulator. */

@@ -1,6 +1,6 @@
 /**
  * The twin of the native disk: the same interface, the same bytes, in memory and deterministic. docs/internals/testing.md says how
- * to use it.
+ * it is tested.
  *
  * Each cold call is the same chain of system calls as in src/disk/native-disk.ts, and each of these is one event of the
  * scheduler: a crash or a fault can come between any two of them.
