@@ -25,6 +25,8 @@ export interface Position {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
+  /** How many the topic had when the group began here. */
+  readonly partitions: number;
   readonly offset: number;
 }
 
@@ -38,7 +40,14 @@ export type ShareCommand =
       readonly holder: string;
       readonly settlements: readonly Settlement[];
     }
-  | { readonly type: 'abandon'; readonly key: ShareKey; readonly holder: string }
+  /** It has no effect in another epoch, in which the same holder may have acquired through another node. */
+  | {
+      readonly type: 'abandon';
+      readonly key: ShareKey;
+      readonly holder: string;
+      readonly epoch: number | null;
+      readonly wasDelivered: boolean;
+    }
   | { readonly type: 'fence'; readonly key: ShareKey; readonly epoch: number }
   | { readonly type: 'truncate'; readonly key: ShareKey; readonly end: number }
   | { readonly type: 'reset'; readonly group: string; readonly positions: readonly Position[] }
@@ -66,7 +75,7 @@ export type ShareQuestion =
   | { readonly type: 'groups'; readonly prefix: string }
   | { readonly type: 'describe'; readonly group: string };
 
-export type ShareRow = Omit<Position, 'offset'> & Pick<ShareView, 'start' | 'end' | 'pending' | 'held'>;
+export type ShareRow = Omit<Position, 'offset' | 'partitions'> & Pick<ShareView, 'start' | 'end' | 'pending' | 'held'>;
 
 interface Share extends Omit<Position, 'offset'> {
   readonly group: string;
@@ -121,9 +130,10 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
       share &&
       this.#change(share, (state) => {
         if (command.type === 'acquire') return state.acquire(command.stretch, command.claim, time);
-        if (command.type === 'abandon') state.abandon(command.holder);
-        else if (command.type === 'fence') state.fence(command.epoch);
-        else state.truncate(command.end);
+        if (command.type === 'fence') state.fence(command.epoch);
+        else if (command.type === 'truncate') state.truncate(command.end);
+        else if (command.epoch === null || command.epoch === state.view.epoch)
+          state.abandon(command.holder, command.wasDelivered);
         return [];
       });
     return { outcome: 'done', granted: granted ?? [], time, sighting: this.sighting(command.key) };
@@ -210,9 +220,16 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
         .findLast((share) => share !== undefined);
       if (former !== undefined) this.#remove(former);
       else if (this.#bytes >= MAX_BYTES.open) return { outcome: 'full' };
-      this.#add(group, at, former?.state ?? stateAt(at.offset));
+      this.#add(group, at, former?.state ?? stateAt(this.#wasAdded(group, at, formerIds) ? 0 : at.offset));
     }
     return { outcome: 'done', sighting: this.sighting(key) };
+  }
+
+  /** Whether the topic got this partition after the group began. All its records are then new to the group. */
+  #wasAdded(group: string, at: Position, formerIds: readonly string[]): boolean {
+    for (const { topicId, partitions } of this.#groups.get(group)?.values() ?? [])
+      if (topicId === at.topicId || formerIds.includes(topicId)) return partitions <= at.partition;
+    return false;
   }
 
   #reset(group: string, positions: readonly Position[]): ShareAnswer {
@@ -231,8 +248,8 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
     return this.#groups.get(group)?.get(nameOf(topicId, partition));
   }
 
-  #add(group: string, { topic, topicId, partition }: Omit<Position, 'offset'>, state: ShareState): void {
-    const share = { group, topic, topicId, partition, state };
+  #add(group: string, { topic, topicId, partition, partitions }: Omit<Position, 'offset'>, state: ShareState): void {
+    const share = { group, topic, topicId, partition, partitions, state };
     this.#groups.set(group, (this.#groups.get(group) ?? new Map()).set(nameOf(topicId, partition), share));
     this.#bytes += bytesOf(group) + RUN_BYTES * state.runCount;
     this.#changed(share);

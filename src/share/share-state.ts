@@ -226,15 +226,15 @@ export class ShareState {
   }
 
   /** Releases all that a holder has. */
-  abandon(holder: string): void {
-    this.#rewrite((run) => (run.hold?.holder === holder ? released(run) : run));
+  abandon(holder: string, wasDelivered = true): void {
+    this.#rewrite((run) => (run.hold?.holder !== holder ? run : wasDelivered ? released(run) : uncounted(run)));
   }
 
   /** In another epoch, no holder can settle. That is not the records' fault, so their deliveries do not count. */
   fence(epoch: number): void {
     if (epoch === this.#epoch) return;
     this.#epoch = epoch;
-    this.#rewrite((run) => (run.hold === null ? run : { ...run, deliveries: run.deliveries - 1, hold: null }));
+    this.#rewrite((run) => (run.hold === null ? run : uncounted(run)));
   }
 
   /** The log has lost its records from this offset on. */
@@ -290,6 +290,10 @@ export class ShareState {
 function released(run: Run): Run | undefined {
   const { maxDeliveries } = run.hold!;
   return maxDeliveries > 0 && run.deliveries >= maxDeliveries ? undefined : { ...run, hold: null };
+}
+
+function uncounted(run: Run): Run {
+  return { ...run, deliveries: run.deliveries - 1, hold: null };
 }
 
 /** Appends a run, or extends the last one. Holds are compared by value, since a snapshot does not keep their identity. */

@@ -39,7 +39,7 @@ export interface AcquireOptions {
   readonly maxRecords: number;
   /** At least one record is returned. Default 1 MiB. */
   readonly maxBytes?: number;
-  /** Used if the group has no state in this partition. */
+  /** Used if the group has no state in this partition. One that was added since the group began is read from its start. */
   readonly start: Start | (() => Promise<Start>);
   /** No new record is given out while this many are unfinished. Default 10,000. */
   readonly maxPending?: number;
@@ -47,7 +47,7 @@ export interface AcquireOptions {
   readonly maxDeliveries?: number;
   /** Default 'read_committed'. */
   readonly isolation?: Isolation;
-  /** What was acquired in another epoch is released first. */
+  /** The leader epoch, if only the partition's leader acquires. What was acquired in another one is released first. */
   readonly epoch?: number;
   /** No two records with the same order key are given out together. Default false. */
   readonly onePerKey?: boolean;
@@ -97,6 +97,7 @@ export class SharedPartition {
   /** As in the last acquisition. */
   #maxPending = DEFAULT_MAX_PENDING;
   #isolation: Isolation = 'read_committed';
+  #epoch: number | null = null;
   /** The state promised records that the log did not have. */
   #isStuck = false;
   /** What a long poll of another node's log has shown, and the offset at which one is waiting. */
@@ -197,10 +198,13 @@ export class SharedPartition {
     return true;
   }
 
-  /** Releases all that a holder has, including what it is about to acquire. */
-  async abandon(holder: string): Promise<void> {
+  /**
+   * Releases all that a holder has, including what it is about to acquire, unless another node has begun a new epoch.
+   * @param wasDelivered false: the records never left this node, so their delivery does not count
+   */
+  async abandon(holder: string, wasDelivered = true): Promise<void> {
     await this.#turn;
-    await this.#submit({ type: 'abandon', key: this.#key, holder });
+    await this.#submit({ type: 'abandon', key: this.#key, holder, epoch: this.#epoch, wasDelivered });
   }
 
   /** Creates the group's state in this partition, unless it exists. */
@@ -218,11 +222,12 @@ export class SharedPartition {
     return (await this.#shard.ask({ type: 'is-finished', key: this.#key, offset })) === true;
   }
 
-  /** One record, whatever its state. Undefined if the log does not have it. */
+  /** One record, whatever its state. Undefined if the log no longer has it. @throws VarveError those of a read */
   async read(offset: number): Promise<Record | undefined> {
     try {
-      const [record] = decodePage(await this.#read(offset, 'read_committed', 1), 1).records;
-      return record?.offset === offset ? record : undefined;
+      const { records, nextOffset } = decodePage(await this.#read(offset, 'read_committed', 1), 1);
+      if (nextOffset <= offset) throw new VarveError('TIMEOUT', `offset ${offset} is not readable yet: try again`);
+      return records[0]?.offset === offset ? records[0] : undefined;
     } catch (error) {
       if (isOutOfRange(error)) return undefined;
       throw error;
@@ -269,6 +274,7 @@ export class SharedPartition {
       throw new VarveError('INVALID_ARGUMENT', 'the duration and the number of records must be positive integers');
     this.#maxPending = options.maxPending ?? DEFAULT_MAX_PENDING;
     this.#isolation = options.isolation ?? 'read_committed';
+    this.#epoch = epoch ?? null;
     this.#isStuck = false;
     const key = this.#key;
     let sighting = await this.#sighting();
@@ -279,6 +285,8 @@ export class SharedPartition {
       }
       const { view } = sighting;
       if (epoch !== undefined && epoch !== view.epoch) {
+        // Epochs fall only with a restored backup. Otherwise this node has been replaced, and must leave the holds alone.
+        if (epoch < view.epoch && !(await this.#leadsIn(epoch))) return undefined;
         ({ sighting } = await this.#submit({ type: 'fence', key, epoch }));
         continue;
       }
@@ -323,8 +331,9 @@ export class SharedPartition {
           : await partition.offsetFor(Math.max(0, start.time), this.#isolation);
     const { offset } = found ?? (await partition.offsetFor('end', this.#isolation));
     const { topic, topicId, index } = partition;
-    const formerIds = this.#host.node.cluster.view.topic(topic)?.properties['formerIds']?.split(' ') ?? [];
-    const at = { topic, topicId, partition: index, offset };
+    const named = this.#host.node.cluster.view.topic(topic);
+    const formerIds = named?.properties['formerIds']?.split(' ') ?? [];
+    const at = { topic, topicId, partition: index, partitions: named?.partitions.length ?? index + 1, offset };
     return (await this.#submit({ type: 'open', group: this.#key[0], at, formerIds })).sighting;
   }
 
@@ -363,6 +372,12 @@ export class SharedPartition {
 
   get #isLeader(): boolean {
     return this.partition.leader === this.#host.node.options.nodeId;
+  }
+
+  /** A leader tells the end of its log only when a majority has confirmed it. */
+  async #leadsIn(epoch: number): Promise<boolean> {
+    await this.partition.offsetFor('end');
+    return this.#isLeader && this.partition.epoch === epoch;
   }
 
   #roomOf({ view, isFull }: Sighting): number {

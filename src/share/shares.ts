@@ -105,7 +105,8 @@ export class Shares {
     const positions = offsets.map(({ topic, partition, offset }) => {
       if (!Number.isSafeInteger(offset + 1) || offset < 0)
         throw new VarveError('INVALID_ARGUMENT', `invalid offset ${offset}: expected an integer from 0`);
-      return { topic, topicId: this.#node.partition(topic, partition).topicId, partition, offset };
+      const { topicId } = this.#node.partition(topic, partition);
+      return { topic, topicId, partition, partitions: this.#node.cluster.view.topic(topic)!.partitions.length, offset };
     });
     await this.#shardOf(group).submit({ type: 'reset', group: this.#idOf(group), positions });
   }

@@ -13,7 +13,7 @@ export const shareMutants = [
     name: 'share-fence-drops-records',
     says: 'the records that were held under the previous leader of a partition are forgotten',
     file: 'src/share/share-state.ts',
-    changes: [['{ ...run, deliveries: run.deliveries - 1, hold: null }', 'undefined']],
+    changes: [['run : uncounted(run)', 'run : undefined']],
     killer,
   },
 ];

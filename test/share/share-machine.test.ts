@@ -3,7 +3,7 @@ import { pack, unpack } from '../../src/machine/values.js';
 import { ShareMachine } from '../../src/share/share-machine.js';
 
 const entry = (time: number) => ({ offset: time, time, version: 1, effect() {} });
-const at = (topicId: string, partition = 0) => ({ topic: 't', topicId, partition, offset: 0 });
+const at = (topicId: string, partition = 0) => ({ topic: 't', topicId, partition, partitions: 1, offset: 0 });
 
 test('holds and their timer survive a snapshot, and continue under the topic id of a restored backup', async () => {
   const [machine, restored] = [new ShareMachine(), new ShareMachine()];

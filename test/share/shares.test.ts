@@ -115,3 +115,52 @@ test('holds, counts and acknowledgements survive the loss of the leader', () =>
     expect(await on(other).settle('a', [{ first: 2, last: 2, action: 'accept' }])).toBe(true);
     expect(await receive(other)).toEqual(['b:2']);
   }));
+
+test('a group that began at the end reads a partition that is added later from its start', () =>
+  scenario(async ({ shares, on, send }, cluster) => {
+    const { node } = cluster.sim(1);
+    await send('old');
+    await on(1).open('end');
+    await node.cluster.addPartitions('jobs', 2);
+    const [known, fresh] = ['g', 'fresh'].map((group) => shares(1).partition(group, 'jobs', 1));
+    const builder = new BatchBuilder();
+    builder.append(0, null, Buffer.from('new'));
+    const batch = builder.finish();
+    await retry(node.environment, { when: isTransient }, () => known!.partition.append(batch));
+    expect(seen(await known!.receive({ ...OPTIONS, start: 'end' }))).toEqual(['new:1']);
+    await shares(1).partition('fresh', 'jobs', 0).open('end');
+    expect(await fresh!.receive({ ...OPTIONS, start: 'end' })).toEqual([]);
+  }));
+
+test("a partition's former leader releases nothing that was acquired through the new one", () =>
+  scenario(async ({ on, send, receive }) => {
+    await send('a');
+    const { leader, epoch } = on(1).partition;
+    const former = (leader % 3) + 1;
+    expect(await receive(former, { epoch: epoch - 1 })).toEqual(['a:1']);
+    expect(await receive(leader, { epoch })).toEqual(['a:1']);
+    await on(former).abandon('a');
+    expect(await on(former).receive({ ...OPTIONS, holder: 'b', epoch: epoch - 1 })).toEqual([]);
+    expect(await on(leader).settle('a', [{ first: 0, last: 0, action: 'renew', durationMs: 60_000 }])).toBe(true);
+    // As after a restore, the state is in a later epoch than the leader.
+    expect(await receive(leader, { epoch: epoch + 1 })).toEqual(['a:1']);
+    expect(await receive(leader, { epoch })).toEqual(['a:1']);
+  }));
+
+test('records that are abandoned before they were sent keep their count', () =>
+  scenario(async ({ on, send, receive }) => {
+    await send('a');
+    await receive(1);
+    await on(1).abandon('a', false);
+    expect(await receive(1)).toEqual(['a:1']);
+    await on(1).abandon('a');
+    expect(await receive(1)).toEqual(['a:2']);
+  }));
+
+test('a record that is not readable yet is told from one that is gone', () =>
+  scenario(async ({ on, send }) => {
+    await send('a');
+    await expect(on(1).read(1)).rejects.toMatchObject({ code: 'TIMEOUT' });
+    await on(1).partition.deleteBefore(1);
+    expect(await on(1).read(0)).toBeUndefined();
+  }));

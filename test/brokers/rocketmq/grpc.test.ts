@@ -156,3 +156,47 @@ test('a plain-text port also accepts TLS, as the Java and Go clients expect', as
   expect(await client.send(name, Buffer.alloc(3_000_000, 'a'))).toBe(Code.Ok);
   expect((await client.take(name, 1))[0]!.body!.length).toBe(3_000_000);
 });
+
+test("a push consumer's messages come back if it cancels the receive before it has read them", async () => {
+  const { client, name } = await setUp();
+  await client.send(name, Buffer.alloc(3_000_000));
+  const request = framed(encode('ReceiveRequest', receiveRequest(name, { isRenewed: true, wait: toTime(20_000) })));
+  const stream = client.open('ReceiveMessage').end(request);
+  await once(stream, 'response');
+  stream.destroy();
+  expect((await client.take(name, 1))[0]!.system!.attempt).toBe(2);
+});
+
+test('a new group starts in every queue at once, even if one fills its batches', async () => {
+  const { client } = await setUp();
+  const name = 'priorities';
+  await broker.node.cluster.createTopic(name, { partitions: 2 });
+  await broker.node.cluster.alterTopic(name, { properties: { 'rocketmq.message.type': 'PRIORITY' } });
+  await whenLeadersKnown(broker.node, name, 60_000);
+  await client.send(name, 'expired', { priority: 0 });
+  await broker.node.partition(name, 0).deleteBefore(1);
+  await client.send(name, 'high', { priority: 1 });
+  expect(texts(await client.take(name, 1))).toEqual(['high']);
+  await client.send(name, 'low', { priority: 0 });
+  expect(texts(await client.receive(name))).toEqual(['low']);
+});
+
+test("mqadmin shows, resets and deletes a gRPC group's progress", async () => {
+  const { client, name } = await setUp();
+  const classic = new TestClient(broker.port);
+  const reset = (timestamp: number, isForce: boolean) =>
+    classic.call(222, { group: name, topic: name, timestamp, isForce });
+  for (const text of ['a', 'b']) await client.send(name, text);
+  await client.ack((await client.take(name, 2))[0]!);
+  expect(`${(await classic.call(208, { consumerGroup: name })).body}`).toContain('"consumerOffset":1');
+  await reset(0, false);
+  expect(texts(await client.receive(name))).toEqual(['a', 'b']);
+  await client.send(name, 'c');
+  await reset(-1, false);
+  expect(texts(await client.receive(name))).toEqual(['c']);
+  await client.send(name, 'd');
+  await reset(-1, true);
+  expect(await client.receive(name)).toEqual([]);
+  await classic.call(207, { groupName: name, cleanOffset: true });
+  expect(texts(await client.receive(name))).toEqual([...'abcd']);
+});

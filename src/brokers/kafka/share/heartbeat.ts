@@ -48,7 +48,7 @@ export const shareGroupHeartbeat: Handler<typeof ShareGroupHeartbeat> = async (r
     clientId: context.clientId,
     clientHost: clientHostOf(context),
     rackId: request.rackId ?? known?.profile.rackId ?? null,
-    topicNames: names === null ? (known?.profile.topicNames ?? []) : names.toSorted(),
+    topicNames: names === null ? (known?.profile.topicNames ?? []) : [...new Set(names)].sort(),
   };
   if (!isDeepStrictEqual(profile, known?.profile))
     check(await store(context, leader, { type: 'share-join', group, memberId, instanceId: null, profile }));

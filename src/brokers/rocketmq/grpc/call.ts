@@ -22,6 +22,8 @@ export interface Call {
   fail(error: unknown): void;
   /** The call is over, answered or not. */
   cancel(): void;
+  /** The stream has closed before all responses were sent. */
+  onLost(): void;
 }
 
 /** One user of a connection. The clients of a process may share a connection, and each call has credentials of its own. */
@@ -62,4 +64,6 @@ export interface CallContext<Response extends Name = Name> {
   readonly signal: AbortSignal;
   /** Sends a response of a stream. */
   write(response: Wire<Response>): void;
+  /** Calls back if the client turns out not to get all responses, also after the method has returned. */
+  ifLost(undo: () => void): void;
 }

@@ -135,6 +135,7 @@ class CallStream implements Reply {
   #unsentBytes = 0;
   #deadline: Timer | undefined;
   #hasEnded = false;
+  #status: number | undefined;
 
   constructor(session: Session, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) {
     this.#session = session;
@@ -166,6 +167,7 @@ class CallStream implements Reply {
       transport.retained.release(this.#buffer.length);
       this.#onSent(this.#unsentBytes);
       this.#call?.cancel();
+      if (this.#status !== GrpcStatus.Ok || this.#stream.sentTrailers === undefined) this.#call?.onLost();
     });
   }
 
@@ -204,6 +206,7 @@ class CallStream implements Reply {
   #finish(status: number, message: string): void {
     if (!this.#isOpen) return;
     this.#hasEnded = true;
+    this.#status = status;
     this.#expectProgress();
     const stream = this.#stream;
     const trailers = { 'grpc-status': status, ...(message !== '' && { 'grpc-message': encodeURI(message) }) };

@@ -54,6 +54,11 @@ export class Leases {
     await Promise.all(leases.map(({ shared, holder }) => shared.abandon(holder)));
   }
 
+  /** The client never got these, so it will not settle them. */
+  revoke(session: Session, holders: readonly string[]): void {
+    this.release(session, ({ holder }) => holders.includes(holder)).catch(leaveToTime);
+  }
+
   /** The client may connect again and still settle them, so they stay invisible for the time that they have left. */
   abandon(session: Session): void {
     for (const lease of this.#bySession.get(session) ?? []) this.#drop(lease);
@@ -65,17 +70,19 @@ export class Leases {
     this.#bySession.get(lease.session)!.delete(lease);
   }
 
-  /** One by one, since any of them may have been settled through another node. */
-  #renew({ shared, holder, offsets }: Lease): void {
-    for (const offset of offsets) {
-      const renewal: Settlement = { first: offset, last: offset, action: 'renew', durationMs: LEASE_MS };
-      shared.settle(holder, [renewal]).then(
-        (isHeld) => isHeld || this.remove(shared, holder, offset),
-        (error: unknown) => {
-          // The next round tries again.
-          if (!(error instanceof VarveError)) throw error;
-        },
-      );
-    }
+  /** All together, or else one by one, since any of them may have been settled through another node. */
+  #renew(lease: Lease, offsets = [...lease.offsets]): void {
+    const { shared, holder } = lease;
+    const renewals = offsets.map((at): Settlement => ({ first: at, last: at, action: 'renew', durationMs: LEASE_MS }));
+    shared.settle(holder, renewals).then((isHeld) => {
+      if (isHeld) return;
+      if (offsets.length === 1) this.remove(shared, holder, offsets[0]!);
+      else for (const offset of lease.offsets) this.#renew(lease, [offset]);
+    }, leaveToTime);
   }
+}
+
+/** The next renewal tries again, or the hold expires. */
+function leaveToTime(error: unknown): void {
+  if (!(error instanceof VarveError)) throw error;
 }

@@ -54,9 +54,11 @@ export const receive: Method<'ReceiveRequest', 'ReceiveResponse'> = async (sessi
     await service.leases.release(session, (lease) => lease.attemptId === attemptId && lease.clientId === clientId);
 
   const taken = await reception.poll();
-  if (signal.aborted) await Promise.all(taken.map(({ shared, holder }) => shared.abandon(holder)));
+  if (signal.aborted) await Promise.all(taken.map(({ shared, holder }) => shared.abandon(holder, false)));
   if (signal.aborted || taken.length === 0)
     return { status: { code: Code.MessageNotFound, message: 'no new message' } };
+  const holders = taken.map(({ holder }) => holder);
+  context.ifLost(() => service.leases.revoke(session, holders));
   context.write({ status: OK });
   for (const { queue, shared, holder, received } of taken) {
     for (const { record, deliveries } of received) {
@@ -86,6 +88,8 @@ class Reception {
   readonly #messages = new WeakMap<Record, StoredMessage>();
   /** Why a queue could not be read in the latest round. */
   #failure: unknown;
+  /** The group was new to a queue in that round. */
+  #isNew = false;
 
   /** @throws CallError, Refusal */
   constructor(session: Session, request: Wire<'ReceiveRequest'>, context: CallContext) {
@@ -144,6 +148,7 @@ class Reception {
     const taken: Taken[] = [];
     let [maxRecords, maxBytes, fillUntil] = [this.#batchSize, MAX_BYTES, Number.POSITIVE_INFINITY];
     this.#failure = undefined;
+    this.#isNew = false;
     for (let i = 0; i < length && maxRecords > 0 && maxBytes > 0; i++) {
       if (signal.aborted || environment.monotonic() > fillUntil) break;
       try {
@@ -172,7 +177,19 @@ class Reception {
         this.#failure = error;
       }
     }
+    if (this.#isNew && taken.length > 0) await this.#begin(topic);
     return taken;
+  }
+
+  /** A queue that starts at its end must start now, although it may not have its turn for a long time. */
+  async #begin(topic: TopicView): Promise<void> {
+    const { broker, shares } = this.#session.service;
+    const open = async (id: number): Promise<void> =>
+      shares
+        .partition(this.subscription.group, topic.name, id)
+        .open(() => this.#startIn(topic, broker.topics.queue(topic, id)));
+    // One that fails starts when it has its turn.
+    await Promise.all(topic.partitions.map((_, id) => open(id).catch(statusOf)));
   }
 
   /** @throws Refusal */
@@ -201,6 +218,7 @@ class Reception {
   /** Where the group's classic consumers stopped. As for those, a new group reads a young queue from its start. */
   async #startIn(topic: TopicView, queue: MessageQueue): Promise<Start> {
     const { groups, node } = this.#session.service.broker;
+    this.#isNew = true;
     const offset = await groups.offset(this.subscription.group, topic, queue.partition);
     if (offset !== undefined) return { offset };
     const first = await queue.firstSince(0);

@@ -33,9 +33,11 @@ export class Service {
     this.shares = new Shares(node, PROTOCOL);
     this.leases = new Leases(node.environment);
     this.#members = node.channel('rocketmq-grpc-members');
+    const store = this.shares.store((group) => this.#isInUse(group));
+    broker.grpcGroups = { ...store, commit: (group, offsets) => this.shares.reset(group, offsets) };
     this.#cleanups = [
       this.#members.serve((group) => [...this.peers].some((peer) => peer.group === group)),
-      node.addGroupStore(this.shares.store((group) => this.#isInUse(group))),
+      node.addGroupStore(store),
       node.addActivity({ members: () => this.#localMembers() }),
       node.addMetrics(() => this.#metrics()),
     ];

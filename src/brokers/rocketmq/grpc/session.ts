@@ -83,13 +83,17 @@ export class Session {
     const write = (response: Wire<Name>): void => reply.write(encode(found.response, response));
     let known: Pick<CallContext, 'caller' | 'clientId'>;
     let hasRequest = false;
+    let onLost: (() => void) | undefined;
+    const ifLost = (undo: () => void): void => {
+      onLost = undo;
+    };
 
     const end = (): void => {
       reply.end();
       call.cancel();
     };
     const answer = async (message: Buffer, budget: RequestBudget): Promise<void> => {
-      const context = { ...known, budget, deadline, signal: stop.signal, write };
+      const context = { ...known, budget, deadline, signal: stop.signal, write, ifLost };
       write({ status: OK, ...(await found.run(this, decode(found.request, message, budget), context)) });
       if (!isStream) end();
     };
@@ -115,6 +119,7 @@ export class Session {
         // With a reason of its own, an abort builds no exception.
         if (this.#calls.delete(call)) stop.abort(null);
       },
+      onLost: () => onLost?.(),
     };
     if (transport.closed) return call;
     this.#calls.set(call, isStream ? end : () => stop.abort(null));

@@ -93,9 +93,6 @@ export const forwardToDeadLetters: Method<'DeadLetterRequest', 'Response'> = asy
   if (!(await shared.settle(holder, [{ first: offset, last: offset, action: 'renew', durationMs: LEASE_MS }])))
     return {};
   const record = await shared.read(offset);
-  // A new leader may not show it yet.
-  if (record === undefined && offset >= (await queue.bound('start')))
-    throw new CallError(Code.InternalError, 'the message cannot be read at the moment');
   if (record !== undefined) await copyToDeadLetters(service, context, subscription, queue.messageOf(record), 1);
   await settle(service, receipt, { action: 'reject' });
   return {};

@@ -1,5 +1,5 @@
 /** What the connections of a listener share. */
-import type { Address, MemberActivity, Metric, Node, TopicView } from '../../../main.js';
+import type { Address, GroupStore, MemberActivity, Metric, Node, TopicView } from '../../../main.js';
 import { openQueues } from '../../../queue/main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import type { Command, Content } from '../protocol/command.js';
@@ -31,6 +31,8 @@ export class Broker {
   readonly address: Address;
   readonly topics: Topics;
   readonly groups: Groups;
+  /** The progress of gRPC consumers, set by their service. It takes a commit while they run. */
+  grpcGroups!: GroupStore;
   readonly held: HeldMessages;
   readonly checkBacks: CheckBacks;
   readonly replies: Replies;

@@ -1,4 +1,5 @@
 /** What mqadmin does with groups: progress (208, 300), connections (203, 204, 307), settings (200, 201, 207, 352), offset reset (222). */
+import type { GroupOffset } from '../../../main.js';
 import { quote, Refusal, Request, Status } from '../protocol/codes.js';
 import { type Command, isObject, jsonBody } from '../protocol/command.js';
 import type { GroupSettings } from '../storage/group-machine.js';
@@ -18,9 +19,10 @@ const MAX_BACKOFFS = 64;
 export const consumerProgress: Handler = async (broker, client, request) => {
   const group = client.group(request.text('consumerGroup'));
   const committed = new Map<string, Map<number, number>>();
-  for (const { topic, partition, offset } of await broker.groups.offsets(group)) {
-    const name = rocketmqName(topic);
-    committed.set(name, (committed.get(name) ?? new Map()).set(partition, offset));
+  const stored = await Promise.all([broker.groups.offsets(group), broker.grpcGroups.offsets(group)]);
+  for (const { topic, partition, offset } of stored.flat()) {
+    const offsets = committed.get(rocketmqName(topic)) ?? new Map<number, number>();
+    committed.set(rocketmqName(topic), offsets.set(partition, Math.max(offset, offsets.get(partition) ?? 0)));
   }
   const asked = (request.optional('topicList') || request.optional('topic'))?.split(';');
   const names = asked?.map((name) => client.topic(undefined, name)) ?? [...committed.keys()];
@@ -95,16 +97,25 @@ export const resetOffsets: Handler = async (broker, client, request) => {
       Status.SystemError,
       `pull consumers keep their own position: stop those of ${quote(group)} first`,
     );
+  const grpcOffsets = (await broker.grpcGroups.offsets(group)).filter((each) => each.topic === topic.name);
+  const grpcStarts = new Map(grpcOffsets.map(({ partition, offset }) => [partition, offset]));
+  const grpcTargets: GroupOffset[] = [];
   const targetOf = async (queue: MessageQueue): Promise<QueueEntry<number>> => {
     const offset = await resetTarget(queue, request, timestamp);
-    const limit = isForce ? undefined : await groups.offset(group, topic, queue.partition);
-    return [name, queue.partition.index, Math.min(offset, limit ?? offset)];
+    const partition = queue.partition.index;
+    if (isForce ? grpcStarts.size > 0 : offset < (grpcStarts.get(partition) ?? 0))
+      grpcTargets.push({ topic: topic.name, partition, offset });
+    const limit = isForce
+      ? undefined
+      : ((await groups.offset(group, topic, queue.partition)) ?? grpcStarts.get(partition));
+    return [name, partition, Math.min(offset, limit ?? offset)];
   };
   const entries =
     queueId < 0 ? await mapQueues(broker, client, topic, targetOf) : [await targetOf(topics.queue(topic, queueId))];
   await Promise.all(
     entries.map(([, id, offset]) => groups.commitNow(group, topics.queue(topic, id).partition, offset)),
   );
+  await broker.grpcGroups.commit(group, grpcTargets);
   const { body } = offsetTable(entries);
   const fields = { group, topic: name, queueId: `${queueId}`, timestamp: `${timestamp}`, isForce: `${isForce}` };
   const given = queueId < 0 ? {} : { offset: `${entries[0]![2]}` };
@@ -156,9 +167,10 @@ function backoffOf(policy: unknown): number[] | undefined {
   throw invalid(`a retry policy has 1 to ${MAX_BACKOFFS} waits, in whole milliseconds and of up to 3,650 days`);
 }
 
-export const deleteGroup: Handler = async ({ groups }, client, request) => {
+export const deleteGroup: Handler = async ({ groups, grpcGroups }, client, request) => {
   const group = client.group(request.text('groupName'));
-  await (request.optional('cleanOffset') === 'true' ? groups.delete(group) : groups.configure(group, null));
+  if (request.optional('cleanOffset') !== 'true') await groups.configure(group, null);
+  else for (const store of [grpcGroups, groups]) await store.delete(group);
   return {};
 };
 
