@@ -84,7 +84,7 @@ export class MqttConnection implements FrameHandler, Member {
     if (this.#transport.closed) return undefined;
     this.#heardAt = this.#transport.environment.monotonic();
     try {
-      const work = this.#handle(decode(bytes, this.#version, this.#isBridge), bytes.length);
+      const work = this.#handle(decode(bytes, this.#version, this.#isBridge));
       if (work === undefined) return undefined;
       this.#unanswered++;
       return work.then(() => this.#unanswered--);
@@ -133,14 +133,14 @@ export class MqttConnection implements FrameHandler, Member {
   }
 
   /** @returns a promise that never rejects, if the answer takes time */
-  #handle(packet: Decoded, bytes: number): Promise<unknown> | undefined {
+  #handle(packet: Decoded): Promise<unknown> | undefined {
     if (this.#state === 'new') return this.#alone(() => this.#connect(packet as IConnectPacket & Decoded));
     const session = this.#session!;
     const { broker, client, connected, publisher, subscriptions } = session;
     const messageId = packet.messageId!;
     switch (packet.cmd) {
       case 'publish':
-        return publisher.publish(packet, bytes);
+        return publisher.publish(packet);
       case 'puback':
         return void subscriptions.outbox.acknowledge(messageId);
       case 'pingreq':

@@ -1,5 +1,5 @@
 /** What the leader of the machine does: it publishes wills, and deletes the queues of ended sessions. Both may be repeated. */
-import { isTransient } from '../../main.js';
+import { isTransient, type VarveError } from '../../main.js';
 import { type Broker, sessionOf } from './broker.js';
 import type { MqttMachine, PendingWill } from './machine.js';
 import { unpack } from './messages.js';
@@ -38,7 +38,7 @@ export async function runDuties(broker: Broker): Promise<void> {
         for (const { name } of topology.queues()) deleteIfEnded(machine, name);
       }
       const wills = broker.engine.blocked === undefined ? [...machine.dueWills()].slice(0, WILLS_AT_ONCE) : [];
-      await Promise.all(wills.map((will) => publishWill(broker, will).then(() => (hasWork = true), report)));
+      await Promise.all(wills.map((will) => publishWill(broker, will, report).then(() => (hasWork = true), report)));
     } else sweptAt = -Infinity;
     if (hasWork) continue;
     await new Promise<void>((resolve) => {
@@ -51,10 +51,18 @@ export async function runDuties(broker: Broker): Promise<void> {
 async function publishWill(
   broker: Broker,
   { client, connection, vhost, clientId, packet }: PendingWill,
+  report: (error: Error) => void,
 ): Promise<void> {
   const message = unpack(packet);
   if (message.retain && !(await broker.retain(vhost, message))) broker.counts.dropped++;
   await broker.engine.topology.whenCurrent();
-  await broker.store(await broker.route(vhost, clientId, message, () => undefined));
+  try {
+    await broker.store(await broker.route(vhost, clientId, message, () => undefined));
+  } catch (error) {
+    // It would be refused for ever, and keep the wills of other clients waiting.
+    if ((error as VarveError).code !== 'INVALID_ARGUMENT') throw error;
+    broker.counts.dropped++;
+    report(error as Error);
+  }
   await broker.submit(['published', client, connection]);
 }

@@ -8,11 +8,13 @@
 import type { IPublishPacket } from 'mqtt-packet';
 import type { AmqpMessage } from '../amqp/exchange-access.js';
 import { type Decoded, decode, encode, Reason, Refusal, type UserProperty } from './packets.js';
-import { isTopic, MAX_TOPIC_BYTES, routingKeyOf, topicOf } from './topics.js';
+import { isPlainText, isTopic, MAX_TOPIC_BYTES, routingKeyOf, topicOf } from './topics.js';
 
 const REPLY_HEADER = 'x-reply-to-topic';
 const CORRELATION_HEADER = 'x-correlation-id';
 const MAX_STRING_BYTES = 65_535;
+/** They become an AMQP content header, which is one frame of at most 128 KiB. */
+const MAX_PROPERTY_BYTES = 100 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /** Those that go from the publisher to subscribers. */
@@ -57,9 +59,16 @@ export function messageOf(published: Published, userProperties: readonly UserPro
     published.properties ?? {};
   for (const name of [topic, responseTopic ?? topic]) {
     if (isTopic(name)) continue;
-    const expected = `1 to ${MAX_TOPIC_BYTES} bytes without + and #`;
+    const expected = `1 to ${MAX_TOPIC_BYTES} bytes without +, # and control characters`;
     throw new Refusal(Reason.invalidTopic, `invalid topic ${JSON.stringify(name.slice(0, 100))}: expected ${expected}`);
   }
+  let bytes = correlationData?.length ?? 0;
+  for (const text of [contentType ?? '', ...userProperties.flat()]) {
+    if (!isPlainText(text)) throw new Refusal(Reason.malformedPacket, 'a property contains a control character');
+    bytes += Buffer.byteLength(text);
+  }
+  if (bytes > MAX_PROPERTY_BYTES)
+    throw new Refusal(Reason.packetTooLarge, `the properties exceed ${MAX_PROPERTY_BYTES} bytes`, 'FRAME_TOO_LARGE');
   const properties = { payloadFormatIndicator, messageExpiryInterval, contentType, responseTopic, correlationData };
   return { topic, payload: payload as Buffer, qos: qos ? 1 : 0, retain, properties, userProperties };
 }
@@ -142,7 +151,6 @@ export function fromAmqp(message: AmqpMessage): MqttMessage | undefined {
   return { topic, payload, qos: message.isPersistent ? 1 : 0, retain: false, properties, userProperties: [...headers] };
 }
 
-/** A client closes its connection at any other, and would get the message again and again. */
 function isString(text: string): boolean {
-  return !text.includes('\0') && Buffer.byteLength(text) <= MAX_STRING_BYTES;
+  return isPlainText(text) && Buffer.byteLength(text) <= MAX_STRING_BYTES;
 }

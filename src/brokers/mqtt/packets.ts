@@ -32,8 +32,8 @@ export const Reason = {
   sharedSubscriptionsNotSupported: 0x9e,
 } as const;
 
-/** The limit of a packet without its payload. */
-export const MAX_HEAD_BYTES = 256 * 1024;
+/** The limit of any packet but a PUBLISH. */
+const MAX_HEAD_BYTES = 256 * 1024;
 const MAX_PROPERTIES = 1024;
 const PUBLISH_TYPE = 3;
 

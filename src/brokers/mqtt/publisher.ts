@@ -5,7 +5,7 @@ import type { RoutedMessage } from '../amqp/exchange-access.js';
 import type { Broker } from './broker.js';
 import type { Client } from './client.js';
 import { type MqttMessage, messageOf } from './messages.js';
-import { type Decoded, encode, MAX_HEAD_BYTES, Reason, Refusal } from './packets.js';
+import { type Decoded, encode, Reason, Refusal } from './packets.js';
 
 export const MAX_TOPIC_ALIAS = 16;
 /** How often a message that waits for disk space or a quorum looks again. */
@@ -28,12 +28,10 @@ export class Publisher {
   }
 
   /** @returns a promise that resolves when the packet is answered; @throws Refusal */
-  publish(packet: IPublishPacket & Decoded, frameBytes: number): Promise<unknown> {
+  publish(packet: IPublishPacket & Decoded): Promise<unknown> {
     const { transport, version, fail } = this.#client;
     const { qos, messageId, properties } = packet;
     if (qos === 2 && version === 5) throw new Refusal(Reason.qosNotSupported, 'the maximum QoS is 1');
-    if (frameBytes - packet.payload.length > MAX_HEAD_BYTES)
-      throw new Refusal(Reason.packetTooLarge, `the properties exceed ${MAX_HEAD_BYTES} bytes`, 'FRAME_TOO_LARGE');
     if (properties?.subscriptionIdentifier !== undefined)
       throw new Refusal(Reason.protocolError, "a client's PUBLISH must not have a subscription identifier");
     if (properties?.topicAlias !== undefined) packet.topic = this.#resolve(properties.topicAlias, packet.topic);

@@ -6,8 +6,16 @@ export const MAX_TOPIC_BYTES = 255;
 
 const SWAPPED: Readonly<Record<string, string>> = { '/': '.', '.': '/', '+': '*', '*': '+' };
 
+/**
+ * Without control characters and non-characters (§1.5.4). Clients such as mosquitto's close their connection at those, and would get
+ * the message again and again.
+ */
+export function isPlainText(text: string): boolean {
+  return !/[\p{Control}\p{Noncharacter_Code_Point}]/u.test(text);
+}
+
 export function isTopic(name: string): boolean {
-  return name !== '' && !/[+#\0]/.test(name) && Buffer.byteLength(name) <= MAX_TOPIC_BYTES;
+  return name !== '' && !/[+#]/.test(name) && isPlainText(name) && Buffer.byteLength(name) <= MAX_TOPIC_BYTES;
 }
 
 export function isFilter(filter: string): boolean {

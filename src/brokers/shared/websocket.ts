@@ -95,7 +95,8 @@ export class WebSocketTunnel {
   #messages: Buffer[] = [];
   /** Received since the last chunk that completed a message, without pings and pongs. */
   #pendingBytes = 0;
-  #pendingChunks = 0;
+  /** With them, and the overhead of the chunks: a fragment of one byte keeps its whole chunk alive. */
+  #heldBytes = 0;
 
   constructor(protocol: WebSocketProtocol, maxMessageBytes: number, ends: TunnelEnds) {
     this.#protocol = protocol;
@@ -116,13 +117,14 @@ export class WebSocketTunnel {
 
   /** The memory of the unfinished request or message. It may be one chunk more. */
   get heldBytes(): number {
-    return this.#pendingBytes + this.#pendingChunks * CHUNK_OVERHEAD_BYTES;
+    return this.#heldBytes;
   }
 
   /** @returns the protocol's bytes in the messages that the chunk completes */
   receive(chunk: Buffer, now: number): Buffer {
     if (this.#pendingBytes === 0) this.heldSince = now;
     this.#pendingBytes += chunk.length;
+    this.#heldBytes += chunk.length;
     if (this.#socket === undefined) {
       this.#readRequest(chunk);
       return chunk.subarray(0, 0);
@@ -131,8 +133,8 @@ export class WebSocketTunnel {
     this.#wire.emit('data', chunk);
     const messages = this.#messages;
     this.#messages = [];
-    if (messages.length > 0 || this.#pendingBytes <= 0) [this.#pendingBytes, this.#pendingChunks] = [0, 0];
-    else this.#pendingChunks++;
+    if (messages.length > 0 || this.#pendingBytes <= 0) [this.#pendingBytes, this.#heldBytes] = [0, 0];
+    else this.#heldBytes += CHUNK_OVERHEAD_BYTES;
     return messages.length === 1 ? messages[0]! : Buffer.concat(messages);
   }
 
@@ -192,7 +194,7 @@ export class WebSocketTunnel {
       socket.on('ping', onControl).on('pong', onControl);
       socket.on('message', (message: Buffer) => this.#messages.push(message));
       socket.on('error', ({ message }) => this.#ends.close(message));
-      [this.#socket, this.#request, this.#pendingBytes] = [socket, '', 0];
+      [this.#socket, this.#request, this.#pendingBytes, this.#heldBytes] = [socket, '', 0, 0];
     });
   }
 

@@ -1,8 +1,10 @@
 import amqplib from 'amqplib';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ExchangeAccess } from '../../../src/brokers/amqp/exchange-access.js';
 import { type AmqpListener, listenAmqp } from '../../../src/brokers/amqp/main.js';
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/brokers/mqtt/main.js';
 import { Reason } from '../../../src/brokers/mqtt/packets.js';
+import { VarveError } from '../../../src/main.js';
 import { openQueues } from '../../../src/queue/main.js';
 import { RawMqtt } from '../../clients/mqtt/raw-mqtt.mjs';
 
@@ -96,8 +98,8 @@ describe('messages', () => {
       fields: { exchange: 'amq.topic', routingKey: 'up.1' },
       properties: { deliveryMode: 2, correlationId: 'c', headers: { k: 'v', 'x-reply-to-topic': 'a.b' } },
     });
-    channel.publish('amq.topic', 'down.#', Buffer.from('has no topic'));
-    channel.publish('amq.topic', 'down.1', Buffer.from('back'), { persistent: true, headers: { n: 1, nul: '\0' } });
+    for (const key of ['down.#', 'down.\x01']) channel.publish('amq.topic', key, Buffer.from('has no topic'));
+    channel.publish('amq.topic', 'down.1', Buffer.from('back'), { persistent: true, headers: { n: 1, lines: 'a\nb' } });
     const { topic, qos, properties: given } = await client.receive();
     expect([topic, qos, { ...given.userProperties }]).toEqual(['down/1', 1, { n: '1' }]);
   });
@@ -148,6 +150,21 @@ describe('sessions', () => {
     (await subscriber('x', { clientId: 'lost', will: { topic: 'will', payload: 'lost' } })).socket.destroy();
     expect((await watcher.receive()).payload).toBe('lost');
     await expect.poll(() => hasQueue('lost'), PATIENT).toBe(false);
+  });
+
+  test('a will that cannot be routed is dropped, and holds up no other', async () => {
+    const watcher = await subscriber('stuck/#');
+    const { route } = ExchangeAccess.prototype;
+    const spy = vi.spyOn(ExchangeAccess.prototype, 'route').mockImplementation(function (...args) {
+      if (args[2].routingKey === 'stuck.bad') throw new VarveError('INVALID_ARGUMENT', 'too many bindings');
+      return route.apply(this, args);
+    });
+    onTestFinished(() => spy.mockRestore());
+    for (const topic of ['stuck/bad', 'stuck/good']) {
+      const client = await open({ clientId: 'stuck', will: { topic, payload: topic } });
+      await client.disconnect({ reasonCode: Reason.disconnectWithWill });
+    }
+    expect((await watcher.receive()).payload).toBe('stuck/good');
   });
 
   test('a silent client is closed', async () => {
@@ -202,9 +219,13 @@ describe('retained messages', () => {
 
 describe('refusals', () => {
   const publish = { cmd: 'publish', topic: 'a', payload: '', qos: 1 };
+  const userProperties = { a: 'x'.repeat(60_000), b: 'x'.repeat(60_000) };
   test.each([
     ['a wildcard in a topic', { ...publish, topic: 'a/+' }, Reason.invalidTopic],
     ['a long topic', { ...publish, topic: 'a'.repeat(256) }, Reason.invalidTopic],
+    ['a control character in a topic', { ...publish, topic: 'a\x01' }, Reason.invalidTopic],
+    ['a non-character', { ...publish, properties: { userProperties: { a: '\uffff' } } }, Reason.malformedPacket],
+    ['properties beyond an AMQP frame', { ...publish, properties: { userProperties } }, Reason.packetTooLarge],
     ['QoS 2', { ...publish, qos: 2 }, Reason.qosNotSupported],
     ['an unknown alias', { ...publish, topic: '', properties: { topicAlias: 3 } }, Reason.protocolError],
     ['a repeated property', { ...publish, properties: { contentType: ['a', 'b'] } }, Reason.malformedPacket],

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { WebSocket } from 'ws';
 import { type ActiveMqListener, listenStomp } from '../../../src/brokers/activemq/main.js';
 import { type EmbeddedMqtt, listenMqtt, startMqtt } from '../../../src/brokers/mqtt/main.js';
+import { WebSocketTunnel } from '../../../src/brokers/shared/websocket.js';
 import type { NodeEvent } from '../../../src/main.js';
 
 const events: NodeEvent[] = [];
@@ -67,6 +68,23 @@ test('only pages of the allowed origins connect', async () => {
   ]);
   await expect(open(broker.port, ['v12.stomp'])).rejects.toThrow('400');
   await expect(listenMqtt(broker.node, { allowedOrigins: ['app.example.com'] })).rejects.toThrow('allowedOrigins');
+});
+
+test('pongs count as memory while they share a chunk with an unfinished message', async () => {
+  const protocol = { subprotocols: [], prefersText: false, admits: () => true };
+  const tunnel = new WebSocketTunnel(protocol, 2 ** 20, { send() {}, onEnd() {}, close() {} });
+  const key = Buffer.alloc(16).toString('base64');
+  const headers = `Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${key}`;
+  tunnel.receive(Buffer.from(`GET / HTTP/1.1\r\n${headers}\r\n\r\n`), 0);
+  await expect.poll(() => tunnel.heldBytes, { timeout: 60_000 }).toBe(0);
+  const frame = (first: number, bytes: number): Buffer =>
+    Buffer.from([first, 0x80 + bytes, ...Buffer.alloc(4 + bytes)]);
+  const pongs = Buffer.concat(Array(100).fill(frame(0x8a, 125)));
+  tunnel.receive(pongs, 0);
+  expect(tunnel.heldBytes).toBe(0);
+  tunnel.receive(Buffer.concat([frame(0x02, 1), pongs]), 0);
+  expect(tunnel.heldBytes).toBeGreaterThan(pongs.length);
+  expect([tunnel.receive(frame(0x80, 1), 0).length, tunnel.heldBytes]).toEqual([2, 0]);
 });
 
 test('before a login, an unfinished message cannot hold much memory', async () => {
