@@ -130,7 +130,7 @@ test('what would have no effect, or cannot be stored as it is, is refused with a
     ['UTF-8', call('exchange.declare', { exchange: 'e', type: 'direct' }, { 'alternate-exchange': notUtf8 })],
     ['too large', queue({ note: text('x'.repeat(20_000)) })],
     ['too large', call('queue.bind', { queue: 'q', exchange: 'amq.match' }, many)],
-    ['streams', call('basic.consume', { queue: 'q' }, { 'x-stream-offset': text('first') })],
+    ['not a stream', call('basic.consume', { queue: 'q' }, { 'x-stream-offset': text('first') })],
     ['x-delay', delayed(text('soon'))],
     ['x-delay', delayed(Field.double(Number.POSITIVE_INFINITY))],
   ]) {
