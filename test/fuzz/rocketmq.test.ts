@@ -28,7 +28,13 @@ test('a frame decodes to what was encoded', () => {
   const property = fc.property(frames, ({ given: { remark: _, ...given }, bytes }) => {
     const command = decodeCommand(bytes);
     expect(frameBytes(bytes)).toBe(bytes.length);
-    expect({ ...command, fields: { ...command.fields } }).toEqual({ ...given, flag: 2, body: Buffer.from('body') });
+    expect({ ...command, fields: { ...command.fields } }).toEqual({
+      ...given,
+      flag: 2,
+      language: given.isBinary ? 0 : 'JAVA',
+      version: 413,
+      body: Buffer.from('body'),
+    });
   });
   fc.assert(property, { numRuns: RUNS });
 });
