@@ -92,6 +92,8 @@ test('a stream has the counts of its topic, which goes with its virtual host', a
   await call(201, 'PUT /queues/logs/audit', { durable: true, type: 'stream' });
   await call(200, 'POST /exchanges/logs/amq.default/publish', message('audit', 'hello'));
   expect(await call(200, 'GET /queues/logs/audit')).toMatchObject({ type: 'stream', messages: 1 });
+  const overview = await call(200, 'GET /../v1/overview');
+  expect(overview.deepestQueues).not.toContainEqual(expect.objectContaining({ topic: 'amq.logs.audit' }));
   await call(400, 'POST /queues/logs/audit/get', take('ack_requeue_true'));
   await call(400, 'DELETE /queues/logs/audit/contents');
   expect(node.cluster.view.topic('amq.logs.audit')).toBeDefined();

@@ -170,7 +170,7 @@ export interface Overview extends Sampled {
   rates: Record<'records' | 'published' | 'delivered' | 'bytesIn' | 'bytesOut', Rate>;
   /** Up to five with a lag, the worst first. */
   laggingGroups: GroupRow[];
-  /** Up to five with ready messages, the deepest first. */
+  /** Up to five with ready messages, the deepest first. Streams are left out. */
   deepestQueues: QueueRow[];
 }
 
