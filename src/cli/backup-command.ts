@@ -5,6 +5,7 @@ import type { BackupLog, BackupManifest } from '../backup/manifest.js';
 import { restoreBackup } from '../backup/restore-backup.js';
 import { verifyBackup } from '../backup/verify-backup.js';
 import { isInternalTopic } from '../cluster/node-options.js';
+import { isReservedTopicName } from '../controller/internal-topics.js';
 import { VarveError } from '../errors.js';
 import { shellWord } from '../input/terminal-text.js';
 import { type BrokerFlags, explained, nodeId, print, withBroker } from './broker-command.js';
@@ -102,7 +103,12 @@ async function restore(directory: string, flags: RestoreFlags): Promise<void> {
   );
   warnIfInconsistent(manifest);
   const start = `varve node --id ${id} --cluster-id ${clusterId} --data ${shellWord(dataDirectory)} --listen host:port`;
-  const text = `restored ${summaryOf(manifest)}\nStart the new cluster with: ${start}`;
+  const lines = [`restored ${summaryOf(manifest)}`, `Start the new cluster with: ${start}`];
+  if (manifest.logs.some(({ topic }) => isReservedTopicName(topic)))
+    lines.push(
+      "Add the original's listeners, such as --amqp-listen: without them, it serves no queues or broker groups.",
+    );
+  const text = lines.join('\n');
   print(flags.json === true ? { clusterId, nodeId: id, data: dataDirectory, backup: manifest } : text);
 }
 

@@ -74,7 +74,7 @@ export const parsePort = (text: string): number => parseInteger(text, [0, 65_527
 export function parseHost(text: string): string {
   const host = text.trim().replace(/^\[(.*)\]$/, '$1');
   if (isIP(host) !== 0 || /^\w[\w.-]*$/.test(host)) return host;
-  throw invalidValue('host', text, 'a name or an IP address without a port, such as 0.0.0.0');
+  throw invalidValue('host', text, 'a name or an IP address without a port, user or scheme');
 }
 
 const parseListener = (text: string): number | boolean =>
