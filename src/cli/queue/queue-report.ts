@@ -17,17 +17,19 @@ export function renderQueues(queues: readonly QueueSummary[]): string {
     ['queue', 'ready', 'unacknowledged', 'delayed', 'consumers', 'oldest', 'dead letters', 'stored bytes'],
     ['left', 'right', 'right', 'right', 'right', 'right', 'right', 'right'],
   );
-  for (const { name, ready, unacknowledged, delayed, consumers, oldestAt, deadLetters, storedBytes } of queues) {
+  for (const queue of queues) {
+    const { name, ready, unacknowledged, delayed, consumers, oldestAt, deadLetters, storedBytes } = queue;
+    const isStream = queue.topic !== undefined;
     const age = oldestAt === undefined ? '-' : `${Math.max(0, Math.round((Date.now() - oldestAt) / 1000))} s`;
     table.push([
-      printable(name),
+      `${printable(name)}${isStream ? ' (stream)' : ''}`,
       ready,
       unacknowledged,
       delayed,
       consumers,
       age,
       deadLetters ?? '-',
-      storedBytes ?? '-',
+      isStream ? '-' : (storedBytes ?? '-'),
     ]);
   }
   return table.toString();
