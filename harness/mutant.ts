@@ -44,8 +44,8 @@ export const MUTANTS = {
   'amqp-hides-redelivery': {
     about: 'the AMQP listener does not flag redeliveries',
     file: 'src/brokers/amqp/server/consumers.js',
-    right: 'const redelivered = delivery.redeliveries > 0;',
-    wrong: 'const redelivered = false;',
+    right: 'deliveryTag, delivery.redeliveries > 0, envelope',
+    wrong: 'deliveryTag, false, envelope',
   },
   'amqp-confirms-early': {
     about: 'the AMQP listener confirms a message before it is stored',

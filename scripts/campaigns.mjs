@@ -28,8 +28,10 @@ const CAMPAIGNS = {
   raft: { about: '10,000 simulations of the Raft core', commands: [`RAFT_SEEDS=10000 ${vitest} test/raft/simulation`] },
   sim: { about: '2,000 simulated clusters, with the coverage check', commands: [`${torture} sim --seeds 1..2000`] },
   scale: {
-    about: '30 simulated nodes with 10,000 partitions elect, balance and lose a rack',
-    commands: [`SCALE_NODES=30 SCALE_PARTITIONS=10000 ${vitest} test/cluster/growing -t rack`],
+    about: '30 simulated nodes with 10,000 partitions elect, balance and lose a rack (20 minutes, 9 GB of memory)',
+    commands: [
+      `NODE_OPTIONS=--max-old-space-size=9000 SCALE_NODES=30 SCALE_PARTITIONS=10000 ${vitest} test/cluster/growing -t rack`,
+    ],
   },
   growth: {
     about: 'three processes grow to five under Kafka and AMQP load',
