@@ -14,6 +14,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import { replaceFile } from '../../backup/files.js';
 import { VarveError } from '../../errors.js';
 import { shellWord } from '../../input/terminal-text.js';
+import { readTextFile } from '../../input/text-file.js';
 import { VARVE_PACKAGE } from '../../package-files.js';
 import { nodeName } from '../../rpc/peer-certificate.js';
 import { setFileUser } from '../brokers/users-file.js';
@@ -54,7 +55,7 @@ export class ClusterFolder {
       if (!existsSync(this.#root) || readdirSync(this.#root).length === 0) return undefined;
       throw invalid(`${this.#root} is not empty and has no ${LAYOUT_FILE}: choose another folder with --out`);
     }
-    const text = this.#read(LAYOUT_FILE);
+    const text = readTextFile(join(this.#root, LAYOUT_FILE));
     try {
       const layout = JSON.parse(text) as Layout;
       const { clusterId, data, nodesPerHost, ports, hosts } = layout;

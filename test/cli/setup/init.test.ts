@@ -138,3 +138,11 @@ test.each([
   expect(await init(...args)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) });
   expect(names()).toEqual([]);
 });
+
+test('a layout that was saved on Windows still takes hosts', async () => {
+  const { out, init, read, names } = folder();
+  await init('a');
+  writeFileSync(join(out, 'cluster.json'), `\uFEFF${read('cluster.json').replaceAll('\n', '\r\n')}`);
+  expect(await init('b')).toMatchObject({ code: 0 });
+  expect(names()).toContain('hosts/b/node-2.yaml');
+});
