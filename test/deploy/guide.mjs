@@ -60,8 +60,8 @@ export async function checkGuide(context) {
   console.log(own.shell(init, { env }));
   for (const host of hosts) installOn(host, install);
   const stops = hosts.map(startUnit);
-  console.log(await eventually(() => hosts[0].shell(doctor)));
-  for (const host of hosts.slice(1)) host.shell(doctor);
+  // The brokers create their internal topics after the cluster has formed, so one host's success does not settle the next.
+  for (const host of hosts) console.log(await eventually(() => host.shell(doctor)));
   console.log(own.shell(administer + connect, { env }));
 
   const asAdmin = (script) => own.shell(`. varve-cluster/admin/env; ${script}`);
