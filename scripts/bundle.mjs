@@ -8,11 +8,13 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { rolldown } from 'rolldown';
+import { minifySync } from 'rolldown/utils';
 import { writeLicenses } from './licenses.mjs';
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
 const EXPORTS = Object.values(manifest.exports).filter((target) => target.require !== undefined);
 const DEPENDENCIES = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies });
+const IS_PACK = process.argv.includes('--pack');
 const FOLDERS = ['src', 'harness', 'bench', 'torture'].map((name) => `dist/${name}`);
 
 const read = (file) => readFileSync(file, 'utf8');
@@ -97,10 +99,27 @@ async function bundle(format, entries, chunkFileNames) {
   return output;
 }
 
+/** The product's own ES modules keep their lines, for stack traces. The rest is minified to keep the package small. */
+function finalCode({ fileName, code, modules }) {
+  const ownBytes = Object.entries(modules).reduce(
+    (sum, [id, { renderedLength }]) => sum + (isOwn(pathOf(id)) ? renderedLength : 0),
+    0,
+  );
+  const isReadable = fileName.startsWith('dist/src/') && 4 * ownBytes > code.length;
+  if (!IS_PACK || isReadable || !fileName.includes('/chunks/')) return code;
+  const minified = minifySync(fileName, code, {
+    module: fileName.endsWith('.js'),
+    compress: false,
+    mangle: { keepNames: true, toplevel: true },
+  });
+  if (minified.errors.length > 0) throw new Error(`cannot minify ${fileName}: ${minified.errors[0].message}`);
+  return minified.code;
+}
+
 function write(chunks) {
-  for (const { fileName, code } of chunks) {
-    mkdirSync(posix.dirname(fileName), { recursive: true });
-    writeFileSync(fileName, code);
+  for (const chunk of chunks) {
+    mkdirSync(posix.dirname(chunk.fileName), { recursive: true });
+    writeFileSync(chunk.fileName, finalCode(chunk));
   }
 }
 
@@ -163,7 +182,7 @@ function copyHeaders() {
 }
 
 const chunks = await bundleCommonJs();
-if (process.argv.includes('--pack')) {
+if (IS_PACK) {
   chunks.push(...(await bundleModules()));
   writeLicenses('dist/THIRD-PARTY-LICENSES.txt', [...chunks.flatMap(({ moduleIds }) => moduleIds), ...copyHeaders()]);
 }
