@@ -12,6 +12,7 @@ import {
   VarveError,
 } from '../../../main.js';
 import { whenLeadersKnown } from '../../shared/view-waits.js';
+import { isElecting } from '../data/elections.js';
 import { KafkaError } from '../protocol/errors.js';
 
 export interface CoordinatorSpec {
@@ -35,6 +36,10 @@ export function partitionOf(key: string): number {
   let hash = 0;
   for (let i = 0; i < key.length; i++) hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0;
   return hash === -0x8000_0000 ? 0 : Math.abs(hash) % COORDINATOR_PARTITIONS;
+}
+
+function indexOf(key: string | number): number {
+  return typeof key === 'string' ? partitionOf(key) : key;
 }
 
 /** What a client is told when a machine's `submit` or `query` has failed. Anything but a `VarveError` is returned as it is. */
@@ -87,24 +92,24 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
    * @throws KafkaError NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS; COORDINATOR_NOT_AVAILABLE during an election
    */
   leading(key: string | number): RunningMachine<Machine> {
-    const { local, leader } = this.#handleOf(key);
+    const { local, leader } = this.handle(indexOf(key));
     if (local?.isLeading === true) return local;
     if (leader === this.#node.options.nodeId) throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS');
     throw new KafkaError(leader === 0 ? 'COORDINATOR_NOT_AVAILABLE' : 'NOT_COORDINATOR');
   }
 
-  /** As `leading`, but waits a moment for a new leader to load: that is usually quicker than a client's backoff. */
+  /** As `leading`, but waits a moment for a new leader to be elected and to load: that is usually quicker than a client's backoff. */
   async loaded(key: string | number): Promise<RunningMachine<Machine>> {
-    const handle = this.#handleOf(key);
+    const node = this.#node;
+    const index = indexOf(key);
+    const handle = this.handle(index);
+    const isChanging = (): boolean =>
+      handle.leader === node.options.nodeId || isElecting(node, node.cluster.view.topic(this.#spec.name), index);
     for (let waitedMs = 0; waitedMs < LOAD_WAIT_MS; waitedMs += LOAD_POLL_MS) {
-      if (handle.local?.isLeading === true || handle.leader !== this.#node.options.nodeId) break;
-      await sleep(this.#node.environment, LOAD_POLL_MS);
+      if (handle.local?.isLeading === true || !isChanging()) break;
+      await sleep(node.environment, LOAD_POLL_MS);
     }
     return this.leading(key);
-  }
-
-  #handleOf(key: string | number): MachineHandle<Machine> {
-    return this.handle(typeof key === 'string' ? partitionOf(key) : key);
   }
 
   async #create(): Promise<void> {

@@ -1,4 +1,5 @@
 /** FindCoordinator, for groups and transactional ids. Version 1 adds the key type; from version 4 a request has many keys. */
+import { whenElected } from '../data/elections.js';
 import { FindCoordinator } from '../protocol/apis/groups.js';
 import { errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import type { Item, ResponseOf } from '../protocol/schema.js';
@@ -23,7 +24,9 @@ export const coordinators: Family = {
           if (type === undefined) throw new KafkaError('INVALID_REQUEST', `unsupported key type ${request.keyType}`);
           if (!context.allowed('describe', type.resource, key)) throw new KafkaError(type.refusal);
           await type.topic.ensure();
-          const nodeId = type.topic.handle(partitionOf(key)).leader;
+          const index = partitionOf(key);
+          await whenElected(broker.node, [broker.node.cluster.view.topic(type.spec.name)], index);
+          const nodeId = type.topic.handle(index).leader;
           const address = broker.addressOf(nodeId);
           if (address === undefined) throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
           return { key, nodeId, ...address, errorMessage: null };

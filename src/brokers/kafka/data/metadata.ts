@@ -11,6 +11,7 @@ import { Metadata } from '../protocol/apis/cluster.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';
 import { type Item, type RequestOf, type ResponseOf, ZERO_UUID } from '../protocol/schema.js';
 import { type Broker, KAFKA_LISTENER, type RequestContext } from '../server/contract.js';
+import { whenElected } from './elections.js';
 import { catchUp, isInternal, isReserved, isTopicName } from './topics.js';
 
 type Request = RequestOf<typeof Metadata>;
@@ -33,11 +34,12 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
   if (ids.size > 0 && context.version < 12) {
     return { topics: wanted!.map(({ name, topicId }) => ({ name, topicId, errorCode: Errors.INVALID_REQUEST })) };
   }
-  const isMissing = ({ name, topicId }: Item<Request['topics']>): boolean =>
-    (topicId === ZERO_UUID ? view.topic(name ?? '') : view.topicById(topicId)) === undefined;
+  const find = ({ name, topicId }: Item<Request['topics']>): TopicView | undefined =>
+    topicId === ZERO_UUID ? view.topic(name ?? '') : view.topicById(topicId);
   // A topic may have been created through another node a moment ago.
-  const isCurrent = wanted?.some(isMissing) === false || (await catchUp(context));
+  const isCurrent = wanted?.every(find) === true || (await catchUp(context));
   const creations = isCurrent && ids.size === 0 ? await createMissing(request, context) : undefined;
+  await whenElected(context.node, wanted === null ? view.topics : new Set(wanted.map(find)));
 
   const nodes = view.nodes.filter(({ advertised }) => KAFKA_LISTENER in advertised);
   const live = new Set(nodes.filter(({ isUp }) => isUp).map(({ id }) => id));

@@ -51,9 +51,9 @@ export async function submit(
     running.submit(command).catch((error: unknown) => {
       throw coordinatorError(error);
     });
+  const isMarking = (): boolean => running.isLeading && machine.awaitsMarkers(transactionalId);
   const whenMarked = async (): Promise<void> => {
-    if (!running.machine.awaitsMarkers(transactionalId)) return;
-    await MarkerWriter.of(context.node).whenCompleted(transactionalId, MARKER_WAIT_MS);
+    if (isMarking()) await MarkerWriter.of(context.node).whenCompleted(running, transactionalId, MARKER_WAIT_MS);
   };
 
   let outcome = await attempt();
@@ -61,7 +61,7 @@ export async function submit(
     if (command.type === 'end') await whenMarked();
   } else if (outcome.error === 'CONCURRENT_TRANSACTIONS') {
     await whenMarked();
-    if (!running.machine.awaitsMarkers(transactionalId)) outcome = await attempt();
+    if (!isMarking()) outcome = await attempt();
   }
   if (!('error' in outcome)) return outcome;
   const isTooNew = outcome.error === 'PRODUCER_FENCED' && context.version < fencedSince;

@@ -15,11 +15,16 @@ const timeoutMs = ROUND_TIMEOUT_MS / 2;
 /** Keeps a report within one command. The next round has the rest. */
 const REPORTED_MAX = 2000;
 
+interface Waiter {
+  readonly coordinator: { readonly isLeading: boolean };
+  readonly wake: () => void;
+}
+
 const writers = new WeakMap<Node, MarkerWriter>();
 
 export class MarkerWriter implements TransactionEffects {
   readonly #node: Node;
-  readonly #waiting = new Map<string, Set<() => void>>();
+  readonly #waiting = new Map<string, Set<Waiter>>();
 
   private constructor(node: Node) {
     this.#node = node;
@@ -37,21 +42,28 @@ export class MarkerWriter implements TransactionEffects {
   }
 
   completed(transactionalId: string): void {
-    for (const wake of this.#waiting.get(transactionalId) ?? []) wake();
+    for (const { wake } of this.#waiting.get(transactionalId) ?? []) wake();
   }
 
-  /** Resolves when this node completes a transaction of this id, or the time is up. */
-  whenCompleted(transactionalId: string, maxWaitMs: number): Promise<void> {
+  resigned(): void {
+    for (const waiting of this.#waiting.values()) {
+      for (const { coordinator, wake } of waiting) if (!coordinator.isLeading) wake();
+    }
+  }
+
+  /** Resolves when the coordinator completes a transaction of this id or resigns, or the time is up. */
+  whenCompleted(coordinator: Waiter['coordinator'], transactionalId: string, maxWaitMs: number): Promise<void> {
     return new Promise((resolve) => {
       const waiting = this.#waiting.get(transactionalId) ?? new Set();
       const wake = (): void => {
         this.#node.environment.cancel(timer);
-        waiting.delete(wake);
+        waiting.delete(waiter);
         if (waiting.size === 0) this.#waiting.delete(transactionalId);
         resolve();
       };
       const timer = this.#node.environment.after(maxWaitMs, wake);
-      this.#waiting.set(transactionalId, waiting.add(wake));
+      const waiter = { coordinator, wake };
+      this.#waiting.set(transactionalId, waiting.add(waiter));
     });
   }
 

@@ -74,6 +74,8 @@ export interface TransactionEffects {
   writeMarkers(round: MarkerRound): void;
   /** All markers are written: commands for this id are accepted again. */
   completed(transactionalId: string): void;
+  /** The next leader completes what is left, so `completed` will not be called for it here. */
+  resigned(): void;
 }
 
 /** Kafka's default of transactional.id.expiration.ms. */
@@ -197,6 +199,10 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     for (const transaction of this.#open.values()) {
       if (isPrepared(transaction.state)) this.#writeMarkers(transaction, [], entry);
     }
+  }
+
+  follow(): void {
+    this.#effects.resigned();
   }
 
   snapshot(): TransactionSnapshot {

@@ -21,7 +21,11 @@ const epoch = (producerEpoch: number, producerId = 1) => ({ producerId, producer
 /** Producer 1 has been initialized, with a timeout of 100 ms. */
 function coordinator(stored: Partial<Transaction> = {}) {
   const rounds: MarkerRound[] = [];
-  const machine = new TransactionMachine({ writeMarkers: (round) => rounds.push(round), completed: () => {} });
+  const machine = new TransactionMachine({
+    writeMarkers: (round) => rounds.push(round),
+    completed: () => {},
+    resigned: () => {},
+  });
   const entry = { offset: 0, time: 0, version: 1, effect: (action: () => void) => action() };
   let unusedProducerId = 1;
   const it = {

@@ -1,0 +1,40 @@
+/**
+ * Hides the short election of a planned leader change. Kafka names the successor in the same step, so its clients take a missing
+ * leader for an outage: they back off, and some discard a whole Metadata response for it.
+ */
+import type { Node, Partition, TopicView } from '../../../main.js';
+import { whenInView } from '../../shared/view-waits.js';
+
+const ELECTION_WAIT_MS = 500;
+
+/** Until when requests wait for an election, so that a partition that stays offline does not delay every one. */
+const elections = new WeakMap<Partition, { readonly epoch: number; readonly deadline: number }>();
+
+/** Whether a partition has only just been found without a leader, and no failed node explains that. */
+export function isElecting(node: Node, topic: TopicView | undefined, index: number): boolean {
+  const state = topic?.partitions[index];
+  if (state?.leader !== 0) return false;
+  const partition = node.partition(topic!.name, index);
+  const now = node.environment.monotonic();
+  if (elections.get(partition)?.epoch !== state.epoch) {
+    const isPlanned = node.cluster.view.nodes.every(({ id, isUp }) => isUp || !state.replicas.includes(id));
+    elections.set(partition, { epoch: state.epoch, deadline: isPlanned ? now + ELECTION_WAIT_MS : now });
+  }
+  return now < elections.get(partition)!.deadline;
+}
+
+/**
+ * Resolves when these topics have no such partition, or the time is up.
+ * @param index the only partition that matters
+ */
+export async function whenElected(node: Node, topics: Iterable<TopicView | undefined>, index?: number): Promise<void> {
+  const { view } = node.cluster;
+  const waits = (topic: TopicView | undefined): boolean => {
+    if (topic === undefined) return false;
+    if (index !== undefined) return isElecting(node, topic, index);
+    // It visits every partition, so that their deadlines run at the same time.
+    return topic.partitions.filter((_, each) => isElecting(node, topic, each)).length > 0;
+  };
+  const ids = [...topics].filter(waits).map((topic) => topic!.topicId);
+  if (ids.length > 0) await whenInView(node, ELECTION_WAIT_MS, () => !ids.some((id) => waits(view.topicById(id))));
+}

@@ -1,0 +1,121 @@
+// What a Kafka client sees of planned leader changes, on simulated time.
+import { expect, test } from 'vitest';
+import { Prng } from '../../../../harness/prng.js';
+import { partitionOf, TRANSACTION_TOPIC } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
+import { kafkaMachines, listenKafka } from '../../../../src/brokers/kafka/listener.js';
+import { Metadata } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
+import { FindCoordinator } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
+import * as apis from '../../../../src/brokers/kafka/protocol/apis/transactions.js';
+import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
+import { decodeResponse, encodeRequest } from '../../../../src/brokers/kafka/protocol/frames.js';
+import type { Api, Encodable } from '../../../../src/brokers/kafka/protocol/schema.js';
+import { MarkerWriter } from '../../../../src/brokers/kafka/transactions/marker-writer.js';
+import { queueMachines } from '../../../../src/queue/main.js';
+import { BROKER_PORT, ModelClient } from '../../../../torture/brokers/model-client.js';
+import { SimulatedCluster } from '../../../cluster/simulated-cluster.js';
+
+const IDS = [1, 2, 3, 4];
+const transactionalId = 'shop';
+const index = partitionOf(transactionalId);
+const lengthOf = (bytes: Buffer) => (bytes.length < 4 ? 0 : 4 + bytes.readInt32BE(0));
+
+async function setUp(cluster: SimulatedCluster) {
+  for (const id of IDS) {
+    await listenKafka(cluster.sim(id).node, {
+      listen: { host: `n${id}`, port: BROKER_PORT },
+      allowPlaintext: true,
+      allowAnonymous: true,
+    });
+  }
+  const [, { environment, transport }] = cluster.client();
+  const client = new ModelClient('client', environment, transport, new Prng(1));
+  const send = async <A extends Api>(id: number, api: A, version: number, body: Encodable<A['request']>) => {
+    const connection = await client.connect(id, lengthOf);
+    connection.write(Buffer.concat(encodeRequest(api, { version, correlationId: 1, clientId: null }, body)));
+    const frame = await connection.next(30_000);
+    connection.close();
+    return decodeResponse(api, version, frame);
+  };
+  const find = (id: number) => send(id, FindCoordinator, 3, { key: transactionalId, keyType: 1 });
+  await cluster.admin().createTopic('orders', { replicas: 3 });
+  await find(1);
+  await cluster.sleep(5000);
+  const stateOf = (topic: string, at: number) => cluster.sim(1).node.cluster.view.topic(topic).partitions[at];
+  return { send, find, stateOf };
+}
+
+function simulate(scenario: (cluster: SimulatedCluster, kafka: Awaited<ReturnType<typeof setUp>>) => Promise<void>) {
+  const options = { machines: { ...queueMachines(), ...kafkaMachines } };
+  return SimulatedCluster.run(1, async (cluster) => scenario(cluster, await setUp(cluster)), options, { size: 4 });
+}
+
+test('a commit is answered as soon as its coordinator hands over, and the successor writes the markers', () =>
+  simulate(async (cluster, { send, stateOf }) => {
+    const { leader, replicas } = stateOf(TRANSACTION_TOPIC.name, index);
+    const successor = replicas.find((id) => id !== leader);
+    const init = { transactionalId, transactionTimeoutMs: 60_000 };
+    const { producerId, producerEpoch } = await send(leader, apis.InitProducerId, 4, init);
+    await send(leader, apis.AddPartitionsToTxn, 3, {
+      v3AndBelowTransactionalId: transactionalId,
+      v3AndBelowProducerId: producerId,
+      v3AndBelowProducerEpoch: producerEpoch,
+      v3AndBelowTopics: [{ name: 'orders', partitions: [0] }],
+    });
+    const admin = cluster.admin();
+    MarkerWriter.of(cluster.sim(leader).node).writeMarkers = () =>
+      void admin.transferLeadership(TRANSACTION_TOPIC.name, index, successor);
+
+    const tookMs = await cluster.time(async () => {
+      const commit = { transactionalId, producerId, producerEpoch, committed: true };
+      expect(await send(leader, apis.EndTxn, 3, commit)).toMatchObject({ errorCode: Errors.NONE });
+    });
+    expect(tookMs).toBeLessThan(200);
+    await cluster.sleep(300);
+    const described = await send(successor, apis.DescribeTransactions, 0, { transactionalIds: [transactionalId] });
+    expect(described.transactionStates).toMatchObject([{ transactionState: 'CompleteCommit' }]);
+  }));
+
+test('no answer lacks a leader or a coordinator while replicas move', () =>
+  simulate(async (cluster, { send, find, stateOf }) => {
+    const admin = cluster.admin();
+    const errors = new Set<number>();
+    let isMoving = true;
+    const requests = [
+      async (id: number) => (await find(id)).errorCode,
+      async (id: number) =>
+        (await send(id, Metadata, 9, { topics: [{ name: 'orders' }] })).topics[0].partitions[0].errorCode,
+      async (id: number) => (await send(id, apis.EndTxn, 3, { transactionalId })).errorCode,
+    ];
+    const asking = IDS.flatMap((id) =>
+      requests.map(async (request) => {
+        while (isMoving) errors.add(await request(id));
+      }),
+    );
+    const moveOffLeader = async (topic: string, at: number) => {
+      const { leader } = stateOf(topic, at);
+      await admin.moveReplicas(
+        topic,
+        at,
+        IDS.filter((id) => id !== leader),
+      );
+      await cluster.until(() => ![0, leader].includes(stateOf(topic, at).leader));
+    };
+    for (let round = 0; round < 2; round++) {
+      await Promise.all([moveOffLeader('orders', 0), moveOffLeader(TRANSACTION_TOPIC.name, index)]);
+    }
+    isMoving = false;
+    await Promise.all(asking);
+    expect(errors).toEqual(new Set([Errors.NONE, Errors.NOT_COORDINATOR, Errors.INVALID_PRODUCER_ID_MAPPING]));
+  }));
+
+test('a partition that is offline delays no Metadata', () =>
+  simulate(async (cluster, { send, stateOf }) => {
+    const { replicas } = stateOf('orders', 0);
+    for (const id of replicas.slice(1)) cluster.sim(id).kill();
+    await cluster.sleep(5000);
+    const tookMs = await cluster.time(async () => {
+      const { topics } = await send(replicas[0], Metadata, 9, { topics: [{ name: 'orders' }] });
+      expect(topics[0].partitions).toMatchObject([{ errorCode: Errors.LEADER_NOT_AVAILABLE }]);
+    });
+    expect(tookMs).toBeLessThan(100);
+  }));
