@@ -1,4 +1,5 @@
 /** Checks a running cluster from this machine: it asks every node for its status, and tries every advertised address. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { isLoopback } from '../../brokers/shared/options.js';
 import { Admin } from '../../client/admin/admin.js';
 import type { ClusterDescription, NodeDescription } from '../../client/admin/topics.js';
@@ -40,10 +41,30 @@ export interface Survey {
   readonly statuses: readonly NodeStatus[];
 }
 
+interface Verdict {
+  readonly statuses: readonly NodeStatus[];
+  readonly findings: Finding[];
+}
+
+/** They fail until the nodes have connected, announced their listeners and elected leaders. */
+const STARTUP_CHECKS = ['nodes', 'listeners', 'replicas'];
+const PAUSE_MS = 500;
 const MAX_SKEW_MS = 1000;
 const ASK_LOG = 'Start it. If it runs, read its log and run "varve doctor" on its host.';
 
-export async function checkCluster(target: Target): Promise<{ statuses: readonly NodeStatus[]; findings: Finding[] }> {
+/** Repeats the checks for up to `waitMs` while they fail and the cluster may still be starting. */
+export async function checkCluster(target: Target, waitMs: number, onWait: () => void): Promise<Verdict> {
+  const deadline = performance.now() + waitMs;
+  for (let attempt = 0; ; attempt++) {
+    const verdict = await checkOnce(target);
+    const mayPass = verdict.findings.some(({ level, check }) => level === 'failure' && STARTUP_CHECKS.includes(check));
+    if (!mayPass || performance.now() + PAUSE_MS > deadline) return verdict;
+    if (attempt === 0) onWait();
+    await delay(PAUSE_MS);
+  }
+}
+
+async function checkOnce(target: Target): Promise<Verdict> {
   const { brokers, tls, timeoutMs } = target;
   const admin = new Admin({ brokers, requestTimeoutMs: timeoutMs, ...(tls && { tls }) });
   const findings: Finding[] = [];

@@ -24,6 +24,7 @@ interface DoctorFlags extends BrokerFlags {
   readonly data?: readonly string[];
   readonly cluster: boolean;
   readonly timeout: number;
+  readonly wait: number;
 }
 
 const SPARE_FILES = 500;
@@ -32,7 +33,7 @@ const TYPICAL_FILES = 16_384;
 
 export function doctorCommand(): Command {
   const paths = (text: string, previous: readonly string[] = []): string[] => [...previous, parsePath(text)];
-  const timeout = argument((text) => parseDuration(text, 's', [1, 3_600_000]));
+  const duration = (minMs: number) => argument((text) => parseDuration(text, 's', [minMs, 3_600_000]));
   const command = new Command('doctor')
     .description('check this host and a running cluster, and say what to do')
     .option(
@@ -42,7 +43,8 @@ export function doctorCommand(): Command {
     )
     .option('--data <directory>', 'check this host for a node with this data directory; may be repeated', paths)
     .option('--no-cluster', 'check only the host')
-    .option('--timeout <duration>', 'time to wait for each answer', timeout, 10_000);
+    .option('--timeout <duration>', 'time to wait for each answer', duration(1), 10_000)
+    .option('--wait <duration>', 'time that a starting cluster gets to connect and elect leaders', duration(0), 15_000);
   return withBroker(command)
     .addHelpText(
       'after',
@@ -72,7 +74,13 @@ async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
   const configs = await Promise.all(files.map(checkConfig));
   const nodes = configs.flatMap(({ node }) => node ?? []);
   const asksCluster = flags.cluster && (hasBroker || nodes.length > 0 || !hasHost);
-  const cluster = asksCluster ? await checkCluster(targetOf(flags, hasBroker, nodes[0])) : undefined;
+  const onWait = (): void =>
+    void process.stderr.write(
+      `the cluster is not ready; waiting up to ${flags.wait / 1000} s, in case it is starting\n`,
+    );
+  const cluster = asksCluster
+    ? await checkCluster(targetOf(flags, hasBroker, nodes[0]), flags.wait, onWait)
+    : undefined;
   const host = configs.flatMap(({ findings }) => findings);
   if (hasHost) {
     host.push(

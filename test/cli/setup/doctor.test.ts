@@ -1,11 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { chmodSync, copyFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../../harness/free-ports.js';
-import { judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
+import { checkCluster, judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
 import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
 import { judgeFileSystem, judgeLimits, judgePorts } from '../../../src/cli/setup/host-checks.js';
+import { Node } from '../../../src/main.js';
 import { Authority } from '../../security/authority.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { startVarve, varve } from '../varve.js';
@@ -36,7 +37,7 @@ const problems = (findings: readonly Finding[], ...checks: string[]) =>
 
 test('a host and its running node are checked, and an address that nobody serves is found', async () => {
   const { out, config, edit, port, kafka, unused } = await initialized();
-  const before = await doctor('--config', config);
+  const before = await doctor('--config', config, '--wait', '0');
   expect(before).toMatchObject({ code: 1, cluster: [{ level: 'failure', check: 'nodes' }] });
 
   edit(`kafka: 127.0.0.1:${kafka}`, `kafka: 127.0.0.1:${unused}`);
@@ -57,6 +58,17 @@ test('a host and its running node are checked, and an address that nobody serves
   await expect
     .poll(async () => (await varve('doctor', '--broker', `127.0.0.1:${port}`, '--timeout', '2m', ...tls)).stdout)
     .toMatch(/^cluster:\n {2}ok +nodes +cluster test: 1 node.*FAILURE +addresses [^\n]*\n +Set advertise.kafka on/s);
+});
+
+test('a cluster that is still starting is waited for', async () => {
+  const [port] = await freePorts(1);
+  const listen = { host: '127.0.0.1', port };
+  const options = { nodeId: 1, clusterId: 'test', dataDirectory: temporaryDirectory(), listen, formatIfMissing: true };
+  const start = vi.fn(() => Node.start({ ...options, store: { journalFileBytes: 1 << 20 } }));
+  const { findings } = await checkCluster({ brokers: [`127.0.0.1:${port}`], timeoutMs: 120_000 }, 120_000, start);
+  onTestFinished(async () => (await start.mock.results[0].value).close());
+  expect(start).toHaveBeenCalledOnce();
+  expect(findings.filter(({ level }) => level === 'failure')).toEqual([]);
 });
 
 test('mistakes in the files of a host are found before its node starts', async () => {
