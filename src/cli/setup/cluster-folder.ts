@@ -69,8 +69,8 @@ export class ClusterFolder {
 
   /** @param configs the configuration of each node */
   async write(layout: Layout, configs: ReadonlyMap<PlannedNode, string>): Promise<void> {
-    // Before anything is changed.
-    const known = this.#has('ca.pem') ? this.#authority() : undefined;
+    // Before anything is changed. The nodes would trust no certificate of a second CA.
+    const known = ['ca.pem', 'admin', 'hosts'].some((name) => this.#has(name)) ? this.#authority() : undefined;
     mkdirSync(this.#root, { recursive: true, mode: 0o700 });
     await replaceFile(this.#root, LAYOUT_FILE, `${JSON.stringify(layout, null, 2)}\n`);
     this.#create('.gitignore', '*\n');
@@ -90,7 +90,9 @@ export class ClusterFolder {
 
   #authority(): Authority {
     const keyFile = join(this.#root, 'ca.key');
-    if (!this.#has('ca.key')) throw invalid(`${keyFile} is missing: put the CA's key back to issue certificates`);
+    const missing = ['ca.key', 'ca.pem'].find((name) => !this.#has(name));
+    if (missing !== undefined)
+      throw invalid(`${join(this.#root, missing)} is missing: put it back to issue certificates`);
     const ca = { certificate: this.#read('ca.pem'), key: this.#read('ca.key') };
     try {
       if (new X509Certificate(ca.certificate).checkPrivateKey(createPrivateKey(ca.key))) return ca;

@@ -1,5 +1,6 @@
 /** Which nodes run on which host, with their ports and directories. Adding hosts changes nothing about the nodes that exist. */
 import { posix } from 'node:path';
+import { isLoopback } from '../../brokers/shared/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';
 import { VarveError } from '../../errors.js';
 import { quoted } from '../../input/terminal-text.js';
@@ -34,6 +35,9 @@ const MAX_PORT = 65_535;
 /** @throws VarveError INVALID_CONFIG */
 export function planNodes({ clusterId, data, nodesPerHost, ports, hosts }: Layout): PlannedNode[] {
   checkClusterId(clusterId);
+  const local = hosts.flat().find(isLoopback);
+  if (local !== undefined && !hosts.flat().every(isLoopback))
+    throw invalid(`the other hosts cannot reach ${quoted(local)}: name it as they know it`);
   const slots = portsOfSlots(ports, nodesPerHost);
   const nodes: PlannedNode[] = [];
   for (const [step, added] of hosts.entries()) {

@@ -116,6 +116,8 @@ test('without the key of its CA, a folder gets no second CA', async () => {
   rmSync(join(out, 'ca.key'));
   const before = contents();
   expect(await init('b')).toMatchObject({ code: 2, stderr: expect.stringContaining('ca.key is missing') });
+  rmSync(join(out, 'ca.pem'));
+  expect(await init('--renew')).toMatchObject({ code: 2, stderr: expect.stringContaining('ca.key is missing') });
   rmSync(join(out, 'cluster.json'));
   expect((await init('b')).stderr).toContain('is not empty');
   expect(before).toMatchObject(contents());
@@ -126,6 +128,7 @@ test.each([
   [['a', 'A'], 'each host once'],
   [['a:9101'], 'without a port'],
   [['0.0.0.0'], 'other machines can reach'],
+  [['localhost', 'b'], 'the other hosts cannot reach "localhost"'],
   [['../a'], 'invalid host'],
   [['a', '--kafka', '9101'], 'the same port'],
   [['a', '--data', 'relative'], 'absolute paths'],
