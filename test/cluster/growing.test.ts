@@ -127,6 +127,25 @@ test('a throttled copy takes its time, and ends by itself after an interruption'
   await SimulatedCluster.run(SEED, scenario, (id) => ({ rack: 'aabc'[id - 1] }));
 });
 
+test('a partition that is gaining replicas is left to that', async () => {
+  await SimulatedCluster.run(SEED, async (cluster) => {
+    const admin = cluster.admin();
+    await admin.createTopic('single', { partitions: 3, replicas: 1 });
+    const { node } = cluster.sim(1);
+    const partitions = () => node.cluster.view.topic('single')?.partitions ?? [];
+    await cluster.until(() => partitions().filter(({ leader }) => leader > 0).length === 3);
+    expect((await admin.planBalance()).skipped).toEqual([]);
+
+    await admin.alterTopic('single', { targetReplicas: 3 });
+    await cluster.until(() => partitions().some(({ replicas }) => replicas.length > 1));
+    const plans: BalancePlan[] = [];
+    await balanceAll(admin, { onPlan: (plan: BalancePlan) => plans.push(plan) });
+    expect(plans[0].skipped.map(({ reason }) => reason)).toContainEqual(expect.stringContaining('gaining replicas'));
+    await cluster.until(() => node.status().replication.lackingReplicas === 0);
+    expect(partitions().map(({ replicas }) => replicas.length)).toEqual([3, 3, 3]);
+  });
+});
+
 test(`${NODES} nodes with ${PARTITIONS} partitions elect, balance and survive the loss of a rack`, async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();

@@ -30,7 +30,8 @@ export function renderPlan({ nodes, moves, atRisk, skipped }: BalancePlan): stri
   const copied = moves.filter((move) => addedBy(move).length > 0);
   const bytes = sizeOf(copied.reduce((sum, move) => sum + move.bytes, 0));
   const plan = `plan: move replicas of ${plural(copied.length, 'partition')} (${bytes}), and only the leader of ${moves.length - copied.length}`;
-  return [...lines, moves.length === 0 ? 'the cluster is balanced: nothing to move' : plan].join('\n');
+  const idle = skipped.length === 0 ? 'the cluster is balanced: nothing to move' : 'nothing else to move';
+  return [...lines, moves.length === 0 ? idle : plan].join('\n');
 }
 
 export function changeOf(move: BalanceMove): string {

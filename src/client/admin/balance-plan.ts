@@ -1,10 +1,12 @@
 /** Asks all nodes what they lead, and plans the moves that even the cluster out. */
 import { isInternalTopic } from '../../cluster/node-options.js';
 import type { PartitionStatus } from '../../cluster/status.js';
+import { DEFAULT_REPLICAS } from '../../controller/controller-state.js';
 import { Racks } from '../../controller/racks.js';
 import { sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
-import { FrameType } from '../../rpc/protocol.js';
+import { inParallel } from '../../in-parallel.js';
+import { type DescribeReplicaReplyHeader, FrameType } from '../../rpc/protocol.js';
 import { shown } from '../../shown.js';
 import type { ClusterClient } from '../cluster-client.js';
 import { wholeStatus } from '../node-status.js';
@@ -62,6 +64,7 @@ export interface SurveyedPartition extends PlacedPartition {
 /** Nodes answer at different moments, so a partition whose leader changes may be in no answer. */
 const SURVEYS = 5;
 const SURVEY_PAUSE_MS = 500;
+const PARALLEL_QUESTIONS = 32;
 
 /** @returns also the nodes that take part @throws VarveError CHANGE_FAILED if one is down; INVALID_ARGUMENT, TIMEOUT, CLOSED */
 export async function planBalance(
@@ -84,8 +87,13 @@ export async function planBalance(
   }
   const skipped: BalancePlan['skipped'][number][] = [];
   const partitions: SurveyedPartition[] = [];
-  for (const { topic, partition, status } of await survey(cluster, all)) {
-    const reason = status === undefined ? 'it has no leader' : whyFixed(status, all, exclude);
+  const surveyed = await survey(cluster, all);
+  const growing = await findGrowing(
+    cluster,
+    surveyed.flatMap(({ status }) => status ?? []),
+  );
+  for (const { topic, partition, status } of surveyed) {
+    const reason = status === undefined ? 'it has no leader' : whyFixed(status, all, exclude, growing.has(status));
     if (reason !== '') skipped.push({ topic, partition, reason });
     if (status === undefined) continue;
     const { voters, learners } = status.membership.configuration;
@@ -131,18 +139,34 @@ async function survey(
   }
 }
 
+/** The partitions to which the cluster is adding voters. A move would suspend that, and discard the copies that it has begun. */
+async function findGrowing(cluster: ClusterClient, led: readonly PartitionStatus[]): Promise<Set<PartitionStatus>> {
+  const growing = new Set<PartitionStatus>();
+  await inParallel(led, PARALLEL_QUESTIONS, async (status) => {
+    const { topic, partition, leader, membership } = status;
+    const { voters, learners } = membership.configuration;
+    if (voters.length >= DEFAULT_REPLICAS && learners.length === 0) return;
+    const { header } = await cluster.requestNode(leader, FrameType.DescribeReplica, [topic, partition]);
+    const [, , [expected, isAutomatic] = [0, false]] = header as DescribeReplicaReplyHeader;
+    if (isAutomatic && voters.length < expected) growing.add(status);
+  });
+  return growing;
+}
+
 /** Empty: it may be changed. */
 function whyFixed(
   { membership }: PartitionStatus,
   nodes: readonly NodeDescription[],
   exclude: readonly number[],
+  isGrowing: boolean,
 ): string {
   const { voters, outgoing } = membership.configuration;
   if (outgoing.length > 0) return 'its replicas are being changed';
   const excluded = voters.find(({ id }) => exclude.includes(id));
   if (excluded !== undefined) return `it has a replica on node ${excluded.id}, which is excluded`;
   const lost = voters.find((voter) => !hasMember(nodes, voter));
-  return lost === undefined ? '' : `node ${lost.id} has lost its replica: run "varve node replace ${lost.id}"`;
+  if (lost !== undefined) return `node ${lost.id} has lost its replica: run "varve node replace ${lost.id}"`;
+  return isGrowing ? 'it is still gaining replicas: balance again when it has them' : '';
 }
 
 /** Pure. @param racks of all nodes, also those that take no part */
