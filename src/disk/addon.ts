@@ -89,8 +89,8 @@ interface Addon {
   segmentPoisoned(segment: NativeSegmentHandle): boolean;
   /** At most once per segment and turn. */
   segmentBuffer(segment: NativeSegmentHandle, turn: number, bytes: number): ArrayBuffer;
-  /** Reports this much external memory to V8 and takes it back, which causes a garbage collection. */
-  startCollection(surgeBytes: number): void;
+  /** Changes V8's count of external memory: first up, which may start a garbage collection, then down. */
+  adjustExternalMemory(added: number, deducted: number): void;
   /** False where a write would end the process. */
   isWritable(bytes: Uint8Array): boolean;
   prepareSegment(segment: NativeSegmentHandle, bytes: number): void;

@@ -1,5 +1,4 @@
 /** The backend for production: the addon's mapped segments, journal thread and flock. Linux only. */
-import { getHeapStatistics } from 'node:v8';
 import type { VarveError } from '../errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
 import { DeletedFiles } from './deleted-files.js';
@@ -13,6 +12,7 @@ import type {
   SegmentWriter,
 } from './disk.js';
 import type { BackendJournal, DiskBackend, OnError } from './disk-backend.js';
+import { startCollection } from './external-memory.js';
 import { type FileCalls, fileCalls, freeSpace } from './file-calls.js';
 import { NativeJournal } from './native-journal.js';
 import { NativeSegment } from './native-segment.js';
@@ -74,9 +74,7 @@ export class NativeBackend implements DiskBackend {
   }
 
   reclaim(how: 'at-once' | 'incrementally'): void {
-    // V8 answers 64 MiB of new external memory with an incremental collection, and half of its heap limit with a full one.
-    const surgeBytes = 2 ** 27 + (how === 'at-once' ? Math.ceil(getHeapStatistics().heap_size_limit / 2) : 0);
-    this.#native.startCollection(surgeBytes);
+    startCollection(how);
   }
 
   createSegment(

@@ -6,6 +6,7 @@
 import { VarveError } from '../errors.js';
 import { addon, type NativeSegmentHandle } from './addon.js';
 import type { SegmentFile } from './disk.js';
+import { COLLECTION_BYTES, countMapping } from './external-memory.js';
 import { noteMapped } from './mapped-buffers.js';
 
 /** Before the segment's first byte in its second ArrayBuffer: kFrontBytes of mapped_segment.h. */
@@ -13,8 +14,6 @@ const FRONT_BYTES = 64 * 1024;
 /** By how much less each time: kTurnBytes of node_segment.cc. */
 const TURN_BYTES = 8;
 const MIN_BUFFER_BYTES = 16 * 1024;
-/** V8 collects the whole heap whenever ArrayBuffers have grown by this much, mapped ones included. */
-const COLLECTION_BYTES = 64 * 1024 * 1024;
 
 let buffersMade = 0;
 
@@ -123,6 +122,7 @@ export class NativeSegment implements SegmentFile {
       this.#covered = buffer.byteLength - this.#front;
       this.#turns++;
       noteMapped(buffer);
+      countMapping(buffer.byteLength);
       return buffer;
     } catch (error) {
       this.#onError(error);

@@ -36,8 +36,10 @@ export class Reclaimer {
   #collectedAt = Number.NEGATIVE_INFINITY;
   #collectionMs = 0;
   #pauseMs = POLL_MS;
-  /** When an incremental collection was asked for that has freed nothing so far. */
-  #hintedAt: number | undefined;
+  /** When the last incremental collection was asked for. */
+  #hintedAt = Number.NEGATIVE_INFINITY;
+  /** It has freed nothing so far. */
+  #isHintFruitless = false;
 
   constructor(parts: ReclaimerParts) {
     this.#parts = parts;
@@ -71,7 +73,7 @@ export class Reclaimer {
   }
 
   #notePinned(bytes: number): void {
-    if (bytes < this.#pinnedBytes) this.#hintedAt = undefined;
+    if (bytes < this.#pinnedBytes) this.#isHintFruitless = false;
     this.#pinnedBytes = bytes;
   }
 
@@ -89,9 +91,14 @@ export class Reclaimer {
     const { environment, disk, mapped, isUrgent } = this.#parts;
     const began = environment.monotonic();
     if (!this.#needsAddressSpace && !isUrgent()) {
-      if (this.#hintedAt === undefined) disk.reclaim('incrementally');
-      this.#hintedAt ??= began;
+      // Also after one that freed something: retention deletes many segments in a row, and one collection serves them all.
       if (began - this.#hintedAt < INCREMENTAL_MS) return;
+      if (!this.#isHintFruitless) {
+        this.#hintedAt = began;
+        this.#isHintFruitless = true;
+        disk.reclaim('incrementally');
+        return;
+      }
     }
     if (this.#needsAddressSpace) mapped.trim(0);
     this.#needsAddressSpace = false;

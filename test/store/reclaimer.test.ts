@@ -33,3 +33,24 @@ it('forces one if it does not', () => {
 it('forces one at once on a full disk', () => {
   expect(collections('at-once', true)).toEqual(['at-once']);
 });
+
+it('asks for one collection in two seconds while retention deletes segment after segment', () => {
+  const asked: string[] = [];
+  let pinnedDeletedBytes = 0;
+  const disk = {
+    stats: () => ({ pinnedDeletedBytes }) as never,
+    reclaim(how = 'at-once') {
+      asked.push(how);
+      pinnedDeletedBytes = 0;
+    },
+  };
+  const environment = { ...systemEnvironment, monotonic: () => Date.now() };
+  const reclaimer = new Reclaimer({ environment, disk, mapped: { trim() {} }, isUrgent: () => false });
+  for (let ms = 0; ms < 10_000; ms += 100) {
+    reclaimer.check();
+    pinnedDeletedBytes += 1000;
+    reclaimer.check();
+    vi.advanceTimersByTime(100);
+  }
+  expect(asked).toEqual(Array(5).fill('incrementally'));
+});

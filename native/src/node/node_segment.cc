@@ -130,13 +130,14 @@ Napi::Value segment_buffer(Call& call) {
   return buffer;
 }
 
-// startCollection(surgeBytes): V8 answers a surge of external memory with a garbage collection.
-Napi::Value start_collection(Call& call) {
+// adjustExternalMemory(added, deducted): changes V8's count, in this order.
+Napi::Value adjust_external_memory(Call& call) {
   // Later versions of V8 abort the process on a single change of more than 32 GiB.
   constexpr uint64_t kStepBytes = uint64_t{16} << 30;
-  const uint64_t bytes = call.natural("surgeBytes");
+  const uint64_t added = call.natural("added");
+  const uint64_t deducted = call.natural("deducted");
   if (call.failed()) return {};
-  for (const int64_t sign : {1, -1}) {
+  for (const auto& [sign, bytes] : {std::pair{1, added}, std::pair{-1, deducted}}) {
     for (uint64_t done = 0; done < bytes; done += kStepBytes) {
       const auto step = static_cast<int64_t>(std::min(kStepBytes, bytes - done));
       Napi::MemoryManagement::AdjustExternalMemory(call.env, sign * step);
@@ -255,7 +256,7 @@ void export_segment(Napi::Object exports) {
       {"segmentSize", segment_size},
       {"segmentPoisoned", segment_poisoned},
       {"segmentBuffer", segment_buffer},
-      {"startCollection", start_collection},
+      {"adjustExternalMemory", adjust_external_memory},
       {"isWritable", is_writable_call},
       {"prepareSegment", prepare_segment},
       {"releaseSegmentTail", release_segment_tail},

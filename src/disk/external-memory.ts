@@ -1,0 +1,37 @@
+/**
+ * Steers V8's garbage collector through its count of external memory. V8 starts an incremental collection of the whole heap when
+ * that count has grown by 64 MiB since the last one, and stops the process for a full one when it has grown by half of the heap limit.
+ */
+import { getHeapStatistics } from 'node:v8';
+import { addon } from './addon.js';
+
+export const COLLECTION_BYTES = 64 * 2 ** 20;
+const MAX_ADVANCE_BYTES = 2 ** 30;
+
+let mappedBytes = 0;
+/** Counted by V8 already, for buffers that do not exist yet. */
+let advanceBytes = 0;
+
+export function startCollection(how: 'at-once' | 'incrementally'): void {
+  const forcing = how === 'at-once' ? Math.ceil(getHeapStatistics().heap_size_limit / 2) : 0;
+  const bytes = 2 * COLLECTION_BYTES + forcing;
+  addon().adjustExternalMemory(bytes, bytes);
+}
+
+/**
+ * An ArrayBuffer over a segment was made. It takes no memory, but V8 counts its length, so a node that writes 100 MB a second would
+ * collect three times a second. Once a process has mapped much, V8 is therefore told of many buffers in advance, which costs one
+ * collection, and each buffer is deducted from that advance. The count never falls below the length of the buffers that exist.
+ */
+export function countMapping(bytes: number): void {
+  mappedBytes += bytes;
+  // A longer one has started a collection already.
+  if (bytes >= COLLECTION_BYTES || mappedBytes < COLLECTION_BYTES) return;
+  const added =
+    bytes > advanceBytes
+      ? Math.min(mappedBytes, MAX_ADVANCE_BYTES, Math.floor(getHeapStatistics().heap_size_limit / 4))
+      : 0;
+  const deducted = Math.min(bytes, advanceBytes + added);
+  addon().adjustExternalMemory(added, deducted);
+  advanceBytes += added - deducted;
+}
