@@ -53,11 +53,11 @@ export interface TableResult {
   readonly works: Readonly<Record<string, Readonly<Record<string, readonly Figures[]>>>>;
 }
 
-/** Kafka has two setups, each of which needs a row's warm-up. The listener has one, for its Java client. */
+/** Kafka has two setups, each of which needs a row's warm-up. The listener gets as long, since its Java client compiles as slowly. */
 const SYSTEMS: Readonly<Record<SystemName, Broker>> = {
   kafka: { ...kafka, warmUpFactor: 2 * kafka.warmUpFactor },
   varve: varveClient,
-  listener: { ...varveKafka, warmUpFactor: kafka.warmUpFactor },
+  listener: { ...varveKafka, warmUpFactor: 2 * kafka.warmUpFactor },
 };
 
 export class TableRun {
