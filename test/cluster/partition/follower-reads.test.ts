@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
+import { MessageQueue, ReadAhead } from '../../../src/brokers/rocketmq/storage/message-queue.js';
 import { decodeRead } from '../../../src/main.js';
 import { batchOf } from '../../brokers/kafka/support/records.js';
 import { SimulatedCluster } from '../simulated-cluster.js';
@@ -34,6 +35,24 @@ test('a follower serves nothing uncommitted, and nothing once it has lost its le
     const waiting = () =>
       expect(local.read(1, { fromFollower, maxWaitMs: 60_000 })).rejects.toMatchObject({ code: 'NOT_LEADER' });
     expect(await cluster.time(waiting)).toBeLessThan(5000);
+  }));
+
+test('a follower that is not in sync serves nothing', () =>
+  SimulatedCluster.run(5, async (cluster) => {
+    const { partitionOn, leader, follower } = await setUp(cluster);
+    const local = partitionOn(follower);
+    expect(await valuesOf(local.read(0, { fromFollower }))).toEqual(['a']);
+    vi.spyOn(local, 'inSyncReplicas', 'get').mockReturnValue([leader]);
+    await expect(local.read(0, { fromFollower })).rejects.toMatchObject({ code: 'NOT_LEADER' });
+  }));
+
+test('a RocketMQ pull is served by the local replica', () =>
+  SimulatedCluster.run(6, async (cluster) => {
+    const { partitionOn, follower } = await setUp(cluster);
+    const { node } = cluster.sim(follower);
+    const queue = new MessageQueue(node, partitionOn(follower, { forward: true }), new ReadAhead(node.environment), []);
+    cluster.isolate(follower);
+    expect(await valuesOf(queue.read(0, 0))).toEqual(['a']);
   }));
 
 test('a forwarding handle asks the leader for what its replica does not know to be committed', () =>

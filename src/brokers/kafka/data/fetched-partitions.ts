@@ -15,7 +15,7 @@ import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
 import type { RequestContext } from '../server/contract.js';
 import { LeaderHints } from './leader-hints.js';
-import { preferredReplica } from './preferred-replica.js';
+import { nodesInRack, preferredReplica } from './preferred-replica.js';
 import { checkEpoch, checkLeader, isInternal, partitionOf, topicNamed, topicWithId } from './topics.js';
 
 type Request = RequestOf<typeof Fetch>;
@@ -86,12 +86,13 @@ export class FetchedPartitions {
     for (const { topic, topicId, partitions } of request.topics) {
       for (const position of partitions) stale.add(this.#set(this.usesIds ? topicId : topic, position));
     }
+    const nearby = nodesInRack(context.node, this.#rack);
     for (const entry of stale) {
       const waiting = context.budget.pace(ENTRY_STEPS);
       if (waiting !== undefined) await waiting;
       // Nothing would end a watch that began after `close`.
       if (context.connection.closed.aborted) return;
-      this.#watch(entry, context);
+      this.#watch(entry, context, nearby);
     }
     for (const { topic, topicId, partitions } of request.forgottenTopicsData) {
       for (const index of partitions) this.#forget(this.usesIds ? topicId : topic, index);
@@ -190,7 +191,7 @@ export class FetchedPartitions {
     if (entries!.size === 0) this.#topics.delete(topic);
   }
 
-  #watch(entry: Entry, context: RequestContext): void {
+  #watch(entry: Entry, context: RequestContext, nearby: readonly number[]): void {
     const { partition: index, fetchOffset, partitionMaxBytes } = entry.position;
     try {
       const topic = (this.usesIds ? topicWithId : topicNamed)(context, 'read', entry.topic);
@@ -198,7 +199,7 @@ export class FetchedPartitions {
       entry.partition = withoutRaftBatches(partitionOf(context.node, topic, index));
       this.#checkServed(entry, context);
       if (!Number.isSafeInteger(fetchOffset)) throw new KafkaError('OFFSET_OUT_OF_RANGE');
-      entry.preferred = preferredReplica(context.node, entry.partition, fetchOffset, this.#rack);
+      entry.preferred = preferredReplica(context.node, entry.partition, fetchOffset, nearby);
       if (entry.preferred !== undefined) {
         this.#failed.set(entry, Errors.NONE);
         this.#poll.delete(entry);

@@ -1,5 +1,5 @@
 // Three nodes in three racks. The long election timeout keeps a busy machine from moving leaders.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { ApiVersions, DescribeQuorum } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
 import { until, useKafka } from '../support/cluster.js';
@@ -22,8 +22,10 @@ test("a consumer is sent to its rack's follower, which serves it and nobody else
     kafka.nodes.every((node) => node.partition(name, 0).inSyncReplicas.length === 3),
   );
 
+  const announce = vi.spyOn(kafka.node(first).cluster, 'expectFollowerReads');
   const sent = { errorCode: 0, preferredReadReplica: second, highWatermark: 1, values: [] };
   expect(await fetchFrom(leader, name, 0, { rackId, maxWaitMs: 600_000 })).toMatchObject(sent);
+  expect(announce.mock.calls).toEqual([[name, 0]]);
   const served = { errorCode: 0, preferredReadReplica: -1, values: ['x'] };
   expect(await fetchFrom(follower, name, 0, { rackId })).toMatchObject(served);
   for (const other of ['', 'elsewhere', racks[first - 1]]) {
