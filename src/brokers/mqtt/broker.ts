@@ -13,12 +13,11 @@ import {
 import type { Queue, QueueEngine, QueueOwner, QueueSettings } from '../../queue/main.js';
 import { type ExchangeAccess, openExchanges, type PaceSteps, type RoutedMessage } from '../amqp/exchange-access.js';
 import type { Answers, Connected, MqttCommand, MqttMachine, Question, Will } from './machine.js';
+import { MACHINE_KIND, TOPIC } from './machine-topic.js';
 import { type MqttMessage, pack, toAmqp } from './messages.js';
 import { Reason, Refusal } from './packets.js';
 import { EXCHANGE } from './topics.js';
 
-export const MACHINE_KIND = 'mqtt';
-const TOPIC = '__mqtt';
 const MAX_RETAINED_PACKET_BYTES = 2 ** 20;
 /** How often a node asks for takeovers whose notice it may have missed. */
 const POLL_MS = 1000;
@@ -97,17 +96,23 @@ export class Broker {
     return new Promise((resolve) => this.node.environment.after(ms, resolve).unref());
   }
 
-  /** Takes a client id, from any other connection that has it. Call `leave` afterwards. */
+  /** Takes a client id, from any other connection that has it. Call `leave` afterwards. @throws Refusal */
   async join(member: Member, client: string, isClean: boolean, expiryMs: number, will?: Will): Promise<Connected> {
     const { environment } = this.node;
     // An idle machine session learns of its expiry only now.
     const policy = { when: isTransient, timeoutMs: TAKEOVER_MS, signal: this.signal };
     const connected = await retry(environment, policy, async () => {
       const [answer, session] = [this.submit(['connect', client, isClean, expiryMs, will]), this.#session];
-      const { holder } = (await answer) as Connected;
-      if (session === this.#session) this.#holder = holder;
-      return answer as Promise<Connected>;
+      const result = (await answer) as Connected | false;
+      if (result && session === this.#session) this.#holder = result.holder;
+      return result;
     });
+    if (!connected)
+      throw new Refusal(
+        Reason.quotaExceeded,
+        'too many wills are waiting: connect later, or without one',
+        'OVERLOADED',
+      );
     const { connection, holder, evicted } = connected;
     this.#members.set(connection, { member, holder });
     const deadline = environment.monotonic() + TAKEOVER_MS;
@@ -150,11 +155,12 @@ export class Broker {
   }
 
   /** Makes it the retained message of its topic, or with an empty payload removes that. @returns false if there is no room */
-  async retain(vhost: string, message: MqttMessage): Promise<boolean> {
+  async retain(vhost: string, message: MqttMessage, willOf?: string): Promise<boolean> {
     const packet = message.payload.length === 0 ? undefined : pack(message);
     if (packet !== undefined && packet.length > MAX_RETAINED_PACKET_BYTES) return false;
     const ttlMs = 1000 * (message.properties.messageExpiryInterval ?? Infinity);
-    return (await this.submit(['retain', `${vhost}\0${message.topic}`, packet, ttlMs, this.maxRetainedBytes])) === true;
+    const key = `${vhost}\0${message.topic}`;
+    return (await this.submit(['retain', key, packet, ttlMs, this.maxRetainedBytes, willOf])) === true;
   }
 
   /** Call it while the topology is current. @returns a promise only if `pace` did */

@@ -54,7 +54,7 @@ async function publishWill(
   report: (error: Error) => void,
 ): Promise<void> {
   const message = unpack(packet);
-  if (message.retain && !(await broker.retain(vhost, message))) broker.counts.dropped++;
+  if (message.retain && !(await broker.retain(vhost, message, client))) broker.counts.dropped++;
   await broker.engine.topology.whenCurrent();
   try {
     await broker.store(await broker.route(vhost, clientId, message, () => undefined));

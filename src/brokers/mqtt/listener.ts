@@ -2,10 +2,11 @@
 import type { Metric, Node, NodeOptions } from '../../main.js';
 import { queueMachines } from '../../queue/main.js';
 import { type RunningListener, startListener } from '../shared/kit.js';
-import { Broker, MACHINE_KIND } from './broker.js';
+import { Broker } from './broker.js';
 import { type Host, MqttConnection } from './connection.js';
 import { runDuties } from './duties.js';
 import { MqttMachine } from './machine.js';
+import { MACHINE_KIND } from './machine-topic.js';
 import { type MqttOptions, resolveMqttSettings } from './options.js';
 
 const CHECK_MS = 1000;

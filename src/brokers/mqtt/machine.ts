@@ -5,7 +5,7 @@
  * Connections, sessions and retained messages are numbered by stamps, which only rise. A connection belongs to a *holder*, the
  * machine session of its node, so a node that is lost counts as the loss of its connections, and their wills are published.
  */
-import type { Entry, PartedStateMachine, SessionInfo } from '../../main.js';
+import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { type RetainedMessage, RetainedMessages, type RetainedPage, type RetainedQuery } from './retained.js';
 
 /** After a takeover, the will waits so long for the old connection's node, which may have received a DISCONNECT. */
@@ -14,6 +14,10 @@ const EVICTION_MS = 1000;
 const WAKE_MS = 250;
 /** Beyond this, wills are published without their delay. */
 const MAX_WAITING_WILL_BYTES = 64 * 2 ** 20;
+/** Beyond this, connections with a will are refused. Due wills pile up while disks are full, and none is dropped. */
+const MAX_WILL_BYTES = 2 * MAX_WAITING_WILL_BYTES;
+/** What a will takes besides its packet. */
+const WILL_OVERHEAD_BYTES = 1024;
 const PART_ITEMS = 64;
 
 export interface Will {
@@ -60,7 +64,15 @@ export type MqttCommand =
   | readonly ['connect', client: string, isClean: boolean, expiryMs: number, will: Will | undefined]
   | readonly ['disconnect', client: string, connection: number, expiryMs: number, sendsWill: boolean]
   | readonly ['published', client: string, connection: number]
-  | readonly ['retain', key: string, packet: Uint8Array | undefined, ttlMs: number, maxBytes: number]
+  | readonly [
+      'retain',
+      key: string,
+      packet: Uint8Array | undefined,
+      ttlMs: number,
+      maxBytes: number,
+      willOf?: string | undefined,
+    ]
+  | readonly ['delete-vhost', vhost: string]
   | readonly ['clear-retained'];
 
 /** The answers to questions. */
@@ -100,6 +112,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | 
     this.#stamp = Math.max(this.#stamp + 1, entry.time);
     switch (command[0]) {
       case 'connect':
+        if (command[4] !== undefined && this.#willBytes >= MAX_WILL_BYTES) return false;
         return this.#connect(command[1], command[2], command[3], command[4], entry);
       case 'disconnect':
         this.#disconnect(command[1], command[2], command[3], command[4], entry);
@@ -108,7 +121,12 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | 
         this.#dropWills(command[1], ({ connection }) => connection === command[2]);
         return true;
       case 'retain':
+        // The will was deleted with its virtual host while the leader was publishing it.
+        if (command[5] !== undefined && !this.#wills.has(command[5])) return false;
         return this.#retain(command[1], command[2], command[3], command[4], entry);
+      case 'delete-vhost':
+        this.#deleteVirtualHost(command[1], entry);
+        return true;
       case 'clear-retained':
         this.retained = new RetainedMessages();
         return true;
@@ -216,6 +234,13 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | 
     return this.retained.set({ key, packet, stamp: this.#stamp, storedAt: time, expiresAt: time + ttlMs }, maxBytes);
   }
 
+  #deleteVirtualHost(vhost: string, entry: Entry): void {
+    const prefix = qualifyName(vhost, '');
+    for (const client of this.#wills.keys()) this.#dropWills(client, (will) => will.vhost === vhost);
+    for (const session of this.sessions.values()) if (session.client.startsWith(prefix)) this.#end(session, entry);
+    this.retained.deleteVirtualHost(vhost);
+  }
+
   #leave(session: Session, entry: Entry): void {
     const { will, expiryMs } = session;
     if (will !== undefined) {
@@ -250,13 +275,13 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, Connected | 
 
   #addWill(will: PendingWill): PendingWill {
     this.#wills.set(will.client, [...(this.#wills.get(will.client) ?? []), will]);
-    this.#willBytes += will.packet.length;
+    this.#willBytes += WILL_OVERHEAD_BYTES + will.packet.length;
     return will;
   }
 
   #dropWills(client: string, isDropped: (will: PendingWill) => boolean): void {
     const wills = this.#wills.get(client) ?? [];
-    for (const { packet } of wills.filter(isDropped)) this.#willBytes -= packet.length;
+    for (const { packet } of wills.filter(isDropped)) this.#willBytes -= WILL_OVERHEAD_BYTES + packet.length;
     const kept = wills.filter((will) => !isDropped(will));
     if (kept.length > 0) this.#wills.set(client, kept);
     else this.#wills.delete(client);

@@ -49,6 +49,11 @@ export class RetainedMessages {
     if (this.all[at]?.key === key) this.bytes -= sizeOf(this.all.splice(at, 1)[0]!);
   }
 
+  deleteVirtualHost(vhost: string): void {
+    const [from, to] = [this.#indexOf(`${vhost}\0`), this.#indexOf(`${vhost}\x01`)];
+    for (const message of this.all.splice(from, to - from)) this.bytes -= sizeOf(message);
+  }
+
   /** @returns when the next one expires */
   expire(now: number): number {
     this.all = this.all.filter(({ expiresAt }) => expiresAt > now);

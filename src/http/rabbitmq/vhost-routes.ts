@@ -4,6 +4,7 @@ import { textOf } from '../../brokers/amqp/protocol/methods.js';
 import { DEFAULT_VHOST, delayQueueName } from '../../brokers/amqp/routing/names.js';
 import { hasCode } from '../../brokers/amqp/server/virtual-host.js';
 import { Streams } from '../../brokers/amqp/streams/streams.js';
+import { deleteMqttState } from '../../brokers/mqtt/machine-topic.js';
 import type { AccessChange } from '../../cluster/access-changes.js';
 import { placeOf } from '../../cluster/queue-names.js';
 import type { VirtualHostSettings } from '../../controller/access-model.js';
@@ -60,6 +61,7 @@ export const vhostChanges: Routes = {
     }
     // First, since it may be refused, and it closes the connections that could declare more.
     await data.node.access.change([{ type: 'remove-vhost', name: vhost }], { by: caller.access });
+    await deleteMqttState(data.node, vhost);
     if (data.hasQueues) await deleteContents(data, vhost);
     return undefined;
   },
