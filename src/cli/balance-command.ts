@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
 import { MAX_PARALLEL } from '../client/admin/balance.js';
 import type { BalanceMove, BalancePlan } from '../client/admin/balance-plan.js';
-import { PARALLEL_MOVES, type ReplacedPartition } from '../client/admin/replica-moves.js';
+import type { ReplacedPartition } from '../client/admin/replica-moves.js';
 import { integerArgument } from '../input/argument.js';
 import { ask, type MoveFlags, nodeIds, print, withBroker, withThrottle } from './broker-command.js';
 import { outcomeOf, sentenceOf } from './moves-report.js';
@@ -12,7 +12,7 @@ import { catchingUp, ProgressLine } from './reports/progress-line.js';
 
 interface BalanceFlags extends MoveFlags {
   readonly dryRun?: boolean;
-  readonly parallel: number;
+  readonly parallel?: number;
   readonly exclude?: number[];
 }
 
@@ -23,7 +23,11 @@ export function balanceCommand(): Command {
   const command = new Command('balance')
     .description('even out replicas, bytes and leaders over the nodes and racks')
     .option('--dry-run', 'show the plan and change nothing')
-    .option('--parallel <n>', 'partitions that move at the same time', integerArgument(1, MAX_PARALLEL), PARALLEL_MOVES)
+    .option(
+      '--parallel <n>',
+      'partitions that move at the same time (default: one for every two nodes)',
+      integerArgument(1, MAX_PARALLEL),
+    )
     .option('--exclude <ids>', 'nodes that get no replicas; the partitions that they have are not changed', nodeIds)
     .addHelpText(
       'after',
@@ -74,7 +78,8 @@ async function run(admin: Admin, { json = false, throttle, parallel, exclude = [
   for (const name of Object.keys(SIGNALS)) process.once(name, onSignal);
   try {
     await admin.balance({
-      ...{ exclude, parallel, onPlan, onDone, signal: interrupt.signal },
+      ...{ exclude, onPlan, onDone, signal: interrupt.signal },
+      ...(parallel !== undefined && { parallel }),
       ...(throttle !== undefined && { throttle }),
       onProgress: (copy) => line.show(`${progress()}; ${catchingUp(copy)}`),
     });

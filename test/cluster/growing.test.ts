@@ -1,5 +1,5 @@
 // Growing, balancing and losing a rack, on simulated time. SCALE_NODES=30 SCALE_PARTITIONS=10000 is the size in docs/internals/scale.md.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { type Admin, type BalancePlan, Consumer, Producer } from '../../src/main.js';
 import { SimulatedCluster } from './simulated-cluster.js';
 
@@ -87,7 +87,11 @@ test('three nodes grow to five under load: even, nothing lost, and no writer wai
 
     const interrupt = new AbortController();
     const { signal } = interrupt;
-    await expect(admin.balance({ signal, onDone: () => interrupt.abort('enough') })).rejects.toBe('enough');
+    const onDone = vi.fn(() => interrupt.abort('enough'));
+    await expect(admin.balance({ signal, onDone })).rejects.toBe('enough');
+    await cluster.sleep(1000);
+    // Those that had begun: one for every two nodes.
+    expect(onDone).toHaveBeenCalledTimes(2);
     expect(await balanceAll(admin)).toBeGreaterThan(0);
     // The leaders are the preferred ones, so they come back after a restart.
     await load.stop();

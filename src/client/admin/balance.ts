@@ -6,22 +6,24 @@ import { VarveError } from '../../errors.js';
 import { inParallel } from '../../in-parallel.js';
 import { FrameType, type TransferLeadershipHeader } from '../../rpc/protocol.js';
 import type { ClusterClient } from '../cluster-client.js';
+import { type BalanceMove, type BalancePlan, type BalancePlanOptions, planBalance } from './balance-plan.js';
 import {
   assign,
   type Configuration,
   checkThrottle,
   type ManyMovesOptions,
   type MoveOptions,
-  PARALLEL_MOVES,
   type ReplacedPartition,
   THROTTLE_MIN,
 } from './replica-moves.js';
 import type { NodeDescription } from './topics.js';
-import { type BalanceMove, type BalancePlan, type BalancePlanOptions, planBalance } from './balance-plan.js';
 
 /** Of `Admin.balance`. Its `throttle` may be as low as 1 MiB a second. */
 export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
-  /** Partitions that move at the same time, up to 64; fewer if the throttle would leave one less than 1 MiB a second. Default 4. */
+  /**
+   * Partitions that move at the same time, up to 64; fewer if the throttle would leave one less than 1 MiB a second. Default: one for
+   * every two nodes. With more, the nodes of a small cluster take part in so many elections at once that producers notice.
+   */
   readonly parallel?: number;
   /** Told before anything is moved, and again if a plan has to be made anew. */
   readonly onPlan?: (plan: BalancePlan) => void;
@@ -35,22 +37,17 @@ const ABORT_GRACE_MS = 1000;
 const TRANSFER_ATTEMPTS = 3;
 
 export async function balance(cluster: ClusterClient, options: BalanceOptions): Promise<ReplacedPartition[]> {
-  const { signal, throttle, parallel: wanted = PARALLEL_MOVES, onPlan, onDone, onProgress } = options;
+  const { signal, throttle, parallel: wanted, onPlan, onDone, onProgress } = options;
   checkThrottle(throttle, 1);
-  if (!Number.isInteger(wanted) || wanted < 1 || wanted > MAX_PARALLEL)
+  if (wanted !== undefined && (!Number.isInteger(wanted) || wanted < 1 || wanted > MAX_PARALLEL))
     throw new VarveError(
       'INVALID_ARGUMENT',
       `invalid parallel ${wanted}: expected an integer from 1 to ${MAX_PARALLEL}`,
     );
-  const parallel = Math.min(wanted, Math.floor((throttle ?? Number.POSITIVE_INFINITY) / THROTTLE_MIN));
+  const most = Math.min(MAX_PARALLEL, Math.floor((throttle ?? Number.POSITIVE_INFINITY) / THROTTLE_MIN));
   const graceOver = new AbortController();
   const onAbort = (): void =>
     void cluster.environment.after(ABORT_GRACE_MS, () => graceOver.abort(signal!.reason)).unref();
-  const each: MoveOptions = {
-    signal: graceOver.signal,
-    ...(onProgress && { onProgress }),
-    ...(throttle !== undefined && { throttle: Math.floor(throttle / parallel) }),
-  };
   const results: ReplacedPartition[] = [];
   signal?.addEventListener('abort', onAbort);
   try {
@@ -59,6 +56,12 @@ export async function balance(cluster: ClusterClient, options: BalanceOptions): 
       signal?.throwIfAborted();
       onPlan?.(plan);
       isOutdated = false;
+      const parallel = Math.min(most, wanted ?? Math.max(1, Math.floor(plan.nodes.length / 2)));
+      const each: MoveOptions = {
+        signal: graceOver.signal,
+        ...(onProgress && { onProgress }),
+        ...(throttle !== undefined && { throttle: Math.floor(throttle / parallel) }),
+      };
       await inParallel(plan.moves, parallel, async (move) => {
         signal?.throwIfAborted();
         const { topic, partition } = move;
