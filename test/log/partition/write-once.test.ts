@@ -69,13 +69,22 @@ test('a replica is acknowledged only once the marks of its run are in the journa
   expect(marks).toHaveLength(LOGS + 1);
 });
 
-test('if the fsync of one segment fails, nothing of the run is durable', async () => {
+// A segment's first direct flush begins with an fsync of its directory.
+test.each([
+  ['directory', 0],
+  ['segment', 1],
+])('if the fsync of one %s fails, nothing of the run is durable', async (_, flushesBefore) => {
   const trace = new Trace();
-  const { logs } = await loaded({ trace });
+  const { store, logs } = await loaded({ trace });
+  if (flushesBefore > 0) {
+    await appendToAll(logs, SHARE);
+    await logs[0]!.flush();
+  }
+  expect(store.stats().journal.directFlushes).toBe(flushesBefore);
   await appendToAll(logs, SHARE);
   trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: 't-7.' });
   await expect(logs[0]!.flush()).rejects.toMatchObject({ code: 'DISK_FAILED' });
-  expect(logs.map((log) => log.durable)).toEqual(logs.map(() => 1));
+  expect(logs.map((log) => log.durable)).toEqual(logs.map(() => 1 + flushesBefore));
 });
 
 test('long appends bypass the journal only after a backlog, and short ones never', async () => {
