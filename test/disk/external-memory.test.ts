@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest';
-import { countMapping } from '../../src/disk/external-memory.js';
+import { NativeSegment } from '../../src/disk/native-segment.js';
 
 const MIB = 2 ** 20;
 vi.mock('node:v8', () => ({ getHeapStatistics: () => ({ heap_size_limit: 2 ** 32 }) }));
@@ -7,6 +7,8 @@ const v8 = vi.hoisted(() => ({ advance: 0, surges: 0 }));
 
 vi.mock('../../src/disk/addon.js', () => ({
   addon: () => ({
+    segmentSize: () => 1,
+    segmentBuffer: () => new ArrayBuffer(16 * MIB),
     adjustExternalMemory(added, deducted) {
       v8.advance += added - deducted;
       if (added > 0) v8.surges++;
@@ -14,12 +16,14 @@ vi.mock('../../src/disk/addon.js', () => ({
   }),
 }));
 
+const mapSegment = () => new NativeSegment('a.log', 16 * MIB, {}, () => {}).view(0, 1);
+
 it('tells V8 of mappings in a few large steps, and never deducts more than it has added', () => {
-  countMapping(16 * MIB);
+  mapSegment();
   expect(v8).toEqual({ advance: 0, surges: 0 });
 
   for (let count = 0; count < 256; count++) {
-    countMapping(16 * MIB);
+    mapSegment();
     expect(v8.advance).toBeGreaterThanOrEqual(0);
     expect(v8.advance).toBeLessThanOrEqual(1024 * MIB);
   }
