@@ -1,5 +1,5 @@
 /** What the kafkajs clients of a run share: their settings, the history, and the errors that no fault explains. */
-import type { Kafka, RetryOptions } from 'kafkajs';
+import type { Consumer, ConsumerRunConfig, Kafka, RetryOptions } from 'kafkajs';
 import { RunError } from '../../outcome/outcome.js';
 import type { ProcessCluster } from '../cluster/process-cluster.js';
 import type { BrokerRun } from '../load/load.js';
@@ -57,4 +57,22 @@ export async function connected(
   } finally {
     client.disconnect().catch(() => {});
   }
+}
+
+/**
+ * Runs a consumer, and stops it at the start of the first fetch at which `isDone` holds. No other moment is safe: when the list of
+ * brokers changes, kafkajs replaces its fetchers, and if it is stopped meanwhile, the new ones block the event loop for ever.
+ * @throws what made the consumer crash
+ */
+export async function consumeUntil(
+  consumer: Consumer,
+  config: ConsumerRunConfig,
+  isDone: () => boolean,
+): Promise<void> {
+  await new Promise<void>((resolve, reject) => {
+    consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
+    consumer.on(consumer.events.FETCH_START, () => void (isDone() && resolve()));
+    consumer.run(config).catch(reject);
+  });
+  await consumer.stop();
 }

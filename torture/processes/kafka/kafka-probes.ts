@@ -2,12 +2,12 @@
  * The probes of `varve torture kafka`. A Kafka client talks to the leaders on all nodes, so it cannot avoid a frozen one. A probe
  * gives up on a request after a second, and starts again with the metadata of its own node.
  */
-import type { Kafka, KafkaConfig, Producer } from 'kafkajs';
+import type { EachMessageHandler, Kafka, KafkaConfig, Producer } from 'kafkajs';
 import { PROBE_TOPIC } from '../cluster/topics.js';
 import { identityOf } from '../load/identified-value.js';
 import { LONG_MS, type Probes } from '../load/probes.js';
 import type { BackupContents } from '../load/restore-checker.js';
-import { connected, type Run } from './clients.js';
+import { connected, consumeUntil, type Run } from './clients.js';
 import { IDEMPOTENT, PRODUCER } from './writers.js';
 
 const TIMEOUT_MS = 1000;
@@ -122,15 +122,16 @@ export class KafkaProbes implements Probes {
     });
     await connected(consumer, async () => {
       await consumer.subscribe({ topics: [...cluster.topics], fromBeginning: true });
-      await consumer.run({
-        autoCommit: false,
-        eachMessage: async ({ topic, partition, message: { value } }) => {
-          const start = value?.toString('latin1', 0, end.length + 1) ?? '';
-          if (start === end) ended.add(`${topic}-${partition}`);
-          else if (!start.startsWith(END)) values.push(identityOf(value));
-        },
-      });
-      await cluster.until('the end of the restored partitions', async () => ended.size === cluster.partitions.length);
+      const eachMessage: EachMessageHandler = async ({ topic, partition, message: { value } }) => {
+        const start = value?.toString('latin1', 0, end.length + 1) ?? '';
+        if (start === end) ended.add(`${topic}-${partition}`);
+        else if (!start.startsWith(END)) values.push(identityOf(value));
+      };
+      let isDone = false;
+      const arrival = cluster
+        .until('the end of the restored partitions', async () => ended.size === cluster.partitions.length)
+        .finally(() => (isDone = true));
+      await Promise.all([arrival, consumeUntil(consumer, { autoCommit: false, eachMessage }, () => isDone)]);
     });
     return values;
   }

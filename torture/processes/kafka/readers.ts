@@ -3,9 +3,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Consumer, EachBatchPayload, TopicPartitionOffset } from 'kafkajs';
 import type { ReadRecord } from '../../checker/operation.js';
 import { identityOf } from '../load/identified-value.js';
-import { connected, nameOf, RETRY, type Run, SHORTEST_BACKOFF_MS, Sessions } from './clients.js';
+import { connected, consumeUntil, nameOf, RETRY, type Run, SHORTEST_BACKOFF_MS, Sessions } from './clients.js';
 
-const POLL_MS = 50;
 const FETCH_OFFSETS_MS = 200;
 /** A member leaves after about this long, and a new one joins. */
 const MEMBERSHIP_MS = 10_000;
@@ -52,21 +51,17 @@ export class ReadingGroup {
       allowAutoTopicCreation: false,
       retry: { ...RETRY, restartOnFailure: async () => false },
     });
-    let crash: Error | undefined;
-    consumer.on(consumer.events.CRASH, ({ payload }) => {
-      crash = payload.error;
-    });
     consumer.on(consumer.events.GROUP_JOIN, () => count('group joins'));
     return connected(consumer, async () => {
       await consumer.subscribe({ topics: [...cluster.topics], fromBeginning: true });
-      await consumer.run({ autoCommit: false, eachBatch: (payload) => this.#onBatch(consumer, payload) });
       const leavesAt = this.#isFinal
         ? Number.POSITIVE_INFINITY
         : performance.now() + MEMBERSHIP_MS * (0.5 + random.next());
-      while (crash === undefined && !this.members[member]!.isStopping && performance.now() < leavesAt)
-        await delay(POLL_MS);
-      if (crash !== undefined) throw crash;
-      await consumer.stop();
+      await consumeUntil(
+        consumer,
+        { autoCommit: false, eachBatch: (payload) => this.#onBatch(consumer, payload) },
+        () => this.members[member]!.isStopping || performance.now() >= leavesAt,
+      );
     });
   }
 
