@@ -21,12 +21,25 @@ import { tracedFileCalls } from './traced-files.js';
 
 const WRITERS: Readonly<Record<SegmentWriter, number>> = { mapped: 0, pwrite: 1, cheaper: 2 };
 
+/** Closed stores whose segments are still mapped by views, with their directories. The next store there deletes those files. */
+const closedStores = new Map<NativeStoreHandle, string>();
+
+function closedStoresAt(root: string): NativeStoreHandle[] {
+  for (const store of closedStores.keys()) {
+    if (addon().segmentStats(store).mappedSegments === 0) closedStores.delete(store);
+  }
+  return [...closedStores.keys()].filter((store) => closedStores.get(store) === root);
+}
+
 export class NativeBackend implements DiskBackend {
   readonly files: FileCalls;
   readonly maxUnsyncedFiles: number;
   readonly writeAnew: DiskBackend['writeAnew'];
   readonly #native = addon();
   readonly #store: NativeStoreHandle;
+  readonly #root: string;
+  /** Closed stores of this directory, as long as views keep their mappings. */
+  #earlier: NativeStoreHandle[];
   readonly #deleted: DeletedFiles;
   #journal: NativeJournal | undefined;
 
@@ -37,16 +50,18 @@ export class NativeBackend implements DiskBackend {
     const store = native.openStore(root, maxOpenFiles, trace?.handle);
     const files = trace === undefined ? fileCalls : tracedFileCalls(trace.handle);
     this.#store = store;
+    this.#root = root;
+    this.#earlier = closedStoresAt(root);
     this.maxUnsyncedFiles = maxOpenFiles;
     this.files = {
       ...files,
-      async rename(from, to) {
+      rename: async (from, to) => {
         await files.rename(from, to);
-        native.segmentFileRenamed(store, from, to);
+        for (const each of [store, ...this.#earlier]) native.segmentFileRenamed(each, from, to);
       },
-      async unlink(path) {
+      unlink: async (path) => {
         await files.unlink(path);
-        native.segmentFileRemoved(store, path);
+        for (const each of [store, ...this.#earlier]) native.segmentFileRemoved(each, path);
       },
     };
     if (trace === undefined)
@@ -96,7 +111,14 @@ export class NativeBackend implements DiskBackend {
   }
 
   stats(): SegmentStats {
-    return this.#native.segmentStats(this.#store);
+    const stats = this.#native.segmentStats(this.#store);
+    let { pinnedDeletedBytes } = stats;
+    this.#earlier = this.#earlier.filter((store) => {
+      const left = this.#native.segmentStats(store);
+      pinnedDeletedBytes += left.pinnedDeletedBytes;
+      return left.mappedSegments > 0;
+    });
+    return { ...stats, pinnedDeletedBytes };
   }
 
   openJournal(target: string, options: JournalOptions): BackendJournal {
@@ -110,6 +132,7 @@ export class NativeBackend implements DiskBackend {
       await this.#journal?.close();
     } finally {
       await this.#native.closeStore(this.#store);
+      closedStores.set(this.#store, this.#root);
     }
   }
 }

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { openTestJournal, temporaryDisk } from './temporary-disk.js';
+import { openTestDisk, openTestJournal, temporaryDisk } from './temporary-disk.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -128,4 +128,19 @@ test('a segment whose file was replaced under its name does not touch the other 
   expect((await disk.readFile('s.log'))!.toString()).toBe('another');
   await segment.sync();
   expect(segment.view(0, 1000).equals(Buffer.alloc(1000, 1))).toBe(true);
+});
+
+test('a removed file counts as pinned if a view of a closed disk on the same directory maps it', async () => {
+  const { root, disk } = await temporaryDisk();
+  const segment = disk.createSegment('s.log', { reserveBytes: MIB });
+  segment.append(Buffer.alloc(1000), 0, 1000);
+  const view = segment.view(0, 1000);
+  segment.close();
+  await disk.close();
+  const next = await openTestDisk(root);
+  await next.rename('s.log', 's.log.deleted');
+  expect(next.stats().pinnedDeletedBytes).toBe(0);
+  await next.removeFiles(['s.log.deleted']);
+  expect(next.stats().pinnedDeletedBytes).toBe(64 * KIB);
+  expect(view.length).toBe(1000);
 });
