@@ -1,6 +1,6 @@
 /** Edits a users file, for `varve user --users-file`. */
 import { existsSync, realpathSync, statSync } from 'node:fs';
-import { open, rename } from 'node:fs/promises';
+import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { type Document, isMap, isScalar, parseDocument, YAMLMap } from 'yaml';
 import { onFiles, syncDirectory } from '../../backup/files.js';
@@ -72,6 +72,9 @@ function save(given: string, document: Document): Promise<void> {
       if (old !== undefined) await file.chmod(old.mode);
       await file.writeFile(document.toString({ lineWidth: 0 }));
       await file.sync();
+    } catch (error) {
+      await rm(temporary, { force: true });
+      throw error;
     } finally {
       await file.close();
     }

@@ -9,7 +9,7 @@
  *   hosts/<host>/                all that one host needs
  */
 import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { replaceFile } from '../../backup/files.js';
 import { VarveError } from '../../errors.js';
@@ -52,7 +52,8 @@ export class ClusterFolder {
   /** Undefined for a new cluster. @throws VarveError INVALID_CONFIG if the folder holds something else */
   readLayout(): Layout | undefined {
     if (!this.#has(LAYOUT_FILE)) {
-      if (!existsSync(this.#root) || readdirSync(this.#root).length === 0) return undefined;
+      const names = existsSync(this.#root) ? readdirSync(this.#root) : [];
+      if (names.every((name) => name === `${LAYOUT_FILE}.tmp`)) return undefined;
       throw invalid(`${this.#root} is not empty and has no ${LAYOUT_FILE}: choose another folder with --out`);
     }
     const text = readTextFile(join(this.#root, LAYOUT_FILE));
@@ -145,7 +146,13 @@ export class ClusterFolder {
     if (this.#has(name)) return;
     const path = join(this.#root, name);
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true });
+    try {
+      writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true });
+    } catch (error) {
+      // The next run would keep a truncated file.
+      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') rmSync(path, { force: true });
+      throw error;
+    }
     this.written.push(name);
   }
 

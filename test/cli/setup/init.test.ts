@@ -5,11 +5,11 @@ import { expect, test } from 'vitest';
 import { parseConfig, readConfigFile } from '../../../src/cli/config-file.js';
 import { LISTENERS } from '../../../src/cli/dev-settings.js';
 import { nodeSettings, SETTINGS } from '../../../src/cli/settings.js';
+import { leave, noSmallDisk, smallDisk } from '../../disk/small-disk.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { varve } from '../varve.js';
 
-function folder() {
-  const out = temporaryDirectory();
+function folder(out = temporaryDirectory()) {
   const read = (name: string) => readFileSync(join(out, name), 'utf8');
   const names = () =>
     readdirSync(out, { recursive: true, encoding: 'utf8' }).filter((name) => statSync(join(out, name)).isFile());
@@ -148,4 +148,23 @@ test('a layout that was saved on Windows still takes hosts', async () => {
   writeFileSync(join(out, 'cluster.json'), `\uFEFF${read('cluster.json').replaceAll('\n', '\r\n')}`);
   expect(await init('b')).toMatchObject({ code: 0 });
   expect(names()).toContain('hosts/b/node-2.yaml');
+});
+
+test.skipIf(noSmallDisk)('runs that a full disk has ended leave no truncated file for the next one', async () => {
+  const disk = await smallDisk(2 ** 20);
+  const { init, contents, names } = folder(join(disk, 'cluster'));
+  let failures = 0;
+  for (; ; failures++) {
+    await leave(disk, 4096 * failures);
+    const { code, stderr } = await init('a');
+    rmSync(join(disk, 'ballast'));
+    if (code === 0) break;
+    expect(stderr).toMatch(/space/);
+  }
+  expect(failures).toBeGreaterThan(3);
+  const whole = folder();
+  await whole.init('a');
+  expect(names()).toEqual(whole.names());
+  expect(Object.values(contents())).not.toContain('');
+  expect(contents()['hosts/a/install.sh']).toBe(whole.read('hosts/a/install.sh'));
 });
