@@ -61,7 +61,7 @@ import { comparisonsOf, isWide } from './result/comparisons.js';
 const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** What a strike takes, mostly the restart and the election. */
-const STRIKE_SECONDS = 5;
+const STRIKE_SECONDS = 6.5;
 /** Rounds and curves leave at most this part of a time budget to the strikes. */
 const STRIKES_BUDGET_SHARE = 0.5;
 /** A first guess at the extra rounds after one round, for the progress line. */

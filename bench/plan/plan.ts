@@ -99,7 +99,8 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     recordBytes: [1024],
     rounds: 3,
     extraRounds: 50,
-    seconds: 0.2,
+    // A burst of twice the length varies just as much, so the number of bursts decides how narrow an interval gets.
+    seconds: 0.1,
     warmUpSeconds: 0.04,
     // A node lowers its compiler's threshold after 10 s (src/cli/eager-compilation.ts), and compiles for some more.
     firstLoadSeconds: 16,
@@ -107,8 +108,8 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     strikes: 1,
     curves: false,
     // With the installation and the build of a fresh clone, 5 minutes.
-    budgetSeconds: 215,
-    about: 'all settings at 1 KiB in many short rounds, 1 strike per fault, in under 4 minutes',
+    budgetSeconds: 240,
+    about: 'all settings at 1 KiB in many short rounds, 1 strike per fault, in 4 minutes',
   },
   quick: {
     ...BASE,
