@@ -144,6 +144,12 @@ export class Producer {
    * @throws VarveError CLOSED, INVALID_ARGUMENT, INVALID_TOPIC, BATCH_TOO_LARGE: the record was not taken
    */
   enqueue(record: ProducerRecord, callback: SendCallback): boolean {
+    if (typeof callback !== 'function') {
+      throw new VarveError(
+        'INVALID_ARGUMENT',
+        'enqueue needs a callback (error, offset, partition) as its second argument; use send() for a promise',
+      );
+    }
     this.#checkRecord(record);
     if (!this.#writable) return false;
     // Even without interceptors, the other way allocates an iterator and a closure's context.

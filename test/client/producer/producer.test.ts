@@ -282,6 +282,14 @@ describe('a record without a value', () => {
 });
 
 describe('enqueue', () => {
+  it('refuses a record without a callback, and does not send it', async () => {
+    const cluster = await start(1, { t: 1 });
+    const p = producer(cluster);
+    expect(() => p.enqueue({ topic: 't', value: 'a' }, undefined!)).toThrow(/needs a callback/);
+    await p.send({ topic: 't', value: 'b' });
+    expect(valuesOf(cluster.partition())).toEqual(['b']);
+  });
+
   it('calls back with offset and partition, in order, without promises', async () => {
     const cluster = await start(1, { t: 3 });
     const p = producer(cluster, { partitioner: 'round-robin' });
