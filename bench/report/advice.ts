@@ -171,7 +171,9 @@ class Adviser {
 
   #lossText(worst: SurvivalResult): string {
     if (worst.verified?.lost === 0) return `happened to lose nothing in ${strikesText(worst)}`;
-    const lost = worst.verified === undefined ? 'left the log unreadable' : `lost up to ${lostText(worst)} records`;
+    const strike = worst.strikes.find(({ lost }) => lost === worst.verified?.lost);
+    const rate = strike === undefined ? '' : ` at ${count(strike.recordsPerSecond)} records/s`;
+    const lost = worst.verified === undefined ? 'left the log unreadable' : `lost ${lostText(worst)} records${rate}`;
     const violation = worst.broken === undefined ? '' : ', which violates its guarantee';
     return `${lost} (${this.#faultText(worst)}; worst of ${strikesText(worst)})${violation}`;
   }

@@ -54,7 +54,9 @@ export function speedTables(result: BenchResult): TextTable[] {
       ],
       rows: cells,
       leftColumns: 4,
-      note: `Medians of bursts of ${result.plan.seconds} s. Baselines in records/s: ${baselines.join(', ')}.${compression}`,
+      note:
+        `Medians of bursts of ${result.plan.seconds} s. They are unpaired and some rest on few rounds, so compare settings by the ` +
+        `paired ratios. fsyncs/s are the leader's. Baselines in records/s: ${baselines.join(', ')}.${compression}`,
     };
     return [rates, ...costTable(result, recordBytes)];
   });

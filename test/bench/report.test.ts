@@ -219,13 +219,13 @@ describe('advice', () => {
   test('covers acks, flush, batching and compression, with the worst loss of any fault', () => {
     const text = textOf();
     expect(text).toMatch(
-      /acks=1 waits only for the leader.* 1\.\d+× the throughput of acks=all \([\d.]+–[\d.]+, [a-z ]+\) and lost up to 4.800 records \(leader isolated/,
+      /acks=1 waits only for the leader.* 1\.\d+× the throughput of acks=all \([\d.]+–[\d.]+, [a-z ]+\) and lost 4.800 records at [\d.]+k records\/s \(leader isolated/,
     );
     expect(text).toMatch(/acks=0 waits for no acknowledgement/);
     expect(text).toMatch(
-      /flush=async .* lost up to 200 records \(simulated power cut of all nodes; worst of 10 strikes\)/,
+      /flush=async .* lost 200 records at [\d.]+k records\/s \(simulated power cut of all nodes; worst of 10 strikes\)/,
     );
-    expect(text).toMatch(/flush=none .* lost up to 5.000 records/);
+    expect(text).toMatch(/flush=none .* lost 5.000 records at /);
     expect(text).toMatch(/Batching: .* one-record batches gave 0\.\d+×/);
     expect(text).toMatch(/Compression: .* zstd gave 0\.\d+× \(.*\) at a compression ratio of 4\.20/);
     expect(text).toMatch(/with one-record batches, .* with a linger of 20 ms, .* with zstd/);
