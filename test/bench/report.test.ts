@@ -237,6 +237,12 @@ describe('advice', () => {
     expect(text.match(/not statistically significant/g)).toHaveLength(8);
   });
 
+  test('gives a loss with the rate of the strike that caused it', () => {
+    const milder = { rate: 'low', recordsPerSecond: 300, lost: 1, windowMs: 3 } as const;
+    const text = textOf({ survival: result.survival.map((one) => ({ ...one, strikes: [milder, ...one.strikes] })) });
+    expect(text).toMatch(/flush=none .* lost 5.000 records at 10\.0k records\/s/);
+  });
+
   test('says that a setting may lose records even if it lost none', () => {
     const text = textOf({ survival: result.survival.map((one) => ({ ...one, verified: CLEAN })) });
     expect(text).toMatch(/flush=none .* can lose .* happened to lose nothing in 10 strikes/);
