@@ -18,6 +18,10 @@ describe('flags become a plan', () => {
     expect(plan.survival).toBe('cells');
   });
 
+  test('the start preset leaves one of its five minutes for the build of a fresh clone', () => {
+    expect(planFrom({ preset: 'start' }).budgetSeconds).toBeLessThanOrEqual(4 * 60);
+  });
+
   test('the headline preset is acks=all, flush=sync with 8 producers × window 128, in five rounds or more', () => {
     const plan = planFrom({ preset: 'headline' });
     expect(plan).toMatchObject({ acks: ['all'], flush: ['sync'], producers: 8, window: 128, recordBytes: [100, 1024] });
