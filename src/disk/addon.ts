@@ -117,6 +117,7 @@ interface Addon {
     relaxedDirectFlushBytes: number,
     directMarkMaxMs: number,
     spareFiles: readonly string[],
+    /** Gets the current state, not an event: two calls may report the same. */
     progress: (
       durableTicket: number,
       error: VarveError | undefined,

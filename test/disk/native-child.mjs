@@ -174,8 +174,10 @@ const scenes = {
   /** Ends by itself although nothing was closed; what waits for a callback gets it first. */
   'no-close'(root) {
     const store = openStore(root);
+    let known = 0;
     const log = openJournal(store, root, (durable) => {
-      if (durable > 0) report({ durable });
+      if (durable !== known) report({ durable });
+      known = durable;
     });
     native.journalAppend(store, log, 2, 0, 0, Buffer.from('x'), 0);
   },
