@@ -1,4 +1,5 @@
 /** `Node.addGroupStore`: how a broker that keeps its own consumer groups shows them to `varve group` and to the lag metric. */
+import { checkCallback } from '../check-callback.js';
 import { NATIVE_PROTOCOL } from '../controller/position-state.js';
 import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
@@ -39,6 +40,8 @@ export function addGroupStore(stores: Map<string, GroupStore>, store: GroupStore
     const expected = 'expected an unused name of lowercase letters, digits and "-"';
     throw new VarveError('INVALID_ARGUMENT', `invalid group protocol ${shown(protocol)}: ${expected}`);
   }
+  // These two are asked of every store, so a missing one would break the listing or the metrics of all.
+  for (const name of ['names', 'led'] as const) checkCallback(`group store's ${name}`, store[name]);
   stores.set(protocol, store);
   return () => {
     if (stores.get(protocol) === store) stores.delete(protocol);

@@ -2,6 +2,7 @@
  * Settings of a node: who it is, who its peers are, which topics there are, and its limits. Checked once, then frozen.
  * The lists of peers and topics are where a cluster begins; the controller knows what has changed since.
  */
+import { checkCallback } from '../check-callback.js';
 import { CONTROLLER_TOPIC, FEATURE_LEVEL } from '../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import { isLongTopic, MAX_TOPIC_LENGTH, TOPIC_PATTERN } from '../topic-name.js';
@@ -237,6 +238,9 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     );
   }
 
+  for (const name of ['onEvent', 'authorize'] as const) {
+    if (options[name] != null) asConfig(name, () => checkCallback('callback', options[name]));
+  }
   if (options.accessFile !== undefined && options.authorize !== undefined) {
     throw invalid('accessFile and authorize are both set: use only one source of ACLs');
   }

@@ -3,6 +3,7 @@
  * has the room of the majority that must store its commands, so one full disk among three blocks nobody.
  */
 import type { Channel, DiskLevel, Node } from '../main.js';
+import { check, FUNCTION } from './contract/arguments.js';
 import { type Lifetime, Signal } from './contract/waiting.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 
@@ -46,6 +47,7 @@ export class DiskAlarm {
   }
 
   watch(onChange: (reason: string | undefined) => void): () => void {
+    check('onChange', onChange, FUNCTION);
     const watcher = (reason: string | undefined): void => onChange(reason);
     this.#watchers.add(watcher);
     return () => void this.#watchers.delete(watcher);

@@ -236,6 +236,7 @@ export class SharedPartition {
 
   /** Calls back once, in a later task, when an acquisition may succeed. @returns a function that ends the watch */
   watch(onReady: () => void): () => void {
+    if (typeof onReady !== 'function') throw new VarveError('INVALID_ARGUMENT', 'invalid onReady: expected a function');
     const { environment } = this.#host.node;
     let isDue = false;
     const check = (): void => {

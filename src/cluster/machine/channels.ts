@@ -3,6 +3,7 @@
  * delay Raft. A ChannelCall frame has the header [name, crc] and its reply [crc]; the bodies are encoded as commands are.
  * A client may give its request as a third field of the header instead.
  */
+import { checkCallback } from '../../check-callback.js';
 import { VarveError } from '../../errors.js';
 import { pack, unpack } from '../../machine/values.js';
 import type { Reply } from '../../rpc/connection.js';
@@ -40,6 +41,7 @@ export class Channel<Request = unknown, Response = unknown> {
    * @returns a function that stops that; @throws VarveError INVALID_ARGUMENT if it is served already
    */
   serve(handler: ChannelHandler<Request, Response>, options: ChannelServeOptions = {}): () => void {
+    checkCallback('channel handler', handler);
     if (this.#handler !== undefined) {
       throw new VarveError('INVALID_ARGUMENT', `channel ${shown(this.#name)} is already served on this node`);
     }

@@ -1,4 +1,5 @@
 /** `node.access`: lists and changes the users, rules, virtual hosts and policies that the cluster stores, and follows them on this node. */
+import { checkCallback } from '../../check-callback.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../controller/access-model.js';
 import { type AccessState, ruleKey } from '../../controller/access-state.js';
 import { type Environment, sleep } from '../../environment.js';
@@ -74,6 +75,7 @@ export class ClusterAccess {
    * @returns a function that ends the watch
    */
   watch(onChange: () => unknown): () => void {
+    checkCallback('onChange', onChange);
     return this.#watchers.addDeferred(() => {
       const result = onChange();
       if (!(result instanceof Promise)) return;

@@ -1,4 +1,5 @@
 /** Answers the activity channel (cluster/activity.ts) from the brokers' sources, and with what the node knows itself. */
+import { checkCallback } from '../../check-callback.js';
 import { VarveError } from '../../errors.js';
 import { pack } from '../../machine/values.js';
 import type { Connection } from '../../rpc/connection.js';
@@ -54,6 +55,12 @@ export class NodeActivity {
   }
 
   add(source: ActivitySource): () => void {
+    if (typeof source !== 'object' || source === null) {
+      throw new VarveError('INVALID_ARGUMENT', `invalid activity source ${shown(source)}: expected an object`);
+    }
+    for (const name of [...BROKER_KINDS, 'disconnect'] as const) {
+      if (source[name] != null) checkCallback(`activity source's ${name}`, source[name]);
+    }
     this.#sources.add(source);
     return () => void this.#sources.delete(source);
   }

@@ -6,6 +6,7 @@
  * Failure. A failed disk: the node leaves Raft (a node that can't store a term must not take part) and goes on serving
  * reads of what is committed. A broken invariant: `onFatal` of the options, after everything was cut off.
  */
+import { checkCallback } from '../../check-callback.js';
 import { shortageText } from '../../disk/disk-errors.js';
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
@@ -383,6 +384,7 @@ export class Node {
    * @returns a function that removes them
    */
   addMetrics(source: MetricSource): () => void {
+    checkCallback('metric source', source);
     this.#metricSources.add(source);
     return () => void this.#metricSources.delete(source);
   }

@@ -2,6 +2,7 @@
  * What `/readyz` reports besides the state of the disk and the replicas: state machines that have stopped, listeners that only
  * some nodes have, and the checks of brokers. The loss of a minority of the nodes is never a reason.
  */
+import { checkCallback } from '../../check-callback.js';
 import type { Environment } from '../../environment.js';
 import { majority } from '../../raft/quorum.js';
 import type { ControlPlane } from '../control/control-plane.js';
@@ -52,6 +53,7 @@ export class ReadinessChecks {
   }
 
   add(check: ReadinessCheck): () => void {
+    checkCallback('readiness check', check);
     this.#checks.add(check);
     return () => void this.#checks.delete(check);
   }

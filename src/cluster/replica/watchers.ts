@@ -1,3 +1,5 @@
+import { checkCallback } from '../../check-callback.js';
+
 /** Callbacks that are told of changes. They are called synchronously, possibly from inside Raft, and must only take note. */
 export class Watchers {
   /** Undefined until the first one is added: most replicas of a node are followers, which nobody watches. */
@@ -16,6 +18,7 @@ export class Watchers {
 
   /** For callbacks of users, which may do anything: one call in a microtask covers all changes so far. */
   addDeferred(onChange: () => void): () => void {
+    checkCallback('onChange', onChange);
     let isDue = false;
     const note = (): void => {
       if (isDue) return;

@@ -1,7 +1,7 @@
 /** This node's copy of the topology, kept current under a lease (topology-leases.ts), and its changes to it. */
 import { isDeepStrictEqual } from 'node:util';
 import { type Channel, invariant, type MachineHandle, type MachineSession, type Node, VarveError } from '../../main.js';
-import { checkEntry } from '../contract/arguments.js';
+import { check, checkEntry, FUNCTION } from '../contract/arguments.js';
 import {
   LEASE_MS,
   type Milestone,
@@ -84,6 +84,7 @@ export class TopologyCopy implements Topology {
   }
 
   watch(onChange: (change: TopologyChange) => void): () => void {
+    check('onChange', onChange, FUNCTION);
     const watcher = (change: TopologyChange): void => onChange(change);
     this.#watchers.add(watcher);
     return () => void this.#watchers.delete(watcher);
