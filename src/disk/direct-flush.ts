@@ -9,6 +9,8 @@ import { DURABLE_MARK_RECORD_TYPE, STORED_RECORD_TYPE } from './journal-format.j
 const SHARE_BYTES = 24 * 1024;
 const SHORT_PER_SHARE = 6;
 const LOADED_RECORDS = 1024;
+const MAX_DEBT_BYTES = 2 * 1024 * 1024;
+const FORGIVEN_BYTES = 128 * 1024;
 
 /** Of records[from, end), those of `directLogs` are flushed directly and the others are journalled. */
 export interface DirectRun {
@@ -32,6 +34,8 @@ export class DirectFlush {
   readonly #relaxedMinBytes: number;
   /** By log: what its last record said, if that was a stored one. */
   readonly #known = new Map<number, { readonly epoch: number; readonly generation: number }>();
+  /** By log. */
+  readonly #debtBytes = new Map<number, number>();
   #loadedUntilTicket = 0;
   #marks: Mark[] = [];
   /** By log. */
@@ -62,7 +66,7 @@ export class DirectFlush {
     let totalBytes = 0;
     for (const [log, bytes] of shares) {
       if (bytes >= shareBytes) totalBytes += bytes;
-      else shares.delete(log);
+      if (bytes < shareBytes || (this.#debtBytes.get(log) ?? 0) > bytes + FORGIVEN_BYTES) shares.delete(log);
     }
     if (totalBytes >= minBytes) this.#loadedUntilTicket = records[end - 1]!.ticket + LOADED_RECORDS;
     if (shares.size === 0 || first > this.#loadedUntilTicket) return { end };
@@ -72,12 +76,16 @@ export class DirectFlush {
   /** To be told of every record that is journalled, in order. */
   note(record: PendingRecord): void {
     if (this.#awaitedMinBytes === 0 && this.#relaxedMinBytes === 0) return;
-    if (record.type === STORED_RECORD_TYPE) this.#known.set(record.log, record);
-    else this.#known.delete(record.log);
+    const { log, type, length, ticket } = record;
+    if (type !== STORED_RECORD_TYPE) return void this.#known.delete(log);
+    this.#known.set(log, record);
+    const debt = (this.#debtBytes.get(log) ?? 0) + (ticket <= this.#loadedUntilTicket ? -length : length);
+    this.#debtBytes.set(log, Math.max(0, Math.min(debt, MAX_DEBT_BYTES)));
   }
 
   addMark(record: PendingRecord, now: number): void {
     this.#since ??= now;
+    this.#debtBytes.delete(record.log);
     const position = record.position + record.length;
     const { log, epoch, generation, segmentBaseOffset, lastOffset, hwFloor } = record;
     const last = this.#lastMark.get(log);

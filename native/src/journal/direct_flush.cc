@@ -12,6 +12,10 @@ constexpr uint64_t kShareBytes = uint64_t{24} << 10;
 constexpr uint64_t kShortPerShare = 6;
 // A backlog counts as load for this many records. A fast device catches up between backlogs even at full rate.
 constexpr uint64_t kLoadedRecords = 1024;
+// Write-behind leaves about this much of a segment dirty.
+constexpr uint64_t kMaxDebtBytes = uint64_t{2} << 20;
+// A run takes along a debt that is at most this much larger than its own share.
+constexpr uint64_t kForgivenBytes = uint64_t{128} << 10;
 
 }  // namespace
 
@@ -43,7 +47,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
   std::erase_if(run.direct_logs, [&](uint32_t log) {
     const uint64_t bytes = std::exchange(known_[log].run_bytes, 0);
     if (bytes >= share_bytes) total_bytes += bytes;
-    return bytes < share_bytes;
+    return bytes < share_bytes || known_[log].debt_bytes > bytes + kForgivenBytes;
   });
   if (total_bytes >= min_bytes) loaded_until_ticket_ = records[run.end - 1].ticket + kLoadedRecords;
   if (first > loaded_until_ticket_) run.direct_logs.clear();
@@ -54,12 +58,17 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
 void DirectFlush::note(const PendingRecord& record) {
   if (awaited_min_bytes_ == 0 && relaxed_min_bytes_ == 0) return;
   if (record.log >= known_.size()) known_.resize(record.log + 1);
-  known_[record.log] = {record.type == kStoredRecordType, record.epoch, record.generation};
+  const bool is_stored = record.type == kStoredRecordType;
+  const uint64_t bytes = is_stored ? record.length : 0;
+  uint64_t debt = known_[record.log].debt_bytes;
+  debt = record.ticket <= loaded_until_ticket_ ? debt - std::min(debt, bytes) : std::min(debt + bytes, kMaxDebtBytes);
+  known_[record.log] = {is_stored, record.epoch, record.generation, debt};
 }
 
 // A later mark of a segment says what an earlier one of it said, and more. Those of different segments keep their order.
 void DirectFlush::add_mark(const PendingRecord& record, Clock::time_point now) {
   if (!since_) since_ = now;
+  if (record.log < known_.size()) known_[record.log].debt_bytes = 0;
   const uint64_t end = record.position + record.length;
   if (const auto last = last_mark_.find(record.log); last != last_mark_.end()) {
     Mark& mark = marks_[last->second];

@@ -13,6 +13,10 @@
 // threshold, which shows a backlog, and for a while after that. `none` records never cause an fsync, so they count only
 // if somebody waits for them.
 //
+// A segment's fsync also writes the dirty pages of batches that went through the journal before. After a hiccup under a light
+// load, that would make the stall several times longer. So those bytes are a log's debt, which it pays off by journalling as
+// many under load; until then it does not qualify.
+//
 // Journal thread only.
 #pragma once
 
@@ -86,6 +90,7 @@ class DirectFlush {
     bool is_known = false;
     int32_t epoch = 0;
     uint64_t generation = 0;
+    uint64_t debt_bytes = 0;
     uint64_t run_bytes = 0;  // 0 outside `next_run`
   };
 
