@@ -57,6 +57,7 @@ export function costTable({ cells }: BenchResult, recordBytes: number): TextTabl
     return [[...settingCells(settings), limitedBy, ...cpu, ...traffic, shown(fsyncs, (each) => count(1000 * each))]];
   });
   if (rows.length === 0) return [];
+  const hasNone = cells.some(({ settings }) => settings.recordBytes === recordBytes && settings.flush === 'none');
   return [
     {
       title: `Cost of a record of ${bytes(recordBytes)}`,
@@ -69,7 +70,10 @@ export function costTable({ cells }: BenchResult, recordBytes: number): TextTabl
       note:
         'Sums over all nodes, as medians of the rounds. These carry over to another machine better than rates do. "Limited by" ' +
         'client or node means processor time, so more or faster cores would raise the rate; with disk, processors were idle ' +
-        'while the leader waited for fsyncs.',
+        'while the leader waited for fsyncs.' +
+        (hasNone
+          ? ' flush=none writes each byte twice: under load, the other modes bypass the journal by fsyncing segments.'
+          : ''),
     },
   ];
 }

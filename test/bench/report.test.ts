@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { type AdviceInput, adviceFor } from '../../bench/report/advice.js';
 import { escapeHtml } from '../../harness/report/elements.js';
 import { count, duration, milliseconds, ratio, whole } from '../../harness/report/format.js';
+import { costTable } from '../../bench/report/comparison-tables.js';
 import { resultPage } from '../../bench/report/html.js';
 import { resultText } from '../../bench/report/table.js';
 import { resultJunit } from '../../bench/report/junit.js';
@@ -266,4 +267,12 @@ test('numbers read as people write them', () => {
   expect([0.634, 12.34, 200].map(ratio)).toEqual(['0.63', '12.3', '200']);
   expect([5, 59.6, 125].map(duration)).toEqual(['5 s', '1 m 00 s', '2 m 05 s']);
   expect(whole(1_234_567)).toBe('1\u202f234\u202f567');
+});
+
+test('the table of costs explains the device bytes of flush=none only where that mode was measured', () => {
+  const result = cannedResult();
+  const others = { ...result, cells: result.cells.filter(({ settings }) => settings.flush !== 'none') };
+  const noteOf = (of: BenchResult) => costTable(of, result.cells[0]!.settings.recordBytes)[0]!.note;
+  expect(noteOf(result)).toContain('flush=none writes each byte twice');
+  expect(noteOf(others)).not.toContain('flush=none');
 });
