@@ -30,6 +30,7 @@ import { hasValidCrc } from '../record/validate-batch.js';
 import { hasMaxTimestampAt, headerFault } from './header-fault.js';
 import type { SegmentName } from './file-names.js';
 import type { Evictable, MappedSegments } from './mapped-segments.js';
+import type { SealBuilder } from './seal.js';
 import type { SegmentIndexes } from './segment-indexes.js';
 
 /** Covers the walk from an index entry. A view of the whole file would be free with a mapping, but not without one. */
@@ -115,6 +116,8 @@ export class Segment implements SegmentName, Evictable {
   /** Bytes from here on were stored through this mapping: they are in memory, as far as anybody can know. */
   residentFrom: number;
   recentlyUsed = false;
+  /** Of a segment that this process created: it has seen every batch that was appended. */
+  sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
   #file: SegmentFile | undefined;

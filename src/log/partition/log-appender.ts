@@ -305,7 +305,10 @@ export class LogAppender {
       this.#tail.push(baseOffset, segment.place + position);
       if (hasProducerAt(bytes, pos)) this.#producers.apply(bytes, pos, hidden.count);
       else if (isControlAt(bytes, pos)) hidden.noteBatches(bytes, pos, pos + size);
-      segment.indexes.add(position, baseOffset + lastOffsetDeltaAt(bytes, pos), maxTimestampAt(bytes, pos));
+      const lastOffset = baseOffset + lastOffsetDeltaAt(bytes, pos);
+      const maxTimestamp = maxTimestampAt(bytes, pos);
+      segment.indexes.add(position, lastOffset, maxTimestamp);
+      segment.sealBuilder?.add(bytes, pos, size, lastOffset, maxTimestamp);
       position += size;
       pos += size;
     }

@@ -23,7 +23,7 @@ import {
   segmentPaths,
 } from '../../segment/file-names.js';
 import type { MappedSegments } from '../../segment/mapped-segments.js';
-import type { SealIdentity } from '../../segment/seal.js';
+import { SealBuilder, type SealIdentity } from '../../segment/seal.js';
 import { type DamagedRange, Segment, type SegmentParts, type SegmentSource } from '../../segment/segment.js';
 import { SegmentIndexes } from '../../segment/segment-indexes.js';
 import { SegmentList } from '../../segment/segment-list.js';
@@ -349,7 +349,7 @@ export class LogSegments {
     invariant(!this.#names.has(file), `${this.directory}: ${file} is to be created twice`);
     const created = this.#createFile(name);
     const indexes = new SegmentIndexes(base, this.#options.indexIntervalBytes);
-    return this.#segment({
+    const segment = this.#segment({
       name,
       place,
       length: 0,
@@ -363,6 +363,8 @@ export class LogSegments {
       file: created,
       indexes,
     });
+    segment.sealBuilder = new SealBuilder(this.identityOf(segment));
+    return segment;
   }
 
   #createFile(name: SegmentName): SegmentFile {

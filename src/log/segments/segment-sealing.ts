@@ -1,6 +1,8 @@
 /**
- * Sealing a segment that has ended: its index files, then its seal. Done by a checkpoint, before its row says so; the walk
- * over the headers gives the event loop its turn again and again.
+ * Sealing a segment that has ended: its index files, then its seal. Done by a checkpoint, before its row says so.
+ *
+ * The seal is built as batches are appended, because reading whole segments back would starve the writers. Only a segment that was
+ * reopened or cut is walked, in pieces that are read off the event loop.
  *
  * A fault met on the way is no matter of the checkpoint: the segment stays without a seal, reads of the fault are told,
  * and `Log.verify` says where it is.
@@ -33,7 +35,8 @@ export async function sealSegment(
     await segment.prepareLookup();
     if (isGone()) return;
     if (segment.hasUnsavedIndexes) await segment.indexes.save(disk, segment.stem);
-    const seal = await walk(segment, identity, isGone, environment);
+    const built = segment.sealBuilder?.seal();
+    const seal = built?.length === length ? built : await walk(segment, identity, isGone, environment);
     if (seal !== undefined && !isGone()) await disk.replaceFile(sealPath(segment), encodeSeal(seal));
   } catch (error) {
     const isFault = error instanceof VarveError && (error.code === 'CORRUPT_LOG' || segment.isPoisoned);
@@ -52,7 +55,8 @@ async function walk(
   const { length } = segment;
   let expected = segment.base;
   for (let position = 0; position < length; ) {
-    await segment.warm(position, BYTES_PER_TURN);
+    // Not `warm`, which takes what was appended to be in memory still.
+    if (!isGone()) await segment.file.touch(position, Math.min(BYTES_PER_TURN, length - position));
     if (isGone()) return undefined;
     const turnEnd = position + BYTES_PER_TURN;
     for (let count = 0; count < BATCHES_PER_TURN && position < length && position < turnEnd; count++) {

@@ -1,5 +1,15 @@
 // Log.repair: a damaged replica gets back what it lost from another one, and is byte for byte what it was.
-import { closeSync, openSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { VarveError } from '../../../src/errors.js';
@@ -143,22 +153,41 @@ test.each([
   await sound.store.close();
 });
 
-test('a header that had rotted before its segment was sealed can be repaired: the seal does not speak for it', async () => {
-  const [sound, rotten] = await replicas();
-  const [first] = logFiles(rotten.path);
-  const position = 30 * batchSizeAt(readFileSync(first!), 0);
-  const file = openSync(first!, 'r+');
-  // In the CRC itself.
-  writeSync(file, Buffer.of(0x5a), 0, 1, position + 18);
-  closeSync(file);
-  await rotten.store.checkpoint();
-  await rotten.log.verify();
-  expect(rotten.log.damaged).toHaveLength(1);
-  await rotten.log.repair(sourceOf(sound.log));
-  expect(rotten.log.damaged).toEqual([]);
-  await rotten.store.close();
-  await sound.store.close();
-});
+test.for(['as it was appended', 'by a walk'])(
+  'a header that rots before its segment is sealed %s can be repaired',
+  async (how) => {
+    const [sound, written] = await replicas();
+    let rotten = written;
+    if (how === 'by a walk') {
+      // A segment that was reopened before it ended.
+      const bytes = batches();
+      const cut = 50 * batchSizeAt(bytes, 0);
+      await written.store.close();
+      const begun = await open(temporaryDirectory());
+      begun.log.appendReplicated(bytes, 0, cut, 2);
+      await begun.store.close();
+      rotten = await open(begun.path);
+      for (let at = cut; at < bytes.length; at += cut) rotten.log.appendReplicated(bytes, at, at + cut, 2);
+      await rotten.log.flush();
+      rotten.log.advanceHighWatermark(600);
+    }
+    const [first] = logFiles(rotten.path);
+    const position = 30 * batchSizeAt(readFileSync(first!), 0);
+    const file = openSync(first!, 'r+');
+    // In the CRC itself.
+    writeSync(file, Buffer.of(0x5a), 0, 1, position + 18);
+    closeSync(file);
+    await rotten.store.checkpoint();
+    // A walk must not seal what is corrupted.
+    expect(existsSync(first!.replace(/log$/, 'seal'))).toBe(how !== 'by a walk');
+    await rotten.log.verify();
+    expect(rotten.log.damaged).toHaveLength(1);
+    await rotten.log.repair(sourceOf(sound.log));
+    expect(rotten.log.damaged).toEqual([]);
+    await rotten.store.close();
+    await sound.store.close();
+  },
+);
 
 test('damage that reaches below the log start is mended although nobody has that part any more', async () => {
   const [sound, rotten] = await replicas();

@@ -1,5 +1,5 @@
 // Log.verify: whatever is wrong with a segment that has ended is found, remembered, and never cut off.
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { Log } from '../../../src/log/log.js';
@@ -178,6 +178,37 @@ test('bytes of another log in the place of a segment are found by its seal', asy
   expect(damaged).toMatchObject([{ position: 0, reason: expect.stringContaining('do not match the seal') }]);
   await expect(log.read(Number.parseInt(file.split('/').at(-1)!, 10))).rejects.toMatchObject({ code: 'CORRUPT_LOG' });
   expect((await other.verify()).segments).toBe(0);
+  await store.close();
+});
+
+test('a seal is made of what was appended, not of what the file holds by the next checkpoint', async () => {
+  const path = temporaryDirectory();
+  const { store, log } = await open(path);
+  await append(log, 300);
+  expect(files(path, '.seal')).toEqual([]);
+  const [first] = files(path, '.log');
+  const builder = new BatchBuilder();
+  builder.append(1, null, 'another'.padEnd(RECORD_BYTES, '.'));
+  const foreign = builder.finish();
+  // All but the offset, size and epoch of the sixth batch, with a good CRC.
+  const file = openSync(first!, 'r+');
+  writeSync(file, foreign, 16, foreign.length - 16, 5 * foreign.length + 16);
+  closeSync(file);
+  await store.checkpoint();
+  const { damaged } = await log.verify();
+  expect(damaged).toMatchObject([{ position: 0, reason: expect.stringContaining('do not match the seal') }]);
+  await store.close();
+});
+
+test('a segment that was begun before the store was opened gets a seal over all of it', async () => {
+  const path = await closedStore();
+  const { store, log } = await open(path);
+  await append(log, 200);
+  await store.checkpoint();
+  const seals = files(path, '.seal').map((file) => decodeSeal(readFileSync(file))!);
+  expect(seals).toHaveLength(5);
+  expect(seals[4]!.batches).toBe(seals[4]!.end - seals[3]!.end);
+  expect(await log.verify()).toMatchObject({ damaged: [], resealed: [] });
   await store.close();
 });
 
