@@ -54,12 +54,15 @@ async function walk(
   const builder = new SealBuilder(identity);
   const { length } = segment;
   let expected = segment.base;
+  let touchedTo = 0;
   for (let position = 0; position < length; ) {
-    // Not `warm`, which takes what was appended to be in memory still.
-    if (!isGone()) await segment.file.touch(position, Math.min(BYTES_PER_TURN, length - position));
+    if (position >= touchedTo && !isGone()) {
+      touchedTo = Math.min(position + BYTES_PER_TURN, length);
+      // Not `warm`, which assumes that appended bytes are still in memory.
+      await segment.file.touch(position, touchedTo - position);
+    }
     if (isGone()) return undefined;
-    const turnEnd = position + BYTES_PER_TURN;
-    for (let count = 0; count < BATCHES_PER_TURN && position < length && position < turnEnd; count++) {
+    for (let count = 0; count < BATCHES_PER_TURN && position < touchedTo; count++) {
       const end = segment.checkedEnd(position, expected);
       const batch = segment.batchAt(position, end);
       // A seal over a header that had been corrupted would speak against every repair.
