@@ -39,6 +39,7 @@ test('every hook refuses what it could not call, and keeps nothing of it', () =>
         register((() => []) as never)();
       }
       expect(() => node.addActivity(undefined as never)).toThrow(refusal('an object'));
+      node.addActivity(Object.assign(() => {}, { connections: () => [] }))();
       await expect(node.addedMetrics()).resolves.toBeInstanceOf(Array);
       expect(node.committedOffsets()).toEqual([]);
     },

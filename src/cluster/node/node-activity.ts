@@ -55,7 +55,7 @@ export class NodeActivity {
   }
 
   add(source: ActivitySource): () => void {
-    if (typeof source !== 'object' || source === null) {
+    if (Object(source) !== source) {
       throw new VarveError('INVALID_ARGUMENT', `invalid activity source ${shown(source)}: expected an object`);
     }
     for (const name of [...BROKER_KINDS, 'disconnect'] as const) {
