@@ -2,12 +2,11 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
 import { LeaderBalance } from '../../../src/cluster/control/leader-balance.js';
-import type { NodeEvent } from '../../../src/cluster/node-options.js';
 import { handOver, handOverAll } from '../../../src/cluster/replica/leadership-handover.js';
 import type { Replica } from '../../../src/cluster/replica/replica.js';
 import { type Environment, systemEnvironment } from '../../../src/environment.js';
 import { producedBatch } from '../../../torture/images/produced-batch.js';
-import { batchOf, startCluster, type TestCluster, until } from '../harness.js';
+import { batchOf, startCluster, until } from '../harness.js';
 import { SimulatedCluster } from '../simulated-cluster.js';
 
 /**
@@ -170,30 +169,21 @@ test('a leader that nobody confirms refuses no batch for what its log says', asy
   expect(answers).toMatchObject([{ reason: { code: 'NOT_LEADER' } }, { reason: { code: 'NOT_LEADER' } }]);
 });
 
-/**
- * The leadership of a new cluster was handed over before its leader had committed anything. When that happened meanwhile, the
- * leader could not write down who the members are, took that for a contradiction, and stopped.
- */
-test('the first leader of a cluster can be asked at once to hand over', async () => {
-  let cluster: TestCluster | undefined;
-  const events: NodeEvent[] = [];
-  let asked = 0;
-  const onEvent = (event: NodeEvent): void => {
-    events.push(event);
-    if (event.event !== 'leadership' || asked > 0) return;
-    // Before any follower can have answered.
-    queueMicrotask(() => {
-      const replica = cluster?.replicas().find(({ isLeader }) => isLeader);
-      if (replica === undefined || replica.mayRead) return;
-      asked++;
-      replica.transferLeadership((replica.leader % 3) + 1).catch(() => {});
-    });
-  };
-  cluster = await startCluster(3, { onEvent });
-  await cluster.leader();
-  expect(asked).toBe(1);
-  expect(events.filter(({ event }) => event === 'fatal')).toEqual([]);
-  await cluster.settled();
+// A first leader records the members after its first commit, which Raft refuses during a transfer.
+test.for([1, 2, 3])('the first leader of a partition can be asked at once to hand over (seed %i)', async (seed) => {
+  await SimulatedCluster.run(seed, async (cluster) => {
+    const replicas = () => cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');
+    const leader = () => replicas().find(({ isLeader }) => isLeader);
+    const created = cluster.admin().createTopic('new');
+    while (leader() === undefined) await cluster.sleep(0.01);
+    expect(leader().mayRead).toBe(false);
+    const next = (leader().leader % 3) + 1;
+    await leader().transferLeadership(next);
+    await created;
+    await cluster.until(() => replicas().every(({ log }) => log.configurations.length > 0));
+    expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
+    expect(replicas().map((replica) => replica.leader)).toEqual([next, next, next]);
+  });
 });
 
 /**
