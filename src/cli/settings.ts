@@ -269,7 +269,7 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: 'store.directFlushBytes',
     flag: '--direct-flush-bytes <size>',
-    help: 'backlog from which busy partitions are fsynced in their segments and bypass the journal; 0: off (default: 256KiB)',
+    help: 'lasting backlog from which busy partitions are fsynced in their segments and bypass the journal; 0: off (default: 256KiB)',
     ...size(STORE_RANGES.directFlushBytes),
   },
   {

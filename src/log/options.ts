@@ -35,7 +35,7 @@ export interface StoreOptions {
   /** Under `flush: 'async'` appends wait while more bytes than this are not on disk. Default 8 MiB. */
   readonly asyncMaxBytes: number;
   /**
-   * Once this many bytes wait for a sync, logs with a large share of them are made durable in their segments, without a copy
+   * While this many bytes keep waiting for a sync, logs with a large share of them are made durable in their segments, without a copy
    * in the journal (docs/internals/store.md, "Direct flush"). 0: never. Default 256 KiB.
    */
   readonly directFlushBytes: number;
