@@ -5,6 +5,7 @@
 import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
 import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 import type { SegmentName } from '../segment/file-names.js';
+import { isSealMark, type SealMark } from '../segment/seal.js';
 import type { DamagedRange } from '../segment/segment.js';
 
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
@@ -17,6 +18,8 @@ export interface SegmentState extends SegmentName {
   readonly maxTimestamp?: number;
   /** It ended, and its index files are on disk: nothing needs to be looked at to open it. */
   readonly sealed?: true;
+  /** Until then, its seal so far, by length. Missing: sealing reads the whole segment. */
+  readonly sealMarks?: readonly SealMark[];
   /** When its first and last bytes were stored, by this machine's clock (ms since 1970). Missing: not known. */
   readonly firstAppend?: number;
   readonly lastAppend?: number;
@@ -86,8 +89,13 @@ export function isLogState(value: unknown): value is LogState {
 
 function isSegmentState(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false;
-  const { base, tag, length, damaged = [] } = value as Partial<SegmentState>;
-  return [base, tag, length].every(isNatural) && Array.isArray(damaged);
+  const { base, tag, length, damaged = [], sealMarks = [] } = value as Partial<SegmentState>;
+  return (
+    [base, tag, length].every(isNatural) &&
+    Array.isArray(damaged) &&
+    Array.isArray(sealMarks) &&
+    sealMarks.every(isSealMark)
+  );
 }
 
 function isNatural(value: unknown): boolean {

@@ -33,6 +33,11 @@ export interface SegmentSeal {
   readonly checksum: number;
 }
 
+/** The seal of a segment's first `length` bytes, from which a builder can continue. Checkpoints store these. */
+export type SealMark = readonly [length: number, end: number, batches: number, maxTimestamp: number, checksum: number];
+
+/** About the most that must be read back to seal a truncated segment. */
+const MARK_INTERVAL_BYTES = 4 * 1024 * 1024;
 const MAGIC = 'VARVSEAL';
 const VERSION = 1;
 const CRC_AT = 48;
@@ -45,22 +50,38 @@ export class SealBuilder {
   #end: number;
   #length = 0;
   #maxTimestamp = -1;
+  /** Earlier states, by length. */
+  readonly #marks: SealMark[];
 
-  constructor({ topicId, partition, base }: SealIdentity) {
+  /** @param marks of another builder for the same segment: this one continues from the last */
+  constructor({ topicId, partition, base }: SealIdentity, marks: readonly SealMark[] = []) {
     const identity = Buffer.alloc(28);
     identity.write(topicId, 0, 'hex');
     identity.writeUInt32LE(partition, 16);
     identity.writeBigUInt64LE(BigInt(base), 20);
     this.#checksum = crc32c(identity, 0, identity.length);
     this.#end = base;
+    this.#marks = [...marks];
+    const last = this.#marks.pop();
+    if (last !== undefined) [this.#length, this.#end, this.#batches, this.#maxTimestamp, this.#checksum] = last;
   }
 
   add(bytes: Uint8Array, headerAt: number, size: number, lastOffset: number, maxTimestamp: number): void {
+    if (this.#length >= (this.#marks.length + 1) * MARK_INTERVAL_BYTES) this.#marks.push(this.#mark());
     this.#checksum = crc32c(bytes, headerAt, headerAt + BATCH_HEADER_BYTES, this.#checksum);
     this.#batches++;
     this.#length += size;
     this.#end = lastOffset + 1;
     this.#maxTimestamp = Math.max(this.#maxTimestamp, maxTimestamp);
+  }
+
+  /** Those that hold for a segment of `length` bytes, including the present state unless the segment was truncated. */
+  marks(length: number): SealMark[] {
+    return [...this.#marks, this.#mark()].filter((mark) => mark[0] <= length);
+  }
+
+  #mark(): SealMark {
+    return [this.#length, this.#end, this.#batches, this.#maxTimestamp, this.#checksum];
   }
 
   seal(): SegmentSeal {
@@ -72,6 +93,10 @@ export class SealBuilder {
       checksum: this.#checksum,
     };
   }
+}
+
+export function isSealMark(value: unknown): value is SealMark {
+  return Array.isArray(value) && value.length === 5 && value.every(Number.isInteger);
 }
 
 export function encodeSeal(seal: SegmentSeal): Buffer {

@@ -116,7 +116,7 @@ export class Segment implements SegmentName, Evictable {
   /** Bytes from here on were stored through this mapping: they are in memory, as far as anybody can know. */
   residentFrom: number;
   recentlyUsed = false;
-  /** Of a segment that this process created: it has seen every batch that was appended. */
+  /** While the segment is active, it has seen every batch. Undefined if the checkpoint had no marks. */
   sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;

@@ -13,7 +13,7 @@ import {
   STORED_RECORD_TYPE,
 } from '../../src/disk/journal-format.js';
 import { SharedMemoryFile } from '../../src/disk/volatile-file.js';
-import { CHECKPOINT_FILE, decodeCheckpoint } from '../../src/journal/checkpoint.js';
+import { CHECKPOINT_FILE, decodeCheckpoint, encodeCheckpoint } from '../../src/journal/checkpoint.js';
 import { BATCH_HEADER_BYTES, batchSizeAt, lastOffsetAt } from '../../src/record/record-batch.js';
 import { parseLogFileName, parsePartitionDirectory, sameSegment } from '../../src/segment/file-names.js';
 import { META_FILE } from '../../src/store/recovery/data-directory.js';
@@ -100,6 +100,14 @@ export function powerCutImage(directory: string, survives: () => boolean, durabl
     }
   }
   return copy;
+}
+
+/** Rewrites the seal marks in the checkpoint of a closed store. */
+export function editSealMarks(directory: string, edit): void {
+  const file = join(directory, CHECKPOINT_FILE);
+  const checkpoint = decodeCheckpoint(readFileSync(file), file);
+  for (const row of checkpoint.logs.flatMap(({ segments }) => segments)) row.sealMarks &&= edit(row.sealMarks);
+  writeFileSync(file, encodeCheckpoint(checkpoint));
 }
 
 /** The records of all valid groups; nothing is asked about their order. */

@@ -402,6 +402,11 @@ export class LogSegments {
       indexes,
       file,
     });
+    const { sealMarks = [] } = row;
+    // Appends can only continue a seal that reaches the end.
+    if (isActive ? (sealMarks.at(-1)?.[0] ?? 0) === length : sealMarks.length > 0) {
+      segment.sealBuilder = new SealBuilder(this.identityOf(segment), sealMarks);
+    }
     if (!isActive && row.maxTimestamp === undefined) await segment.findMaxTimestamp();
     if (!isActive || length === 0) return segment;
     await segment.prepareLookup();

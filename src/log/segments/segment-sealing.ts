@@ -1,8 +1,8 @@
 /**
  * Sealing a segment that has ended: its index files, then its seal. Done by a checkpoint, before its row says so.
  *
- * The seal is built as batches are appended, because reading whole segments back would starve the writers. Only a segment that was
- * reopened or cut is walked, in pieces that are read off the event loop.
+ * The seal is built as batches are appended, because reading whole segments back would starve the writers. A truncated segment is
+ * read from the seal's last mark on, and one without marks from its start, in pieces and off the event loop.
  *
  * A fault met on the way is no matter of the checkpoint: the segment stays without a seal, reads of the fault are told,
  * and `Log.verify` says where it is.
@@ -35,8 +35,7 @@ export async function sealSegment(
     await segment.prepareLookup();
     if (isGone()) return;
     if (segment.hasUnsavedIndexes) await segment.indexes.save(disk, segment.stem);
-    const built = segment.sealBuilder?.seal();
-    const seal = built?.length === length ? built : await walk(segment, identity, isGone, environment);
+    const seal = await finishSeal(segment, identity, isGone, environment);
     if (seal !== undefined && !isGone()) await disk.replaceFile(sealPath(segment), encodeSeal(seal));
   } catch (error) {
     const isFault = error instanceof VarveError && (error.code === 'CORRUPT_LOG' || segment.isPoisoned);
@@ -45,17 +44,17 @@ export async function sealSegment(
 }
 
 /** Undefined when the segment changed meanwhile. */
-async function walk(
+async function finishSeal(
   segment: Segment,
   identity: SealIdentity,
   isGone: () => boolean,
   environment: Environment,
 ): Promise<SegmentSeal | undefined> {
-  const builder = new SealBuilder(identity);
   const { length } = segment;
-  let expected = segment.base;
+  const builder = new SealBuilder(identity, segment.sealBuilder?.marks(length));
+  let { length: position, end: expected } = builder.seal();
   let touchedTo = 0;
-  for (let position = 0; position < length; ) {
+  while (position < length) {
     if (position >= touchedTo && !isGone()) {
       touchedTo = Math.min(position + BYTES_PER_TURN, length);
       // Not `warm`, which assumes that appended bytes are still in memory.

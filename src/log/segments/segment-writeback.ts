@@ -122,7 +122,7 @@ export class SegmentWriteback {
   /** To be taken after `take`: what is being sealed counts as sealed, since a checkpoint that says so follows the work. */
   rows(): SegmentState[] {
     return this.#parts.list.all.map((segment) => {
-      const { base, tag, length, damaged, maxTimestamp, firstAppend, lastAppend } = segment;
+      const { base, tag, length, damaged, maxTimestamp, firstAppend, lastAppend, sealBuilder } = segment;
       const isSealed = segment.sealed || this.#sealing.has(segment);
       return {
         base,
@@ -131,6 +131,7 @@ export class SegmentWriteback {
         ...(maxTimestamp < Number.POSITIVE_INFINITY && { maxTimestamp }),
         ...(damaged.length > 0 && { damaged }),
         ...(isSealed && { sealed: true as const }),
+        ...(!isSealed && length > 0 && sealBuilder !== undefined && { sealMarks: sealBuilder.marks(length) }),
         firstAppend,
         lastAppend,
       };

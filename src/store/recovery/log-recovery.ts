@@ -28,6 +28,7 @@ import {
   sameSegment,
   setAsideName,
 } from '../../segment/file-names.js';
+import { SealBuilder } from '../../segment/seal.js';
 import { cutDamage, type DamagedRange } from '../../segment/segment.js';
 import { SegmentIndexes } from '../../segment/segment-indexes.js';
 import { DurableBatches } from './durable-batches.js';
@@ -140,6 +141,8 @@ class LogRecovery {
   #segments: SegmentState[] = [];
   #at: ScanStart;
   #lastIndexes: SegmentIndexes | undefined;
+  /** Of the segments that were scanned from their start, by path. */
+  readonly #seals = new Map<string, SealBuilder>();
   readonly #cuts: CutBytes[] = [];
   readonly #setAside: string[];
   #rewrittenBytes = 0;
@@ -401,9 +404,13 @@ class LogRecovery {
   /** `durable`: what every batch must agree with; without it new epochs may begin. */
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
+    const path = this.#path(segment);
+    const { topicId, partition } = this.#fold.state;
+    if (start.position === 0) this.#seals.set(path, new SealBuilder({ topicId, partition, base: segment.base }));
+    const seal = this.#seals.get(path);
     return scanSegment(
       this.#disk,
-      this.#path(segment),
+      path,
       start,
       limit,
       (position, size, baseOffset, lastOffset, epoch, maxTimestamp, bytes, at) => {
@@ -414,6 +421,7 @@ class LogRecovery {
         if (why !== undefined) this.#wrong ??= { position, offset: baseOffset, why };
         if (this.#wrong !== undefined) return;
         indexes.add(position, lastOffset, maxTimestamp);
+        seal?.add(bytes, at, size, lastOffset, maxTimestamp);
         if (epoch > this.#epochs.lastEpoch) this.#epochs.append(epoch, baseOffset);
         this.#configurations.noteBatches(bytes, at, at + size);
         this.#hidden.noteBatches(bytes, at, at + size);
@@ -480,6 +488,9 @@ class LogRecovery {
     damaged: readonly DamagedRange[],
     known: Partial<Pick<SegmentState, 'maxTimestamp' | 'sealed' | 'firstAppend' | 'lastAppend'>>,
   ): void {
+    // A scan skips damage, and then its seal is not that of the segment.
+    const needsSeal = !known.sealed && length > 0 && damaged.length === 0;
+    const seal = needsSeal ? this.#seals.get(this.#path({ base, tag })) : undefined;
     this.#segments.push({
       base,
       tag,
@@ -487,6 +498,7 @@ class LogRecovery {
       ...(known.maxTimestamp !== undefined && { maxTimestamp: known.maxTimestamp }),
       ...(damaged.length > 0 && { damaged }),
       ...(known.sealed && { sealed: true as const }),
+      ...(seal !== undefined && { sealMarks: seal.marks(length) }),
       ...(known.firstAppend !== undefined && { firstAppend: known.firstAppend }),
       ...(known.lastAppend !== undefined && { lastAppend: known.lastAppend }),
     });

@@ -18,7 +18,7 @@ import { openStore, type Store } from '../../../src/store/store.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { batchSizeAt, stampBatch } from '../../../src/record/record-batch.js';
 import { encodeMarker } from '../../../src/record/transaction-marker.js';
-import { crashImage, temporaryDirectory } from '../crash-image.js';
+import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
 import { Faults, openFailing } from '../failing-disk.js';
 
 const MIB = 1024 * 1024;
@@ -159,13 +159,14 @@ test.for(['as it was appended', 'by a walk'])(
     const [sound, written] = await replicas();
     let rotten = written;
     if (how === 'by a walk') {
-      // A segment that was reopened before it ended.
+      // A segment that an earlier release began.
       const bytes = batches();
       const cut = 50 * batchSizeAt(bytes, 0);
       await written.store.close();
       const begun = await open(temporaryDirectory());
       begun.log.appendReplicated(bytes, 0, cut, 2);
       await begun.store.close();
+      editSealMarks(begun.path, () => undefined);
       rotten = await open(begun.path);
       for (let at = cut; at < bytes.length; at += cut) rotten.log.appendReplicated(bytes, at, at + cut, 2);
       await rotten.log.flush();

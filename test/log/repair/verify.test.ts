@@ -200,18 +200,6 @@ test('a seal is made of what was appended, not of what the file holds by the nex
   await store.close();
 });
 
-test('a segment that was begun before the store was opened gets a seal over all of it', async () => {
-  const path = await closedStore();
-  const { store, log } = await open(path);
-  await append(log, 200);
-  await store.checkpoint();
-  const seals = files(path, '.seal').map((file) => decodeSeal(readFileSync(file))!);
-  expect(seals).toHaveLength(5);
-  expect(seals[4]!.batches).toBe(seals[4]!.end - seals[3]!.end);
-  expect(await log.verify()).toMatchObject({ damaged: [], resealed: [] });
-  await store.close();
-});
-
 test('a seal that is gone or cannot be read is written anew once every batch checked out', async () => {
   const path = await closedStore();
   const seals = files(path, '.seal');

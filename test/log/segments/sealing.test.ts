@@ -1,0 +1,79 @@
+// Sealing gives the right seal without reading the segment back, which would stall writers.
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Segment } from '../../../src/segment/segment.js';
+import { openStore } from '../../../src/store/store.js';
+import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
+import { replicateRecords } from '../replicated-records.js';
+
+const MIB = 2 ** 20;
+const VALUE = 'x'.repeat(MIB / 4);
+
+async function open(path) {
+  const store = await openStore(path, { create: true, journalFileBytes: 4 * MIB, checkpointIntervalMs: 3_600_000 });
+  onTestFinished(() => store.close());
+  return { path, store, log: await store.openLog('t', 0, { segmentBytes: 10 * MIB, replicated: true }) };
+}
+
+async function appendTo(log, end) {
+  while (log.end < end) replicateRecords(log, VALUE);
+  await log.flush();
+}
+
+/** 36 of the 39 batches that fit in the first segment; a checkpoint covers 20. */
+async function nearlyFull() {
+  const replica = await open(temporaryDirectory());
+  await appendTo(replica.log, 20);
+  await replica.store.checkpoint();
+  await appendTo(replica.log, 36);
+  return replica;
+}
+
+/** Seals the first segment and verifies the seal. @returns the number of batches that sealing read */
+async function seal({ store, log }) {
+  const read = vi.spyOn(Segment.prototype, 'batchAt');
+  onTestFinished(() => read.mockRestore());
+  await store.checkpoint();
+  const count = read.mock.contexts.filter((segment) => segment === log.segments.list.all[0]).length;
+  expect(log.segments.list.all[0].sealed).toBe(true);
+  expect(await log.verify()).toMatchObject({ segments: 1, damaged: [], resealed: [] });
+  return count;
+}
+
+const restart = ({ store, path }) => store.close().then(() => open(path));
+const crash = ({ path }) => open(crashImage(path));
+const HISTORIES = [
+  ['no restart', (replica) => replica],
+  ['a restart', restart],
+  ['a crash', crash],
+  ['a crash and a restart', (replica) => crash(replica).then(restart)],
+];
+
+test.for(HISTORIES)('a roll after %s reads nothing', async ([, history]) => {
+  const replica = await history(await nearlyFull());
+  await appendTo(replica.log, 41);
+  expect(await seal(replica)).toBe(0);
+});
+
+test.for(HISTORIES)('a truncation after %s reads from the last multiple of 4 MiB on', async ([, history]) => {
+  const replica = await history(await nearlyFull());
+  replica.log.truncate(19);
+  expect(await seal(replica)).toBe(3);
+});
+
+test('a segment that rolled just before a crash is read by recovery alone', async () => {
+  const replica = await nearlyFull();
+  await appendTo(replica.log, 41);
+  expect(await seal(await crash(replica))).toBe(0);
+});
+
+test.for([
+  ['no marks, as in earlier releases', () => undefined],
+  ['marks that end too early', (marks) => marks.slice(0, -1)],
+])('a segment whose checkpoint has %s is read once', async ([, edit]) => {
+  const { store, path } = await nearlyFull();
+  await store.close();
+  editSealMarks(path, edit);
+  const replica = await open(path);
+  await appendTo(replica.log, 41);
+  expect(await seal(replica)).toBe(39);
+});
