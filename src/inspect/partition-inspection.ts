@@ -93,6 +93,7 @@ async function inspectSegment(
     base: row.base,
     end,
     length: row.length,
+    sealed: row.sealed === true,
     epoch: epochBefore(state, row.base),
     known: damaged,
   };

@@ -36,6 +36,8 @@ export interface SegmentLook {
   readonly base: number;
   readonly end: number;
   readonly length: number;
+  /** The checkpoint says that its seal is written. */
+  readonly sealed: boolean;
   /** Epoch of the batch before; −1: none is known. */
   readonly epoch: number;
   readonly known: readonly { readonly from: number; readonly to: number; readonly reason: string }[];
@@ -156,6 +158,8 @@ async function checkSeal(
   if (bytes === undefined) return 'missing';
   const seal = decodeSeal(bytes);
   if (seal === undefined) return 'unusable';
+  // Left from before a truncation or a crash: a checkpoint replaces it.
+  if (!look.sealed && seal.length !== look.length) return 'missing';
   if (found === undefined) return 'unchecked';
   return sameSeal(seal, found.seal()) ? 'right' : 'wrong';
 }
