@@ -66,6 +66,11 @@ export class SealBuilder {
     if (last !== undefined) [this.#length, this.#end, this.#batches, this.#maxTimestamp, this.#checksum] = last;
   }
 
+  /** Bytes of the batches so far. */
+  get length(): number {
+    return this.#length;
+  }
+
   add(bytes: Uint8Array, headerAt: number, size: number, lastOffset: number, maxTimestamp: number): void {
     if (this.#length >= (this.#marks.length + 1) * MARK_INTERVAL_BYTES) this.#marks.push(this.#mark());
     this.#checksum = crc32c(bytes, headerAt, headerAt + BATCH_HEADER_BYTES, this.#checksum);

@@ -405,8 +405,7 @@ class LogRecovery {
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
     const path = this.#path(segment);
-    const { topicId, partition } = this.#fold.state;
-    if (start.position === 0) this.#seals.set(path, new SealBuilder({ topicId, partition, base: segment.base }));
+    if (start.position === 0) this.#seals.set(path, this.#checkpointedSeal(segment));
     const seal = this.#seals.get(path);
     return scanSegment(
       this.#disk,
@@ -421,12 +420,21 @@ class LogRecovery {
         if (why !== undefined) this.#wrong ??= { position, offset: baseOffset, why };
         if (this.#wrong !== undefined) return;
         indexes.add(position, lastOffset, maxTimestamp);
-        seal?.add(bytes, at, size, lastOffset, maxTimestamp);
+        if (position === seal?.length) seal.add(bytes, at, size, lastOffset, maxTimestamp);
         if (epoch > this.#epochs.lastEpoch) this.#epochs.append(epoch, baseOffset);
         this.#configurations.noteBatches(bytes, at, at + size);
         this.#hidden.noteBatches(bytes, at, at + size);
       },
     );
+  }
+
+  /** Below the durable mark, the checkpoint knows what was appended, whatever the file holds now. */
+  #checkpointedSeal(segment: SegmentName): SealBuilder {
+    const { state, mark } = this.#fold;
+    const covered = mark?.segmentBase === segment.base ? mark.position : 0;
+    const row = state.segments.find((each) => sameSegment(each, segment));
+    const marks = row?.sealMarks?.filter(([length]) => length <= covered);
+    return new SealBuilder({ topicId: state.topicId, partition: state.partition, base: segment.base }, marks);
   }
 
   /**
@@ -488,7 +496,6 @@ class LogRecovery {
     damaged: readonly DamagedRange[],
     known: Partial<Pick<SegmentState, 'maxTimestamp' | 'sealed' | 'firstAppend' | 'lastAppend'>>,
   ): void {
-    // A scan skips damage, and then its seal is not that of the segment.
     const needsSeal = !known.sealed && length > 0 && damaged.length === 0;
     const seal = needsSeal ? this.#seals.get(this.#path({ base, tag })) : undefined;
     this.#segments.push({

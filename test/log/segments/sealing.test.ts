@@ -1,5 +1,8 @@
 // Sealing gives the right seal without reading the segment back, which would stall writers.
+import { copyFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { inspectDirectory } from '../../../src/inspect/inspect-directory.js';
 import { Segment } from '../../../src/segment/segment.js';
 import { openStore } from '../../../src/store/store.js';
 import { crashImage, editSealMarks, temporaryDirectory } from '../crash-image.js';
@@ -64,6 +67,30 @@ test('a segment that rolled just before a crash is read by recovery alone', asyn
   const replica = await nearlyFull();
   await appendTo(replica.log, 41);
   expect(await seal(await crash(replica))).toBe(0);
+});
+
+test("recovery continues the checkpoint's seal, so a file that was exchanged after a crash is found", async () => {
+  const [own, other] = [await open(temporaryDirectory()), await open(temporaryDirectory())];
+  await appendTo(own.log, 1);
+  replicateRecords(other.log, VALUE.toUpperCase());
+  await Promise.all([own.store.checkpoint(), other.store.checkpoint()]);
+  const image = crashImage(own.path);
+  copyFileSync(join(other.path, other.log.segments.list.active.path), join(image, own.log.segments.list.active.path));
+  const { store, log } = await open(image);
+  await appendTo(log, 41);
+  await store.checkpoint();
+  expect((await log.verify()).damaged).toMatchObject([{ reason: expect.stringContaining('do not match the seal') }]);
+});
+
+test('inspection does not take a seal from before a truncation for corruption', async () => {
+  const { path, store, log } = await nearlyFull();
+  await appendTo(log, 41);
+  await store.checkpoint();
+  log.truncate(21);
+  await log.flush();
+  const { partitions, findings } = await inspectDirectory(crashImage(path), { verify: true });
+  expect(partitions[0].segments[0]).toMatchObject({ end: 21, verified: true, seal: 'none' });
+  expect(findings.filter(({ severity }) => severity === 'damage')).toEqual([]);
 });
 
 test.for([
