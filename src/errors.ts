@@ -121,13 +121,23 @@ export const ERROR_CODES = [
   'TRANSACTION_ABORTED',
   /** A conditional append came too late, and stored nothing. Read from its `expectedOffset` on, and decide again. */
   'OFFSET_TAKEN',
+  /** The object store lacks an object. If Varve did not delete it, check the bucket's lifecycle rules. */
+  'OBJECT_NOT_FOUND',
+  /** The object store is unreachable or slow, or refuses the request. The message names the cause. */
+  'OBJECT_STORE_UNAVAILABLE',
 ] as const;
 
 /** One of `ERROR_CODES`. */
 export type ErrorCode = (typeof ERROR_CODES)[number];
 
 /** Codes after which the same request can succeed later without any change by the caller, and had no effect so far. */
-const RETRIABLE: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'NOT_LEADER', 'CONNECTION_LOST', 'OVERLOADED']);
+const RETRIABLE: ReadonlySet<ErrorCode> = new Set([
+  'DISK_FULL',
+  'NOT_LEADER',
+  'CONNECTION_LOST',
+  'OVERLOADED',
+  'OBJECT_STORE_UNAVAILABLE',
+]);
 
 /** Every error that Varve throws by itself. The message says what happened, where, and what to do about it. */
 export class VarveError extends Error {

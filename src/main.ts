@@ -112,6 +112,7 @@ export type {
   TopicSummary,
 } from './client/admin/topics.js';
 export { Node } from './cluster/node/node.js';
+export type { ObjectBody, ObjectStore, StoredObject } from './objects/object-store.js';
 export type { NodeEvent } from './node-event.js';
 export type {
   Address,

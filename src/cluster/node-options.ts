@@ -19,6 +19,8 @@ import { isWildcard, sameAddress } from '../input/address.js';
 import { CLUSTER_ID_PATTERN } from '../store/recovery/data-directory.js';
 import type { LogOptions, StoreOptions } from '../log/options.js';
 import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
+import type { ObjectStore } from '../objects/object-store.js';
+import { openObjectStore } from '../objects/store-url.js';
 import { DATA_FRAME_BYTES, MAX_BATCH_BYTES, NATIVE_LISTENER } from '../rpc/protocol.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';
 import type { Authorizer } from '../access/access-rules.js';
@@ -149,6 +151,11 @@ export interface NodeOptions {
   readonly scrubBytesPerSecond?: number;
   /** Rate limit for fetching repair data from peers. Default 32 MiB/s; 0: no limit. */
   readonly repairBytesPerSecond?: number;
+  /**
+   * Where tiered topics keep their old records: `s3://bucket/prefix`, `file:///path`, or a store of your own. Give every node the
+   * same. Default: none.
+   */
+  readonly objectStore?: string | ObjectStore;
   /** Settings of the store in the data directory. */
   readonly store?: Partial<Omit<StoreOptions, 'create' | 'clusterId' | 'nodeId'>>;
   /** Receives this node's events, for logs or metrics. The library prints nothing. */
@@ -174,6 +181,7 @@ type Unset =
   | 'authorize'
   | 'featureLevel'
   | 'queueShards'
+  | 'objectStore'
   | 'memoryLimitBytes';
 
 /** `NodeOptions` with the defaults filled in. */
@@ -189,6 +197,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
   readonly authorize: Authorizer | undefined;
   readonly featureLevel: number | undefined;
   readonly queueShards?: number | undefined;
+  readonly objectStore?: ObjectStore | undefined;
   readonly memoryLimitBytes?: number | undefined;
 }
 
@@ -352,6 +361,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     repairBytesPerSecond,
     formatIfMissing: options.formatIfMissing ?? false,
     store,
+    objectStore: options.objectStore === undefined ? undefined : openObjectStore(options.objectStore),
     onEvent: options.onEvent ?? (() => {}),
   });
 }

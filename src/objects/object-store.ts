@@ -1,0 +1,67 @@
+/**
+ * The object store interface: what tiered topics and backups ask of S3. It is injected, so that the simulator can fail it.
+ *
+ * Fault model. Any call may fail or hang. A `put` or `delete` that failed or was aborted may still take effect, even later. An object
+ * appears whole or not at all, and reads and listings see a `put` that has returned. Stored bytes may be corrupted: readers check them.
+ */
+import { invariant, VarveError } from '../errors.js';
+
+/** A store removes the remains of an upload that has not finished in this time. */
+export const ABANDONED_MS: number = 24 * 3600 * 1000;
+
+/** The bytes of an object to be stored. */
+export interface ObjectBody {
+  readonly size: number;
+  /** Returns exactly `length` bytes. Ranges may be read in any order, several at once, and more than once. */
+  read(position: number, length: number): Promise<Uint8Array>;
+}
+
+/** An object in a listing. */
+export interface StoredObject {
+  readonly key: string;
+  readonly size: number;
+  /** By the store's clock. On S3 it has whole seconds, and is the time at which a multipart upload began. */
+  readonly modifiedMs: number;
+}
+
+/**
+ * A bucket, or a prefix in one. Keys are names joined by "/"; a name is not empty and does not begin with ".". No key may be a folder
+ * of another. Calls reject with the retriable OBJECT_STORE_UNAVAILABLE, which names the cause, or with their signal's reason.
+ */
+export interface ObjectStore {
+  /** The store's URL, without secrets. */
+  readonly location: string;
+  /** Creates or replaces an object, atomically and durably. An error of `body.read` is passed on. */
+  put(key: string, body: ObjectBody, options?: { signal?: AbortSignal }): Promise<void>;
+  /** A range is cut off at the end of the object, and may be empty. @throws VarveError OBJECT_NOT_FOUND */
+  get(key: string, options?: { position?: number; length?: number; signal?: AbortSignal }): Promise<Buffer>;
+  /** The objects whose keys begin with `prefix`, in no particular order. */
+  list(prefix: string, options?: { signal?: AbortSignal }): AsyncIterable<StoredObject>;
+  /** A missing key is no error. After a failure, any of the keys may have been deleted. */
+  delete(keys: readonly string[], options?: { signal?: AbortSignal }): Promise<void>;
+}
+
+export function bodyOf(bytes: Uint8Array): ObjectBody {
+  return { size: bytes.length, read: async (position, length) => bytes.subarray(position, position + length) };
+}
+
+export async function readBody(body: ObjectBody, position: number, length: number): Promise<Uint8Array> {
+  const bytes = length === 0 ? new Uint8Array(0) : await body.read(position, length);
+  invariant(bytes.length === length, `an object's body gave ${bytes.length} bytes instead of ${length}`);
+  return bytes;
+}
+
+/** Keeps a key from leaving its folder, and from naming a temporary file. */
+export function checkKey(key: string): void {
+  const isValid = key.split('/').every((name) => /^[^.\\][^\\]*$/.test(name));
+  invariant(isValid, `invalid object key ${JSON.stringify(key)}`);
+}
+
+export function notFound(location: string, key: string): VarveError {
+  return new VarveError('OBJECT_NOT_FOUND', `the object store ${location} has no object ${key}`);
+}
+
+/** @param action such as "read a/b" */
+export function unavailable(location: string, action: string, why: string): VarveError {
+  return new VarveError('OBJECT_STORE_UNAVAILABLE', `cannot ${action} in the object store ${location}: ${why}`);
+}

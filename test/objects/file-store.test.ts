@@ -1,0 +1,49 @@
+import { readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { systemEnvironment } from '../../src/environment.js';
+import { FileStore } from '../../src/objects/file-store.js';
+import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { testStoreContract, text } from './store-contract.js';
+
+describe('a store in a folder', () => {
+  testStoreContract(() => new FileStore(join(temporaryDirectory(), 'new', 'objects')));
+
+  test('leaves no empty folders, and no uploads of a process that died', async () => {
+    const root = temporaryDirectory();
+    const store = new FileStore(root);
+    await store.put('a/b/c', text('1'));
+    for (const name of ['abandoned', 'running']) writeFileSync(join(root, '.uploads', name), '');
+    utimesSync(join(root, '.uploads/abandoned'), 0, 0);
+    await store.put('a/d', text('2'));
+    await store.delete(['a/b/c', 'a/d']);
+    expect(readdirSync(root, { recursive: true }).sort()).toEqual(['.uploads', join('.uploads', 'running')]);
+  });
+
+  test('a system error is retriable, and names its cause', async () => {
+    const root = join(temporaryDirectory(), 'file');
+    writeFileSync(root, '');
+    const failure = { code: 'OBJECT_STORE_UNAVAILABLE', retriable: true, message: expect.stringContaining('ENOTDIR') };
+    await expect(new FileStore(root).put('a', text('1'))).rejects.toMatchObject(failure);
+    await expect(new FileStore(root).get('a')).rejects.toMatchObject(failure);
+  });
+});
+
+describe("the simulator's store", () => {
+  testStoreContract(() => new TwinObjectStore(systemEnvironment));
+
+  test('a call whose reply is lost, or that is aborted while it hangs, still takes effect', async () => {
+    const store = new TwinObjectStore(systemEnvironment);
+    store.faultOf = (_, key) => ({ a: 'lost-reply', b: 'hang', c: 'refused' })[key];
+    for (const key of ['a', 'c']) await expect(store.put(key, text('1'))).rejects.toMatchObject({ retriable: true });
+    const abort = new AbortController();
+    const late = store.put('b', text('2'), abort);
+    await expect.poll(() => store.hangingCalls).toBe(1);
+    abort.abort();
+    await expect(late).rejects.toThrow('aborted');
+    expect([...store.objects.keys()]).toEqual(['a']);
+    store.release();
+    await expect.poll(() => [...store.objects.keys()]).toEqual(['a', 'b']);
+  });
+});
