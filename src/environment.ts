@@ -32,7 +32,7 @@ export interface Environment {
   readonly observe?: (time: number) => void;
   /** Whether `now` is the time of a majority of the nodes. It is not until a node has heard them. Absent: there is one clock. */
   readonly isTimeAgreed?: () => boolean;
-  /** Only in a broker of `varve/testing`. */
+  /** A clock that tests can advance. Only a broker of `varve/testing` has one. */
   readonly testClock?: TestClock;
   /** Milliseconds of a clock that never goes back; only differences count. */
   readonly monotonic: () => number;

@@ -1,6 +1,6 @@
 /** The length and characters of topic names, and the names of the cluster's own logs. */
 
-/** As in Kafka. */
+/** The longest topic name, as in Kafka. */
 export const MAX_TOPIC_LENGTH = 249;
 export const TOPIC_PATTERN: RegExp = new RegExp(`^[a-zA-Z0-9._-]{1,${MAX_TOPIC_LENGTH}}$`);
 

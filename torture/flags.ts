@@ -6,7 +6,7 @@ import { parseChoice, parseDuration, parseList } from '../src/input/values.js';
 
 export const MAX_SEED = 2 ** 32 - 1;
 
-/** Below 2^31, to leave room for consecutive seeds. */
+/** A new seed, below 2^31 to leave room for consecutive seeds. */
 export function newSeed(): number {
   return Math.floor(Math.random() * 2 ** 31);
 }

@@ -12,7 +12,7 @@ export type FloorStorage = 'disk' | 'memory';
 export interface FloorCluster {
   /** Where clients connect: the leader, on the loopback interface. */
   readonly port: number;
-  /** The leader is the last. */
+  /** The baseline's servers; the leader is the last. */
   readonly servers: readonly ServerProcess[];
 }
 

@@ -16,7 +16,7 @@
 import { createServer, connect, type Socket } from 'node:net';
 import { RingFile } from './ring-file.js';
 
-/** Passed as JSON in the server's only argument. */
+/** Options of the baseline server, passed as JSON in its only argument. */
 export interface FloorServerOptions {
   readonly port: number;
   /** File to create and write into; undefined keeps bytes in memory. */

@@ -7,7 +7,7 @@
 const PENDING = -1;
 /** Answered with an error that says it was not appended, or that the outcome is unknown. */
 const FAILED = -2;
-/** Acknowledged without an offset (acks: 0, and the baselines). */
+/** Marks a record that was acknowledged without an offset (acks: 0, and the baselines). */
 const ACKNOWLEDGED = -3;
 
 export class Ledger {

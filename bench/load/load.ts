@@ -21,7 +21,7 @@ import { Timeline, type TimelineFigures } from './timeline.js';
 
 export interface Measured {
   readonly seconds: number;
-  /** Acknowledged inside the measured time. */
+  /** Records acknowledged inside the measured time. */
   readonly records: number;
   /** Microseconds. Final once the load is drained: records due in the measured time may be answered later. */
   readonly latency: hdr.Histogram;

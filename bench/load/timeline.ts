@@ -6,7 +6,7 @@ export interface TimelineFigures {
   /** Start of the first step, relative to the fault or else to the start of the measurement. */
   readonly startMs: number;
   readonly stepMs: number;
-  /** Acknowledged in each step. */
+  /** Records acknowledged in each step. */
   readonly records: readonly number[];
 }
 

@@ -14,18 +14,18 @@ import type { RecordIdentity, RecordSource } from '../payload/record-source.js';
 export interface Verification {
   /** Records read back with the correct bytes. */
   readonly verified: number;
-  /** Acknowledged but missing. */
+  /** Records that were acknowledged but are missing. */
   readonly lost: number;
   /** Stored but never acknowledged, which is legal after a failure. */
   readonly unacknowledged: number;
   readonly duplicates: number;
-  /** Stored after a later record of the same producer. */
+  /** Records stored after a later record of the same producer. */
   readonly outOfOrder: number;
   /** Records with wrong bytes; a batch that does not decode or whose CRC is wrong counts once. */
   readonly corrupt: number;
-  /** Stored but never sent by this run. */
+  /** Stored records that this run never sent. */
   readonly foreign: number;
-  /** Stored at an offset other than the acknowledged one. */
+  /** Records stored at an offset other than the acknowledged one. */
   readonly misplaced: number;
   /** Offsets between the first and the last that no batch covers. */
   readonly holes: number;

@@ -5,7 +5,7 @@ import { writeOutput } from '../../harness/output-paths.js';
 import { printable, shellWord } from '../../src/input/terminal-text.js';
 
 export interface Workspace {
-  /** Created for the run and removed at its end. */
+  /** A folder that is created for the run and removed at its end. */
   readonly folder: string;
   readonly cleanup: Cleanup;
 }

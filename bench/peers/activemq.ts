@@ -20,7 +20,7 @@ const SERVER = mavenPackage(`activemq-${ACTIVEMQ_VERSION}`, [
   LOGGER,
 ]);
 export const ACTIVEMQ_CLIENT = mavenPackage(`activemq-client-${ACTIVEMQ_VERSION}`, [artifact('client'), LOGGER]);
-/** As ActiveMQ's start script sets it. */
+/** The heap sizes that ActiveMQ's start script sets. */
 const HEAP_FLAGS = ['-Xms64m', '-Xmx1g'];
 const CONSUMERS = 4;
 

@@ -15,21 +15,21 @@ const RECORDS_FILE_BYTES = 4 * 1024 * 1024;
 const EXTERNAL_READY_MS = 10_000;
 
 export interface Row extends Pick<Contender, 'name' | 'ack' | 'settings' | 'isDefault'> {
-  /** Passed to the driver's `create`. */
+  /** Options for the driver's `create`. */
   readonly options?: Fields;
 }
 
 /** Servers that share one configuration. */
 export interface Deployment {
-  /** Passed to the driver's `connect`. */
+  /** The address for the driver's `connect`. */
   readonly address: string;
-  /** For a client that does not discover them. */
+  /** The other nodes' addresses, for a client that does not discover them. */
   readonly otherAddresses?: readonly string[];
   /** One per node. Empty if the user runs them. */
   readonly servers: readonly ServerProcess[];
   /** Goes before the driver's command, for servers that can only be reached from their network namespace. */
   readonly launcher?: readonly string[];
-  /** For systems whose protocol does not report it. */
+  /** The server's version, for systems whose protocol does not report it. */
   readonly version?: string | undefined;
   /** The index of the server that leads the topics under load, where the driver cannot ask. */
   leader?(): Promise<number>;

@@ -174,7 +174,7 @@ function planFrom(names: readonly string[], flags: PeersFlags): PeersPlan {
   };
 }
 
-/** Undefined without --table. @throws VarveError INVALID_CONFIG */
+/** The rows that --table selects, or undefined without that flag. @throws VarveError INVALID_CONFIG */
 function tableRows(command: Command, flags: PeersFlags): TableRow[] | undefined {
   const isGiven = (name: string): boolean => command.getOptionValueSource(name) === 'cli';
   const numbers = (name: 'partitions' | 'rate', max: number): number[] =>

@@ -22,7 +22,7 @@ export type AckClass = keyof typeof ACK_CLASSES;
 
 /** One way of writing to a system. */
 export interface Subject {
-  /** For example `RabbitMQ, quorum queue`. */
+  /** A name for reports, such as `RabbitMQ, quorum queue`. */
   readonly name: string;
   /** Each node's process ids, for the fsync check. Empty for external servers. */
   processes(): readonly (readonly number[])[];
@@ -80,7 +80,7 @@ export interface EmptyLog {
 }
 
 export interface PeerContext {
-  /** Created if necessary, and removed at the end. */
+  /** A working folder, created if necessary and removed at the end. */
   readonly folder: string;
   readonly cleanup: Cleanup;
   /** The address of external servers; if undefined, servers are started. */

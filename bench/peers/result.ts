@@ -55,7 +55,7 @@ export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'setti
   readonly client?: string;
   /** Absent if strace could not attach. */
   readonly syncs?: SyncCheck;
-  /** In the order of the plan's loads. */
+  /** The rounds of each load, in the order of the plan's loads. */
   readonly rounds: readonly (readonly PeerRound[])[];
 }
 

@@ -20,7 +20,7 @@ export interface StrikeJob {
   readonly system: number;
   readonly folder: string;
   readonly keep: boolean;
-  /** In injection order. */
+  /** The faults, in the order of their injection. */
   readonly faults: readonly Fault[];
   /** Duration of the speed measurement; 0: none. */
   readonly seconds: number;

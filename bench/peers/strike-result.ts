@@ -17,7 +17,7 @@ export interface DocumentedPromise {
 export interface Counts {
   readonly outcome: 'counted';
   readonly acknowledged: number;
-  /** Acknowledged, and not read back intact. */
+  /** Records that were acknowledged and not read back intact. */
   readonly lost: number;
   readonly duplicates: number;
   /** Read back with bytes that were never sent. */
@@ -61,7 +61,7 @@ export interface StrikesResult {
 
 /** The driver's reply to `audit`. Times are milliseconds since 1970. */
 export interface Audit {
-  /** By sequence number. A record that was not acknowledged has 0. */
+  /** Send and acknowledgement times by sequence number. A record that was not acknowledged has 0. */
   readonly times: readonly (readonly [sentAt: number, acknowledgedAt: number])[];
   /** Sequence numbers as they were read; −1 for a record that was never sent like that. */
   readonly found: readonly number[];

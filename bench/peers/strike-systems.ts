@@ -14,7 +14,7 @@ import { varveAmqp, varveKafka, varveOpenWire, varveRocketmq } from './varve-bro
 
 export interface StrikeRow {
   readonly settings: string;
-  /** Passed to the driver's `create`. */
+  /** Options for the driver's `create`. */
   readonly options: Fields;
   readonly promise: DocumentedPromise;
   /** The topic lives on one node of the cluster, so writes resume only when that node is back. */

@@ -60,7 +60,7 @@ export async function checkSyncs(
   }
 }
 
-/** The minimum, over all waits, of the nodes with a complete sync inside the wait. */
+/** The fewest nodes that began and finished an fsync within one of the waits. */
 export function fewestNodes(waits: readonly Span[], syncs: readonly (readonly Span[])[]): number {
   const nodesIn = (wait: Span) =>
     syncs.filter((node) => node.some((sync) => sync.start >= wait.start && sync.end <= wait.end)).length;

@@ -53,7 +53,7 @@ export interface Work {
   readonly window: number;
   /** Records per second; 'half': half of what the slowest setup takes, or in a sustained load Kafka without fsync. Default: a closed loop. */
   readonly rate?: number | 'half';
-  /** What a ratio compares. */
+  /** The measurement that a ratio compares. */
   readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms' | 'endToEndP99Ms';
   /** One topic with retention for all rounds, a consumer at its tail, and Kafka's client on both systems. */
   readonly sustained?: { readonly rounds: number; readonly seconds: number };

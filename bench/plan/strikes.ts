@@ -11,7 +11,7 @@ export type StrikeRate = 'low' | 'high' | 'max';
 export interface Strike {
   readonly fault: Fault;
   readonly rate: StrikeRate;
-  /** Loaded side by side; they differ only in acks. */
+  /** The settings that run side by side during the fault; they differ only in acks. */
   readonly cells: readonly CellSettings[];
   /** Runs even when the time budget is spent. */
   readonly isRequired: boolean;

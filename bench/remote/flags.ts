@@ -81,7 +81,7 @@ function kafkaTls({ tls, tlsCaFile, tlsCertFile, tlsKeyFile }: RemoteFlags): Kaf
 
 function kafkaSasl({ saslUsername: username, saslMechanism = 'PLAIN' }: RemoteFlags): KafkaSecurity['sasl'] {
   if (username === undefined) return undefined;
-  // Not a flag, because the report records the command line.
+  // The password is not a flag, because the report records the command line.
   const password = process.env['VARVE_SASL_PASSWORD'];
   if (!password) throw invalid('--sasl-username: put the password in the environment variable VARVE_SASL_PASSWORD');
   return {

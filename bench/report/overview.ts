@@ -21,7 +21,7 @@ export interface OverviewColumn {
   readonly title: string;
   /** Columns of one unit share a scale. */
   readonly unit: 'records/s' | 'ms';
-  /** By row. */
+  /** The column's value in each row. */
   readonly entries: readonly ({ readonly value: number; readonly text: string } | undefined)[];
 }
 

@@ -94,7 +94,7 @@ export interface CellRound extends RoundFigures {
   readonly extra?: number;
   readonly errors: number;
   readonly firstError?: string;
-  /** Measured on the leader. */
+  /** Fsyncs per second, measured on the leader. */
   readonly syncsPerSecond: number;
   /** Records accepted by the leader ÷ its syncs; absent when it made none. */
   readonly recordsPerSync?: number;
@@ -175,12 +175,12 @@ export interface KillResult {
   readonly acks: CellSettings['acks'];
   readonly flush: CellSettings['flush'];
   readonly recordBytes: number;
-  /** Acknowledged before the leader was killed, and in all. */
+  /** Records acknowledged before the leader was killed, and in all. */
   readonly acknowledgedBeforeKill: number;
   readonly acknowledged: number;
   readonly inFlightAtKill: number;
   readonly verified: Verification;
-  /** From the kill to the first acknowledgement by another leader. */
+  /** Time from the kill to the first acknowledgement by another leader. */
   readonly unavailableMs: number;
   /** Time from the restart until the killed node caught up. Absent after a violated guarantee, when it stays down. */
   readonly catchUpMs?: number;
@@ -195,7 +195,7 @@ export interface StrikeFigures {
   readonly rate: StrikeRate;
   /** The acknowledged rate before the fault. */
   readonly recordsPerSecond: number;
-  /** Both null when the log could not be read back. */
+  /** This count and the next are null when the log could not be read back. */
   readonly lost: number | null;
   readonly windowMs: number | null;
 }
@@ -204,7 +204,7 @@ export interface StrikeFigures {
 export interface SurvivalResult {
   readonly fault: Fault;
   readonly settings: CellSettings;
-  /** Acknowledged before the fault, and in all. */
+  /** Records acknowledged before the fault, and in all. */
   readonly acknowledgedBeforeKill: number;
   readonly acknowledged: number;
   readonly inFlightAtKill: number;
@@ -217,7 +217,7 @@ export interface SurvivalResult {
   readonly offlineUntilOperator: boolean;
   /** Nodes that failed to restart. */
   readonly didNotStart: readonly number[];
-  /** From the fault to the first acknowledgement after it. */
+  /** Time from the fault to the first acknowledgement after it. */
   readonly unavailableMs?: number;
   /** Time from the old leader's restart until it caught up. */
   readonly catchUpMs?: number;
@@ -280,7 +280,7 @@ export interface BenchResult {
   /** How power was cut; both absent when no power cut was requested. */
   readonly powerCut?: string;
   readonly powerCutSimulated?: boolean;
-  /** By record size. */
+  /** Payload figures for each record size. */
   readonly payload: readonly PayloadFigures[];
   /** Absent when a guarantee was violated. */
   readonly recommendation?: string;

@@ -28,7 +28,7 @@ export interface Moment {
   readonly clients: readonly LoadFigures[];
   /** Busy time of all cores since boot. */
   readonly busyMs: number;
-  /** What the leader has sent to the device since it started. */
+  /** Bytes that the leader has sent to the device since it started. */
   readonly deviceBytes: number | undefined;
 }
 

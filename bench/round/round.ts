@@ -23,7 +23,7 @@ const CLIENT_BUSY = 0.8;
 export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFloor'> & {
   /** Describes the violated guarantee, if any. */
   readonly fault: string | undefined;
-  /** In microseconds. */
+  /** Latencies in microseconds. */
   readonly latency: hdr.Histogram;
   /** A leader change under load indicates a machine busy with other work. */
   readonly leaderChanged: boolean;

@@ -12,7 +12,7 @@ import { type Fault, faultKind } from '../plan/fault.js';
 
 export interface FaultTarget {
   readonly servers: readonly ServerProcess[];
-  /** Needed for power cuts. */
+  /** The disks whose power can be cut; a power cut needs them. */
   readonly power: PoweredDisks | undefined;
   /** Cuts the server with this index off from the others, but not from its clients. */
   isolate(server: number): Isolation;

@@ -36,7 +36,7 @@ export interface NodePlace {
 }
 
 export interface ClusterNetwork {
-  /** By node id, from 1 on. */
+  /** Each node's place in the network, in the order of node ids from 1. */
   readonly places: readonly NodePlace[];
   /** Applies conditions to these directions, on top of existing ones. @returns a function that removes them */
   impose(directions: readonly Direction[], conditions: Conditions): () => void;

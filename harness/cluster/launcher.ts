@@ -39,13 +39,13 @@ export interface LaunchOptions {
 }
 
 export interface LaunchedCluster {
-  /** By node id, from 1 on, like the other lists. */
+  /** The node processes, in the order of node ids from 1, like the other lists. */
   readonly nodes: readonly ServerProcess[];
   readonly brokers: readonly string[];
   /** Where a broker's clients connect. */
   readonly listeners: readonly string[];
   readonly dataFolders: readonly string[];
-  /** Closed by the cleanup at the latest. */
+  /** The cluster's network, which the cleanup closes at the latest. */
   readonly network: ClusterNetwork | undefined;
 }
 

@@ -10,7 +10,7 @@ export interface Clock {
 const WAKE_UP_STEP_MS = 0.002;
 const WAKE_UP_MS_MAX = 0.25;
 
-/** At most one per process. */
+/** The emulation's clock. A process has at most one. */
 export class AlarmClock implements Clock {
   readonly #timers: { readonly timeMs: number; readonly callback: () => void }[] = [];
   /** A signal listener does not keep the process alive. */

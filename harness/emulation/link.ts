@@ -21,7 +21,7 @@ export interface Flow {
 export class Link {
   readonly #clock: Clock;
   readonly #msPerByte: number;
-  /** In the order of their turns. */
+  /** The pieces that each flow has waiting, with the flows in the order of their turns. */
   readonly #waiting = new Map<Flow, { readonly piece: Buffer | null; readonly sinceMs: number }[]>();
   #freeAtMs = Number.NEGATIVE_INFINITY;
   #isBusy = false;

@@ -26,7 +26,7 @@ class Outbound implements Flow {
   readonly delayMs: number;
   readonly #socket: Socket;
   readonly #link: Link;
-  /** Accepted from the writer, and not yet by the kernel. */
+  /** Bytes accepted from the writer that the kernel has not taken yet. */
   #heldBytes = 0;
   #arrived: Buffer[] = [];
   #isWriting = false;
@@ -70,7 +70,7 @@ class Outbound implements Flow {
     process.nextTick(() => this.#flush());
   }
 
-  /** What is still on the link is lost, as after a reset. */
+  /** Drops the data that is still on the link, as a reset does. */
   abort(): void {
     const waiter = this.#waiter;
     this.#waiter = undefined;
@@ -138,7 +138,7 @@ export function emulateLink({ roundTripMs = 0, linkMbps = 0 }: Limits, clock: Cl
       inbound: new Inbound(socket, ingress),
     });
   };
-  /** Undefined for pipes and terminals, which are sockets too. */
+  /** A socket's connection; undefined for pipes and terminals, which are sockets too. */
   const connectionOf = (socket: Socket) => {
     if (!connections.has(socket) && socket.remotePort !== undefined) attach(socket, roundTripMs);
     return connections.get(socket);

@@ -23,7 +23,7 @@ interface TracedFile {
 }
 
 export class UnsyncedWrites {
-  /** By the trace's file number, which survives renames. */
+  /** The traced files by their number in the trace, which survives renames. */
   readonly #files = new Map<number, TracedFile>();
   /** Position in the trace at which each running fsync began. */
   readonly #syncs = new Map<number, number>();

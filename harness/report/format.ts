@@ -32,7 +32,7 @@ export function duration(seconds: number): string {
   return `${Math.floor(whole / 60)} m ${`${whole % 60}`.padStart(2, '0')} s`;
 }
 
-/** With thousands separators: 1 234 567. */
+/** Formats a number with thousands separators: 1 234 567. */
 export function whole(value: number): string {
   return Math.round(value)
     .toString()

@@ -13,7 +13,7 @@ const WINDOW = 256;
 const COPIES_MAX = 10;
 
 export interface Sent {
-  /** The connection. */
+  /** Names the connection that sent the record. */
   readonly producer: string;
   readonly node: number;
   readonly value: string;

@@ -2,7 +2,7 @@
 
 /** Where one node runs. Nothing here changes when the node restarts. */
 export interface TargetNode {
-  /** From 1. */
+  /** The node's id, counted from 1. */
   readonly id: number;
   /** The address to listen on. It is not a loopback address in runs with partitions. */
   readonly host: string;
@@ -32,7 +32,7 @@ export interface TargetPromises {
   readonly acks?: 'all' | 1;
   /** What a power cut of a majority may lose: nothing (`sync`, the default), the last `flushMs` (`async`), or everything (`none`). */
   readonly flush?: 'sync' | 'async' | 'none';
-  /** Required with `flush: 'async'`. */
+  /** The time within which the broker fsyncs an acknowledged record. Required with `flush: 'async'`. */
   readonly flushMs?: number;
   /** The pipelined sends of a client are stored in the order of their calls. Default true. */
   readonly ordered?: boolean;
@@ -55,7 +55,7 @@ export interface TargetClient {
 
 /** The default export of a target module. */
 export interface Target {
-  /** From 1 to 9. */
+  /** The number of nodes, from 1 to 9. */
   readonly nodes: number;
   /** The ways to run the broker, and what each promises. Default: `{ default: {} }`. */
   readonly settings?: Readonly<Record<string, TargetPromises>>;

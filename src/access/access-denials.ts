@@ -17,7 +17,7 @@ export class AccessDenials {
   readonly #environment: Pick<Environment, 'monotonic'>;
   readonly #onEvent: (event: NodeEvent) => void;
   readonly #counts = new Map<string, { count: number; readonly labels: NonNullable<Sample[1]> }>();
-  /** What was logged in this window, by listener and client. */
+  /** The denials logged in this window, by listener and client. */
   readonly #logged = new Map<string, Set<string>>();
   #windowEnd = Number.NEGATIVE_INFINITY;
   /** Denials suppressed since the last log line. */

@@ -27,15 +27,15 @@ export interface UserDescription {
 export interface AccessDescription {
   /** Whether ACLs apply to all clients. They always apply to stored users. */
   readonly isEnforced: boolean;
-  /** Sorted by name. */
+  /** The users, sorted by name. */
   readonly users: readonly UserDescription[];
   /** The ACL file's rules, then the stored ones in the order they were added. */
   readonly rules: readonly (AclRule & { readonly source: AccessSource })[];
-  /** In the order in which they were added. */
+  /** The permissions, in the order in which they were added. */
   readonly permissions: readonly Permission[];
   /** Sorted by name. A virtual host that is both stored and configured has the source 'node', since it cannot be removed. */
   readonly vhosts: readonly (VirtualHostSettings & { readonly source: AccessSource })[];
-  /** In the order in which they were added. */
+  /** The policies, in the order in which they were added. */
   readonly policies: readonly Policy[];
 }
 

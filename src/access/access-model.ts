@@ -22,7 +22,7 @@ export type AclRight =
 export interface AclRule {
   /** `User:alice`, a certificate name such as `CN:orders`, `User:ANONYMOUS` for clients without either, or `*` for everybody. */
   readonly who: string;
-  /** The right. */
+  /** The right that the rule grants. */
   readonly may: AclRight;
   /** The type of resource. 'all' is every resource, and the cluster. */
   readonly on: 'topic' | 'group' | 'transactionalId' | 'queue' | 'exchange' | 'cluster' | 'all';
@@ -71,7 +71,7 @@ export interface VirtualHostSettings {
 
 /** Settings for the AMQP queues or exchanges whose names match. Only the matching policy with the highest priority applies. */
 export interface Policy {
-  /** The virtual host. */
+  /** The virtual host that the policy applies to. */
   readonly vhost: string;
   /** Unique in the virtual host. */
   readonly name: string;
@@ -102,7 +102,7 @@ export type PlainAccessChange =
   | { readonly type: 'remove-policy'; readonly vhost: string; readonly name: string };
 
 export interface Secrets {
-  /** In the format of RFC 5803, the newest first. */
+  /** SCRAM credentials in the format of RFC 5803, the newest first. */
   readonly scram: readonly string[];
   readonly passwordHash?: PasswordHash;
   readonly signingSecret?: string;

@@ -47,7 +47,7 @@ export interface AccessRequest {
    */
   readonly names: readonly string[];
   readonly operation: Operation;
-  /** Undefined: the cluster as a whole, or `resource`. */
+  /** The topic of the request; undefined if it is about `resource` or the cluster as a whole. */
   readonly topic: string | undefined;
   /** Set by brokers, for resources other than topics. An authorizer that ignores it treats them like the cluster. */
   readonly resource?: Resource;
@@ -59,11 +59,11 @@ export type Authorizer = (request: AccessRequest) => boolean;
 interface Rule {
   readonly who: readonly string[];
   readonly may: readonly string[];
-  /** Undefined: all resources, and the cluster itself. */
+  /** Name patterns by resource type. If undefined, the rule covers all resources and the cluster itself. */
   readonly patterns: ReadonlyMap<Resource['type'], readonly string[]> | undefined;
 }
 
-/** The authorizer of a file. */
+/** An authorizer with the rules of an ACL file. */
 export interface AccessRules extends Authorizer {
   /** Whether any rule gives the operation on some resource of the type. */
   allowsSome(names: readonly string[], operation: Operation, type: Resource['type']): boolean;

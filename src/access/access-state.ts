@@ -28,9 +28,9 @@ export class AccessState {
   /** A rule has been stored. Removing the last one does not open the cluster again. */
   isEnforced: boolean;
   readonly users: Map<string, StoredUser>;
-  /** Keyed by `ruleKey`. */
+  /** The stored ACL rules, keyed by `ruleKey`. */
   readonly rules: Map<string, AclRule>;
-  /** Keyed by `keyIn`, as are policies. */
+  /** The stored permissions, keyed by `keyIn`, as are policies. */
   readonly permissions: Map<string, Permission>;
   readonly vhosts: Map<string, VirtualHostSettings>;
   readonly policies: Map<string, Policy>;

@@ -39,9 +39,9 @@ const RENEW_MS = 10_000;
 
 export class NodeSecurity {
   readonly transport: Transport;
-  /** For clients of brokers. */
+  /** The rules for clients of brokers. */
   readonly brokerRules = this.#sessionRules();
-  /** For clients of the node's own port. */
+  /** The rules for clients of the node's own port. */
   readonly #nativeRules = this.#sessionRules();
   #stored = new AccessState();
   #grants = new Grants(this.#stored);
@@ -157,17 +157,17 @@ export class NodeSecurity {
     return this.fileUsers?.has(name) ? undefined : this.#stored.users.get(name)?.id;
   }
 
-  /** Undefined without an ACL file. */
+  /** The rules of the ACL file, if there is one. */
   get rules(): AccessRules | undefined {
     return this.#rules?.value.authorizer;
   }
 
-  /** Undefined without a users file. */
+  /** The users of the users file, if there is one. */
   get fileUsers(): ReadonlyMap<string, User> | undefined {
     return this.#users?.value.users;
   }
 
-  /** Undefined without a users file or a stored user. */
+  /** All users; undefined without a users file or a stored user. */
   get users(): ReadonlyMap<string, User> | undefined {
     const { users } = this.#stored;
     if (users.size === 0) return this.fileUsers;

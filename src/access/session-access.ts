@@ -20,7 +20,7 @@ export interface Denial {
   readonly who: string;
   /** 'any': every operation on the resource would have sufficed. */
   readonly operation: Operation | 'any';
-  /** Undefined: the cluster. */
+  /** The resource that was denied; undefined for the cluster itself. */
   readonly resource: Resource | undefined;
 }
 
@@ -51,7 +51,7 @@ export class SessionAccess {
     this.#isNode = isNode;
   }
 
-  /** Undefined for a node, and without a certificate. */
+  /** The names in the client's certificate; undefined for a node, and without a certificate. */
   get clientNames(): readonly string[] | undefined {
     return this.#isNode() ? undefined : this.#certificate?.names;
   }

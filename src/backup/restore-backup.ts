@@ -22,7 +22,7 @@ import { readBatches } from './verify-backup.js';
 
 /** Options of `restoreBackup`. */
 export interface RestoreOptions {
-  /** The backup. */
+  /** The folder of the backup. */
   readonly directory: string;
   /** Must be missing or empty. */
   readonly dataDirectory: string;
@@ -67,7 +67,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<BackupMani
     return manifest;
   } catch (error) {
     await store.close().catch(() => {});
-    // What cannot be removed stays marked as unfinished.
+    // Files that cannot be removed stay marked as unfinished.
     await removeAllBut(dataDirectory, foreign).catch(() => {});
     throw error;
   }

@@ -49,7 +49,7 @@ export interface SurvivorReport {
   /** False after a dry run. */
   readonly isApplied: boolean;
   readonly removedNodes: readonly number[];
-  /** The internal logs first. */
+  /** The survivor's partitions, with the internal logs first. */
   readonly partitions: readonly SurvivingPartition[];
 }
 

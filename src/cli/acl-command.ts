@@ -9,7 +9,7 @@ import { parseList } from '../input/values.js';
 import { changeAccess, describeAccess, invalid, printList } from './access-command.js';
 import { ask, type BrokerFlags, print, withBroker } from './broker-command.js';
 
-/** Keyed by commander's name for each flag. */
+/** The resource flags, keyed by commander's name for each. */
 const RESOURCES = {
   topics: 'topic',
   groups: 'group',

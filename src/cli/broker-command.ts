@@ -72,7 +72,7 @@ export async function withAdmin<T>(flags: BrokerFlags, action: (admin: Admin) =>
   }
 }
 
-/** As `withAdmin`, and tells the user what to check if it fails. */
+/** Like `withAdmin`, but tells the user what to check if it fails. */
 export async function ask<T>(flags: BrokerFlags, question: (admin: Admin) => Promise<T>): Promise<T> {
   void tellIfNobodyAnswers(flags);
   try {
@@ -100,7 +100,7 @@ export function explained(error: VarveError, flags?: BrokerFlags): VarveError {
   return new VarveError(error.code, `${advised}${question}`, { cause: error });
 }
 
-/** Also true for a timeout after failed connection attempts. */
+/** Whether an error means that no node answered. That includes a timeout after failed connection attempts. */
 function nobodyAnswered({ code, cause }: VarveError): boolean {
   return code === 'CONNECTION_LOST' || (code === 'TIMEOUT' && cause instanceof VarveError && nobodyAnswered(cause));
 }

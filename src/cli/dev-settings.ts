@@ -50,7 +50,7 @@ export interface DevFlags {
 
 export interface DevSettings {
   readonly nodes: number;
-  /** Undefined: a temporary folder. */
+  /** The data folder; undefined for a temporary one. */
   readonly data: string | undefined;
   readonly bind: string;
   /** Other machines can connect. */
@@ -59,11 +59,11 @@ export interface DevSettings {
   readonly peerHost: string;
   /** Where clients reach them. */
   readonly advertise: string;
-  /** By listener name; 0 picks free ports. */
+  /** The first port of each listener, by name; 0 picks free ports. */
   readonly firstPorts: Readonly<Record<string, number>>;
   /** Nobody asked for the HTTP listener, so it takes free ports if its own are in use. */
   readonly isHttpMovable: boolean;
-  /** In the syntax of `varve node --topic`. */
+  /** The topics to create, in the syntax of `varve node --topic`. */
   readonly topics: readonly string[];
   readonly plan: Plan;
 }

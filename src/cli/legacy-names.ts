@@ -32,7 +32,7 @@ function ownerOf(directory: string): ReturnType<typeof readOwner> {
   return readOwner(directory).catch(() => undefined);
 }
 
-/** What YAML makes of the text if it is not quoted. */
+/** The value that YAML reads from the text if it is not quoted. */
 function asNumber(text: string): string {
   if (/^(true|false)$/i.test(text)) return text.toLowerCase();
   return Number.isNaN(Number(text)) ? text : String(Number(text));

@@ -41,11 +41,11 @@ export type ResolvedProducerOptions = ResolvedClientOptions & Required<Omit<Prod
 /** `ConsumerOptions` with the defaults filled in. */
 export type ResolvedConsumerOptions = ResolvedClientOptions &
   Required<Omit<ConsumerOptions, keyof ClientOptions | 'topic' | 'partition' | 'name'>> & {
-    /** Undefined: partitions are assigned. */
+    /** The topic to read; undefined if partitions are assigned explicitly. */
     readonly topic: string | undefined;
-    /** Undefined: all of them. */
+    /** The partition to read; undefined for all of them. */
     readonly partition: number | undefined;
-    /** Undefined: no consumer group. */
+    /** The consumer group's name; undefined without a group. */
     readonly name: string | undefined;
   };
 

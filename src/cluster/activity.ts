@@ -39,7 +39,7 @@ export interface ConsumerActivity {
   readonly id: string;
   /** The queue's name. */
   readonly queue: string;
-  /** Its consumer tag, if the protocol has one. */
+  /** The consumer tag, if the protocol has one. */
   readonly tag: string;
   /** Null for a consumer inside the node. */
   readonly client: ClientIdentity | null;
@@ -55,11 +55,11 @@ export interface ConsumerActivity {
 export interface MemberActivity {
   /** The group's name. */
   readonly group: string;
-  /** As in `GroupStore`. */
+  /** The group's protocol, named as in `GroupStore`. */
   readonly protocol: string;
   /** Unique in the group. Several nodes may report one member. */
   readonly id: string;
-  /** As the client gave it. */
+  /** The client id, as the client gave it. */
   readonly clientId: string;
   /** Where it connects from. */
   readonly host: string;
@@ -73,29 +73,29 @@ export interface TransactionActivity {
   readonly id: string;
   /** Such as 'kafka'. */
   readonly protocol: string;
-  /** In the protocol's words, such as 'Ongoing'. */
+  /** The transaction's state in the protocol's words, such as 'Ongoing'. */
   readonly state: string;
   /** Milliseconds since 1970. */
   readonly startedAt: number;
   /** The transaction is aborted after this long. */
   readonly timeoutMs: number;
-  /** The partitions that wait for its outcome. */
+  /** The partitions that wait for the transaction's outcome. */
   readonly partitions: MemberActivity['assignment'];
 }
 
 /** An AMQP exchange. */
 export interface ExchangeDescription {
-  /** Its virtual host. */
+  /** The exchange's virtual host. */
   readonly vhost: string;
   /** Empty for the default exchange. */
   readonly name: string;
   /** Such as 'topic'. */
   readonly type: string;
-  /** As declared. */
+  /** Whether the exchange was declared durable. */
   readonly durable: boolean;
   /** The exchange is deleted with its last binding. */
   readonly autoDelete: boolean;
-  /** Only other exchanges publish to it. */
+  /** Whether only other exchanges may publish to this exchange. */
   readonly internal: boolean;
   /** The arguments that have an effect, such as 'alternate-exchange'. */
   readonly arguments: Readonly<Record<string, unknown>>;
@@ -105,7 +105,7 @@ export interface ExchangeDescription {
 
 /** An AMQP binding. */
 export interface BindingDescription {
-  /** Its virtual host. */
+  /** The binding's virtual host. */
   readonly vhost: string;
   /** The source exchange. */
   readonly source: string;
@@ -115,7 +115,7 @@ export interface BindingDescription {
   readonly queue: string | null;
   /** A routing key or pattern. */
   readonly routingKey: string;
-  /** What a headers exchange matches. */
+  /** The headers that a headers exchange matches. */
   readonly arguments: Readonly<Record<string, unknown>>;
 }
 

@@ -7,18 +7,18 @@ import { checkMachineKind } from './partition-settings.js';
 
 /** The partition that a state machine is created for. */
 export interface MachineContext {
-  /** The name of its topic. */
+  /** The name of the machine's topic. */
   readonly topic: string;
-  /** The id of its topic. */
+  /** The id of the machine's topic. */
   readonly topicId: string;
-  /** Its index in the topic. */
+  /** The index of the machine's partition in the topic. */
   readonly partition: number;
 }
 
 /** Returns a new machine in its initial state. First called in the event-loop turn after `Node.start` has resolved. */
 export type MachineFactory = (context: MachineContext) => AnyStateMachine;
 
-/** A factory with settings. */
+/** A state machine factory with its settings. */
 export interface MachineKind extends MachineOptions {
   /** Creates the machine of one replica. */
   readonly create: MachineFactory;

@@ -17,7 +17,7 @@ interface Owner {
 }
 
 export const SHARD_TOPIC = '__queue_shards';
-/** As in queue/shard/shard-commands.ts. */
+/** The most queue shards, as in queue/shard/shard-commands.ts. */
 export const MAX_QUEUE_SHARDS = 256;
 
 const QUEUES = 'To remove messages, use "varve queue purge", or delete the queue with a client of its protocol';

@@ -16,7 +16,7 @@ export interface Placement {
 export type PlacementRow = readonly [topicId: string, partition: number, placement: Placement];
 
 export class Placements {
-  /** By topic id, then partition. */
+  /** The known placements by topic id, then partition. */
   readonly #known: Map<string, Map<number, Placement>>;
 
   constructor(rows: readonly PlacementRow[] = []) {
@@ -28,7 +28,7 @@ export class Placements {
     return this.#known.get(topicId)?.get(partition);
   }
 
-  /** Ignored if a later placement is known. */
+  /** Records a partition's placement, unless a later one is known. */
   set(topicId: string, partition: number, placement: Placement): void {
     const present = this.of(topicId, partition);
     if (present !== undefined && !isLater(placement, present)) return;

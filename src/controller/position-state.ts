@@ -46,7 +46,7 @@ export interface PruneCommand {
   readonly prune: readonly (readonly [name: string, topicId: string])[];
 }
 
-/** What is committed for one partition. */
+/** The committed offset of one partition. */
 export type KeptPosition = [topic: string, partition: number, offset: number, epoch: number];
 
 interface HeldPosition {

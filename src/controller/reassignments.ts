@@ -28,7 +28,7 @@ export class Reassignments {
     this.#byPartition.set(keyOf(request), { topicId, partition, from, to: to ?? from });
   }
 
-  /** Does nothing if the target has changed in the meantime. */
+  /** Ends a reassignment, unless its target replicas have changed in the meantime. */
   end(done: Omit<ReassignmentRecord, 'from'>): void {
     if (this.#byPartition.get(keyOf(done))?.to.join() === done.to.join()) this.#byPartition.delete(keyOf(done));
   }

@@ -5,7 +5,7 @@ import { formatAddress, type HostAndPort } from '../input/address.js';
 export interface Login {
   readonly user: string;
   readonly password: string;
-  /** For AMQP. Default: `/`. */
+  /** The virtual host, for AMQP. Default: `/`. */
   readonly vhost?: string;
 }
 

@@ -46,7 +46,7 @@ export interface DeclaredExchange {
 
 /** A route from an exchange to a queue or to another exchange. */
 export interface DeclaredBinding {
-  /** The source. */
+  /** The source exchange. */
   readonly exchange: string;
   /** The destination, unless `toExchange` is given. */
   readonly queue?: string;
@@ -56,7 +56,7 @@ export interface DeclaredBinding {
   readonly vhost?: string;
   /** Default: empty. */
   readonly routingKey?: string;
-  /** What a headers exchange matches. */
+  /** The headers that a headers exchange matches. */
   readonly arguments?: DeclaredArguments;
 }
 
@@ -64,11 +64,11 @@ export interface DeclaredBinding {
 export interface Declarations {
   /** For Kafka, RocketMQ and Varve's own clients: a name, `name:partitions=3,retentionMs=1h`, or an object with the same settings. */
   readonly topics?: readonly (string | TopicOptions)[];
-  /** For AMQP, OpenWire and STOMP clients. */
+  /** Queues to declare, for AMQP, OpenWire and STOMP clients. */
   readonly queues?: readonly (string | DeclaredQueue)[];
-  /** For AMQP clients. */
+  /** Exchanges to declare, for AMQP clients. */
   readonly exchanges?: readonly (string | DeclaredExchange)[];
-  /** For AMQP clients. */
+  /** Bindings to declare, for AMQP clients. */
   readonly bindings?: readonly DeclaredBinding[];
   /** AMQP virtual hosts besides `/`. */
   readonly vhosts?: readonly string[];

@@ -201,7 +201,7 @@ interface Addon {
 
 const SUPPORTED_PLATFORMS = ['linux-x64', 'linux-arm64'];
 
-/** In the order of the native enumeration. */
+/** The ways in which a scan ends, in the order of the native enumeration. */
 const SCAN_ENDS: readonly ScanEnd[] = ['complete', 'short', 'malformed', 'bad-crc', 'out-of-order'];
 
 let loaded: Addon | undefined;

@@ -32,7 +32,7 @@ export function bootId(directory: string): string {
 function journalThread(directory: string): number {
   try {
     const { dev } = statSync(directory, { bigint: true });
-    // As makedev(3) packs them.
+    // Unpacks the device numbers as makedev(3) packs them.
     const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn);
     const minor = (dev & 0xffn) | ((dev >> 12n) & ~0xffn & 0xffff_ffffn);
     const device = basename(readlinkSync(`/sys/dev/block/${major}:${minor}`));

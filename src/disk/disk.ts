@@ -18,7 +18,7 @@ export type FlushMode = 'sync' | 'async' | 'none';
 export interface DirectoryEntry {
   readonly name: string;
   readonly isDirectory: boolean;
-  /** Both are false for symbolic links, devices and the like. */
+  /** `isFile` and `isDirectory` are both false for symbolic links, devices and the like. */
   readonly isFile: boolean;
 }
 
@@ -138,7 +138,7 @@ export interface Disk {
    */
   openSegment(path: string, options: OpenSegmentOptions): SegmentFile;
 
-  /** Also valid after `close`. */
+  /** Statistics of the segments. This also works after `close`. */
   stats(): SegmentStats;
 
   /** Starts the journal thread. Once per open disk. */
@@ -162,7 +162,7 @@ export type SegmentWriter = 'mapped' | 'pwrite' | 'cheaper';
 
 export interface OpenSegmentOptions extends SegmentOptions {
   readonly writable: boolean;
-  /** Required for a writable segment. */
+  /** The file's size; required for a writable segment. */
   readonly size?: number;
   readonly keepTail?: boolean;
 }

@@ -126,7 +126,7 @@ const FILE_MODE = 0o600;
 
 const { O_RDONLY, O_RDWR, O_WRONLY, O_CREAT, O_TRUNC, O_EXCL, O_NOFOLLOW } = constants;
 
-/** As Node.js reads the letters, but links are not followed. */
+/** The open(2) flags for each mode, as in Node.js, except that links are not followed. */
 export const OPEN_FLAGS: Readonly<Record<OpenFlags, number>> = {
   r: O_RDONLY | O_NOFOLLOW,
   'r+': O_RDWR | O_NOFOLLOW,
@@ -221,7 +221,7 @@ export const blockingCalls: BlockingCalls = {
 
 const nothing = async (): Promise<void> => {};
 
-/** For a temporary store. */
+/** Wraps file calls so that they skip fsyncs, for a temporary store. */
 export function withoutSyncs(files: FileCalls): FileCalls {
   return {
     ...files,

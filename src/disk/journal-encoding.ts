@@ -32,7 +32,7 @@ export interface PendingRecord {
   ticket: number;
   readonly epoch: number;
   readonly generation: number;
-  /** Stored records: where their bytes are. */
+  /** For a stored record, the segment that holds its bytes. */
   readonly segment: JournalSegment | undefined;
   /** Durable in its segment: a mark stands for it in the journal. */
   isFlushed: boolean;

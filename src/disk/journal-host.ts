@@ -16,7 +16,7 @@ export interface JournalHost {
   wake(path: string): Promise<void>;
   /** Throws unless the directory can be opened. */
   checkDirectory(path: string): void;
-  /** The file must not exist. */
+  /** Creates a journal file, which must not exist yet. */
   createFile(path: string): Promise<JournalHandle>;
   openFile(path: string): Promise<JournalHandle>;
   /** @throws VarveError INVARIANT_BROKEN when `to` exists: a journal file is never replaced */

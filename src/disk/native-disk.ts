@@ -194,7 +194,7 @@ class DirectoryDisk implements Disk {
     await this.#syncDirectories(files.map(({ path }) => dirname(this.#locate(path))));
   }
 
-  /** As `replaceFile`, without the directory sync. */
+  /** Like `replaceFile`, but without the directory sync. */
   async #replace(target: string, bytes: Uint8Array, keepPrevious: boolean): Promise<void> {
     const temporary = `${target}.tmp`;
     try {

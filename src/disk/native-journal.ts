@@ -16,7 +16,7 @@ import { JournalWaiters } from './journal-waiters.js';
 import { NativeSegment } from './native-segment.js';
 
 const MODES: Readonly<Record<FlushMode, number>> = { sync: 0, async: 1, none: 2 };
-/** In the order of the native enumeration. */
+/** The states of the journal's space, in the order of the native enumeration. */
 const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor'];
 
 export class NativeJournal implements Journal {

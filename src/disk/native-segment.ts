@@ -67,7 +67,7 @@ export class NativeSegment implements SegmentFile {
     this.#mappedBytes = isWritable ? reserveBytes : this.#size;
   }
 
-  /** For the journal, which reads the bytes from the mapping. */
+  /** The native handle, for the journal, which reads the bytes from the mapping. */
   get handle(): NativeSegmentHandle {
     return this.#handle;
   }

@@ -17,7 +17,7 @@ import { constants } from 'node:os';
 import { VarveError } from '../errors.js';
 import { addon, type NativeTraceHandle } from './addon.js';
 
-/** In the order of the native enumeration. */
+/** The kinds of traced operations, in the order of the native enumeration. */
 export const TRACE_KINDS = [
   'create',
   'open',
@@ -61,7 +61,7 @@ export interface TraceEvent {
   readonly position: number;
   /** For a sync: the length of the file prefix that it covers; 0 means the whole file. */
   readonly length: number;
-  /** What was written or stored; undefined when all of it is zero. */
+  /** The bytes that were written or stored; undefined when all of them are zero. */
   readonly bytes: Buffer | undefined;
   /**
    * Rename: the new path. Create: for a hard link, the existing file, relative to the link's directory. Fault: the kind of call
@@ -99,7 +99,7 @@ export interface TraceFault {
   readonly repeat?: boolean;
   /** Only calls of these kinds count and fail. Default: all; for 'short write': writes. */
   readonly kinds?: readonly FailingKind[];
-  /** Only calls on paths that contain this. */
+  /** Restricts the fault to calls on paths that contain this text. */
   readonly path?: string;
 }
 
@@ -109,7 +109,7 @@ const SHORT_WRITE = -1;
  * Records, in one order, what a store does to its files, and makes calls fail on demand: for tests (docs/internals/testing.md).
  */
 export class Trace {
-  /** For src/disk. @internal */
+  /** The native handle, for src/disk. @internal */
   readonly handle: NativeTraceHandle;
   readonly #native = addon();
 

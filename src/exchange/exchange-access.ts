@@ -22,7 +22,7 @@ export type AmqpFields = Readonly<Record<string, PropertyValue | Buffer>>;
 
 /** A message as AMQP's clients see it. `contentType` and `correlationId` are left out if they exceed 255 bytes. */
 export interface AmqpMessage {
-  /** Up to 255 bytes. */
+  /** The routing key, of up to 255 bytes. */
   readonly routingKey: string;
   /** The payload. */
   readonly body: Buffer;
@@ -34,7 +34,7 @@ export interface AmqpMessage {
   readonly correlationId?: Buffer | undefined;
   /** The `expiration`, up to ten years. */
   readonly ttlMs?: number | undefined;
-  /** Without tables and arrays. */
+  /** The message headers, without tables and arrays. */
   readonly headers: AmqpFields;
   /** The publishing broker's own data, which AMQP's clients neither see nor set. */
   readonly annotations: Readonly<Record<string, Buffer>>;
@@ -46,7 +46,7 @@ export interface QueueBinding {
   readonly vhost: string;
   /** The exchange's name. */
   readonly exchange: string;
-  /** Up to 255 bytes. */
+  /** The routing key, of up to 255 bytes. */
   readonly routingKey: string;
   /** Bindings that differ only in these are different bindings. */
   readonly arguments: AmqpFields;
@@ -189,9 +189,9 @@ export class ExchangeAccess {
 
 /** A message and the queues that are to store it. */
 export interface RoutedMessage {
-  /** At least one queue. */
+  /** The destination queues; there is at least one. */
   readonly queues: readonly Queue[];
-  /** In the engine's form. */
+  /** The message in the queue engine's form. */
   readonly message: Message;
 }
 

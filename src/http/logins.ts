@@ -30,7 +30,7 @@ export class Logins {
   readonly #node: Node;
   readonly #allowAnonymous: boolean;
   readonly #authenticator: Authenticator;
-  /** By token, oldest first. */
+  /** The sessions by token, oldest first. */
   readonly #sessions = new Map<string, Login & { readonly endsAt: number }>();
   readonly #secret = randomBytes(32);
   /** The digest of each user's password once it has been checked: tools send it with every request, and hashing it is slow. */

@@ -41,7 +41,7 @@ export class OffsetIndex {
   #relativeOffsets = NO_ENTRIES;
   #positions = NO_ENTRIES;
   #count = 0;
-  /** Cached, since every append reads it. */
+  /** The position of the last entry, cached since every append reads it. */
   #lastPosition = 0;
 
   constructor(baseOffset: number) {

@@ -62,7 +62,7 @@ export async function* readLines(input: AsyncIterable<Uint8Array>, options: Line
   yield* splitter.push(EMPTY, true);
 }
 
-/** As `readLines`, for bytes that are in memory. */
+/** Like `readLines`, for bytes that are in memory. */
 export function splitLines(bytes: Buffer): Iterable<Line> {
   return new LineSplitter({ maxBytes: Number.POSITIVE_INFINITY }).push(bytes, true);
 }

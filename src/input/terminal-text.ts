@@ -15,7 +15,7 @@ export function printable(text: string): string {
   return text.replace(UNSAFE, escaped);
 }
 
-/** For a whole report: line feeds and tabs stay. */
+/** Makes a whole report printable; line feeds and tabs stay. */
 export function printableLines(text: string): string {
   return text.replace(UNSAFE, (character) =>
     character === '\n' || character === '\t' ? character : escaped(character),

@@ -109,7 +109,7 @@ export interface PartitionInspection {
   readonly segments: readonly SegmentInspection[];
   readonly snapshots: number;
   readonly txnIndexes: number;
-  /** What opening would report of the log. */
+  /** The recovery report that opening the log would give. */
   readonly recovery: RecoveryReport;
 }
 

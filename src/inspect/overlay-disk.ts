@@ -34,7 +34,7 @@ interface OverlayFile {
 export class OverlayDisk implements Disk {
   readonly volatileFile: VolatileFile;
   readonly #files: ReadableFiles;
-  /** By path; undefined: removed. */
+  /** The changed files by path; undefined for a removed one. */
   readonly #changed = new Map<string, OverlayFile | undefined>();
   readonly #directories = new Set<string>();
   #keptBytes = 0;

@@ -36,7 +36,7 @@ export interface SegmentLook {
   readonly base: number;
   readonly end: number;
   readonly length: number;
-  /** The checkpoint says that its seal is written. */
+  /** Whether the checkpoint says that the segment's seal is written. */
   readonly sealed: boolean;
   /** Epoch of the batch before; −1: none is known. */
   readonly epoch: number;

@@ -15,7 +15,7 @@ import { BATCH_HEADER_BYTES, baseOffsetAt, batchSizeAt, isControlAt } from '../r
 
 /** A membership configuration stored in the log. */
 export interface Configuration {
-  /** The offset of its control batch. */
+  /** The offset of the configuration's control batch. */
   readonly offset: number;
   /** A copy of the appended value. Do not modify it. */
   readonly value: Buffer;
@@ -37,7 +37,7 @@ export function isConfigurationRow(value: unknown): value is ConfigurationRow {
 }
 
 export class ConfigurationHistory {
-  /** Replaced, never changed: callers may keep it. */
+  /** This array is replaced and never changed, so callers may keep it. */
   #entries: readonly Configuration[] = [];
   #version = 0;
 
@@ -87,7 +87,7 @@ export class ConfigurationHistory {
     if (first > 0) this.#replace(this.#entries.slice(first));
   }
 
-  /** The log was emptied. */
+  /** Replaces the history after the log was emptied. */
   reset(rows: readonly ConfigurationRow[]): void {
     this.#entries = [];
     this.#version++;

@@ -174,7 +174,7 @@ export function decodeReset(payload: Buffer): Reset {
     const areNumbers = [...numbers, ...epochs.flat()].every((number) => Number.isSafeInteger(number) && number >= 0);
     if (areNumbers && configurations.every(isConfigurationRow) && isHiddenRow(reset.hidden ?? [0])) return reset;
   } catch {
-    // Reported below.
+    // The error below reports this.
   }
   throw new VarveError('CORRUPT_JOURNAL', "journal record 'reset': this build cannot read it");
 }

@@ -48,7 +48,7 @@ export interface LogState {
   readonly compactedTo?: number;
   /** Compaction may have removed tombstones below this offset. Missing: 0. */
   readonly tombstonesRemovedTo?: number;
-  /** In offset order; empty for a log that never held anything. */
+  /** The segments in offset order; empty for a log that never held anything. */
   readonly segments: readonly SegmentState[];
   /** Leader epochs and the offsets they start at, both rising. */
   readonly epochs: readonly (readonly [epoch: number, start: number])[];

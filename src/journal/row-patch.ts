@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { LogState, SegmentState } from './log-state.js';
 
-/** Applied in order, each to the result of the one before. */
+/** One edit of a list. Splices are applied in order, each to the result of the one before. */
 type Splice = [at: number, removed: number, added: unknown[]];
 
 export interface RowPatch {
@@ -17,7 +17,7 @@ export interface RowPatch {
 
 type SortKey = (item: unknown, index: number) => number;
 
-/** The lists of a row, and what each is sorted by. */
+/** The list fields of a checkpoint row, each with its sort key. */
 const LISTS = new Map<string, SortKey>([
   ['segments', (segment) => (segment as SegmentState).base],
   ['epochs', (epoch) => (epoch as number[])[0]!],

@@ -25,7 +25,7 @@ export class TailWitness {
   readonly #file: VolatileFile;
   readonly #directoryId: string;
   readonly #opening: number;
-  /** By `logKey`. A log that is reopened keeps its entry. */
+  /** Positions by `logKey`. A log that is reopened keeps its entry. */
   readonly #positions = new Map<string, number>();
 
   constructor(file: VolatileFile, directoryId: string, opening: number) {

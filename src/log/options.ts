@@ -8,7 +8,7 @@ export interface StoreOptions {
   readonly create: boolean;
   /** Checked against meta.json when given; written into it when formatting (default there: a random id). */
   readonly clusterId?: string;
-  /** Checked against the data directory. Default 1. */
+  /** The node's id, which is checked against the data directory. Default 1. */
   readonly nodeId?: number;
   /**
    * The backend: 'native' is the addon, 'portable' is TypeScript on node:fs, and 'auto' is the addon if it loads. All write the

@@ -9,7 +9,7 @@ import type { DamagedRange } from '../segment/segment.js';
 export interface LogPosition {
   /** Names the segment file. */
   readonly segmentBaseOffset: number;
-  /** In the segment file, in bytes. */
+  /** The byte position in the segment file. */
   readonly position: number;
   /** Offset of the record at that position. */
   readonly offset: number;

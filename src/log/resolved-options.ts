@@ -100,7 +100,7 @@ export type Range = readonly [min: number, max: number];
 export const STORE_RANGES = {
   journalFileBytes: [64 * KIB, GIB],
   journalGroupMaxBytes: [4 * KIB, 64 * MIB],
-  /** Also at least two journal files. */
+  /** The journal's limit must also hold at least two journal files. */
   journalMaxBytes: [128 * KIB, 1024 * GIB],
   asyncMaxMs: [1, 60_000],
   asyncMaxBytes: [4 * KIB, GIB],
@@ -120,7 +120,7 @@ export const STORE_RANGES = {
 export const LOG_RANGES = {
   segmentBytes: [MIB, GIB],
   segmentMs: [1, MAX_MS],
-  /** Also at most segmentMs. */
+  /** The jitter must also be at most segmentMs. */
   segmentJitterMs: [0, MAX_MS],
   retentionMs: [-1, MAX_MS],
   retentionBytes: [-1, Number.MAX_SAFE_INTEGER],

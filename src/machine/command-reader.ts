@@ -36,7 +36,7 @@ const bodyAt: Extract<Buffer> = (bytes, positions, at) =>
 export class CommandReader {
   readonly #log: MachineLog;
   readonly #environment: Environment;
-  /** The newest first. */
+  /** The read windows, the newest first. */
   #windows: Window[] = [];
   #expiry: Timer | undefined;
 

@@ -9,7 +9,7 @@ import type { Log } from '../log/log.js';
 export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'warm' | 'suspect'>;
 
 export interface MachineLog {
-  /** For messages: topic and partition. */
+  /** The topic and partition, for error messages. */
   readonly name: string;
   readonly log: CommittedLog;
   /** Corruption is repaired from other replicas, and `watch` reports the repair. */
@@ -26,7 +26,7 @@ export interface MachineLog {
    * @returns a function that stops watching
    */
   watch(onChange: () => void): () => void;
-  /** Undefined: append now. Rejects when the log has failed. */
+  /** Undefined if the log takes an append now, or else a promise to wait for. That rejects when the log has failed. */
   whenWritable(): Promise<void> | undefined;
   /**
    * Appends a copy of one batch; it is committed when the high watermark passes it.

@@ -35,7 +35,7 @@ interface OpenRequest {
 
 export class MachineState<Machine extends AnyStateMachine> {
   readonly machine: Machine;
-  /** For messages: topic and partition. */
+  /** The topic and partition, for error messages. */
   readonly #name: string;
   readonly #onEffect: (action: () => void) => void;
   readonly #onPart: (offset: number, part: SnapshotPart) => void;

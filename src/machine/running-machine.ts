@@ -226,7 +226,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return (await this.#reader.commands([offset]))[0] as CommandOf<Machine>;
   }
 
-  /** As `read`, for many offsets; fastest in ascending order. */
+  /** Like `read`, for many offsets; fastest in ascending order. */
   async readMany(offsets: Iterable<number>): Promise<CommandOf<Machine>[]> {
     this.#checkRunning();
     return (await this.#reader.commands(offsets)) as CommandOf<Machine>[];
@@ -315,7 +315,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     this.#changed = true;
     if (this.#running) return;
     this.#running = true;
-    // Deferred, to avoid re-entering the caller.
+    // The loop starts later, to avoid re-entering the caller.
     this.#loop = Promise.resolve().then(() => this.#run());
   }
 

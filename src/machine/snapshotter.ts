@@ -42,7 +42,7 @@ export interface SnapshotterOptions {
   append(value: Buffer): Promise<unknown>;
   /** The state cannot be encoded. */
   onRefusal(error: VarveError): void;
-  /** The machine must end. */
+  /** Called after a failure that must end the machine. */
   onFailure(error: VarveError): void;
 }
 

@@ -13,13 +13,13 @@
 export interface SessionInfo {
   /** Unique in this machine's log; a later session has a higher one. */
   readonly id: number;
-  /** The node that opened it. */
+  /** The node that opened the session. */
   readonly node: number;
 }
 
 /** The entry of the log that is being applied. */
 export interface Entry {
-  /** Its offset: grows from entry to entry, with gaps. */
+  /** The entry's offset, which grows from entry to entry, with gaps. */
   readonly offset: number;
   /** Milliseconds since 1970, stamped by the leader. The same on every replica, and never goes back. */
   readonly time: number;

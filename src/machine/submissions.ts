@@ -45,7 +45,7 @@ export class Submissions {
     this.#drain(writable).catch((error: VarveError) => this.fail(error));
   }
 
-  /** The entry was applied. */
+  /** Answers a submission once its entry was applied. */
   answer(offset: number, answer: unknown): void {
     const oldest = this.#appended[0];
     if (oldest === undefined || offset < oldest.first) return;

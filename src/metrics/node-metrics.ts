@@ -192,7 +192,7 @@ function syncDurations({ syncLatencyBuckets, syncMsTotal }: NodeFigures['store']
   return histogram(syncLatencyBuckets, (i) => (2 ** i * 16) / 1e6, syncMsTotal / 1000);
 }
 
-/** By frame type, as in `list_offsets`. */
+/** Request names by frame type, such as `list_offsets`. */
 const REQUEST_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(FrameType).map(([name, type]) => [type, name.replaceAll(/\B[A-Z]/g, '_$&').toLowerCase()]),
 );

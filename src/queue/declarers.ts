@@ -39,7 +39,7 @@ export function withDeclarer<Settings extends Pick<QueueSettings, 'metadata'>>(
     : { ...settings, metadata: { ...(settings.metadata as object), varveDeclarer: declarer } };
 }
 
-/** What it takes to dead-letter straight to another queue. */
+/** The rights that dead-lettering straight to another queue needs. */
 export function rightsToForward(from: string, to: string): Right[] {
   return [
     ['consume', { type: 'queue', name: from }],

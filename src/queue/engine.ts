@@ -47,7 +47,7 @@ export { TOPOLOGY_TOPIC };
 
 /** Publishers are throttled above this many unconfirmed bytes. */
 const UNCONFIRMED_BYTES = 16 * 1024 * 1024;
-/** What an unconfirmed message costs besides its bytes. */
+/** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
 /** The further cost per target queue. This limits how far the messages under way can take the shards beyond the memory alarm. */
 const COPY_BYTES = 64;
@@ -255,7 +255,7 @@ export class Engine implements QueueEngine {
     return page as InspectedPage & typeof page;
   }
 
-  /** For operators: as `peek`, with the position of each message. */
+  /** Like `peek`, but with the position of each message, for operators. */
   async head(queue: Queue, count: number): Promise<Candidate[]> {
     const { rows, messageAt } = await this.#read(queue, ['peek', idOf(queue), count]);
     return rows.map((row, i) => ({ ...messageAt(i), key: placeOf(row) }));
@@ -319,7 +319,7 @@ export class Engine implements QueueEngine {
     check('adjuster', adjuster, FUNCTION);
     if (this.#adjuster !== undefined) throw new VarveError('INVALID_ARGUMENT', 'this engine already has an adjuster');
     this.#adjuster = adjuster;
-    // What fails is left to the shard's duties, which try again.
+    // A failed adjustment is left to the shard's duties, which try again.
     const follow = (): Promise<unknown> => Promise.allSettled(this.#adjustments.map((each) => each.follow(adjuster)));
     this.#node.access.watch(follow);
     void follow();

@@ -7,7 +7,7 @@ import type { Lifetime } from './contract/waiting.js';
 import { type Engine, TOPOLOGY_TOPIC } from './engine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 
-/** In election timeouts. */
+/** The time that counts as a stall, in election timeouts. */
 const STALL_ELECTIONS = 5;
 
 export function queueReadiness(node: Node, engine: Engine, lifetime: Lifetime): ReadinessCheck {

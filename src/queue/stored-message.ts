@@ -17,7 +17,7 @@ const joinedByPieces = new WeakMap<Buffer[], WeakRef<ArrayBufferLike>>();
 /** Each shard has its own copy of a message, so only the content tells that two are the same. Oldest first. */
 const joinedByFingerprint = new Map<string, WeakRef<ArrayBufferLike>>();
 
-/** As `Buffer.concat`, but equal messages get the same memory. */
+/** Like `Buffer.concat`, but equal messages get the same memory. */
 export function joinPieces(pieces: Buffer[]): Buffer {
   const memory = joinedByPieces.get(pieces)?.deref() ?? findOrJoin(pieces);
   joinedByPieces.set(pieces, new WeakRef(memory));

@@ -42,7 +42,7 @@ export class WaitingCopies {
   }
 }
 
-/** Also moves the key to the end. */
+/** Decrements a key's count, and moves the key to the end of the map. */
 function decrement<Key>(counts: Map<Key, number>, key: Key): number {
   const count = counts.get(key)! - 1;
   counts.delete(key);

@@ -28,7 +28,7 @@ export interface MembershipHost {
   mayDecide(): boolean;
   highWatermark(): number;
   matchOf(member: Member): number;
-  /** As `matchOf`, but 0 while the member abstains. */
+  /** Like `matchOf`, but 0 while the member abstains. */
   countedOf(member: Member): number;
   append(configuration: Configuration): void;
   failed(reason: string): void;
@@ -121,7 +121,7 @@ export class MembershipChange {
 }
 
 const ROUNDS_MAX = 10;
-/** In election timeouts. */
+/** The longest silence that is tolerated, in election timeouts. */
 const SILENCE_MAX = 10;
 
 /**

@@ -6,7 +6,7 @@
  * that starts at offset s is the record s − 1.
  */
 export type NodeId = number;
-/** Generated at random when a data directory is formatted. */
+/** The id of a data directory, generated at random when it is formatted. */
 export type DirectoryId = string;
 
 /**

@@ -53,7 +53,7 @@ export function withMarkers<T extends { readonly lastOffset: number }>(
  * producers are inside an aborted transaction, from its first offset to the producer's next abort marker.
  */
 export class AbortedRecords {
-  /** Sorted by first offset. */
+  /** The aborted ranges, sorted by first offset. */
   readonly #ranges: readonly AbortedRange[];
   #next = 0;
   readonly #aborting = new Set<number>();

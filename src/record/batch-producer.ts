@@ -3,7 +3,7 @@ import { checkOptionNames, invalid } from '../arguments.js';
 
 /** Identifies a batch of an idempotent producer (KIP-98). The log remembers a producer's last five batches per partition. */
 export interface BatchProducer {
-  /** At least 0, and unique to one producer. */
+  /** The producer id: at least 0, and unique to one producer. */
   readonly producerId: number;
   /** From 0 to 32767. A higher one fences the producer's earlier incarnations, and its sequences start at 0 again. */
   readonly producerEpoch: number;

@@ -18,7 +18,7 @@ function load(compression: Compression, name: string): unknown {
 export const lz4 = load('lz4', 'lz4-napi') as typeof import('lz4-napi');
 export const snappy = load('snappy', 'snappy') as typeof import('snappy');
 
-/** Only for Node.js before 22.15, which has no zstd of its own. */
+/** Loads the zstd package, for Node.js before 22.15, which has no zstd of its own. */
 export function loadZstd(): typeof import('@toondepauw/node-zstd') {
   return load('zstd', '@toondepauw/node-zstd') as typeof import('@toondepauw/node-zstd');
 }

@@ -61,7 +61,7 @@ export function forEachRecord(
   return pos + size;
 }
 
-/** As `forEachRecord`, but decompresses off the event loop. */
+/** Like `forEachRecord`, but decompresses off the event loop. */
 export async function forEachRecordAsync(
   bytes: Uint8Array,
   pos: number,
@@ -88,7 +88,7 @@ export function decodeBatch(
   return records;
 }
 
-/** As `decodeBatch`, but decompresses off the event loop. */
+/** Like `decodeBatch`, but decompresses off the event loop. */
 export async function decodeBatchAsync(
   bytes: Uint8Array,
   pos = 0,

@@ -47,7 +47,7 @@ export const RECORD_COUNT_AT = 57;
 export const BATCH_HEADER_BYTES = 61;
 /** Bytes that `length` does not count: base offset and length itself. */
 export const LENGTH_OVERHEAD = 12;
-/** What the CRC covers begins here. */
+/** The position of the first byte that the CRC covers. */
 export const CRC_START = ATTRIBUTES_AT;
 
 export const MAGIC = 2;

@@ -245,7 +245,7 @@ export class Connection {
     this.#pending.add(id, type, this.#framesQueued, timeoutMs, done);
   }
 
-  /** As `requestWith`, as a promise. `timeoutMs` 0: no deadline. */
+  /** Like `requestWith`, but returns a promise. A `timeoutMs` of 0 means no deadline. */
   request(
     type: number,
     header: readonly unknown[],

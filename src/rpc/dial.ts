@@ -22,7 +22,7 @@ export interface DialOptions {
   readonly handshake: Handshake;
   /** When given, another node there is refused: WRONG_NODE. */
   readonly expectNodeId?: number;
-  /** For connecting and the handshake together. Default 5,000 ms. */
+  /** The timeout for connecting and the handshake together. Default 5,000 ms. */
   readonly timeoutMs?: number;
   readonly connection?: ConnectionOptions;
   /** Default: TCP. */

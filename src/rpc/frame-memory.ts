@@ -13,7 +13,7 @@ export class FrameMemory {
   readonly #free = new Map<number, Buffer[]>();
   #keptBytes = 0;
 
-  /** At least `bytes` long; the contents are whatever was there. */
+  /** Returns a buffer of at least `bytes`, whose contents are whatever was there. */
   take(bytes: number): Buffer {
     const size = frameMemoryBytes(bytes);
     const buffer = this.#free.get(size)?.pop();

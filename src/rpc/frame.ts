@@ -29,7 +29,7 @@ const COUNTED_PREFIX_BYTES = FRAME_PREFIX_BYTES - 4;
 export interface Frame {
   readonly type: number;
   readonly correlationId: number;
-  /** Packed: see `unpackHeader`. */
+  /** The frame's header, still packed: see `unpackHeader`. */
   readonly header: Buffer;
   readonly body: Buffer;
 }

@@ -13,7 +13,7 @@ export interface PendingRequest {
   readonly type: number;
   /** Number of its frame on the connection, counted from 1. */
   readonly frame: number;
-  /** On the environment's monotonic clock; Infinity: none. */
+  /** The deadline on the environment's monotonic clock; Infinity if there is none. */
   readonly deadline: number;
   readonly timeoutMs: number;
   readonly done: ReplyCallback;

@@ -54,5 +54,5 @@ export function inNextTurn(environment: Environment): RequestFlush {
   };
 }
 
-/** For connections whose owner has no scheduler of its own. */
+/** The scheduler for connections whose owner has none of its own. */
 export const sharedWriteScheduler = new WriteScheduler();

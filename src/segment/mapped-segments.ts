@@ -22,7 +22,7 @@ const STEPS_PER_ADDITION = 64;
 export class MappedSegments {
   readonly max: number;
   readonly indexes = new IndexCache();
-  /** In eviction order. */
+  /** The mapped segments, in eviction order. */
   readonly #held = new Set<Evictable>();
   readonly #paths = new Set<string>();
   #mappings = 0;
@@ -66,7 +66,7 @@ export class MappedSegments {
     return this.#paths.has(path);
   }
 
-  /** The file is gone. */
+  /** Forgets a segment whose file is gone. */
   forget(path: string): void {
     this.#paths.delete(path);
   }

@@ -76,7 +76,7 @@ export interface SegmentExtent {
 
 export class SegmentIndexes {
   readonly #intervalBytes: number;
-  /** Replaced when entries are loaded or dropped. */
+  /** The offset index, which is replaced when entries are loaded or dropped. */
   offsets: OffsetIndex;
   times: TimeIndex;
   /** Largest timestamp so far and the last offset of the batch that brought it; −1: none. */
@@ -136,7 +136,7 @@ export class SegmentIndexes {
     return this.#isWhole;
   }
 
-  /** Replaced by a new object after each save. */
+  /** The saved state of the indexes, which is a new object after each save. */
   get saved(): Saved {
     return this.#saved;
   }

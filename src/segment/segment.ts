@@ -106,7 +106,7 @@ export class Segment implements SegmentName, Evictable {
   isActive: boolean;
   /** The segment has ended and its index files are durable, so opening it needs only its checkpoint row. */
   sealed: boolean;
-  /** Stored bytes that no sync of the file covers yet. */
+  /** Whether the segment has stored bytes that no sync of the file covers yet. */
   dirty = false;
   /** Syncs in progress, which prevent eviction. */
   pins = 0;
@@ -151,7 +151,7 @@ export class Segment implements SegmentName, Evictable {
     if (parts.file !== undefined) this.#hold();
   }
 
-  /** Mapped at the first use. */
+  /** The segment's file, which is mapped at its first use. */
   get file(): SegmentFile {
     this.recentlyUsed = true;
     return this.#file ?? this.#map();
@@ -171,7 +171,7 @@ export class Segment implements SegmentName, Evictable {
     return this.#indexes;
   }
 
-  /** Saved entries may be dropped from memory. */
+  /** Notes that the indexes are saved, so their entries may be dropped from memory. */
   noteIndexesSaved(): void {
     if (!this.#closed) this.#setIndexes(this.#indexes);
   }
@@ -310,7 +310,7 @@ export class Segment implements SegmentName, Evictable {
     }
   }
 
-  /** From now on reads of the range are refused. */
+  /** Marks ranges as damaged. From now on, reads of them are refused. */
   addDamage(ranges: readonly DamagedRange[]): void {
     const known = (range: DamagedRange): boolean =>
       this.#damaged.some((other) => other.from <= range.from && range.to <= other.to);

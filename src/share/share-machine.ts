@@ -87,7 +87,7 @@ type Part =
   | (Omit<Share, 'state'> & StoredShare & { readonly expiresAt: number | null });
 
 export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswer, Part> {
-  /** By group, then by `nameOf`. */
+  /** The shares by group, then by `nameOf`. */
   readonly #groups = new Map<string, Map<string, Share>>();
   /** Shares with a finite `expiresAt`. */
   readonly #expiring = new Set<Share>();
@@ -95,7 +95,7 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
   #wakeAt = Number.POSITIVE_INFINITY;
   #bytes = 0;
   #asOf = -1;
-  /** Keyed by group and `nameOf`. Not replicated. */
+  /** Watchers by group and `nameOf`. They are not replicated. */
   readonly #watchers = new Map<string, Set<() => void>>();
 
   get bytes(): number {

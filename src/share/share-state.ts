@@ -238,7 +238,7 @@ export class ShareState {
     this.#rewrite((run) => (run.hold === null ? run : uncounted(run)));
   }
 
-  /** The log has lost its records from this offset on. */
+  /** Called when the log has lost its records from this offset on. */
   truncate(end: number): void {
     this.#end = Math.min(this.#end, end);
     this.#rewrite((run) => (run.first < end ? { ...run, last: Math.min(run.last, end - 1) } : undefined));
@@ -287,7 +287,7 @@ export class ShareState {
   }
 }
 
-/** Undefined after its last allowed delivery. */
+/** A run after its release; undefined after its last allowed delivery. */
 function released(run: Run): Run | undefined {
   const { maxDeliveries } = run.hold!;
   return maxDeliveries > 0 && run.deliveries >= maxDeliveries ? undefined : { ...run, hold: null };

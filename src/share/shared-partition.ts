@@ -40,7 +40,7 @@ export interface AcquireOptions {
   /** The records are released after this long. */
   readonly durationMs: number;
   readonly maxRecords: number;
-  /** At least one record is returned. Default 1 MiB. */
+  /** The most bytes to read, although at least one record is returned. Default 1 MiB. */
   readonly maxBytes?: number;
   /** Used if the group has no state in this partition. One that was added since the group began is read from its start. */
   readonly start: Start | (() => Promise<Start>);

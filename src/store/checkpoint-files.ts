@@ -26,7 +26,7 @@ import type { TimeSlice } from './time-slice.js';
 /** A file grows to this multiple of its snapshot. More means fewer bytes written, and more to parse after a crash. */
 const MAX_GROWTH = 3;
 
-/** Keyed by `logKey`. */
+/** The logs' states, keyed by `logKey`. */
 type Rows = ReadonlyMap<string, LogState>;
 
 interface Copy {

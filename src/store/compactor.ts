@@ -75,7 +75,7 @@ export class Compactor {
     this.#stop.abort();
   }
 
-  /** As `halt`; resolves when the pass has ended. */
+  /** Like `halt`, but resolves when the pass has ended. */
   async stop(): Promise<void> {
     this.halt();
     await this.#turns.ended();

@@ -106,7 +106,7 @@ export class DiskReserve {
     });
   }
 
-  /** A segment could not grow. */
+  /** Notes that a segment could not grow. */
   noteLack(): void {
     if (this.#lackedAt === undefined) {
       this.#lackedAt = 0;

@@ -47,7 +47,7 @@ export interface OpenedDirectory {
   readonly meta: DirectoryMeta;
   /** The result of recovery. `sequence` is that of the checkpoint which records it. */
   readonly found: StoreRecovery;
-  /** For use after `markStarted`. */
+  /** The checkpoint files, for use after `markStarted`. */
   readonly files: CheckpointFiles;
   /** To be called when the journal's first file is on disk. */
   readonly markStarted: () => Promise<void>;

@@ -76,7 +76,7 @@ export class BrokerThread {
     const answer = await new Promise<Answer>((resolve) => this.#calls.set(id, resolve));
     this.#calls.delete(id);
     if (this.#calls.size === 0) this.#worker.unref();
-    // Created here, so that the stack trace leads to the test.
+    // The error is created here, so that its stack trace leads to the test.
     if ('error' in answer) throw new VarveError(answer.error.code, answer.error.message);
     return copyOf(answer.value) as T;
   }

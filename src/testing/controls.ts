@@ -62,7 +62,7 @@ export function controlsOf(cluster: TestCluster): Controls {
   };
 }
 
-/** By listener name. */
+/** The cluster's endpoints, by listener name. */
 export function endpointsOf({ nodes, options }: TestCluster): Record<string, Endpoint> {
   const native = nodes.map(({ host }) => ({ host: LOOPBACK, port: host.nodePort }));
   const endpoints: Record<string, Endpoint> = { varve: endpoint(native, (some) => some.map(formatAddress).join(',')) };

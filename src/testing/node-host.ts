@@ -19,7 +19,7 @@ interface Port {
 export class NodeHost {
   readonly environment: Environment;
   readonly transport: Transport;
-  /** For the other nodes, and Varve's own clients. */
+  /** The port for the other nodes and Varve's own clients. */
   nodePort = 0;
   isDown = false;
   #isIsolated = false;
@@ -27,7 +27,7 @@ export class NodeHost {
   readonly #ports = new Map<number, Port>();
   /** Outgoing sockets map to the host that they dialled. */
   readonly #sockets = new Map<Socket, NodeHost | undefined>();
-  /** While frozen: what is to run afterwards. */
+  /** While the node is frozen, the callbacks to run afterwards. */
   #deferred: Set<() => void> | undefined;
   readonly #cancelled = new WeakSet<Timer>();
 

@@ -103,7 +103,7 @@ export interface QueueMessage {
   readonly redeliveries: number;
   /** The exchange that an AMQP message was published to. */
   readonly exchange?: string;
-  /** Its routing key. */
+  /** The message's routing key. */
   readonly routingKey?: string;
   /** The publisher's id. */
   readonly messageId?: string;
@@ -121,7 +121,7 @@ export interface QueueMessage {
 export interface QueueCounts {
   /** Messages that wait for a consumer. */
   readonly ready: number;
-  /** Delivered and not yet acknowledged. */
+  /** Messages that were delivered and are not yet acknowledged. */
   readonly unacknowledged: number;
   /** Waiting for their scheduled time or a backoff. Those in a delayed-message exchange are in no queue yet. */
   readonly delayed: number;

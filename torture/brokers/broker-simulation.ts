@@ -28,7 +28,7 @@ const FROZEN_WAIT_MS = 5000;
 const SKEW_MS = 500;
 const LOG_LINES = 60;
 const FIRST_CLIENT = 100;
-/** Only faults that lose no flushed data. */
+/** The faults of broker simulations: only those that lose no flushed data. */
 const FAULTS: readonly Fault[] = [
   ...(['kill', 'power-cut', 'power-cut-of-all', 'stop', 'pause', 'long-pause', 'long-pause'] as const),
   ...(['partition', 'partition', 'one-way-cut', 'slow-link', 'reset', 'client-cut'] as const),

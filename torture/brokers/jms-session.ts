@@ -24,7 +24,7 @@ export interface Subscription {
 }
 
 export interface Incoming {
-  /** The subscription's number. */
+  /** The number of the subscription that received the message. */
   readonly consumer: number;
   readonly text: string;
   readonly isRedelivered: boolean;

@@ -55,7 +55,7 @@ class KafkaWorkload implements Workload {
   readonly #outputs = PARTITIONS.map((): Message[] => []);
   /** By partition, the highest offset whose commit was acknowledged. */
   readonly #committed = PARTITIONS.map(() => 0);
-  /** Indexed by the number that a transaction adds to its values. */
+  /** The transactions' progress, indexed by the number that each adds to its values. */
   readonly #transactions: Progress[] = [];
   readonly #restored = new Set<string>();
   readonly #identities = new Set<string>();

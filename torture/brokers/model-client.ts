@@ -58,7 +58,7 @@ export class ModelConnection {
     return this.#frames.shift();
   }
 
-  /** As `poll`, but gives the connection up if nothing comes. */
+  /** Like `poll`, but gives the connection up if nothing comes. */
   async next(timeoutMs: number): Promise<Buffer> {
     const frame = await this.poll(timeoutMs);
     if (frame === undefined) throw this.close(`no answer in ${timeoutMs} ms`);

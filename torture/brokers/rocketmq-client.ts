@@ -11,7 +11,7 @@ import { readLong } from '../../src/brokers/rocketmq/protocol/message.js';
 import { RunError } from '../outcome/outcome.js';
 import { type ModelClient, type ModelConnection, Outage } from './model-client.js';
 
-/** The Java client's default. */
+/** The default request timeout of the Java client. */
 const TIMEOUT_MS = 3000;
 const IDLE_MS = 600_000;
 

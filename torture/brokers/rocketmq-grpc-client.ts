@@ -23,7 +23,7 @@ const HEAD_BYTES = 9;
 const TELEMETRY_CALL = 0;
 /** The real listener's idle timeout. It ends the renewals for a client that vanished without closing its connection. */
 const IDLE_MS = 120_000;
-/** The real clients' default. */
+/** The default request timeout of the real clients. */
 const TIMEOUT_MS = 3000;
 
 const frameBytes = (head: Buffer): number => (head.length < 4 ? 0 : head.readUInt32BE(0));

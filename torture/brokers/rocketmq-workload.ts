@@ -42,7 +42,7 @@ interface Expected {
   copies: number;
   /** The message was acknowledged or committed, so it must be delivered. */
   isOwed?: boolean;
-  /** In true time. */
+  /** When the message is due, in true time. */
   dueAt?: number;
   /** The due time is absolute, so setting the clocks back delays it. */
   isDated?: boolean;
@@ -93,7 +93,7 @@ class RocketmqWorkload implements Workload {
   readonly #world: World;
   readonly #shards: number;
   readonly #clients: RocketmqClient[] = [];
-  /** By text and number of retries. */
+  /** The expected deliveries, by text and number of retries. */
   readonly #expected = new Map<string, Expected>();
   #isDrained = false;
 

@@ -53,7 +53,7 @@ type Acknowledgement = { readonly offset: number; readonly type: number };
 class ShareWorkload implements Workload {
   readonly nodeOptions: Partial<NodeOptions>;
   readonly #world: World;
-  /** By partition and offset. */
+  /** The jobs by partition and offset. */
   readonly #jobs = PARTITIONS.map(() => new Map<number, Job>());
   readonly #clients: KafkaClient[] = [];
   #isDone = false;

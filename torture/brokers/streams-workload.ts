@@ -28,14 +28,14 @@ export const streamsWorkload: WorkloadFactory = (world) => new StreamsWorkload(w
 class StreamsWorkload implements Workload {
   readonly nodeOptions = { machines: amqpMachines };
   readonly #world: World;
-  /** What any consumer has seen, by offset. */
+  /** The messages that any consumer has seen, by stream and offset. */
   readonly #logs = new Map(STREAMS.map((stream) => [stream, [] as string[]]));
   readonly #seen = new Set<string>();
-  /** Confirmed, and not yet seen. */
+  /** Messages that were confirmed and not yet seen. */
   readonly #owed = new Set<string>();
   readonly #rolledBack = new Set<string>();
   readonly #streamOfKey = new Map<string, string>();
-  /** By stream, producer and path. */
+  /** The last sequence number by stream, producer and path. */
   readonly #lastSequences = new Map<string, number>();
   readonly #clients: ModelClient[] = [];
   #lastId = 0;

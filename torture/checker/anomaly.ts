@@ -156,7 +156,7 @@ export class Findings {
     known.line = Math.min(known.line, line);
   }
 
-  /** Sorted by kind, in the order of ANOMALIES, then by line. */
+  /** The anomalies, sorted by kind in the order of ANOMALIES, then by line. */
   get anomalies(): readonly Anomaly[] {
     const rank = new Map(Object.keys(ANOMALIES).map((name, i) => [name, i]));
     return this.#kept.sort(

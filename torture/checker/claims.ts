@@ -6,11 +6,11 @@ import { Integers, Numbers } from './columns.js';
 import { FAILED, type HistoryState, type Missed, type Partition, type Sighting } from './history-state.js';
 import type { Transactions } from './transactions.js';
 
-/** Acknowledged at this offset, never read. */
+/** A claim that a record was acknowledged at this offset, but never read. */
 export const ACKNOWLEDGED = 0;
 /** Read at this offset. */
 export const SEEN = 1;
-/** Implied by a read of another record of its batch. */
+/** A claim that is implied by a read of another record of the same batch. */
 export const EXPECTED = 2;
 
 export class Claims {
@@ -202,7 +202,7 @@ export class Claims {
     );
   }
 
-  /** Below the log start, or removed by compaction. */
+  /** Whether a record may be missing: it is below the log start, or compaction removed it. */
   isExcused(record: number, offset: number): boolean {
     return offset < this.partition.highestLogStart || this.#isCompactedAway(record, offset);
   }

@@ -38,7 +38,7 @@ export async function checkHistoryStream(
   return checker.finish();
 }
 
-/** Undefined for a blank line. */
+/** Parses a line of the history; undefined for a blank one. */
 function operationOf(line: Line): Operation | undefined {
   try {
     return parseJsonLine(line) as Operation | undefined;

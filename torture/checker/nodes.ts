@@ -17,7 +17,7 @@ interface Stop {
   readonly nodes: ReadonlySet<string>;
   /** Nodes whose last sync had failed. Under relaxed flush they may have lost recently acknowledged records. */
   readonly failed: ReadonlySet<string>;
-  /** By partition number and node. */
+  /** The log ends by partition number and node. */
   readonly ends: Map<number, Map<string, OpenedEnd>>;
 }
 

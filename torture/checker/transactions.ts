@@ -72,7 +72,7 @@ export class Transactions {
     return { begin: commitBegin, line: commitLine === 0 ? line : commitLine };
   }
 
-  /** Acknowledged, and (if it has one) its transaction committed. */
+  /** Whether a send was acknowledged, and its transaction, if it has one, committed. */
   isPromised(send: number): boolean {
     return this.#state.sends.outcome.at(send) === OK && this.endOf(send) === 'committed';
   }

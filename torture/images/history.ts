@@ -25,7 +25,7 @@ export type Action =
   | { readonly do: 'vote'; readonly term: number; readonly vote: number }
   | { readonly do: 'delete'; readonly before: number };
 
-/** Stored in the trace as JSON. */
+/** A note of the workload, stored in the trace as JSON. */
 export type Note =
   /** Noted before the call. */
   | { readonly note: 'submit'; readonly seq: number; readonly log: string; readonly action: Action }

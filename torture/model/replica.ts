@@ -54,7 +54,7 @@ interface Image {
 /** The state recovered at start-up. */
 export interface Found {
   readonly term: number;
-  /** A node's number; 0: none. */
+  /** The number of the node voted for; 0 if there is none. */
   readonly vote: number;
   readonly start: number;
   readonly end: number;

@@ -80,15 +80,15 @@ export class ReplicatedLogModel {
   readonly #countBy: 'durable' | 'written';
   readonly #replicas = new Map<NodeId, Replica>();
   readonly #leaders = new Map<number, NodeId>();
-  /** By term and node number. */
+  /** The candidates, by term and node number. */
   readonly #candidates = new Map<string, Candidate>();
-  /** By term and voter. */
+  /** The votes, by term and voter. */
   readonly #votes = new Map<string, NodeId>();
   /** Log matching: what was stored at (epoch, start). */
   readonly #stored = new Map<string, Stored>();
   /** The highest log start of any replica. */
   #deletedTo = 0;
-  /** By term, node and incarnation. */
+  /** Acknowledged offsets, by term, node and incarnation. */
   readonly #acknowledged = new Map<string, number>();
   /** Every committed batch in order, with the first term that committed it. */
   readonly #committed: { readonly batch: Stored; term: number }[] = [];

@@ -40,9 +40,9 @@ export interface TimelineData {
   readonly faults: readonly TimelineFault[];
   /** The intervals in which each node answered. */
   readonly answered: Readonly<Record<string, readonly (readonly [fromMs: number, toMs: number])[]>>;
-  /** By partition. */
+  /** The leaderships of each partition. */
   readonly leaders: Readonly<Record<string, readonly Leadership[]>>;
-  /** By partition and node; only changes are stored. */
+  /** How far the logs reach, by partition and node; only changes are stored. */
   readonly logs: Readonly<Record<string, Readonly<Record<string, readonly Reach[]>>>>;
   /** Records acknowledged in each quarter of a second. */
   readonly acknowledged: readonly number[];

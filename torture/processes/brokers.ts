@@ -61,7 +61,7 @@ export const BROKERS = {
 
 export type BrokerName = keyof typeof BROKERS;
 
-/** Undefined for a level that runs Varve's own clients. */
+/** The broker that a level tortures; undefined for a level that runs Varve's own clients. */
 export function brokerOf(level: string): TorturedBroker | undefined {
   return (BROKERS as Record<string, TorturedBroker>)[level];
 }

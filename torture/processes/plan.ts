@@ -16,7 +16,7 @@ export interface PlanOptions {
   readonly strikes: number;
   /** Default: 3 or 5, by seed. A single node suffers every fault meant for a minority. */
   readonly nodes?: number;
-  /** Per topic. Default: 1 to 4, by seed. */
+  /** Partitions per topic. Default: 1 to 4, by seed. */
   readonly partitions?: number;
   /** Records per second over all producers. */
   readonly records: number;

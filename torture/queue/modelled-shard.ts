@@ -11,7 +11,7 @@ import { hashOf, type ShardCommand } from '../../src/queue/shard/shard-commands.
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { type Answer, ShardModel } from './shard-model.js';
 
-/** Shared by the replicas of one shard. */
+/** The oracle that the replicas of one shard share. */
 export class ShardOracle {
   readonly model: ShardModel;
   /** Hashes of the first replica's state after each step. */

@@ -36,7 +36,7 @@ export const FAULTS = Object.freeze([
   'disk-full',
   /** A wall clock jumps by up to an hour. */
   'clock-jump',
-  /** Between a client and a node. */
+  /** A cut between a client and a node. */
   'client-cut',
   /** This and the next two strike only while other replicas have all the data. */
   'disk-lost',

@@ -156,13 +156,13 @@ export class PartitionReferee {
     return this.#replicas[node - 1]!.start;
   }
 
-  /** As of the last observation. */
+  /** Whether a node had the range durably at the last observation. */
   hasDurably(node: number, from: number, to: number): boolean {
     const { log, start, durable } = this.#replicas[node - 1]!;
     return log !== undefined && start <= from && to <= durable;
   }
 
-  /** As of the last observation. */
+  /** A node's log offsets at the last observation. */
   cursorsOn(node: number): { readonly end: number; readonly durable: number; readonly highWatermark: number } {
     return this.#replicas[node - 1]!;
   }

@@ -14,7 +14,7 @@ export interface RottenPlace {
   readonly name: string;
   readonly committedEnd: number;
   startOn(node: number): number;
-  /** As of the last observation. */
+  /** Whether a node had the range durably at the last observation. */
   hasDurably(node: number, from: number, to: number): boolean;
 }
 

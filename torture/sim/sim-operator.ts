@@ -69,7 +69,7 @@ export class SimOperator {
     this.isIdle = true;
   }
 
-  /** Not awaited: the process may die without an answer. */
+  /** The call is not awaited, since the process may die without an answer. */
   #convert({ topic }: Place): void {
     const { random, history } = this.#client.context;
     if (history.now < this.#options.convertsAtMs || this.happened['conversions to dense offsets'] > 0) return;
@@ -200,7 +200,7 @@ export class SimOperator {
     this.#ask(place, what, 'membership changes', () => leader.changeMembership(wanted));
   }
 
-  /** Not awaited: the process may die without an answer. */
+  /** The call is not awaited, since the process may die without an answer. */
   #ask({ referee }: Place, what: string, kind: 'transfers' | 'membership changes', act: () => Promise<void>): void {
     const refused = (error: unknown): void => {
       if (!(error instanceof VarveError)) throw error;

@@ -44,7 +44,7 @@ interface Topic {
   readonly name: string;
   readonly topicId: string;
   partitions: number;
-  /** By partition. */
+  /** The values sent to each partition. */
   readonly sent: Set<string>[];
   readonly acknowledged: Set<string>[];
 }

@@ -43,7 +43,7 @@ const configurationOf = ({ voters, outgoing }: Configuration): ModelConfiguratio
 
 /** One partition over all nodes, as the model has it. */
 export class ModelledPartition {
-  /** Filled in when the cluster first starts. */
+  /** The initial voters, filled in when the cluster first starts. */
   readonly #initialVoters: { voters: readonly NodeId[]; outgoing: readonly NodeId[] } = { voters: [], outgoing: [] };
   readonly model: ReplicatedLogModel;
   /** The first step that the model rejected. It is kept because the engine treats the exception as its own error. */

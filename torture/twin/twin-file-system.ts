@@ -88,7 +88,7 @@ export class TwinFileSystem {
   /** The process that has the data directory open. */
   lockedBy: object | undefined;
   capacityBytes = Number.POSITIVE_INFINITY;
-  /** Used by files outside of the data directory. */
+  /** Bytes used by files outside of the data directory. */
   foreignBytes = 0;
   /** The machine's shared memory, which a power cut does not keep. */
   volatileFile = new TwinVolatileFile();

@@ -42,7 +42,7 @@ interface Size {
   readonly size: number;
 }
 
-/** From ES2024; the project's TypeScript libs are older. */
+/** An ArrayBuffer of ES2024; the project's TypeScript libs are older. */
 interface ResizableBuffer extends ArrayBuffer {
   readonly resizable: boolean;
   readonly maxByteLength: number;

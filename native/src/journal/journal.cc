@@ -229,7 +229,7 @@ std::optional<Journal::Clock::time_point> Journal::mark_deadline() const {
   return *oldest + std::chrono::milliseconds(config_.direct_mark_max_ms);
 }
 
-// Under the mutex.
+// The caller holds the mutex.
 bool Journal::work_is_due(Clock::time_point now) {
   const auto deadline = async_deadline();
   const bool bound_reached = taken_async_.bytes + queue_async_.bytes >= config_.async_max_bytes;
@@ -289,7 +289,7 @@ bool Journal::linger(std::unique_lock<std::mutex>& lock) {
   return true;
 }
 
-// Under the mutex: takes over what was submitted.
+// Takes over the submitted records. The caller holds the mutex.
 void Journal::collect() {
   if (taken_next_ == taken_.size()) {
     taken_.clear();
@@ -425,7 +425,7 @@ std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> rec
   return std::nullopt;
 }
 
-// On any of the syncers' threads.
+// Runs on any of the syncers' threads.
 std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t stored_bytes) {
   const auto began = Clock::now();
   segment.note_direct_flush();
@@ -593,7 +593,7 @@ std::optional<Failure> Journal::end_left_file() {
   return std::nullopt;
 }
 
-// Under the mutex: everything written is durable.
+// Publishes that everything written is durable. The caller holds the mutex.
 void Journal::publish_durable() {
   if (written_ticket_ == collected_ticket_) taken_async_ = {};
   durable_ticket_ = written_ticket_;
@@ -601,12 +601,12 @@ void Journal::publish_durable() {
   note_backlog();
 }
 
-// Under the mutex.
+// The caller holds the mutex.
 void Journal::note_backlog() {
   has_backlog_.store(counters_.payload_bytes - durable_payload_bytes_ > kBacklogBytes, std::memory_order_relaxed);
 }
 
-// Under the mutex.
+// The caller holds the mutex.
 void Journal::count_sync(Clock::time_point began) {
   const std::chrono::duration<double, std::micro> took = Clock::now() - began;
   counters_.syncs++;

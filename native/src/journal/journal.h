@@ -125,7 +125,7 @@ class Journal {
     uint64_t bytes = 0;
   };
 
-  // Under the mutex.
+  // The caller holds the mutex.
   void note_arrival() { arrivals_.fetch_add(1, std::memory_order_relaxed); }
   std::optional<Failure> copy_short(PendingRecord& record);
 

@@ -40,7 +40,7 @@ class Store : public std::enable_shared_from_this<Store> {
   // Runs `work` on the background thread; the promise settles with its result.
   Napi::Value run(Work work) { return run_on(background_, std::move(work)); }
   Background& background() { return background_; }
-  // For write-behind.
+  // The background thread for write-behind.
   Background& writer() { return writer_; }
   // Like `run`, on the read thread, so that reads never wait behind a sync. After `close`, queued reads fail without running.
   Napi::Value run_read(Work work);

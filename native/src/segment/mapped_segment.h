@@ -164,7 +164,7 @@ class MappedSegment {
   void note_direct_flush();
   // How many of the bytes before `position` have not been written back. An estimate.
   uint64_t dirty_below(uint64_t position) const;
-  // As `sync`, in one piece.
+  // Like `sync`, but in one piece.
   std::optional<Failure> sync_now(uint64_t stored_bytes);
 
   // The engine appends no more. The mappings stay while references do.

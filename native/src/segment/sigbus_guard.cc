@@ -105,7 +105,7 @@ void install() {
   sigaction(SIGBUS, &action, &previous);
 }
 
-// Under the mutex.
+// The caller holds the mutex.
 int take_slot() {
   std::vector<uint32_t>& free = slots().free;
   if (!free.empty()) {

@@ -30,7 +30,7 @@ class Health {
     return may;
   }
 
-  // The first failure stays.
+  // Records a failure. Only the first one is kept.
   void fail(const Failure& failure) {
     const std::lock_guard lock(mutex_);
     if (failed_.load(std::memory_order_relaxed)) return;
@@ -46,7 +46,7 @@ class Health {
     on_failure_ = std::move(heard);
   }
 
-  // Only after `failed()`.
+  // The first failure. Call this only after `failed()` has returned true.
   Failure failure() const {
     const std::lock_guard lock(mutex_);
     return failure_;

@@ -35,7 +35,7 @@ class Parallel {
     const size_t count;
     const std::function<void(size_t)>& work;
     std::atomic<size_t> next{0};
-    // Under the mutex.
+    // Guarded by the mutex.
     size_t woken_helpers = 0;
     size_t finished_helpers = 0;
   };

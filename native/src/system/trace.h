@@ -66,7 +66,7 @@ struct TraceEvent {
   std::vector<uint8_t> bytes;  // the data of a write or store, unless all zero
 };
 
-// Which calls fail, and how. Replaces the one before.
+// Says which file calls fail, and how. A new fault replaces the previous one.
 struct TraceFault {
   static constexpr int kShortWrite = -1;
   int error = 0;              // errno, or kShortWrite: half of the bytes are written

@@ -55,7 +55,7 @@ export class Broker {
   readonly signal: AbortSignal;
   readonly #loggedAt = new Map<string, number>();
   readonly #evictions: Channel<number, void>;
-  /** By connection. */
+  /** The members and their holders, by connection. */
   readonly #members = new Map<number, { readonly member: Member; readonly holder: number }>();
   #session: MachineSession<MqttMachine> | undefined;
   /** The id of this node's machine session, once it has had a connection. */

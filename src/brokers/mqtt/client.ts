@@ -140,7 +140,7 @@ export class Client implements Receiver {
     return this.transport.access.allows(operation, { type, name: this.#nameOf(type) });
   }
 
-  /** As `#allows`, and logs a denial. */
+  /** Like `#allows`, but also logs a denial. */
   #may(operation: Operation, type: 'exchange' | 'queue'): boolean {
     if (this.#allows(operation, type)) return true;
     this.transport.access.denied(operation, { type, name: this.#nameOf(type) });

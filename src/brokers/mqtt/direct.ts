@@ -16,7 +16,7 @@ import { directNodeOf } from './session-queues.js';
 import { EXCHANGE, topicOf } from './topics.js';
 
 export interface Diverted {
-  /** What is left to store. */
+  /** The messages that still have to be stored in queues. */
   readonly routed: readonly RoutedMessage[];
   /** The nodes that were sent the message. */
   readonly nodes: readonly number[];

@@ -41,7 +41,7 @@ function brokerOf(node: Node, maxRetainedBytes: number): Promise<Broker> {
   return brokers.get(node)!;
 }
 
-/** For the fixture. */
+/** Deletes all retained messages, for the test fixture. */
 export async function clearRetained(node: Node): Promise<void> {
   await (await brokers.get(node))?.submit(['clear-retained']);
 }

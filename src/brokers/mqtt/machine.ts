@@ -17,9 +17,9 @@ const WAKE_MS = 250;
 const MAX_WAITING_WILL_BYTES = 64 * 2 ** 20;
 /** Beyond this, connections with a will are refused. Due wills pile up while disks are full, and none is dropped. */
 const MAX_WILL_BYTES = 2 * MAX_WAITING_WILL_BYTES;
-/** What a will takes besides its packet. */
+/** Memory that a will takes besides its packet. */
 const WILL_OVERHEAD_BYTES = 1024;
-/** What a session takes besides its names and its will. */
+/** Memory that a session takes besides its names and its will. */
 const SESSION_BYTES = 384;
 const PART_ITEMS = 64;
 
@@ -45,9 +45,9 @@ export interface Claim {
 export interface Session {
   /** The name of its queue, which has the virtual host and the client id in it. */
   readonly client: string;
-  /** The stamp of its first connection. */
+  /** The stamp of the session's first connection. */
   readonly id: number;
-  /** The stamp of its latest connection. */
+  /** The stamp of the session's latest connection. */
   readonly connection: number;
   /** Undefined while no client is connected. */
   holder: SessionInfo | undefined;
@@ -95,7 +95,7 @@ export type MqttCommand =
 /** 'owned': the client id belongs to another user. */
 export type MqttResult = Connected | boolean | 'owned';
 
-/** The answers to questions. */
+/** The machine's answer to each kind of query. */
 export interface Answers {
   /** The holder's connections that were taken over and have not ended. Undefined: the holder itself has ended. */
   evicted(holder: number): number[] | undefined;
@@ -118,10 +118,10 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   retained = new RetainedMessages();
   /** On the leader: a will is due, or this client's session has ended. Not replicated. */
   onWork: (client?: string) => void = () => {};
-  /** By client, oldest first. */
+  /** Pending wills by client, oldest first. */
   #wills = new Map<string, PendingWill[]>();
   #willBytes = 0;
-  /** By holder. */
+  /** Evicted connections, by holder. */
   #evicted = new Map<number, Set<number>>();
   #stamp = 0;
   #wakeAt = Infinity;

@@ -94,7 +94,7 @@ function encodePublish(message: MqttMessage, sending: Sending, version: number):
   );
 }
 
-/** As `encodePublish`, but a large payload is not copied. */
+/** Like `encodePublish`, but a large payload is not copied. */
 export function publishParts(message: MqttMessage, sending: Sending, version: number): Buffer[] {
   const { payload } = message;
   if (payload.length < COPY_BYTES) return [encodePublish(message, sending, version)];

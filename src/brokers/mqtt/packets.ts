@@ -75,7 +75,7 @@ codec.writeToStream.cacheNumbers = false;
 
 class StrictParser extends (codec.parser().constructor as typeof Parser) {
   decoded: Packet | undefined;
-  /** From the last property list parsed. */
+  /** The user properties of the last property list that was parsed. */
   userProperties: UserProperty[] = [];
   #properties = 0;
 

@@ -108,7 +108,7 @@ export class Publisher {
 
   async #whenUnblocked(message: MqttMessage): Promise<void> {
     await this.#whenRoutable(message);
-    // Deferred, or a new message could pass those that have waited.
+    // This is deferred, or a new message could overtake those that have waited.
     this.#client.transport.environment.nextTurn(() => (this.#unblocked = undefined));
   }
 

@@ -2,14 +2,14 @@
 import { Deadlines } from './deadlines.js';
 import { matches, prefixOf } from './topics.js';
 
-/** What a message takes besides its bytes. */
+/** Memory that a retained message takes besides its bytes. */
 const OVERHEAD_BYTES = 512;
 /** From this many expired messages, one pass over all is cheaper than removing each. */
 const MANY = 64;
 const PAGE = { scanned: 2000, bytes: 256 * 1024 };
 
 export interface RetainedMessage {
-  /** Its virtual host, NUL, and its topic. */
+  /** The message's virtual host and topic, separated by NUL. */
   readonly key: string;
   readonly packet: Uint8Array;
   readonly stamp: number;

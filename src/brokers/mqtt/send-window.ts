@@ -9,7 +9,7 @@ import { type MqttMessage, publishParts, type Sending } from './messages.js';
 const PREFETCH = 256;
 const MAX_PACKET_ID = 65_535;
 
-/** What the client has said in its CONNECT. */
+/** The limits that a client has stated in its CONNECT. */
 export interface Receiver {
   readonly version: number;
   readonly receiveMaximum: number;
@@ -21,7 +21,7 @@ export class SendWindow {
   readonly #transport: BrokerConnection;
   readonly #receiver: Receiver;
   readonly #onOpen: () => void;
-  /** By packet identifier. A retained message has no delivery. */
+  /** Messages in flight, by packet identifier. A retained message has no delivery. */
   readonly #inFlight = new Map<number, Delivery | undefined>();
   #consumer: QueueConsumer | undefined;
   #lastId = 0;

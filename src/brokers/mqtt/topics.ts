@@ -35,7 +35,7 @@ export function matches(filter: string, topic: string): boolean {
   return wanted.length === levels.length;
 }
 
-/** What all topics that match the filter begin with. */
+/** The prefix that all topics matching the filter share. */
 export function prefixOf(filter: string): string {
   return filter.replace(/\/?#$|\+.*/s, '');
 }

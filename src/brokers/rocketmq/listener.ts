@@ -13,7 +13,7 @@ import { withVipPort } from './server/vip.js';
 import { GroupMachine } from './storage/group-machine.js';
 import { GROUP_MACHINE } from './storage/groups.js';
 
-/** As in RocketMQ. */
+/** The largest frame, as in RocketMQ. */
 const MAX_FRAME_BYTES = 16 * 1024 * 1024;
 const IDLE_MS = 120_000;
 

@@ -72,7 +72,7 @@ export class IdempotentAppender implements Appender {
   readonly #partition: Partition;
   readonly #node: Node;
   readonly #timeoutMs: number;
-  /** Unanswered, oldest first. */
+  /** The unanswered batches, oldest first. */
   readonly #queue: Batch[] = [];
   /** The base offsets or errors of the first batches of the queue. */
   #inFlight: Promise<number | VarveError>[] = [];

@@ -77,7 +77,7 @@ export abstract class ByteReader {
     return this.buffer.readDoubleBE(this.skip(8));
   }
 
-  /** Not a copy. */
+  /** Reads bytes as a view of the input, without copying them. */
   view(length: number): Buffer {
     return this.buffer.subarray(this.skip(length), this.offset);
   }
@@ -86,7 +86,7 @@ export abstract class ByteReader {
     return this.buffer.toString(encoding, this.skip(length), this.offset);
   }
 
-  /** As `text`, for a string that is likely to come again. */
+  /** Like `text`, for a string that is likely to come again. */
   name(length: number, encoding: 'utf8' | 'latin1' = 'utf8'): string {
     const start = this.skip(length);
     const { buffer, offset: end } = this;
@@ -202,7 +202,7 @@ export class ByteWriter {
     return this;
   }
 
-  /** What was written since the last call, in one piece. */
+  /** Returns the bytes written since the last call, in one buffer. */
   take(): Buffer {
     if (this.#views.length > 0) return Buffer.concat(this.takeParts());
     const taken = this.buffer.subarray(this.#start, this.end);

@@ -135,7 +135,7 @@ export class BrokerConnection {
   #retained: RequestBudget | undefined;
   #access = NO_ACCESS;
   #user: string | undefined;
-  /** Received, and not yet part of a frame. */
+  /** Received bytes that are not yet part of a frame. */
   #unread = EMPTY;
   #partial: PartialFrame | undefined;
   /** Null once the first bytes have shown that the client does not use WebSocket. */
@@ -226,7 +226,7 @@ export class BrokerConnection {
     return this.#output.writable;
   }
 
-  /** Also resolves when the socket closes. */
+  /** Resolves when the socket takes more output, or closes. */
   whenWritable(): Promise<void> {
     return this.#output.whenWritable();
   }
@@ -293,7 +293,7 @@ export class BrokerConnection {
     const unsentBytes = this.#output.bytes;
     const { protocol, options } = this.#host;
     if (unsentBytes > MAX_UNSENT_BYTES * (protocol.memoryFactor ?? 1) && unsentBytes > 4 * options.maxConnectionBytes) {
-      // Deferred, to avoid re-entering the handler.
+      // The close is deferred, to avoid re-entering the handler.
       queueMicrotask(() => this.close(new VarveError('OVERLOADED', `the client has not read ${unsentBytes} bytes`)));
       this.#output.discard();
       this.#socket.destroy();

@@ -25,7 +25,7 @@ export type { ListenerOptions };
 interface Client {
   readonly socket: InPlaceSocket;
   readonly acceptedAt: number;
-  /** Undefined during the TLS handshake. */
+  /** The client's connection; undefined during the TLS handshake. */
   connection?: BrokerConnection;
 }
 

@@ -43,7 +43,7 @@ interface QueuedBody extends FramedBody {
   leftBytes: number;
 }
 
-/** What the socket is sending. */
+/** The part of the output that the socket is sending. */
 interface Slice {
   readonly pieces: (Buffer | string)[];
   bytes: number;
@@ -73,7 +73,7 @@ export class Output {
   #isDiscarded = false;
   #waiters: (() => void)[] = [];
   #sentBytes = 0;
-  /** In the order of `atBytes`, a value of `#sentBytes`. */
+  /** Callbacks that wait for `#sentBytes` to reach their `atBytes`, in that order. */
   readonly #marks: { readonly atBytes: number; readonly done: () => void }[] = [];
 
   /** @param onSent called whenever the socket has taken bytes */
@@ -157,7 +157,7 @@ export class Output {
     else this.#marks.push({ atBytes: this.#sentBytes + this.#bytes, done });
   }
 
-  /** The socket has closed. */
+  /** Drops the unsent output, after the socket has closed. */
   discard(): void {
     this.#isDiscarded = true;
     this.#queue = [];

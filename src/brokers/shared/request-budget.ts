@@ -36,12 +36,12 @@ export class RequestBudget {
     this.#maxBytes = maxBytes;
   }
 
-  /** What is charged and not released. */
+  /** Bytes that were charged and not released. */
   get chargedBytes(): number {
     return this.#bytes;
   }
 
-  /** What may still be charged, for a decompressor's output limit. */
+  /** Bytes that may still be charged, for a decompressor's output limit. */
   get remainingBytes(): number {
     return this.#maxBytes - this.#bytes;
   }

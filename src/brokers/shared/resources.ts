@@ -11,15 +11,15 @@ const ADVANCE_BYTES = 24 * MIB;
 const PRE_LOGIN_BYTES = { frames: 8 * MIB, all: 32 * MIB };
 
 export interface Resources {
-  /** For unfinished and unanswered frames. */
+  /** The memory budget for unfinished and unanswered frames. */
   readonly input: Budget;
-  /** For what requests charge. */
+  /** The memory budget that requests charge. */
   readonly charged: Budget;
-  /** For what connections keep between requests. */
+  /** The memory budget for what connections keep between requests. */
   readonly retained: Budget;
   readonly output: Budget;
   readonly unsentBodies: UnsentBodies;
-  /** In place of `input`, before a login. */
+  /** The budget that replaces `input` for clients that have not logged in. */
   readonly preLoginInput: Budget;
   /** The part of `input` that was taken before its bytes came. */
   readonly advances: Budget;

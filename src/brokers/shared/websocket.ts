@@ -136,7 +136,7 @@ export class WebSocketTunnel {
       this.#readRequest(chunk);
       return chunk.subarray(0, 0);
     }
-    // Not `push`, which may deliver later.
+    // The data is emitted directly, since `push` may deliver it later.
     this.#wire.emit('data', chunk);
     if (this.#pongs.length > 0) this.#sendFrames([Buffer.concat(this.#pongs.splice(0))]);
     const messages = this.#messages;

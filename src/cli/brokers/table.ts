@@ -25,11 +25,11 @@ export interface LoadedBroker {
 export interface BrokerRow {
   /** Names the listener, its flags and its section of the configuration file. */
   readonly name: string;
-  /** Its clients, for help texts. */
+  /** Names the listener's clients, for help texts. */
   readonly clients: string;
   /** Options of `listen`, besides `LISTENER_SETTINGS`. */
   readonly settings: readonly ListenerSetting[];
-  /** What `varve dev` adds to the flags of its nodes. */
+  /** The flags that `varve dev` adds to its nodes for this listener. */
   readonly devFlags: readonly string[];
   load(): Promise<LoadedBroker>;
 }

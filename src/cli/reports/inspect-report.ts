@@ -240,7 +240,7 @@ export function groupLine({ file, position, lsn, records }: JournalGroupInspecti
   );
 }
 
-/** Escaped, on one line, and truncated. */
+/** Shows bytes as text: escaped, on one line, and truncated. */
 function bytesText(bytes: Buffer | null): string {
   if (bytes === null) return 'null';
   const shown = JSON.stringify(bytes.toString('utf8', 0, MAX_SHOWN_BYTES));

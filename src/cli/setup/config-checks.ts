@@ -17,7 +17,7 @@ export interface LocalNode {
   readonly file: string;
   readonly options: ResolvedNodeOptions;
   readonly ports: readonly number[];
-  /** Summed over all listeners. */
+  /** The connection limit, summed over all listeners. */
   readonly maxConnections: number;
 }
 

@@ -28,7 +28,7 @@ interface DoctorFlags extends BrokerFlags {
 }
 
 const SPARE_FILES = 500;
-/** For a node with the default limits and a few listeners. */
+/** The file descriptors that a node with the default limits and a few listeners needs. */
 const TYPICAL_FILES = 16_384;
 
 export function doctorCommand(): Command {

@@ -25,7 +25,7 @@ type Kinds = Activity & { leaders: LeaderActivity };
 
 /** An open connection of a client. */
 export interface ConnectionDescription extends ConnectionActivity {
-  /** For `Admin.closeConnection`. */
+  /** The connection's id, which `Admin.closeConnection` takes. */
   readonly id: string;
   /** The node that it is connected to. */
   readonly node: number;

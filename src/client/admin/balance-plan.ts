@@ -27,7 +27,7 @@ export interface NodeShare {
 export interface BalanceMove {
   readonly topic: string;
   readonly partition: number;
-  /** Its voters now, with the preferred leader first. */
+  /** The partition's voters before the move, with the preferred leader first. */
   readonly from: readonly number[];
   /** Its voters afterwards. The first one leads, and is the preferred leader. */
   readonly to: readonly number[];

@@ -20,7 +20,7 @@ const BROKERS_LEVEL = 4;
 /** Offsets per request. More might not fit in a frame header. */
 const OFFSETS_MAX = 2000;
 
-/** Sorted by name, then by protocol. */
+/** Lists the groups, sorted by name and then by protocol. */
 export async function listGroups(cluster: ClusterClient): Promise<GroupName[]> {
   const groups = (await listNames(cluster)).map((name) => ({ name, protocol: NATIVE_PROTOCOL as string }));
   if ((await describeCluster(cluster)).featureLevel < BROKERS_LEVEL) return groups;

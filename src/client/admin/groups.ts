@@ -33,7 +33,7 @@ export interface GroupDescription {
   readonly name: string;
   /** The protocol that its consumers speak: 'varve' for `Consumer`, or a broker's, such as 'kafka'. */
   readonly protocol: string;
-  /** The sum over its partitions; null if the lag of one is unknown. */
+  /** The group's lag, summed over its partitions; null if the lag of one is unknown. */
   readonly lag: number | null;
   /** All partitions of the topics in which it has committed, by topic and number. */
   readonly partitions: readonly GroupPartition[];

@@ -66,7 +66,7 @@ export interface PartitionDescription {
   readonly highWatermark: number;
   /** The leader's log end; −1 without a leader. */
   readonly logEnd: number;
-  /** Sorted by node id. */
+  /** The partition's replicas, sorted by node id. */
   readonly replicas: readonly ReplicaDescription[];
   /** The present leadership began with an unclean recovery. */
   readonly uncleanRecovery: UncleanRecovery | null;

@@ -22,7 +22,7 @@ export interface CreateQueueOptions {
   readonly maxLength?: number | undefined;
   /** The limit on the total body size of ready messages. */
   readonly maxBytes?: number | undefined;
-  /** What happens at a limit. Default 'drop-head'. */
+  /** What the queue does when it reaches a limit. Default 'drop-head'. */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
   /** The highest distinct priority. */
   readonly maxPriority?: number | undefined;
@@ -34,7 +34,7 @@ export interface CreateQueueOptions {
 
 /** A message for `Admin.publishToQueue`. */
 export interface QueuePublication {
-  /** Up to 512 KiB. A string is sent as UTF-8. */
+  /** The message body, of up to 512 KiB. A string is sent as UTF-8. */
   readonly body: Uint8Array | string;
   /** Application headers. */
   readonly headers?: Readonly<Record<string, string | number | boolean>> | undefined;

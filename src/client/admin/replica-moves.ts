@@ -132,7 +132,7 @@ async function awaitMember(cluster: ClusterClient, id: number, name: string): Pr
 export interface ReplacedPartition {
   readonly topic: string;
   readonly partition: number;
-  /** Undefined on success. */
+  /** Why the replacement failed; undefined on success. */
   readonly error?: VarveError;
 }
 

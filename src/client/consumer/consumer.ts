@@ -67,7 +67,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   #from: SeekTarget;
   /** The target of a `seek` made before the partitions were known. It overrides committed offsets. */
   #sought: SeekTarget | undefined;
-  /** Which reader comes first when several have something. */
+  /** Selects the reader that comes first when several have records. */
   #turn = 0;
   #wake: (() => void) | undefined;
   /** Incremented to interrupt a waiting poll. */

@@ -49,7 +49,7 @@ export class FetchPipeline {
     this.#options = options;
   }
 
-  /** As `fetchFrom`. One call at a time. */
+  /** Like `fetchFrom`, but pipelined. Only one call may run at a time. */
   async fetch(link: NodeLink, read: Read, timeoutMs: number): Promise<Reply> {
     try {
       let reply = link === this.#chain?.link ? await takeFirst(this.#chain) : undefined;
@@ -106,7 +106,7 @@ export class FetchPipeline {
     const { window, replies } = this.#chain;
     this.#chain = undefined;
     window.users--;
-    // They occupy the link until they have arrived.
+    // The replies occupy the link until they have arrived.
     void Promise.allSettled(replies).then(() => (window.used -= replies.length));
   }
 }

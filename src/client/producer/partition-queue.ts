@@ -69,7 +69,7 @@ const SENT_AGAIN_IF_NUMBERED: ReadonlySet<string> = new Set([
 
 export class PartitionQueue {
   open: ProducerBatch | undefined;
-  /** Closed and not sent, oldest first. */
+  /** Batches that are closed and not sent yet, oldest first. */
   readonly closed: ProducerBatch[] = [];
   /** Waiting for metadata or for answers; nothing is sent meanwhile. */
   paused = false;

@@ -66,7 +66,7 @@ export class ProducerBatch {
     return this.#producer;
   }
 
-  /** Undefined makes the next send assign a new sequence. */
+  /** Setting the producer to undefined makes the next send assign a new sequence. */
   set producer(producer: BatchProducer | undefined) {
     this.#producer = producer;
     this.#isStamped = false;

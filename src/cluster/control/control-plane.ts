@@ -179,7 +179,7 @@ export class ControlPlane {
       : this.#topics.topicIdOf(topic, partition);
   }
 
-  /** By name, without the internal logs. */
+  /** The topics by name, without the internal logs. */
   get topics(): ReadonlyMap<string, KnownTopic> {
     return this.#topics.known;
   }

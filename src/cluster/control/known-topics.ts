@@ -35,7 +35,7 @@ export function unknownTopic(name: string): VarveError {
 export class KnownTopics {
   readonly #state: ControllerState;
   readonly #configured: ConfiguredTopics;
-  /** Undefined: to be rebuilt at the next use. */
+  /** The topics by name; undefined if the map must be rebuilt at its next use. */
   #byName: Map<string, KnownTopic> | undefined;
 
   constructor(state: ControllerState, configured: ConfiguredTopics) {

@@ -33,7 +33,7 @@ interface Listener {
 }
 
 export class Leaderships {
-  /** By topic id, then partition. */
+  /** The announced leaderships by topic id, then partition. */
   readonly #known = new Map<string, (ToldLeadership | undefined)[]>();
   readonly #self: NodeId;
   readonly #isDeleted: (topicId: string) => boolean;

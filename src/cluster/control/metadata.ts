@@ -97,7 +97,7 @@ function describePartition(
   return row;
 }
 
-/** Undefined: this replica knows of no obstacle to an election. */
+/** Why a partition has no leader; undefined if this replica knows of no obstacle to an election. */
 function whyOffline(replica: Replica, links: MetadataContext['links']): OfflineReason | undefined {
   const { voters } = replica.membership.configuration;
   const reachable = voters.filter(({ id }) => id === replica.host.self.id || links.get(id)?.isUp('control'));

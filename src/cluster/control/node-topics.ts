@@ -81,7 +81,7 @@ export class NodeTopics {
     this.#parts = parts;
   }
 
-  /** By name. */
+  /** The known topics, by name. */
   get known(): ReadonlyMap<string, KnownTopic> {
     return this.#parts.known.byName;
   }

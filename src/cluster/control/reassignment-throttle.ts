@@ -5,7 +5,7 @@
 import type { ControllerState } from '../../controller/controller-state.js';
 import type { ReassignmentRecord } from '../../controller/reassignments.js';
 
-/** Its properties hold the broker configs. */
+/** The topic whose properties hold Kafka's broker configs. */
 const CONFIG_TOPIC = '__consumer_offsets';
 
 /**

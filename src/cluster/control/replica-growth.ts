@@ -50,7 +50,7 @@ export interface Expectation {
 
 export class ReplicaGrowth {
   readonly #parts: ReplicaGrowthParts;
-  /** By the monotonic clock. */
+  /** When each replica's pause ends, by the monotonic clock. */
   readonly #pausedUntil = new WeakMap<Replica, number>();
   /** Replicas led here that may lack voters. */
   readonly #candidates = new Set<Replica>();

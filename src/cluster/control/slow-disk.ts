@@ -52,7 +52,7 @@ export class SlowDisk {
     this.#parts = parts;
   }
 
-  /** For `/readyz`. */
+  /** The slow-disk warnings that `/readyz` shows. */
   get warnings(): string[] {
     return this.#warning === undefined ? [] : [this.#warning];
   }

@@ -63,7 +63,7 @@ export class HostedMachines {
     else this.#options.environment.nextTurn(runWaiting);
   }
 
-  /** Undefined: none is running. */
+  /** The machine that runs on a replica, if any. */
   of(replica: Replica): RunningMachine<AnyStateMachine> | undefined {
     const running = this.#hosted.get(replica)?.running;
     return running?.ended === undefined ? running : undefined;

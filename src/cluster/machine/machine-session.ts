@@ -21,7 +21,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
   readonly #nonce: number;
   /** Resolves to the session id, or to undefined if opening failed. */
   readonly #opened: Promise<number | undefined>;
-  /** Unanswered, oldest first. */
+  /** The unanswered batches of commands, oldest first. */
   readonly #queue: CommandBatch[] = [];
   /** The calls for the first batches of the queue. */
   #inFlight: Promise<MachineResult | VarveError>[] = [];

@@ -11,7 +11,7 @@ import { recordCountOf } from '../replica/record-count.js';
 import type { Node } from './node.js';
 import { type CommittedOffset, type NodeFigures, nodeFigures, type ReportedNode } from './node-report.js';
 
-/** Below the limit of a channel's response. */
+/** The size of a page, which stays below the limit of a channel's response. */
 const PAGE_BYTES = 3 * 1024 * 1024;
 const BROKER_KINDS: readonly (keyof Activity)[] = [
   'connections',
@@ -151,7 +151,7 @@ export class NodeActivity {
   }
 }
 
-/** As many of the first items as fit; at least one. */
+/** A page with as many of the first items as fit, and at least one. */
 function pageOf(all: unknown[]): ActivityPage<unknown> {
   let items = all;
   for (let bytes = pack(items).length; bytes > PAGE_BYTES && items.length > 1; bytes = pack(items).length) {

@@ -30,7 +30,7 @@ export interface ReportedNode {
   readonly readiness: ReadinessChecks;
   readonly load: ReturnType<NodeRuntime['createLoad']>;
   readonly memory: MemoryAccount;
-  /** Undefined before the port is open. */
+  /** The node's listener; undefined before the port is open. */
   readonly listener: Listener | undefined;
   readonly refusals: Refusals;
   readonly latencies: RequestLatencies;

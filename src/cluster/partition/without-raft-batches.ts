@@ -52,7 +52,7 @@ class PartitionWithoutRaftBatches extends LocalPartition {
     try {
       return super.available(this.#translated(request), enough);
     } catch {
-      // The read will report it.
+      // The read will report this error.
       return Number.POSITIVE_INFINITY;
     }
   }

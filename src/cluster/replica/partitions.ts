@@ -22,7 +22,7 @@ export interface OpenPartition {
   readonly topicId: string;
   readonly partition: number;
   readonly log: OpenLogOptions;
-  /** Undefined: the cluster's initial voters, once known. */
+  /** The partition's initial voters; undefined for those of the cluster, once they are known. */
   readonly initialVoters: readonly Member[] | undefined;
   /** Default: that of a topic without settings. */
   readonly policy?: ReplicaPolicy;

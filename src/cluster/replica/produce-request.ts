@@ -202,7 +202,7 @@ export class WaitingProduces {
     return this.#log.hidden.toDense(this.#log.start);
   }
 
-  /** Under acks 1 everything below this is acknowledged. */
+  /** With acks=1, every record below this offset is acknowledged. */
   get #storedEnd(): number {
     const { options, durable, written } = this.#log;
     return options.flush === 'sync' ? durable : written;

@@ -39,7 +39,7 @@ export class ReadAhead {
     return span;
   }
 
-  /** Also starts the read if the data is cold. */
+  /** Whether the data is cold. If so, this also starts to read it in. */
   #isCold(start: number): boolean {
     if (this.#hasRead && this.#reading.has(start)) return true;
     const reading = this.#log.warm(start, READ_BYTES);

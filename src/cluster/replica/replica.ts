@@ -92,7 +92,7 @@ export class Replica {
   /** Pending writes of hard state, or of a discarded log. */
   #unsaved = 0;
   readonly #firstGeneration: number;
-  /** Undefined: the cluster's initial voters. */
+  /** The partition's initial voters; undefined for those of the cluster. */
   readonly #initialVoters: readonly Member[] | undefined;
   readonly #deletion: ReplicaDeletion;
   readonly #leading: PartitionLeader;
@@ -225,7 +225,7 @@ export class Replica {
     return this.#stopped;
   }
 
-  /** Counted since the replica was opened. */
+  /** The number of truncations since the replica was opened. */
   get truncations(): number {
     return this.log.generation - this.#firstGeneration;
   }

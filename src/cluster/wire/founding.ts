@@ -31,7 +31,7 @@ export interface FoundingOptions {
   readonly self: Member;
   /** All nodes of the list of peers, this one included. */
   readonly nodeIds: readonly NodeId[];
-  /** As found in the data directory; undefined: none. */
+  /** The initial voters that the data directory records, if any. */
   readonly members: readonly Member[] | undefined;
   /** Writes founding.json durably. */
   readonly save: (bytes: Buffer) => Promise<void>;
@@ -58,7 +58,7 @@ export class Founding {
     this.#members = options.members;
   }
 
-  /** Undefined: not decided yet, as far as is known here. */
+  /** The initial voters; undefined until this node knows that they are decided. */
   get members(): readonly Member[] | undefined {
     return this.#members;
   }
@@ -151,7 +151,7 @@ export function decodeFounding(bytes: Buffer, path: string): readonly Member[] {
     const { members, crc32c: expected } = JSON.parse(bytes.toString('utf8')) as { members: unknown; crc32c: unknown };
     if (checksum(members) === expected) return unpackMembers(members);
   } catch {
-    // Reported below.
+    // The error below reports this.
   }
   throw new VarveError(
     'DIRECTORY_MISMATCH',

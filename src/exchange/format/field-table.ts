@@ -135,7 +135,7 @@ export class Field {
     return letter === 't' ? `t${this.boolean}` : bytes.toString('latin1');
   }
 
-  /** For reply texts. */
+  /** Describes the field for reply texts. */
   toString(): string {
     return String(this.text ?? this.integer ?? this.float ?? this.boolean ?? this.typeName);
   }

@@ -10,7 +10,7 @@ const TRIE_WORDS = 8;
 const HEADERS_MODE = /^(all|any)(-with-x)?$/;
 
 export interface Pattern {
-  /** In the form of a message's routing key (`keyOf`). */
+  /** The binding key, in the form of a message's routing key (`keyOf`). */
   readonly key: string;
   /** Kept encoded, to save memory. */
   readonly arguments: Uint8Array;

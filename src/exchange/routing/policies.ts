@@ -20,7 +20,7 @@ const LOWER: Precedence = (policy, argument) => policy < argument;
 const ARGUMENT: Precedence = () => false;
 const POLICY: Precedence = () => true;
 
-/** By key, which is the name of the argument without `x-`. */
+/** The precedence of each policy key. A key is the name of the argument without `x-`. */
 const PRECEDENCE: Readonly<Record<string, Precedence>> = {
   'message-ttl': LOWER,
   expires: LOWER,

@@ -32,7 +32,7 @@ const VOID = new Field(Buffer.from('V'));
 
 interface Codec {
   encode(value: never): Buffer;
-  /** Undefined: malformed. */
+  /** Decodes a value; undefined if the bytes are malformed. */
   decode(bytes: Buffer): unknown;
 }
 

@@ -11,12 +11,12 @@ const ARGUMENTS: readonly string[] = [
   'x-stream-partition',
 ];
 
-/** A number is an offset. */
+/** Where a stream consumer starts. A number is an offset. */
 export type Start = 'first' | 'last' | 'next' | number | { readonly timestamp: number };
 
 export interface Subscription {
   readonly start: Start;
-  /** Undefined: all partitions, including those added later. */
+  /** The partition to read; undefined for all partitions, including those added later. */
   readonly partition: number | undefined;
   readonly wants: (filterValue: string | undefined) => boolean;
 }

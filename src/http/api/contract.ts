@@ -88,7 +88,7 @@ export type RouteName = keyof Routes;
 export type RequestOf<Name extends RouteName> = Routes[Name]['request'];
 export type ResponseOf<Name extends RouteName> = Routes[Name]['response'];
 export type None = Record<string, never>;
-/** Not JSON: point a link at it. */
+/** A response that is a file instead of JSON, for a link to point at. */
 export type Download = unknown;
 
 export interface ApiFailure {
@@ -124,7 +124,7 @@ export interface Page<Item> extends Sampled {
   total: number;
 }
 
-/** Per second, since the previous sample; null in the first one. */
+/** A rate per second since the previous sample; null in the first sample. */
 export type Rate = number | null;
 
 /** What the caller may do with a resource, so that a page offers only that. */
@@ -197,7 +197,7 @@ export interface NodeRow {
   listeners: Record<string, string>;
   /** Null if the node did not answer. */
   status: NodeLoad | null;
-  /** Only with `Session.features.faults`. */
+  /** The state of the node's process; null without `Session.features.faults`. */
   process: 'running' | 'starting' | 'killed' | 'frozen' | null;
 }
 
@@ -278,7 +278,7 @@ export interface Payload {
 }
 
 export interface ShownPayload extends Payload {
-  /** The whole length. */
+  /** The length of the whole payload. */
   bytes: number;
   /** Lists give the first 4 KiB. */
   isTruncated: boolean;
@@ -307,7 +307,7 @@ export interface RecordSelection extends Search {
   /** Default: all. */
   partition?: number;
   from?: 'earliest' | 'latest';
-  /** In each partition; one outside the log means its nearer end. */
+  /** The offset in each partition; one outside the log means its nearer end. */
   offset?: number;
   time?: number;
 }
@@ -410,7 +410,7 @@ export type QueueKind = 'queue' | 'subscription' | 'temporary' | 'internal';
 
 export interface QueueListRequest extends ListRequest<QueueSort> {
   vhost?: string;
-  /** Only queues that dead letters are sent to. */
+  /** Lists only the queues that dead letters are sent to. */
   deadLetters?: boolean;
   /** Include the kind 'internal'. */
   internal?: boolean;
@@ -447,7 +447,7 @@ export interface QueueCounts {
 export interface QueueDetails extends QueueRow, Sampled {
   /** The fields of `QueueSettings` that are set. */
   settings: Record<string, unknown>;
-  /** The arguments of its AMQP declaration. */
+  /** The arguments of the queue's AMQP declaration. */
   arguments: Record<string, unknown>;
   rights: Rights;
 }
@@ -523,7 +523,7 @@ export interface QueueMessage {
  */
 export interface RedriveRequest {
   queue: string;
-  /** At most 500. */
+  /** The messages to redrive, at most 500. */
   refs?: string[];
   cursor?: string;
   /** Default: the queue that each came from. */
@@ -555,7 +555,7 @@ export interface ConsumerRow {
   id: string;
   queue: string;
   node: number;
-  /** Its consumer tag, if the protocol has one. */
+  /** The consumer tag, if the protocol has one. */
   tag: string;
   /** Null for a consumer inside the node. */
   connection: Pick<ConnectionRow, 'id' | 'listener' | 'address' | 'user' | 'name'> | null;
@@ -584,7 +584,7 @@ export interface ExchangeRow {
 export interface BindingListRequest extends ListRequest<'source' | 'destination' | 'routingKey'> {
   vhost?: string;
   source?: string;
-  /** Only bindings to this queue, by its unique name. */
+  /** Lists only the bindings to this queue, given by its unique name. */
   queue?: string;
 }
 
@@ -627,7 +627,7 @@ export interface ConnectionRow {
   user: string | null;
   /** What the client calls itself: a client id or connection name. May be empty. */
   name: string;
-  /** For AMQP. */
+  /** The virtual host of an AMQP connection. */
   vhost: string | null;
   connectedAt: number;
   bytesIn: number;

@@ -18,7 +18,7 @@ type Progress = Group['partitions'][number];
 
 export interface GroupTable extends Sampled {
   readonly size: number;
-  /** Sorted by name. */
+  /** The groups, sorted by name. */
   readonly groups: readonly Group[];
   /** The small lags, by partition and both offsets; undefined if not read yet. */
   readonly exactLags: ReadonlyMap<string, number | undefined>;

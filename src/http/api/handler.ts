@@ -29,7 +29,7 @@ export interface Call {
 
 export interface Handler<Name extends RouteName> {
   readonly fields: Fields<RequestOf<Name>>;
-  /** For a POST that may change nothing. */
+  /** Whether a POST with this request changes nothing. */
   isReadOnly?(request: RequestOf<Name>): boolean;
   /** A download is returned as a `Response`. */
   handle(request: RequestOf<Name>, call: Call): ResponseOf<Name> | Promise<ResponseOf<Name>>;

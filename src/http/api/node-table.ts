@@ -17,7 +17,7 @@ type Load = LoadActivity & Readonly<Record<'connections' | 'bytesIn' | 'bytesOut
 export interface NodeTable extends Sampled {
   readonly size: number;
   readonly rows: readonly Omit<NodeRow, 'process'>[];
-  /** Only nodes that answered. */
+  /** The load of each node that answered. */
   readonly loads: ReadonlyMap<number, Load>;
 }
 

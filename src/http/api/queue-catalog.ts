@@ -34,7 +34,7 @@ export class QueueCatalog {
     }
   }
 
-  /** Sorted by name. */
+  /** The queues, sorted by name. */
   get queues(): readonly KnownQueue[] {
     if (this.#lists.queues !== undefined) return this.#lists.queues;
     const queues = [...this.#router.engine.topology.queues()].sort((a, b) => compare(a.name, b.name));

@@ -9,9 +9,9 @@ import type { TopicTable } from './topic-table.js';
 
 export interface QueueTable extends Sampled {
   readonly size: number;
-  /** Sorted by name. */
+  /** The queues' rows, sorted by name. */
   readonly rows: readonly QueueRow[];
-  /** By the queue's id. */
+  /** The queues' figures, by queue id. */
   readonly figures: ReadonlyMap<number, QueueFigures>;
 }
 

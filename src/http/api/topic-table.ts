@@ -7,12 +7,12 @@ import { compare } from './lists.js';
 import type { Earlier } from './sampler.js';
 import { itemsOf, survey } from './survey.js';
 
-/** By partition, with holes for those without a leader. */
+/** The leaders' figures by partition, with holes for partitions without a leader. */
 type Ranges = readonly (LeaderFigures | undefined)[];
 
 export interface TopicTable extends Sampled {
   readonly size: number;
-  /** Sorted by name. */
+  /** The topics' rows, sorted by name. */
   readonly rows: readonly TopicRow[];
   readonly ranges: ReadonlyMap<string, Ranges>;
 }
@@ -63,7 +63,7 @@ export function topicRow(topic: TopicView, ranges: Ranges = [], earlier?: Earlie
 
 export interface LogEndTable extends Sampled {
   readonly size: number;
-  /** Keyed by "NODE TOPIC PARTITION". */
+  /** Log end offsets, keyed by "NODE TOPIC PARTITION". */
   readonly byReplica: ReadonlyMap<string, number>;
 }
 

@@ -7,7 +7,7 @@ import type { ConnectionRow } from '../api/contract.js';
 import { found, type Handler, isInScope, nodeName, type Request, type Routes } from './request.js';
 import { maySee } from './resources.js';
 
-/** By listener. */
+/** Protocol names by listener. */
 const PROTOCOLS = new Map([
   ['amqp', 'AMQP 0-9-1'],
   ['mqtt', 'MQTT'],

@@ -117,7 +117,7 @@ export async function knownQueues(request: Request, only?: string): Promise<Know
     );
 }
 
-/** As `knownQueues`, with their figures. */
+/** Like `knownQueues`, but with the queues' figures. */
 export async function queuesOf(request: Request, only?: string): Promise<SeenQueue[]> {
   const queues = await knownQueues(request, only);
   const table = await request.data.queues.get();

@@ -25,7 +25,7 @@ export interface Request extends Call {
 /** An array is sorted and paged as the query says. Undefined is 204. */
 export type Handler = (request: Request) => object | undefined | Promise<object | undefined>;
 
-/** By method and path under /api. */
+/** Handlers by method and path under /api. */
 export type Routes = Readonly<Record<`${'GET' | 'PUT' | 'POST' | 'DELETE'} /${string}`, Handler>>;
 
 /** The answer to a PUT. */

@@ -60,7 +60,7 @@ export function managementRoutes(data: ClusterData): Hono<HttpEnv> {
       return c.json(Array.isArray(result) ? await listed(result, query, data.paced()) : projection(query)(result));
     });
   }
-  // Not 404, which clients take for the success of a DELETE.
+  // An unknown route does not get 404, which clients take for the success of a DELETE.
   return app.all('/api/*', (c) => {
     throw notImplemented(`${c.req.method} ${c.req.path}`);
   });

@@ -159,7 +159,7 @@ interface Judgement {
   readonly tombstonesRemovedTo: number;
 }
 
-/** Which records stay; undefined when they do not decode. */
+/** Decides which records of a batch stay; undefined when they do not decode. */
 async function judge(buf: Buffer, pos: number, end: number, rules: CompactionRules): Promise<Judgement | undefined> {
   const horizon = deleteHorizonAt(buf, pos);
   const tombstonesStay = horizon === undefined || rules.now < horizon;

@@ -44,7 +44,7 @@ export interface SegmentSwap {
   readonly replaced: readonly Segment[];
   readonly compacted: CompactedSegment;
   readonly tombstonesRemovedTo: number;
-  /** Undefined: no marker was removed. */
+  /** The markers that were removed, if any. */
   readonly markers?: RemovedMarkers | undefined;
 }
 

@@ -16,7 +16,7 @@ const UNDECODABLE: ReadonlySet<string> = new Set(['CORRUPT_BATCH', 'UNSUPPORTED_
 
 export interface KeyedRecord {
   readonly offset: number;
-  /** A view, not a copy. */
+  /** The record's key, as a view and not a copy. */
   readonly key: Buffer;
 }
 

@@ -59,7 +59,7 @@ export class LogJournal {
     queue.addRecord(this.#lastTicket, done);
   }
 
-  /** As `submit`; resolves when the record is durable. */
+  /** Like `submit`, but resolves when the record is durable. */
   record(type: number, payload: Uint8Array, hwFloor = 0): Promise<void> {
     return new Promise((resolve, reject) => {
       this.submit(type, payload, (error) => (error === undefined ? resolve() : reject(error)), hwFloor);

@@ -10,7 +10,7 @@ import type { PartitionProducers } from '../producers/partition-producers.js';
 
 export interface LogParts {
   readonly name: string;
-  /** Replaced by `Log.reconfigure`. */
+  /** The log's options, which `Log.reconfigure` replaces. */
   options: LogOptions;
   /** If true, the replica moves the high watermark and the log start. */
   readonly replicated: boolean;

@@ -119,12 +119,12 @@ export class PartitionLog implements Log, CommitTarget {
   readonly #tail = new BatchTail();
   readonly #locator: BatchLocator;
   readonly #health: LogHealth;
-  /** Only for a replicated log, which can be repaired. */
+  /** Only a replicated log, which can be repaired, has a read check. */
   readonly #readCheck: ReadCheck | undefined;
   readonly #reader: LogReader;
   readonly #appender: LogAppender;
   readonly #embedded: EmbeddedAppends;
-  /** Only for a replicated log with a relaxed flush mode. */
+  /** Only a replicated log with a relaxed flush mode tracks its unsynced tail. */
   readonly #unsyncedTail: UnsyncedTail | undefined;
   readonly #recovery: RecoveryReport;
   readonly #close: (log: PartitionLog) => Promise<void>;

@@ -204,7 +204,7 @@ export class LogSegments {
   truncate(cut: number, generation: number): Truncation {
     const holder = this.list.all[this.list.indexOf(cut)]!;
     const { length: endLength } = holder.cutAt(cut);
-    // Created first: if there is no space, nothing has changed.
+    // The new segment is created first, so that nothing has changed if there is no space.
     const fresh = this.#newSegment(cut, generation, holder.place + endLength);
     const removed = this.list.removeFrom(cut);
     for (const segment of removed) this.writeback.setAside(segment, generation);
@@ -266,7 +266,7 @@ export class LogSegments {
       firstAppend: replaced[0]!.firstAppend,
       lastAppend: replaced.at(-1)!.lastAppend,
       isActive: false,
-      // Its indexes and its seal were written with it.
+      // The segment's indexes and seal were written with it.
       sealed: true,
     });
     this.#names.add(logFileName(name));

@@ -12,7 +12,7 @@ const STEP = { bytes: 256 * 1024, appends: 8 };
 /** Preallocate what the log would append in this time, unless that is less than STEP.bytes. */
 const AHEAD_MS = 4000;
 const MAX_LOG_BYTES = 8 * 1024 * 1024;
-/** Shared by the mapped segments of a store. */
+/** The preallocation limit that the mapped segments of a store share. */
 const MAX_STORE_BYTES = 1024 * 1024 * 1024;
 
 export class Preallocation {

@@ -5,7 +5,7 @@
  * generation thus keeps every later entry alive until a full collection. This class reuses its arrays instead.
  */
 
-/** Deleted entries that are always tolerated. */
+/** The number of deleted entries that is always tolerated. */
 const SLACK = 32;
 /** Unused room that is always kept. */
 const SPARE = 2048;
@@ -13,7 +13,7 @@ const SPARE = 2048;
 export class SequenceMap<Value extends object> {
   size = 0;
   readonly #keys: number[] = [];
-  /** Undefined where an entry was deleted, and from `#end` on. */
+  /** The values; undefined where an entry was deleted, and from `#end` on. */
   readonly #values: (Value | undefined)[] = [];
   #start = 0;
   #end = 0;
@@ -41,7 +41,7 @@ export class SequenceMap<Value extends object> {
     return true;
   }
 
-  /** In the order of their keys. The map may change meanwhile. */
+  /** Iterates over the values in the order of their keys. The map may change meanwhile. */
   *values(fromKey = -Infinity): Generator<Value> {
     for (let index = this.#indexFrom(fromKey); index < this.#end; ) {
       const key = this.#keys[index]!;

@@ -24,7 +24,7 @@ export interface Message {
   readonly protocol?: string | undefined;
   /** That protocol's own metadata, which the engine stores unread. With all other fields but the body, up to 1 MiB. */
   readonly header?: Buffer | undefined;
-  /** For deduplication; up to 1,024 characters. */
+  /** An id for deduplication, of up to 1,024 characters. */
   readonly id?: string | undefined;
   /**
    * With `sequence`, for deduplication in any queue: a message is dropped, and confirmed, if the queue has stored this sequence of its
@@ -47,7 +47,7 @@ export interface Message {
   readonly priority?: number | undefined;
   /** It expires this long after it became ready. With 0, it is delivered only if a consumer can take it at once. */
   readonly ttlMs?: number | undefined;
-  /** It becomes ready this long after it was stored. */
+  /** The message becomes ready this long after it was stored. */
   readonly delayMs?: number | undefined;
   /** Application headers. */
   readonly properties?: Readonly<Record<string, PropertyValue>> | undefined;
@@ -121,9 +121,9 @@ export interface Queue {
 export interface QueueStats {
   /** Messages that wait for a consumer. */
   readonly ready: number;
-  /** The size of their bodies. */
+  /** The size of the ready messages' bodies. */
   readonly readyBytes: number;
-  /** Delivered and not yet settled. */
+  /** Messages that were delivered and are not yet settled. */
   readonly unacknowledged: number;
   /** Waiting for their delay or backoff. */
   readonly delayed: number;
@@ -153,13 +153,13 @@ export interface QueueOwner {
 
 /** A message in a queue. */
 export interface QueuedMessage {
-  /** As it was published. */
+  /** The message as it was published. */
   readonly message: Message;
   /** When it was stored, in milliseconds since 1970. */
   readonly storedAt: number;
   /** Earlier deliveries from this queue. Above 0, it is a redelivery. */
   readonly redeliveries: number;
-  /** Only in a queue with `tickets`. */
+  /** The message's ticket; only a queue with `tickets` has them. */
   readonly ticket: number | undefined;
 }
 
@@ -201,7 +201,7 @@ export interface ConsumeOptions {
   readonly prefetch?: number | undefined;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
   readonly priority?: number | undefined;
-  /** It must be, and stays, the only consumer. */
+  /** The consumer must be, and stays, the queue's only one. */
   readonly exclusive?: boolean | undefined;
   /** While any consumers have this, only the oldest of them, at the highest priority, gets messages. All others stand by. */
   readonly single?: boolean | undefined;
@@ -292,7 +292,7 @@ export interface TopologyEntry {
   readonly target?: string | undefined;
   /** The id of a queue that it needs. */
   readonly queue?: number | undefined;
-  /** It is deleted with the last entry that has it as `parent`. */
+  /** The entry is deleted with the last entry that has it as `parent`. */
   readonly autoDelete?: boolean | undefined;
 }
 
@@ -341,7 +341,7 @@ export interface QueueEngine {
   purge(queue: Queue): Promise<number>;
   /** The counts of a queue. */
   stats(queue: Queue): Promise<QueueStats>;
-  /** As `stats`, and restarts the queue's `expiresMs`. */
+  /** Like `stats`, but also restarts the queue's `expiresMs`. */
   touch(queue: Queue): Promise<QueueStats>;
   /** A new owner for exclusive queues. It costs nothing until it has one. */
   owner(): QueueOwner;
@@ -434,6 +434,6 @@ export interface QueueMachineOptions {
   readonly sessionTimeoutMs?: number | undefined;
   /** Old messages are copied forward once they keep this many dead bytes in a shard's log. Default 128 MiB. */
   readonly reclaimBytes?: number | undefined;
-  /** As for any state machine. Default 16 MiB. */
+  /** The `snapshotBytes` option of the queues' state machines. Default 16 MiB. */
   readonly snapshotBytes?: number | undefined;
 }

@@ -25,7 +25,7 @@ const MAX_LENGTH = 32 * 1024;
 const MAX_DEPTH = 100;
 /** Takes a few milliseconds, and allows a few patterns over the largest property. */
 const MAX_STEPS = 4_000_000;
-/** What a token costs, in the steps of a pattern. */
+/** The cost of parsing a token, in the steps of a pattern. */
 const TOKEN_STEPS = 8;
 const DIALECT = oneOf(['jms', 'jms-strings', 'rocketmq']);
 const CONVERT_PREFIX = 'convert_string_expressions:';

@@ -15,7 +15,7 @@ const WORD = /[\p{ID_Start}\p{Sc}_][\p{ID_Continue}\p{Sc}]*/uy;
 const STRING = /'[^']*(?:''[^']*)*'/y;
 const FLOAT = /(?:\d+\.\d*|\.\d+)(?:e[+-]?\d+)?[fd]?|\d+(?:e[+-]?\d+[fd]?|[fd])/iy;
 const INTEGER = /(?:0x[\da-f]+|0[0-7]*|[1-9]\d*)l?/iy;
-/** Not the start of an unclosed comment. */
+/** Matches an operator or punctuation, but not the start of an unclosed comment. */
 const SYMBOL = /<>|<=|>=|[=<>+\-*%(),]|\/(?!\*)/y;
 
 /** @throws VarveError INVALID_ARGUMENT */

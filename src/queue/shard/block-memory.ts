@@ -28,7 +28,7 @@ export class Block implements HeapItem {
   /** The block's memory at the last `count`. */
   bytes = 0;
   objects = 0;
-  /** Its neighbours in the ring of blocks that have objects. */
+  /** The block's neighbours in the ring of blocks that have objects. */
   older: Block = this;
   newer: Block = this;
 
@@ -116,7 +116,7 @@ export function firstOf({ messages, loose }: Block): MessageRef | undefined {
   return (loose ?? []).reduce((a, b) => (byKey(a, b) < 0 ? a : b), unpackRefs(messages, 1)[0]!);
 }
 
-/** The lowest offset that its messages need. */
+/** The lowest offset that a block's messages need. */
 export function lowestOf({ messages, lowest }: Block): number {
   if (typeof messages === 'string') return lowest;
   return messages.reduce((offset, message) => Math.min(offset, lowestOffset(message)), Infinity);

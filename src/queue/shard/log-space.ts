@@ -109,7 +109,7 @@ export function firstNeeded(state: ShardState): number {
   return first;
 }
 
-/** As `firstNeeded`, of the messages that can be relocated. */
+/** Like `firstNeeded`, but only for the messages that can be relocated. */
 function firstStored(state: ShardState): number {
   let first = Infinity;
   for (const { blocks } of state.lists()) for (const block of blocks) first = Math.min(first, lowestOf(block));

@@ -33,7 +33,7 @@ export class MessageList {
     this.#expiries = expires ? new Heap((block) => block.lastSeq) : undefined;
   }
 
-  /** For reading only: it may be a copy. */
+  /** The first message, for reading only: it may be a copy. */
   get first(): MessageRef | undefined {
     return this.length === 0 ? undefined : firstOf(this.blocks[0]!);
   }

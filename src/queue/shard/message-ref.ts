@@ -13,9 +13,9 @@
  * every later minor collection several times slower.
  */
 export class MessageRef {
-  /** Its place in the queue. */
+  /** The message's place in the queue. */
   seq = 0;
-  /** The end of its delay; 0 when it is ready. */
+  /** The end of the message's delay; 0 when it is ready. */
   due = 0;
   /** Offset of the command that carries the last piece of the encoded message. */
   offset = 0;
@@ -29,9 +29,9 @@ export class MessageRef {
   expiresAt = 0;
   failures = 0;
   priority = 0;
-  /** The hash of its group; 0: none. */
+  /** The hash of the message's group; 0 without one. */
   group = 0;
-  /** In the outbox: why it left its queue. */
+  /** For a message in the outbox, why it left its queue. */
   reason = 0;
 }
 
@@ -44,7 +44,7 @@ const row = new Float64Array(FIELDS);
 const previous = new Float64Array(FIELDS);
 let output = Buffer.allocUnsafeSlow(16 * 1024);
 
-/** The offsets of its pieces, in order. */
+/** The offsets of a message's pieces, in order. */
 export function piecesOf({ chunks, offset }: Pick<MessageRef, 'chunks' | 'offset'>): number[] {
   return chunks.length === 0 ? [offset] : [...chunks, offset];
 }

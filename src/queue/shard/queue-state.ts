@@ -94,7 +94,7 @@ export interface QueueHost extends ProducersHost {
   nextDelivery(): number;
   countHold(hold: Hold, sign: 1 | -1): void;
   isWithinQuota(consumer: Consumer): boolean;
-  /** Undefined once the consumer is cancelled. */
+  /** A holder's consumer; undefined once that is cancelled. */
   consumerOf(holder: Holder): Consumer | undefined;
   deadLetter(queue: Queue, message: MessageRef, reason: DeadLetterReason): void;
 }
@@ -117,7 +117,7 @@ export class QueueState implements HeapItem {
   published = 0;
   delivered = 0;
   acknowledged = 0;
-  /** Its `memoryBytes` in the shard's total. */
+  /** The queue's `memoryBytes`, as counted in the shard's total. */
   countedBytes = 0;
   readonly declared: Queue;
   adjustment: QueueAdjustment | undefined = undefined;
@@ -129,9 +129,9 @@ export class QueueState implements HeapItem {
   delayed: MessageList;
   /** Its dead letters that have no target yet: see dead-letters.ts. `seq` is the number that each had in the outbox. */
   waiting: MessageList;
-  /** In the order in which they are served. */
+  /** The consumers, in the order in which they are served. */
   readonly consumers: Consumer[] = [];
-  /** Keyed by delivery number. */
+  /** The holds, by delivery number. */
   readonly holds = new SequenceMap<Hold>();
   /** Until when each message id is a duplicate, soonest first. */
   readonly ids = new Map<string, number>();

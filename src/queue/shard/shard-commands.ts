@@ -119,7 +119,7 @@ export interface ShardCommands {
   /** Settles a message by its ticket. */
   redeem(queue: number, ticket: number, outcome: 'ack' | 'reject'): boolean | ShardErrorCode;
 
-  /** As `publish`, for the session's next `prepare`. */
+  /** Like `publish`, but stages the message for the session's next `prepare`. */
   stage(queues: readonly number[], envelope: Envelope): void;
   /** See transactions.ts. @returns false if it is aborted */
   prepare(id: string, shards: readonly number[], staged: number, settlements: readonly Settlement[]): boolean;

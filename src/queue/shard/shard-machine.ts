@@ -75,7 +75,7 @@ export interface BrowsePosition {
   readonly end: number;
 }
 
-/** An empty page is the last. */
+/** A page of browsed messages. An empty page is the last. */
 export interface BrowsePage {
   readonly rows: MessageRow[];
   readonly end: number;

@@ -50,11 +50,11 @@ export interface Session {
   chunks: number[];
   /** Messages staged for the next `prepare`. */
   staged: Publication[];
-  /** For its next `relocate`: the new offset of each piece. */
+  /** The new offset of each copied piece, for the session's next `relocate`. */
   readonly copies: Map<number, number>;
 }
 
-/** Prepared and not finished: see transactions.ts. */
+/** A transaction that is prepared and not finished: see transactions.ts. */
 export interface Transaction {
   readonly id: string;
   /** The first shard decides the outcome. */
@@ -615,7 +615,7 @@ export class ShardState implements QueueHost {
     return [...added].some(([id, [count, bytes]]) => this.queues.get(id)?.refuses(count, bytes));
   }
 
-  /** The first decision stands. */
+  /** Commits or aborts a transaction. The first decision stands. */
   #decide(transaction: Transaction | undefined, commit: boolean): boolean {
     if (transaction === undefined || transaction.isCommitted) return transaction !== undefined;
     const isPinned = (hold: Hold): boolean => {

@@ -71,7 +71,7 @@ export class Catalog {
 }
 
 export class TopologyMachine implements PartedStateMachine<TopologyCommand, TopologyAnswer, TopologyPart> {
-  /** Not `version`, which is that of a machine's rules. */
+  /** This is not called `version`, which names the version of a machine's rules. */
   changeCount = 0;
   catalog = new Catalog();
   /** The number of the last notice of each shard. */

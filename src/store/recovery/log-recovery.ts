@@ -55,7 +55,7 @@ export interface ResolvedFiles {
   readonly tail: readonly SegmentName[];
   /** Names of the files that were set aside. */
   readonly setAside: readonly string[];
-  /** Undefined: the scan cannot begin at the mark. */
+  /** Where the scan resumes; undefined if it cannot begin at the mark. */
   readonly resumption: Resumption | undefined;
   /** Paths of files written since step 1 and not yet synced. */
   readonly written?: readonly string[];
@@ -142,7 +142,7 @@ function freeTag(files: readonly SegmentName[], base: number, generation: number
   return tag;
 }
 
-/** @returns the name that the file had */
+/** Renames a segment file out of the way. @returns its former name */
 async function setAside(disk: Disk, directory: string, name: SegmentName, generation: number): Promise<string> {
   const file = logFileName(name);
   await disk.rename(`${directory}/${file}`, `${directory}/${setAsideName(file, generation)}`);

@@ -227,7 +227,7 @@ function listLogs(disk: Disk, states: ReadonlyMap<string, LogState>, listings: M
   });
 }
 
-/** As `Promise.all`, but waits for both even if one fails. */
+/** Like `Promise.all`, but waits for both even if one fails. */
 async function both<A, B>(first: Promise<A>, second: Promise<B>): Promise<[A, B]> {
   await Promise.allSettled([first, second]);
   return [await first, await second];

@@ -23,7 +23,7 @@ export class NodeConnection {
     this.#place = place;
   }
 
-  /** Undefined on timeout. */
+  /** The node's status; undefined on timeout. */
   async status(timeoutMs = 2000): Promise<NodeStatus | undefined> {
     const dialled = this.#connection ?? dialNode(this.#place, timeoutMs);
     this.#connection = dialled;

@@ -31,7 +31,7 @@ import { PROBE_TOPIC, TOPIC_NAMES, type TopicName, topicFlag } from './topics.js
 
 const CLUSTER_ID = 'varve-torture';
 const POLL_MS = 50;
-/** The engine's default. */
+/** The queue engine's default number of shards. */
 export const QUEUE_SHARDS = 4;
 /** Long enough for a busy machine. */
 export const PATIENCE_MS = 90_000;
@@ -104,7 +104,7 @@ export class ProcessCluster {
   readonly patienceMs: number;
   /** Unclean recoveries that the history knows of. */
   readonly recoveries = new Set<string>();
-  /** By node: since its start, as of its last status. */
+  /** Each node's direct flushes since its start, as of its last status. */
   readonly directFlushes = new Map<number, number>();
   readonly #nodes: readonly ServerProcess[];
   readonly #connections: readonly NodeConnection[];
@@ -225,7 +225,7 @@ export class ProcessCluster {
     throw new RunError('liveness', `node ${id} did not stop within ${this.patienceMs / 1000} s`);
   }
 
-  /** Undefined on timeout. */
+  /** A node's status; undefined on timeout. */
   async status(id: number, timeoutMs?: number): Promise<NodeStatus | undefined> {
     const status = await this.#connections[id - 1]!.status(timeoutMs);
     if (status === undefined) return undefined;

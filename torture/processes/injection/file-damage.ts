@@ -57,7 +57,7 @@ export function keepOldFile(folder: string, random: Prng): () => Damage | undefi
   };
 }
 
-/** Sorted, for reproducibility. */
+/** The files of a folder, sorted for reproducibility. */
 function filesOf(folder: string): string[] {
   const files = readdirSync(folder, { recursive: true }) as string[];
   return files
@@ -78,7 +78,7 @@ function flipBit(path: string, bytes: Buffer, at: number, random: Prng): Damage 
   return 'flipped bits';
 }
 
-/** In place: a node may have the file mapped. */
+/** Overwrites bytes in place, since a node may have the file mapped. */
 function writeAt(path: string, bytes: Uint8Array, position: number): void {
   const file = openSync(path, 'r+');
   try {

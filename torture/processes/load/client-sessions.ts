@@ -7,7 +7,7 @@ type Session = (name: string) => Promise<void>;
 
 export class ClientSessions {
   isStopping = false;
-  /** For messages about a client that makes no progress. */
+  /** The last error, for messages about a client that makes no progress. */
   lastError = '';
   readonly #running: Promise<void>;
 

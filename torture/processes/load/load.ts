@@ -73,7 +73,7 @@ export abstract class BrokerLoad {
     await acknowledged(this.run.cluster, this.tally, records);
   }
 
-  /** For the message of a wait that timed out. */
+  /** The clients' last errors, for the message of a wait that timed out. */
   protected abstract lastErrors(): string;
 
   protected until(what: string, isDone: () => boolean): Promise<void> {

@@ -43,7 +43,7 @@ export class QueueChecker {
   readonly #sent = new Set<string>();
   readonly #refused = new Set<string>();
   readonly #messages = new Map<string, Tracked>();
-  /** Confirmed and not settled. */
+  /** Messages that were confirmed and are not settled. */
   readonly #owed = new Set<string>();
   /** The last sequence, by consumer and producer. */
   readonly #positions = new Map<string, number>();

@@ -56,7 +56,7 @@ export class Waits {
     for (const node of struck) node.faults--;
   }
 
-  /** A round trip begins. */
+  /** Notes that a round trip begins. */
   asked(id: number, isCaughtUp: boolean): void {
     const node = this.#nodes.get(id)!;
     if (node.health === 'unhealthy' && node.faults === 0 && isCaughtUp) node.health = 'recovering';

@@ -142,7 +142,7 @@ export class Client {
     return this.#router.now();
   }
 
-  /** As `paused`, for work that needs a current topology. */
+  /** Like `paused`, for work that needs a current topology. */
   inOrder<T>(work: () => Promise<T>): Promise<T> {
     return this.paused(async () => {
       if (!this.#engine.topology.isCurrent) {

@@ -21,7 +21,7 @@ export const RETAINED = 'the consumers and open transactions of this connection'
 const MAX_TIMER_MS = 2 ** 31 - 1;
 /** The memory for consuming from one queue, and for a page of messages that a browser or a pull looks through. */
 const BYTES = { source: 1024, filteredSource: 16 * 1024, page: 2 ** 20 };
-/** What moving a dead letter takes besides its bytes. */
+/** Memory that moving a dead letter takes besides the message's bytes. */
 const LETTER_BYTES = 4096;
 /** A message that could not be dead-lettered waits this long, so that an expired one does not go round in circles. */
 const RETRY_MS = 1000;
@@ -32,13 +32,13 @@ const MAX_SELECTOR_STEPS = 2 ** 29;
 
 /** A message that was sent to the client. The message itself is not kept: a client may hold gigabytes. */
 export interface Dispatch {
-  /** From `Ids.nextSequence`. */
+  /** The dispatch's sequence number, from `Ids.nextSequence`. */
   readonly sequence: number;
   /** JMSMessageID. */
   readonly id: string | undefined;
   readonly bytes: number;
   readonly redeliveries: number;
-  /** Undefined for a browser. */
+  /** The queue's delivery; undefined for a browser. */
   readonly delivery: Delivery | undefined;
   /** An open transaction has acknowledged it. */
   isEnlisted: boolean;
@@ -58,7 +58,7 @@ export interface ConsumerSetup extends ConsumerEvents {
   readonly transport: BrokerConnection;
   readonly dispatcher: Dispatcher;
   readonly prefetch: number;
-  /** The selector. */
+  /** The consumer's message selector. */
   readonly filter: MessageFilter | undefined;
   /** Messages whose ids begin with this are left in their queues. */
   readonly except: string | undefined;

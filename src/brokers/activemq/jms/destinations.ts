@@ -59,7 +59,7 @@ export function isPlain({ name }: Destination): boolean {
   return name.length > 0 && name.length <= MAX_NAME_LENGTH && !SPECIAL.test(name);
 }
 
-/** As ActiveMQ prints it: `queue://orders`. */
+/** A destination as ActiveMQ prints it: `queue://orders`. */
 export function uriOf({ type, name }: Destination): string {
   return `${type}://${name}`;
 }

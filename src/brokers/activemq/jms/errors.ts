@@ -1,7 +1,7 @@
 /** Refusals that a client is told in its own protocol. The connection can go on. */
 import type { RequestBudget } from '../../shared/request-budget.js';
 
-/** Named after the exceptions of JMS. */
+/** Kinds of errors, named after the exceptions of JMS. */
 export type JmsErrorKind =
   | 'DestinationDoesNotExist'
   | 'General'
@@ -27,7 +27,7 @@ export function unsupported(what: string, kind: JmsErrorKind = 'General'): JmsEr
   return new JmsError(kind, `${what} is not supported`);
 }
 
-/** As `budget.charge`. @throws JmsError ResourceAllocation */
+/** Like `budget.charge`, but fails with a JMS error. @throws JmsError ResourceAllocation */
 export function charge(budget: RequestBudget, bytes: number, what: string): void {
   try {
     budget.charge(bytes, what);

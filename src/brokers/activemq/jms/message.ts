@@ -30,7 +30,7 @@ export type MessageKind = 'empty' | 'text' | 'bytes' | 'map' | 'stream' | 'objec
 
 export interface JmsMessage {
   readonly kind: MessageKind;
-  /** Undefined differs from empty: it is a null text or object. */
+  /** The message body. Undefined is a null text or object, which differs from an empty one. */
   readonly body: Buffer | undefined;
   readonly destination: Destination;
   /** JMSMessageID. A message from another protocol may have none. */
@@ -42,7 +42,7 @@ export interface JmsMessage {
   readonly timestamp: number;
   /** Milliseconds since 1970; 0: never. */
   readonly expiration: number;
-  /** A Java long is a bigint. */
+  /** The message properties. A Java long is a bigint. */
   readonly properties: Readonly<Record<string, PropertyValue>>;
   readonly correlationId?: string | undefined;
   readonly replyTo?: Destination | undefined;

@@ -82,9 +82,9 @@ type Route = Publication & { readonly steps: number };
 
 interface Subscription extends SubscriptionInfo {
   readonly queue: Queue;
-  /** The memory of its filter; 0 without a selector. */
+  /** The memory of the subscription's filter; 0 without a selector. */
   readonly bytes: number;
-  /** Parsed lazily, at the first message. */
+  /** The selector, parsed when the first message arrives. */
   filter?: MessageFilter;
 }
 
@@ -119,16 +119,16 @@ export class Router {
   readonly engine: QueueEngine;
   readonly ids: Ids;
   readonly memory: MemoryAccount;
-  /** For the dead letters that consumers are moving. */
+  /** The memory budget for the dead letters that consumers are moving. */
   readonly deadLetterBudget = new Budget(LETTER_BYTES);
   /** Bytes of all connections' sends that wait for disk space. */
   heldBytes = 0;
   readonly #node: Node;
   /** Paces the routing that the engine requests. */
   readonly #pacer: Pacer;
-  /** By queue id. */
+  /** Subscriptions by queue id. */
   readonly #subscriptions = new Map<number, Subscription>();
-  /** By the URI of their topic. */
+  /** Subscriptions by the URI of their topic. */
   readonly #exact = new Map<string, Set<Subscription>>();
   readonly #patterns = new Map<string, Set<Subscription>>();
   #selectorBytes = 0;

@@ -5,7 +5,7 @@ import { type JmsMessage, MAX_MS, sizeOf } from './message.js';
 
 /** ActiveMQ's default limit. */
 const MAX_REPEATS = 1000;
-/** For all destinations of a message together. */
+/** Limits on the scheduled copies of one message, over all its destinations. */
 const MAX_TOTAL = { bytes: 64 * 2 ** 20, copies: 100_000 };
 
 export function isScheduled(given: JmsMessage['properties']): boolean {

@@ -59,7 +59,7 @@ const MESSAGE = {
   groupFirstForConsumer: 'boolean',
 } as const;
 
-/** By name: the type's number, and its fields in order. */
+/** OpenWire's types by name: each type's number, and its fields in order. */
 // biome-ignore format: a table
 const STRUCTURES = {
   WireFormatInfo: [1, { magic: 'magic', version: 'int', properties: 'bytes' }],
@@ -174,7 +174,7 @@ interface Values {
   string: string | undefined;
   bytes: Buffer | undefined;
   exception: JavaException | undefined;
-  /** Skipped when read, and written as absent. */
+  /** Arrays are skipped when read, and written as absent. */
   array: undefined;
 }
 

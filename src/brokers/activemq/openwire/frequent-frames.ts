@@ -26,7 +26,7 @@ const ADVISORY = ['DestinationInfo'] as const;
 
 type Destination = (typeof DESTINATIONS)[number];
 
-/** As `decodeFrame`. */
+/** Decodes a frame with the same result as `decodeFrame`. */
 export function decodeCommand(frame: Buffer, version: number): Structure {
   const code = frame[LENGTH_BYTES] ?? 0;
   if (code < Code.Ack || code > Code.LastMessage) return decodeFrame(frame, version);
@@ -35,7 +35,7 @@ export function decodeCommand(frame: Buffer, version: number): Structure {
   return reader.offset === frame.length ? command : decodeFrame(frame, version);
 }
 
-/** As `encodeFrame` of a `Response`. */
+/** Encodes a `Response` with the same result as `encodeFrame`. */
 export function encodeResponse(writer: DataWriter, correlationId: number): void {
   writer.int32(RESPONSE_BYTES).int8(Code.Response).zeros(5).int32(correlationId);
 }
@@ -83,7 +83,7 @@ export function encodeDispatch(
       .zeros(2)
       .boolean(message.compressed === true)
       .int32(redeliveryCounter);
-    // From `brokerPath` to the end of the message.
+    // The zeros are the fields from `brokerPath` to the end of the message.
     writer.zeros(version >= 10 ? 30 : 29).int32(redeliveryCounter);
   });
 }

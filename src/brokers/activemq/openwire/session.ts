@@ -29,7 +29,7 @@ const MAX_WINDOWS = 10_000;
 /** The limit for the id of a consumer or producer. It is kept, and repeated in each dispatch. */
 const MAX_KEY_LENGTH = 512;
 const MAX_ADVISORY_CONSUMERS = 16;
-/** What the Java client adds to the size of each message. */
+/** Bytes that the Java client adds to the size of each message. */
 const MESSAGE_OVERHEAD_BYTES = 1024;
 /** In `RemoveInfo`: the client does not know what the application has seen. */
 const UNKNOWN_SEQUENCE = -2;

@@ -34,7 +34,7 @@ export class Session {
   readonly #transport: BrokerConnection;
   readonly #version: Version;
   readonly #names: DestinationNames;
-  /** Keyed by the number that begins their messages' `ack` header. */
+  /** Subscriptions by the number that begins their messages' `ack` header. */
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byId = new Map<string, number>();
   readonly #transactions = new Map<string, Transaction>();

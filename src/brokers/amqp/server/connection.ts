@@ -51,7 +51,7 @@ export interface AmqpBroker {
   readonly finishing: Set<Promise<void>>;
 }
 
-/** What the broker waits for. */
+/** The state of a connection: the input that the broker expects next. */
 type State = 'header' | 'connection.start-ok' | 'connection.tune-ok' | 'connection.open' | 'frames' | 'end';
 
 export class AmqpConnection implements FrameHandler {

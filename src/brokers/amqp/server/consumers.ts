@@ -30,7 +30,7 @@ export interface Unacknowledged {
   readonly delivery: Delivery;
   /** Deliveries by `basic.get` do not count against the prefetch. */
   readonly isPushed: boolean;
-  /** By the connection's clock. */
+  /** When the message was sent, by the connection's clock. */
   readonly sentAtMs: number;
 }
 
@@ -49,12 +49,12 @@ interface Consumer {
 export class Consumers {
   readonly #channel: Channel;
   readonly #consumers = new Map<string, Consumer>();
-  /** Keyed by delivery tag. */
+  /** Unacknowledged deliveries by delivery tag. */
   #unacknowledged = new SequenceMap<Unacknowledged>();
   #lastTag = 0;
   /** Cancelled consumers have left no delivery with a higher tag. */
   #tagAtLastCancel = 0;
-  /** For consumers that start from now on; 0: no limit. */
+  /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
   #channelPrefetch = 0;
   #pushedCount = 0;

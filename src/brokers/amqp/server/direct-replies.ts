@@ -14,7 +14,7 @@ import type { Envelope } from '../../../exchange/routing/envelope.js';
 const DIRECT_BYTES = 2 ** 20;
 /** Responders are not read while more than this is on its way to their requester's node. */
 const IN_FLIGHT_BYTES = 8 * 2 ** 20;
-/** What a reply costs besides its properties and body. */
+/** Memory that a reply takes besides its properties and body. */
 const REPLY_BYTES = 512;
 
 /** @returns a promise if the reply has to be stored: whether it was. Never rejects. */

@@ -67,7 +67,7 @@ export async function logIn(
   }
 }
 
-/** The response is a table without its size. */
+/** Reads an AMQPLAIN response, which is a field table without its size. */
 function amqplain(response: Buffer): (string | undefined)[] {
   const table = readTable(new Reader(new Writer().longString(response).take()));
   return [table.get('LOGIN')?.text, table.get('PASSWORD')?.text];

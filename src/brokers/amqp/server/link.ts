@@ -15,7 +15,7 @@ export interface Content {
 }
 
 export class Link {
-  /** What the client has announced, such as `connection.blocked`. */
+  /** The capabilities that the client has announced, such as `connection.blocked`. */
   capabilities: ReadonlySet<string> = new Set();
   /** Set by each write; the heartbeat timer clears it. */
   hasSent = false;
@@ -46,7 +46,7 @@ export class Link {
     return this.#pauses > 0;
   }
 
-  /** Also resolves when the socket closes. */
+  /** Resolves when the socket takes more output, or closes. */
   whenWritable(): Promise<void> {
     return this.#transport.whenWritable();
   }

@@ -4,7 +4,7 @@ import { isInternal } from '../data/topics.js';
 import { Errors, errorFieldsOf, KafkaError } from '../protocol/errors.js';
 import type { AclOperation, RequestContext } from '../server/contract.js';
 
-/** For requests that have no timeout, or one of 0. */
+/** The timeout of admin requests that have none, or one of 0. */
 const DEFAULT_TIMEOUT_MS = 30_000;
 
 export interface Outcome {

@@ -17,7 +17,7 @@ import { KafkaError } from '../protocol/errors.js';
 
 export interface CoordinatorSpec {
   readonly name: string;
-  /** The kind of its state machine. */
+  /** The kind of the coordinator's state machine. */
   readonly machine: string;
 }
 

@@ -8,7 +8,7 @@ import { CoordinatorTopic, GROUP_TOPIC, partitionOf, TRANSACTION_TOPIC } from '.
 
 type Found = Item<ResponseOf<typeof FindCoordinator>['coordinators']>;
 
-/** Indexed by the request's key type. */
+/** The kinds of coordinator, indexed by the request's key type. */
 const KEY_TYPES = [
   { spec: GROUP_TOPIC, resource: 'group', refusal: 'GROUP_AUTHORIZATION_FAILED' },
   { spec: TRANSACTION_TOPIC, resource: 'transactionalId', refusal: 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED' },

@@ -36,7 +36,7 @@ export function mayBeShortName(name: string): boolean {
   return name.length <= ORDINARY_LENGTH && ENDING.test(name);
 }
 
-/** The work of `shortName`. */
+/** The number of work steps that `shortName` takes for an id. */
 export function stepsFor(id: string): number {
   return 1 + Math.floor(id.length / 100);
 }

@@ -10,7 +10,7 @@ type Position = Item<Item<Topics>['partitions']>;
 type TopicResult = Item<ResponseOf<typeof Fetch>['responses']>;
 type Result = Item<TopicResult['partitions']>;
 
-/** By topic name or id, and partition. */
+/** Diverging epochs by topic name or id, and partition. */
 export type Divergences = Map<string, Map<number, Result>>;
 
 export function namesEpochs(topics: Topics): boolean {

@@ -47,7 +47,7 @@ const NO_RECORDS: readonly Buffer[] = [];
 
 export class FetchedPartitions {
   readonly usesIds: boolean;
-  /** By topic and partition, in the order of the request. */
+  /** The entries by topic and partition, in the order of the request. */
   readonly #topics = new Map<string, Map<number, Entry>>();
   /** Invariant: every entry is in one of these two. */
   readonly #poll: FetchSession<Entry>;

@@ -9,7 +9,7 @@ type Endpoint = ReturnType<typeof endpointOf>;
 /** Collects the hints of one response. */
 export class LeaderHints {
   readonly #context: RequestContext;
-  /** By node id; undefined: clients cannot reach it. */
+  /** Endpoints by node id; undefined for a node that clients cannot reach. */
   #endpoints: Map<number, Endpoint | undefined> | undefined;
 
   constructor(context: RequestContext) {

@@ -14,7 +14,7 @@ interface Demand {
   readonly subscribers: Share[];
 }
 
-/** The first is the default. */
+/** The server-side assignors by name. The first is the default. */
 const ASSIGNORS: Readonly<Record<string, (demands: readonly Demand[]) => void>> = { uniform, range };
 
 export const ASSIGNOR_NAMES: readonly string[] = Object.keys(ASSIGNORS);

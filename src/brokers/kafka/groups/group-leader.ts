@@ -18,7 +18,7 @@ const ISSUED_BYTES_MAX = 4 * 1024 * 1024;
 /** An id that was issued with MEMBER_ID_REQUIRED, and has not joined yet. */
 interface Issued {
   readonly groupId: string;
-  /** By the monotonic clock. */
+  /** When the issued member id expires, by the monotonic clock. */
   readonly expiresAt: number;
 }
 
@@ -29,9 +29,9 @@ export class GroupLeader implements GroupObserver {
   readonly #running: RunningMachine<GroupMachine>;
   readonly #environment: Environment;
   readonly #consumerSessionMs: (groupId: string, type: 'consumer' | 'share') => number;
-  /** By `sessionKey`. */
+  /** The members' session timers, by `sessionKey`. */
   readonly #sessions = new Map<string, Timer>();
-  /** By member id, oldest first. */
+  /** The member ids that were issued, oldest first. */
   readonly #issued = new Map<string, Issued>();
   #issuedBytes = 0;
   /** Callbacks of waiting requests, by group id and member id. */

@@ -10,7 +10,7 @@ import type { ShareGroup } from './machine/share-group.js';
 
 type Assignment = MemberActivity['assignment'];
 
-/** As `varve group` and the console show share groups. */
+/** The protocol name under which `varve group` and the console show share groups. */
 export const SHARE_PROTOCOL = 'kafka-share';
 
 export function* ledMembers(node: Node): Iterable<MemberActivity> {

@@ -38,7 +38,7 @@ const COMPACT_LENGTH: Codec<number> = { read: (r) => r.varint() - 1, write: (w, 
 const SLICE_STEPS = 1000;
 const NO_BYTES = Buffer.alloc(0);
 
-/** By table, then by version × 2 + flexible. */
+/** Compiled codecs by table, then by version × 2 + flexible. */
 const compiled = new WeakMap<Fields, Codec<Struct>[]>();
 
 export function codecOf<F extends Fields>(

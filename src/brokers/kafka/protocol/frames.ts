@@ -75,7 +75,7 @@ function beginResponse<A extends Api>(
   return codecOf<A['response']>(api.response, version, flexible);
 }
 
-/** Used by clients only. */
+/** Encodes a request. Only clients use this. */
 export function encodeRequest<A extends Api>(
   api: A,
   header: Omit<RequestHeader, 'key'>,
@@ -97,7 +97,7 @@ export function decodeResponse<A extends Api>(api: A, version: number, frame: Bu
   return codecOf<A['response']>(api.response, version, flexible).read(reader);
 }
 
-/** What `write` writes, after its length. */
+/** Returns the output of `write`, prefixed with its length. */
 export function framed(write: (writer: Writer) => void): Buffer[] {
   const writer = new Writer();
   writer.int32(0);

@@ -5,7 +5,7 @@
 import { VarveError } from '../../../main.js';
 import { ByteReader } from '../../shared/bytes.js';
 
-/** Counted over all arrays and tagged fields of one message. */
+/** The most elements of one message, counted over all its arrays and tagged fields. */
 export const MAX_ELEMENTS = 250_000;
 export const MAX_STRING_BYTES = 0x7fff;
 /** Counted over all strings and byte arrays of one message, without records. */
@@ -40,7 +40,7 @@ export class Reader extends ByteReader {
     return malformed(problem);
   }
 
-  /** Unsigned, at most 32 bits. */
+  /** Reads an unsigned varint of at most 32 bits. */
   varint(): number {
     for (let value = 0, shift = 0; shift < 35; shift += 7) {
       const byte = this.uint8();

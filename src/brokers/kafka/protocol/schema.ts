@@ -29,9 +29,9 @@ interface Scalars {
   /** 32 hex digits, as Varve's topic ids. */
   uuid: string;
   string: string;
-  /** Decoded as a copy, so it can be kept. */
+  /** Bytes are decoded as a copy, so they can be kept. */
   bytes: Buffer;
-  /** Decoded as a view of the frame, and encoded without a copy. */
+  /** Records are decoded as a view of the frame, and encoded without a copy. */
   records: Buffer;
 }
 
@@ -98,9 +98,9 @@ export type Encodable<F> = {
     | undefined;
 };
 
-/** What a handler gets: `RequestOf<typeof Metadata>`. */
+/** The decoded request that a handler gets: `RequestOf<typeof Metadata>`. */
 export type RequestOf<A extends Api> = Decoded<A['request']>;
-/** What a handler returns. */
+/** The response that a handler returns. */
 export type ResponseOf<A extends Api> = Encodable<A['response']>;
 /** The element type of an array field: `Item<ResponseOf<typeof Metadata>['topics']>`. */
 export type Item<List> = NonNullable<List> extends readonly (infer Element)[] ? Element : never;
@@ -114,7 +114,7 @@ export interface Field {
   /** The first version in which it may be null; Infinity if there is none. */
   readonly nullableFrom: number;
   readonly tag: number | undefined;
-  /** As written after "=". */
+  /** The field's default value, as written after "=". */
   readonly default: string | undefined;
 }
 

@@ -11,7 +11,7 @@ import type { RequestOf } from '../protocol/schema.js';
 import type { Broker, RequestContext } from '../server/contract.js';
 import { store } from './acl-admin.js';
 
-/** By Kafka's code. */
+/** SCRAM mechanisms, indexed by Kafka's code for them. */
 const MECHANISMS: readonly (ScramMechanism | undefined)[] = [undefined, 'SCRAM-SHA-256', 'SCRAM-SHA-512'];
 
 type Request = RequestOf<typeof AlterUserScramCredentials>;

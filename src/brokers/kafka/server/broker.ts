@@ -20,7 +20,7 @@ export class KafkaBroker implements Broker {
   readonly node: Node;
   readonly options: ResolvedKafkaOptions;
   readonly hooks: Hooks = { admits: () => true, allowed: () => true, verifyBatch: () => undefined };
-  /** By API key. */
+  /** The routes of requests, by API key. */
   readonly routes = new Map<number, Route>();
   readonly #features = new Map<string, number>();
   readonly #services = new Map<unknown, unknown>();
@@ -71,7 +71,7 @@ export class KafkaBroker implements Broker {
     for (const close of this.#closers.splice(0).reverse()) await close();
   }
 
-  /** Ordered by key. */
+  /** The supported APIs and their versions, ordered by key. */
   get apiKeys(): { apiKey: number; minVersion: number; maxVersion: number }[] {
     return Array.from(this.routes, ([apiKey, { versions }]) => {
       return { apiKey, minVersion: versions[0], maxVersion: versions[1] };

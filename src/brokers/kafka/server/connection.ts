@@ -37,7 +37,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   readonly #closed = new AbortController();
   readonly #state = new Map<unknown, unknown>();
   readonly #waiting: Slot[] = [];
-  /** Started and not yet answered, in order. */
+  /** The requests that were started and are not yet answered, in order. */
   readonly #running: Slot[] = [];
   /** Whether the running requests are pipelined. If not, there is only one. */
   #arePipelined = false;
@@ -84,7 +84,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   }
 
   frameBytes(head: Buffer): number {
-    // Unsigned, so that a negative length is an oversized one.
+    // The length is read as unsigned, so that a negative one counts as oversized.
     return head.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + head.readUInt32BE(0);
   }
 

@@ -8,7 +8,7 @@ import type { AclOperation, ClientConnection, RequestContext, ResourceType } fro
 
 /** Items of one request that are in progress together. */
 const PARALLEL_ITEMS = 128;
-/** For the promises, lookups and error of one item. */
+/** Work steps charged for the promises, lookups and error of one item of a request. */
 const ITEM_STEPS = 20;
 
 export interface PipelinedConnection extends ClientConnection {

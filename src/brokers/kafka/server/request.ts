@@ -25,7 +25,7 @@ import { Context, type PipelinedConnection } from './context.js';
 const ELEMENT_BYTES = 640;
 /** A request that needs less is not charged, so it never waits for memory that others hold. */
 const FREE_BYTES = 1024 * 1024;
-/** A response that takes more is written in slices. */
+/** A response that takes more work steps than this is encoded in slices. */
 const RESPONSE_STEPS = 20_000;
 /** Reserved for a sliced response, which limits how many are written at a time. */
 const SLICED_RESPONSE_BYTES = 16 * 1024 * 1024;

@@ -14,7 +14,7 @@ import { keyOf, type ShareSession } from './share-sessions.js';
 type Request = Pick<RequestOf<typeof ShareAcknowledge>, 'topics' | 'isRenewAck'>;
 type Batch = Item<Item<Item<Request['topics']>['partitions']>['acknowledgementBatches']>;
 
-/** Indexed by acknowledge type. 0 is an offset without a record. */
+/** The action for each acknowledge type. Type 0 is an offset without a record. */
 const ACTIONS = ['accept', 'accept', 'release', 'reject', 'renew'] as const;
 
 export interface Acknowledged {

@@ -23,7 +23,7 @@ export class ShareSession {
   readonly groupId: string;
   readonly memberId: string;
   readonly connection: ClientConnection;
-  /** By `keyOf`, in the order in which they are served. */
+  /** The session's partitions by `keyOf`, in the order in which they are served. */
   readonly partitions = new Map<string, SessionPartition>();
   /** Partitions in which the member may hold records, by `keyOf`. */
   readonly used = new Map<string, SharedPartition>();
@@ -105,7 +105,7 @@ export class ShareSessions {
   async close(session: ShareSession): Promise<void> {
     if (session.ended.aborted) return;
     this.#remove(session);
-    // What cannot be released now comes back when its lock expires.
+    // Records that cannot be released now come back when their locks expire.
     await Promise.allSettled(Array.from(session.used.values(), (shared) => shared.abandon(session.memberId)));
   }
 

@@ -14,7 +14,7 @@ const DAY_MS = 86_400_000;
 const SERIES_BYTES = 250;
 const RUN_BYTES = 140;
 
-/** Undefined for an id of another form. */
+/** Splits a transactional id into its series and number; undefined for an id of another form. */
 export function placeInSeries(id: string): { readonly series: string; readonly number: number } | undefined {
   const digits = id.length > ORDINARY_LENGTH ? undefined : /-\d+-(0|[1-9]\d{0,14})$/.exec(id)?.[1];
   return digits === undefined ? undefined : { series: id.slice(0, -digits.length), number: Number(digits) };

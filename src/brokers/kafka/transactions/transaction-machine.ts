@@ -97,7 +97,7 @@ export const COORDINATOR_EPOCH_LIMITS = { init: 2 ** 24, begin: 2 ** 31 - 2 ** 2
 const TRANSACTION_BYTES = 500;
 const PARTICIPANT_BYTES = 300;
 const IDS_PER_PART = 500;
-/** Above any epoch of a retired id, so that the id's second instance is never retired, and keeps the first one fenced. */
+/** The epoch with which a retired transactional id starts again. It exceeds every retired epoch, so the old producer stays fenced. */
 const EPOCH_AFTER_RETIREMENT = 2;
 
 type LiveTransaction = Transaction<Map<string, Participant>>;
@@ -134,7 +134,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     return this.bytes;
   }
 
-  /** Undefined before the first command of feature level 6. */
+  /** The expiry that the commands carry; undefined before the first command of feature level 6. */
   get configuredExpiryMs(): number | undefined {
     return this.snapshotParts && this.#idExpiryMs;
   }
@@ -517,7 +517,7 @@ function isPrepared(state: TransactionState): boolean {
   return state === 'PrepareCommit' || state === 'PrepareAbort';
 }
 
-/** What was decided; undefined before that. */
+/** The result that a transaction's state implies; undefined until it is decided. */
 function resultOf(state: TransactionState): TransactionResult | undefined {
   if (state.endsWith('Commit')) return 'commit';
   return state.endsWith('Abort') ? 'abort' : undefined;

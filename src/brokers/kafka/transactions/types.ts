@@ -53,7 +53,7 @@ export interface InitCommand {
   readonly timeoutMs: number;
   /** Set if a running producer asks for a new epoch; null for a new instance. */
   readonly current: ProducerIdentity | null;
-  /** Used if the id is new or its epochs are exhausted. */
+  /** A fresh producer id, used if the transactional id is new or its epochs are exhausted. */
   readonly unusedProducerId: number;
 }
 
@@ -69,7 +69,7 @@ export interface EndCommand extends ProducerIdentity {
   readonly result: TransactionResult;
   /** Transaction version 2 (KIP-890): the producer continues with a new epoch, which fences its own delayed requests. */
   readonly bumpsEpoch: boolean;
-  /** Needed with `bumpsEpoch` in the last epoch; else −1. */
+  /** A fresh producer id, needed with `bumpsEpoch` in the last epoch; otherwise −1. */
   readonly unusedProducerId: number;
 }
 

@@ -14,10 +14,10 @@ export interface Reply {
   end(): void;
 }
 
-/** What the transport tells a call. None of them throws. */
+/** The callbacks through which the transport drives a gRPC call. None of them throws. */
 export interface Call {
   onMessage(message: Buffer): void;
-  /** The client sends no more. */
+  /** Called when the client has sent its last message. */
   onEnd(): void;
   /** Answers with this error's status. */
   fail(error: unknown): void;
@@ -40,7 +40,7 @@ export class Caller extends Client {
     return this.#access;
   }
 
-  /** As `topic`. @throws CallError, RemotingError */
+  /** Like `topic`, for a gRPC resource. @throws CallError, RemotingError */
   topicIn(operation: 'produce' | 'consume' | undefined, resource: Wire<'Resource'> | undefined): string {
     return this.topic(
       operation,
@@ -48,7 +48,7 @@ export class Caller extends Client {
     );
   }
 
-  /** As `group`. @throws CallError, RemotingError */
+  /** Like `group`, for a gRPC resource. @throws CallError, RemotingError */
   groupIn(resource: Wire<'Resource'> | undefined): string {
     return this.group(withCode(Code.IllegalGroup, () => checkName('group', resource?.name)));
   }

@@ -23,14 +23,14 @@ const MIB = 2 ** 20;
 /** A body of 4 MiB and its properties. */
 const MAX_MESSAGE_BYTES = 4 * MIB + 64 * 1024;
 const OPTIONS = {
-  /** In MiB. It covers unsent responses too. */
+  /** Node.js takes this limit in MiB. It covers unsent responses too. */
   maxSessionMemory: 96,
   settings: { maxConcurrentStreams: 1024, maxHeaderListSize: 8192, initialWindowSize: MIB },
 };
 /** About what an open stream takes. */
 const STREAM_BYTES = 4096;
 const MAX_CALLS_BEFORE_LOGIN = 16;
-/** For a client to finish a message, or to read a response. */
+/** The time that a client has to finish a message, or to read a response. */
 const PATIENCE_MS = 30_000;
 const BODY_SLICE_BYTES = 64 * 1024;
 const HEADERS = { ':status': 200, 'content-type': 'application/grpc' };

@@ -8,11 +8,11 @@ import type { Session } from './session.js';
 
 export const LEASE_MS = 30_000;
 const RENEW_MS = 10_000;
-/** As in RocketMQ. */
+/** The longest lease, as in RocketMQ. */
 const MAX_LEASE_MS = 3 * 3_600_000;
 const LEASE_BYTES = 1000;
 
-/** What one receive got from one queue, and has not settled yet. */
+/** The messages that one receive got from one queue, and has not settled yet. */
 export interface Lease {
   readonly session: Session;
   readonly clientId: string;

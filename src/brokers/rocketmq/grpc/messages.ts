@@ -17,7 +17,7 @@ export const PRIORITY = '_SYS_MSG_PRIORITY_';
 export const Encoding = { Identity: 1, Gzip: 2 } as const;
 const MD5 = 2;
 const MAX_TIME = 253_402_300_799_000;
-/** As in RocketMQ. */
+/** RocketMQ's limits on a message. */
 const LIMITS = { properties: 128, propertyBytes: 16 * 1024, groupBytes: 63, idLength: 255 };
 
 /** Clients can neither set nor see these as user properties. */

@@ -24,7 +24,7 @@ import {
 import { CallError, Code, OK, statusOf } from './status.js';
 
 const SQL_FILTER = 2;
-/** As in RocketMQ. */
+/** The most messages that one receive returns, as in RocketMQ. */
 const MAX_BATCH_SIZE = 32;
 const MAX_WAIT_MS = 20_000;
 /** A response has at least one message, even if it exceeds this. */
@@ -36,7 +36,7 @@ const FILL_MS = 50;
 const RETRY_MS = 100;
 const MAX_ATTEMPT_ID_LENGTH = 64;
 
-/** What was acquired from one queue. */
+/** The messages acquired from one queue. */
 interface Taken {
   readonly queue: MessageQueue;
   readonly shared: SharedPartition;

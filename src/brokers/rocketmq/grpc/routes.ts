@@ -19,7 +19,7 @@ const TYPES = new Map<string | undefined, readonly number[]>([
 const MIXED = [Normal, Fifo, Delay, Transaction];
 const READ_WRITE = 4;
 const ALL_QUEUES = -1;
-/** As many as a classic producer asks for. */
+/** The number of queues of an auto-created topic: as many as a classic producer asks for. */
 const CREATED_QUEUES = 4;
 const MAX_ENDPOINTS_BYTES = 4096;
 

@@ -109,7 +109,7 @@ export type Name = keyof typeof MESSAGES;
 
 interface Scalars {
   int32: number;
-  /** Decoded as an object: convert it with `Number`. */
+  /** A 64-bit integer is decoded as an object: convert it with `Number`. */
   int64: number | { toString(): string };
   float: number;
   bool: boolean;

@@ -173,7 +173,7 @@ export class Session {
     return this.#unsentBytes >= HIGH_WATER_BYTES && !this.closed;
   }
 
-  /** Also resolves when the connection closes. */
+  /** Resolves when the connection takes more output, or closes. */
   async whenWritable(): Promise<void> {
     while (this.#isHeldBack) await new Promise<void>((resolve) => this.#waiters.push(resolve));
     await this.transport.whenWritable();

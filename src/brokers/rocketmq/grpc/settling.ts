@@ -17,7 +17,7 @@ import type { Service } from './service.js';
 import type { Method } from './session.js';
 import { CallError, type CallStatus, Code, OK, statusOf } from './status.js';
 
-/** As in RocketMQ. */
+/** The longest invisibility time, as in RocketMQ. */
 const MAX_INVISIBLE_MS = 12 * 3_600_000;
 const MAX_ACKS = 1024;
 

@@ -14,7 +14,7 @@ import { CallError, Code, OK } from './status.js';
 
 const ClientType = { Producer: 1, PushConsumer: 2, SimpleConsumer: 3 };
 const METRIC = { isOn: false };
-/** As in RocketMQ. */
+/** The retry policy for producers, as in RocketMQ. */
 const SEND_BACKOFF = { maxAttempts: 3, exponential: { initial: toTime(10), max: toTime(1000), multiplier: 2 } };
 const PUSH_BATCH_SIZE = 32;
 /** A push consumer that shuts down waits for its long polls to end. */

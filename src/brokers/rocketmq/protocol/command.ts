@@ -30,13 +30,13 @@ const BEGINS_ITEM = Uint8Array.from({ length: 256 }, (_, byte) => +',[{\0\x02\\'
 /** By their number in the binary encoding. Older admin tools know no others. */
 const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS'.split(' ');
 
-/** A client library. */
+/** The language and version of a client library. */
 export interface Release {
   readonly language: string;
   readonly version: number;
 }
 
-/** What is sent, besides its place in the conversation. */
+/** The content of a command, without the fields that match a response to its request. */
 export interface Content {
   /** Default: success. */
   readonly code?: number;
@@ -169,7 +169,7 @@ export function encodeHead(content: Content, opaque: number, flag: number, isBin
   return head;
 }
 
-/** The result is pure ASCII. */
+/** Encodes a command's header as JSON, in pure ASCII. */
 function jsonHeader({ code = Status.Success, remark, fields }: Content, opaque: number, flag: number): string {
   let members = '';
   for (const name in fields) members += `${members === '' ? '"' : ',"'}${name}":${jsonText(fields[name]!)}`;
@@ -219,7 +219,7 @@ function parseObject(text: string): Record<string, unknown> | undefined {
   }
 }
 
-/** Up to 15 digits, which are exact. */
+/** Parses a natural number of up to 15 digits, which a double holds exactly. */
 function shortNatural(text: string): number | undefined {
   if (text.length === 0 || text.length > 15) return undefined;
   let value = 0;

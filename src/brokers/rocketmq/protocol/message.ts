@@ -83,7 +83,7 @@ const POSITION = Buffer.alloc(8);
 const HEX_DIGITS = Buffer.from('0123456789ABCDEF');
 const ID = Buffer.alloc(2 * (IPV6_HOST_BYTES + POSITION.length));
 
-/** What clients call the offset message id. */
+/** Builds the id that clients call the offset message id. */
 export function messageId(storeHost: Buffer, number: number, offset: number): string {
   writePosition(POSITION, 0, number, offset);
   return ID.toString('latin1', 0, writeHex(POSITION, writeHex(storeHost, 0)));

@@ -5,12 +5,12 @@ import type { Content } from '../protocol/command.js';
 import type { Client, Membership } from './client.js';
 import type { Subscription } from './filters.js';
 
-/** Below mqadmin's timeout of 5 s. */
+/** How long to wait for an answer: less than mqadmin's timeout of 5 s. */
 const ANSWER_MS = 4000;
 /** mqadmin sends one reset to every node, and a Java consumer pauses for 10 s each time that it is told. */
 const REPEAT_MS = 5000;
 
-/** With RocketMQ's field names. */
+/** A client connection, described with RocketMQ's field names. */
 export interface Connection {
   readonly clientId: string;
   readonly clientAddr: string;

@@ -14,7 +14,7 @@ import { BROKER_NAME } from './name-server.js';
 /** A consumer in one group. */
 export interface Membership {
   readonly clientId: string;
-  /** By topic. */
+  /** The consumer's subscriptions, by topic. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /** The memory of the subscriptions. */
   readonly bytes: number;
@@ -32,14 +32,14 @@ export class Client {
   readonly transport: BrokerConnection;
   readonly bornHost: Buffer;
   readonly storeHost: Buffer;
-  /** By group. */
+  /** The client's memberships, by group. */
   readonly memberships = new Map<string, Membership>();
   readonly producerGroups = new Set<string>();
   readonly reads = new Gate(CONCURRENT_READS);
   readonly creations = new Gate(1);
   /** Callbacks that end the client's long polls. */
   readonly wakers = new Set<() => void>();
-  /** As of its last heartbeat. */
+  /** The client's language and version, as of its last heartbeat. */
   release: Release = { language: 'OTHER', version: 0 };
   /** Callbacks that await the client's responses, by opaque. */
   readonly #askers = new Map<number, (response: Content) => void>();
@@ -80,7 +80,7 @@ export class Client {
     this.#askers.get(opaque)?.({ code, body });
   }
 
-  /** As in `CheckedProducer`. */
+  /** Implements `CheckedProducer.check`. */
   check(group: string, { message, topic, partition }: HeldMessage, delivery: Delivery): boolean {
     if (!this.access.allows('produce', { type: 'transactionalId', name: group })) return false;
     const { storeHost } = this;

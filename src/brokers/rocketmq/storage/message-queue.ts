@@ -80,7 +80,7 @@ type OnArrival = (read?: PartitionRead) => void;
 
 export class MessageQueue {
   readonly partition: Partition;
-  /** Its number in the cluster, once this node has asked for it. */
+  /** The queue's number in the cluster, once this node has asked for it. */
   number: number | undefined;
   readonly #node: Node;
   readonly #readAhead: ReadAhead;
@@ -140,7 +140,7 @@ export class MessageQueue {
     return this.#open;
   }
 
-  /** What an earlier pull has left at this offset. */
+  /** The page that an earlier pull has left at this offset. */
   kept(offset: number): Page | undefined {
     const kept = this.#readAhead.take(`${this.#key} ${offset}`);
     return kept !== undefined && offset >= this.partition.start ? this.share(offset, kept) : undefined;

@@ -90,7 +90,7 @@ export class ClassicGroup {
     return this.checkMember(claim) || (claim.epoch === this.generation ? Errors.NONE : Errors.ILLEGAL_GENERATION);
   }
 
-  /** Also the answer to a heartbeat. */
+  /** Checks that a member is current. The resulting error code also answers a heartbeat. */
   checkCurrent(claim: Claim): number {
     return this.checkClaim(claim) || (this.state === 'PreparingRebalance' ? Errors.REBALANCE_IN_PROGRESS : Errors.NONE);
   }

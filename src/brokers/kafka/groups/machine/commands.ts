@@ -28,7 +28,7 @@ export interface ClassicProfile {
   readonly clientHost: string;
   readonly sessionTimeoutMs: number;
   readonly rebalanceTimeoutMs: number;
-  /** Preferred first. */
+  /** The member's protocols, the preferred one first. */
   readonly protocols: readonly Protocol[];
 }
 
@@ -48,7 +48,7 @@ export interface Sync extends Claim {
   readonly group: string;
   readonly protocolType: string | null;
   readonly protocolName: string | null;
-  /** Ignored unless the sender is the group's leader. */
+  /** The members' assignments; ignored unless the sender is the group's leader. */
   readonly assignments: readonly (readonly [memberId: string, assignment: Buffer])[];
 }
 
@@ -67,7 +67,7 @@ export interface ConsumerProfile {
   readonly clientHost: string;
   readonly rackId: string | null;
   readonly rebalanceTimeoutMs: number;
-  /** Sorted. */
+  /** The names of the subscribed topics, sorted. */
   readonly topicNames: readonly string[];
   /** Empty: none. */
   readonly regex: string;

@@ -268,7 +268,7 @@ export function partitionsOf(partitions: Record<PartitionKey, number>): Partitio
   return Object.keys(partitions) as PartitionKey[];
 }
 
-/** A topic may occur twice. */
+/** The topics that a member subscribes to, by name or by pattern. A topic may occur twice. */
 export function subscriptionOf({ topicNames, matched }: ConsumerProfile): string[] {
   return [...topicNames, ...matched];
 }

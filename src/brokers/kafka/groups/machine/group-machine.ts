@@ -30,7 +30,7 @@ export interface Group {
   /** Changes its protocol only while it is empty, and never to or from that of a share group. */
   membership: Membership;
   readonly offsets: GroupOffsets;
-  /** When its last member left; 0 if it never had one. */
+  /** When the group's last member left; 0 if it never had one. */
   emptiedAt: number;
 }
 
@@ -50,7 +50,7 @@ export interface GroupQuestion {
 /** The latest marker of a producer. */
 type Marker = readonly [producerId: number, coordinatorEpoch: number, time: number];
 
-/** Stored, like the commands. */
+/** A part of a snapshot. Its format is stored on disk, like that of the commands. */
 export type GroupsPart =
   | {
       readonly type: 'group';
@@ -61,7 +61,7 @@ export type GroupsPart =
     }
   | { readonly type: 'markers'; readonly markers: readonly Marker[] };
 
-/** Notified on the leader only. */
+/** An observer of the groups' changes, which is notified on the leader only. */
 export interface GroupObserver {
   /** A classic group has entered another phase or, with `removed`, has only lost those members. */
   membershipChanged(groupId: string, removed?: readonly string[]): void;

@@ -12,7 +12,7 @@ export interface CommittedOffset {
   readonly leaderEpoch: number;
   readonly metadata: string;
   readonly time: number;
-  /** The log offset of its command. */
+  /** The log offset of the command that committed this offset. */
   readonly order: number;
   /** Null: the coordinator's default. */
   readonly retentionMs: number | null;
@@ -49,7 +49,7 @@ class OffsetMap extends Map<PartitionKey, CommittedOffset> {
 
 export class GroupOffsets {
   readonly committed: OffsetMap;
-  /** By producer id. */
+  /** The offsets of open transactions, by producer id. */
   readonly pending: Map<number, OffsetMap>;
   /** A cache of the keys in `pending`. */
   #pendingKeys: Set<PartitionKey> | undefined;

@@ -27,7 +27,7 @@ export class ShareGroup {
   /** Rises when the members, their subscriptions or those topics change. Never 0, which in a heartbeat means "join". */
   epoch = 1;
   topics: readonly SubscribedTopic[] = [];
-  /** In the order in which they joined. */
+  /** The members, in the order in which they joined. */
   readonly members = new MemberMap<ShareMember>();
   /** When a clean-up first found it without members. It expires from then. */
   idleSince: number | undefined;
