@@ -107,6 +107,7 @@ export type {
   CreateTopicOptions,
   NodeDescription,
   TopicChanges,
+  TopicDefaults,
   TopicDescription,
   TopicSettings,
   TopicSummary,

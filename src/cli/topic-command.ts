@@ -7,8 +7,8 @@ import { effectiveSettings } from '../declarations/topic-settings.js';
 import { VarveError } from '../errors.js';
 import { argument, integerArgument } from '../input/argument.js';
 import { ask, type BrokerFlags, print, withBroker } from './broker-command.js';
-import { type TopicAlteration, topicChanges, topicSpec } from './topic-spec.js';
-import { renderTopic, renderTopics } from './reports/topic-report.js';
+import { defaultsChanges, type TopicAlteration, topicChanges, topicSpec } from './topic-spec.js';
+import { renderTopic, renderTopicDefaults, renderTopics } from './reports/topic-report.js';
 
 const EXIT_CODES =
   '\nExit code: 0 success, 1 failure (TOPIC_EXISTS, UNKNOWN_TOPIC, NOT_ENOUGH_NODES …), 2 usage error.\n';
@@ -58,6 +58,16 @@ Example:
   $ varve topic alter events:retentionBytes=1GiB,flush=default --broker 127.0.0.1:9101`,
     )
     .action(alter);
+  command
+    .command('defaults')
+    .description('show or change the settings that new topics get; existing topics keep theirs')
+    .argument(
+      '[changes]',
+      'compression=zstd,retentionMs=7d; the value "default" removes one',
+      argument(defaultsChanges),
+    )
+    .addHelpText('after', `${EXIT_CODES}\nExample:\n  $ varve topic defaults compression=zstd --broker 127.0.0.1:9101`)
+    .action(defaults);
   command
     .command('delete')
     .description('permanently delete a topic and its records')
@@ -129,6 +139,14 @@ function settingsBefore(topic: TopicDescription, changes: TopicChanges): TopicCh
     Object.fromEntries(Object.keys(names).map((name) => [name, values.get(name) ?? null]));
   const properties = changes.properties && previous(changes.properties, new Map(Object.entries(topic.properties)));
   return { ...previous(changes, before), ...(properties && { properties }) } as TopicChanges;
+}
+
+async function defaults(changes: TopicChanges | undefined, flags: BrokerFlags): Promise<void> {
+  const { topicDefaults } = await ask(flags, async (admin) => {
+    if (changes !== undefined) await admin.alterTopicDefaults(changes);
+    return admin.describeCluster();
+  });
+  print(flags.json === true ? topicDefaults : renderTopicDefaults(topicDefaults));
 }
 
 async function remove(name: string, flags: BrokerFlags): Promise<void> {

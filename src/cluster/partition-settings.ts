@@ -3,12 +3,14 @@ import type { LogOptions } from '../log/options.js';
 import { resolveLogOptions } from '../log/resolved-options.js';
 import { checkMachineSettings } from '../machine/machine-log.js';
 import { invalid } from '../arguments.js';
+import { COMPRESSIONS, type Compression } from '../record/types.js';
 
 export const OFFSET_MODES = ['sparse', 'dense'] as const;
 export const UNCLEAN_RECOVERY_MODES = ['never', 'longest-log'] as const;
+export const TOPIC_COMPRESSIONS = ['producer', ...COMPRESSIONS] as const;
 export const MAX_REPLICAS = 100;
 
-/** Settings of a topic besides those of its logs. All need feature level 4. */
+/** Settings of a topic besides those of its logs. They need at least feature level 4. */
 export interface PartitionSettings {
   /**
    * 'dense': Raft's control batches take no offsets, so the first record has offset 0 and lag reaches 0. 'sparse' (the default,
@@ -35,12 +37,18 @@ export interface PartitionSettings {
    * retention and compaction. Default: none.
    */
   readonly machine?: string;
+  /**
+   * The codec in which leaders store new batches, whichever they came in. 'producer' (the default) stores them as they came. Ignored
+   * by state machines. Needs feature level 6.
+   */
+  readonly compression?: 'producer' | Compression;
 }
 
 export const DEFAULT_PARTITION_SETTINGS = {
   offsets: 'sparse',
   minInSyncReplicas: 1,
   uncleanRecovery: 'never',
+  compression: 'producer',
 } as const;
 
 export const PARTITION_SETTING_NAMES: readonly string[] = [
@@ -49,6 +57,7 @@ export const PARTITION_SETTING_NAMES: readonly string[] = [
   'targetReplicas',
   'uncleanRecovery',
   'machine',
+  'compression',
 ];
 
 /** Separates a topic's settings; those that are null or undefined are left out. */
@@ -76,6 +85,8 @@ export function checkPartitionSettings(settings: PartitionSettings, log: Partial
   const { offsets = 'sparse', minInSyncReplicas = 1, targetReplicas = 1, uncleanRecovery = 'never' } = settings;
   if (!UNCLEAN_RECOVERY_MODES.includes(uncleanRecovery))
     throw invalid('uncleanRecovery', uncleanRecovery, "'never' or 'longest-log'");
+  if (!TOPIC_COMPRESSIONS.includes(settings.compression ?? 'producer'))
+    throw invalid('compression', settings.compression, `one of ${TOPIC_COMPRESSIONS.join(', ')}`);
   if (!OFFSET_MODES.includes(offsets)) throw invalid('offsets', offsets, "'sparse' or 'dense'");
   for (const [name, count] of Object.entries({ minInSyncReplicas, targetReplicas })) {
     if (Number.isInteger(count) && count >= 1 && count <= MAX_REPLICAS) continue;

@@ -28,6 +28,9 @@ export type TopicChanges = { readonly [Name in keyof TopicSettings]: TopicSettin
   readonly properties?: Readonly<Record<string, string | null>>;
 };
 
+/** The settings that new topics get unless they name their own. */
+export type TopicDefaults = Omit<TopicSettings, 'machine' | 'offsets' | 'targetReplicas'>;
+
 /** @param topicId random; a retry is recognized by it */
 export function createCommand(name: string, topicId: string, options: CreateTopicOptions): ControllerCommand {
   const { assignments, partitions = assignments?.length ?? 1, replicas = 0, properties, ...settings } = options;
@@ -37,6 +40,10 @@ export function createCommand(name: string, topicId: string, options: CreateTopi
 
 export function alterCommand(topicId: string, { properties, ...settings }: TopicChanges): ControllerCommand {
   return { type: 'alter-topic', topicId, settings: defined(settings), ...(properties !== undefined && { properties }) };
+}
+
+export function defaultsCommand(changes: Pick<TopicChanges, keyof TopicDefaults>): ControllerCommand {
+  return { type: 'alter-topic-defaults', settings: defined(changes) };
 }
 
 function defined(settings: object): Record<string, string | number> {

@@ -17,6 +17,7 @@ import type { StateMachine } from '../machine/state-machine.js';
 import type { StoredChange } from '../access/access-model.js';
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
 import { shardCounts } from './internal-topics.js';
+import { compressionIn, withCompressionInStep } from './kafka-compression.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
 import { type ReassignmentRecord, Reassignments } from './reassignments.js';
@@ -165,6 +166,8 @@ export type ControllerCommand =
       readonly settings: TopicChanges;
       readonly properties?: Readonly<Record<string, string | null>>;
     }
+  /** Changes the settings that topics get when they are created. */
+  | { readonly type: 'alter-topic-defaults'; readonly settings: TopicChanges }
   /** Raises the partition count to `partitions`. */
   | {
       readonly type: 'add-partitions';
@@ -195,6 +198,7 @@ export interface ControllerSnapshot {
   readonly hasBegunLevel5?: boolean;
   readonly hasBegunLevel6?: boolean;
   readonly access?: AccessSnapshot;
+  readonly topicDefaults?: TopicSettings;
 }
 
 /** The feature level that introduced a command; the others have level 2. */
@@ -212,6 +216,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'begin-level-6': BOUNDED_STATE_LEVEL,
   'change-access': BROKER_SAFETY_LEVEL,
   'add-shards': BROKER_SAFETY_LEVEL,
+  'alter-topic-defaults': BOUNDED_STATE_LEVEL,
 };
 
 const LEVEL_4_SETTINGS = [
@@ -223,13 +228,17 @@ const LEVEL_4_SETTINGS = [
   'maxCompactionLagMs',
 ];
 
+export const LEVEL_6_SETTINGS: readonly string[] = ['compression'];
+
 /** The lowest feature level that supports a command. */
 export function levelOf(command: ControllerCommand): number {
   const settings = 'settings' in command ? command.settings : {};
+  const level = LEVELS[command.type] ?? 2;
+  if (LEVEL_6_SETTINGS.some((name) => (settings[name] ?? null) !== null)) return BOUNDED_STATE_LEVEL;
   if ('properties' in command || 'assignments' in command || LEVEL_4_SETTINGS.some((name) => name in settings))
-    return 4;
+    return Math.max(level, 4);
   if ('name' in command && isLongTopic(command.name)) return 4;
-  return LEVELS[command.type] ?? 2;
+  return level;
 }
 
 /**
@@ -262,6 +271,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #hasBegunLevel5 = false;
   #hasBegunLevel6 = false;
   #access = new AccessState();
+  #topicDefaults: TopicSettings = {};
 
   /** @param level the feature level that this node supports */
   constructor(onChange: OnChange = () => {}, level: number = FEATURE_LEVEL) {
@@ -275,6 +285,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
 
   get hasBegunLevel6(): boolean {
     return this.#hasBegunLevel6;
+  }
+
+  /** A change replaces this object. */
+  get topicDefaults(): TopicSettings {
+    return this.#topicDefaults;
   }
 
   /** A restore replaces this object. */
@@ -363,6 +378,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       hasBegunLevel5: this.#hasBegunLevel5,
       hasBegunLevel6: this.#hasBegunLevel6,
       access: this.#access.snapshot(),
+      topicDefaults: this.#topicDefaults,
     };
   }
 
@@ -380,6 +396,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     hasBegunLevel5 = false,
     hasBegunLevel6 = false,
     access,
+    topicDefaults = {},
   }: ControllerSnapshot): void {
     this.#nextProducerId = nextProducerId;
     this.#nodes = new Map(nodes.map((node) => [node.id, node]));
@@ -395,6 +412,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#hasBegunLevel5 = hasBegunLevel5;
     this.#hasBegunLevel6 = hasBegunLevel6;
     this.#access = new AccessState(access);
+    this.#topicDefaults = topicDefaults;
     this.#replicaCounts = new Map();
     for (const topic of topics) this.#count(topic, 1);
     this.#onChange(undefined);
@@ -405,7 +423,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       case 'begin-level-5':
       case 'begin-level-6':
         this.#hasBegunLevel5 = true;
-        this.#hasBegunLevel6 ||= command.type === 'begin-level-6';
+        if (command.type === 'begin-level-6' && !this.#hasBegunLevel6) this.#beginLevel6();
         return null;
       case 'change-access':
         return this.#access.apply(command.changes);
@@ -441,10 +459,22 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return this.#delete(command.topicId);
       case 'alter-topic':
         return this.#alter(command);
+      case 'alter-topic-defaults':
+        this.#topicDefaults = merged(this.#topicDefaults, command.settings);
+        return null;
       case 'add-partitions':
         return this.#addPartitions(command);
       case 'add-shards':
         return this.#addShards(command);
+    }
+  }
+
+  /** A static topic keeps following its configuration. */
+  #beginLevel6(): void {
+    this.#hasBegunLevel6 = true;
+    for (const topic of this.#topics.values()) {
+      if (topic.isConfigured && !topic.isAltered) continue;
+      this.#set({ ...topic, settings: merged(compressionIn(topic.properties), topic.settings) as TopicSettings });
     }
   }
 
@@ -505,11 +535,12 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       ? this.#assign(assignments, partitions, nodes)
       : this.#place(0, partitions, replicas, nodes);
     if (initialVoters instanceof VarveError) return initialVoters;
+    const implied = this.#hasBegunLevel6 ? compressionIn(properties) : {};
     return this.#set({
       name,
       topicId,
       partitions: initialVoters,
-      settings,
+      settings: 'machine' in settings ? settings : merged(this.#topicDefaults, { ...implied, ...settings }),
       isConfigured: false,
       isAltered: false,
       ...(properties && { properties }),
@@ -566,9 +597,10 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  #alter({ topicId, ...changes }: ControllerCommand & { type: 'alter-topic' }): ControllerAnswer {
+  #alter({ topicId, ...given }: ControllerCommand & { type: 'alter-topic' }): ControllerAnswer {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return unknownTopic(topicId);
+    const changes = this.#hasBegunLevel6 ? withCompressionInStep(topic, given) : given;
     const settings = merged(topic.settings, changes.settings);
     if (topic.settings['offsets'] === 'dense' && settings['offsets'] !== 'dense') {
       return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has dense offsets, which cannot be undone`);

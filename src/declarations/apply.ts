@@ -122,7 +122,7 @@ async function ensureTopic(
 ): Promise<void> {
   const { cluster } = node;
   try {
-    await cluster.createTopic(name, { ...defaults, ...options });
+    await cluster.createTopic(name, { ...defaults, ...cluster.view.topicDefaults, ...options });
   } catch (error) {
     if (!(error instanceof VarveError && error.code === 'TOPIC_EXISTS')) throw error;
     await cluster.sync();

@@ -4,6 +4,7 @@ import {
   DEFAULT_PARTITION_SETTINGS,
   MAX_REPLICAS,
   OFFSET_MODES,
+  TOPIC_COMPRESSIONS,
   UNCLEAN_RECOVERY_MODES,
 } from '../cluster/partition-settings.js';
 import type { TopicSettings } from '../cluster/topic-commands.js';
@@ -37,6 +38,8 @@ const TOPIC_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   minInSyncReplicas: (text) => parseInteger(text, [1, MAX_REPLICAS]),
   targetReplicas: (text) => parseInteger(text, [1, MAX_REPLICAS]),
   uncleanRecovery: (text) => parseChoice(text, UNCLEAN_RECOVERY_MODES),
+  // Kafka's name for it is "uncompressed".
+  compression: (text) => parseChoice(text.replace(/^\s*uncompressed\s*$/i, 'none'), TOPIC_COMPRESSIONS),
 };
 
 export const TOPIC_SETTING_NAMES: readonly string[] = Object.keys(TOPIC_SETTINGS);

@@ -31,12 +31,23 @@ import { validateProducedBatch } from './validate-batch.js';
 /** The decoder is many times slower than `walkRecords`, and runs on the event loop. */
 const MAX_DESCRIBED_RECORDS = 1_000_000;
 
+/** Runs that this process has built from validated records, and whether each record is known to have a key. */
+const validRuns = new WeakMap<Buffer, boolean>();
+
+/** Spares `validateRecords` decompressing a run that has just been compressed. Its records must not change any more. */
+export function noteValidRecords(run: Buffer, hasKeys: boolean): Buffer {
+  validRuns.set(run, hasKeys);
+  return run;
+}
+
 /**
  * Validates the records of a run of batches that passed `validateProducedBatch`, and corrects their max timestamps in place. The
  * run as a whole may decompress to no more than one batch may, which bounds the time that an append takes.
  * @throws VarveError INVALID_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
 export function validateRecords(buf: Buffer, start: number, end: number, needsKeys: boolean, name: string): void {
+  const hasKeys = validRuns.get(buf);
+  if (hasKeys !== undefined && (hasKeys || !needsKeys)) return;
   let limits = DEFAULT_DECOMPRESSION_LIMITS;
   for (let pos = start, next = 0; pos < end; pos = next) {
     next = pos + batchSizeAt(buf, pos);

@@ -332,6 +332,8 @@ export type DescribeClusterReplyHeader = [
     /** Advertised addresses by listener name. Older nodes do not send them. */
     advertised?: Readonly<Record<string, { readonly host: string; readonly port: number }>>,
   ][],
+  /** Older nodes do not send them. */
+  topicDefaults?: Readonly<Record<string, string | number>>,
 ];
 
 export type EndOfEpochHeader = [topic: string, partition: number, epoch: number, topicId?: string];

@@ -38,6 +38,18 @@ test('topics are created, shown, changed and deleted, and exit codes tell what h
   expect((await varve('topic', 'list')).stdout).toBe('no topics\n');
 });
 
+test('defaults are changed and shown, and new topics get them', async () => {
+  const varve = varveAt((await startCluster(1)).brokers[0]!);
+  expect((await varve('topic', 'defaults')).stdout).toBe('no defaults are set\n');
+  expect((await varve('topic', 'defaults', 'compression=uncompressed,retentionMs=7d')).stdout).toMatch(
+    /retentionMs *│ 7d/,
+  );
+  expect((await varve('topic', 'defaults', 'retentionMs=default', '--json')).stdout).toBe('{"compression":"none"}\n');
+  expect((await varve('topic', 'defaults', 'partitions=3')).stderr).toContain('"partitions" cannot have a default');
+  await varve('topic', 'create', 'orders');
+  expect((await varve('topic', 'list')).stdout).toMatch(/orders.*compression=none/);
+});
+
 test('create takes --partitions and --replicas, and describe shows the settings in effect', async () => {
   const cluster = await startCluster(1, { topics: [{ name: 'static', partitions: 1, flush: 'async' }] });
   const varve = varveAt(`127.0.0.1:${cluster.peers[0]!.port}`);

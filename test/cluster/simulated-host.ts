@@ -12,6 +12,7 @@ import { type NodeRuntime, systemRuntime } from '../../src/cluster/node/node-run
 import { Store } from '../../src/store/partition-store.js';
 import { readMeta } from '../../src/store/recovery/data-directory.js';
 import { EventLoop } from '../../torture/sim/event-loop.js';
+import { simulatedCodecs } from '../../torture/sim/sim-codecs.js';
 import { SimMachine } from '../../torture/sim/sim-machine.js';
 import { SimNetwork } from '../../torture/sim/sim-network.js';
 import { NO_LOAD } from '../../torture/sim/sim-node.js';
@@ -72,6 +73,7 @@ export class SimulatedHost {
         openStore: (path, options, environment = process.environment) =>
           Store.open({ disk: diskOf(path), path, bootId: 'simulated', environment }, options),
       },
+      codecFor: simulatedCodecs(process.environment),
       createLoad: () => ({ start() {}, stop() {}, take: () => NO_LOAD }),
     };
   }

@@ -12,6 +12,7 @@ import { TwinDisk } from '../twin/twin-disk.js';
 import type { Choose } from '../twin/twin-file.js';
 import { TwinFileSystem } from '../twin/twin-file-system.js';
 import type { TwinFaults } from '../twin/twin-process.js';
+import { simulatedCodecs } from './sim-codecs.js';
 import type { SimMachine } from './sim-machine.js';
 import type { SimNetwork } from './sim-network.js';
 import type { ReplicaWatch } from './watched-core.js';
@@ -102,6 +103,7 @@ export class SimNode {
           options,
           log,
         ) ?? systemRuntime.createCore(options, log),
+      codecFor: simulatedCodecs(environment),
       featureLevel: systemRuntime.featureLevel,
       createLoad: () => ({ start: () => {}, stop: () => {}, take: () => NO_LOAD }),
     };

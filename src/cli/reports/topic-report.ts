@@ -33,6 +33,12 @@ export function renderTopic(
   return `${name}: id ${topicId}; ${settingsOf(unusual(settings)) || 'default settings'}${origin}\n${values.toString()}\n${table.toString()}`;
 }
 
+export function renderTopicDefaults(defaults: object): string {
+  const table = newTable(['setting', 'value for new topics'], ['left', 'left']);
+  for (const [key, value] of Object.entries(defaults)) table.push([key, settingText(key, value)]);
+  return Object.keys(defaults).length === 0 ? 'no defaults are set' : table.toString();
+}
+
 export function renderCluster({ clusterId, controller, featureLevel, nodes }: ClusterDescription): string {
   const table = newTable(
     ['node', 'address', 'advertised', 'rack', 'directory id', 'state'],

@@ -66,6 +66,7 @@ import {
 import {
   addPartitions,
   alterTopic,
+  alterTopicDefaults,
   type ClusterDescription,
   createTopic,
   type CreateTopicOptions,
@@ -74,6 +75,7 @@ import {
   describeTopics,
   listTopics,
   type TopicChanges,
+  type TopicDefaults,
   type TopicDescription,
   type TopicSummary,
 } from './topics.js';
@@ -148,6 +150,14 @@ export class Admin {
    */
   alterTopic(name: string, changes: TopicChanges): Promise<void> {
     return alterTopic(this.#cluster, checkTopic(name), changes);
+  }
+
+  /**
+   * Changes the settings that new topics get unless they name their own; null removes one. `describeCluster` returns them.
+   * @throws VarveError INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT, CLOSED
+   */
+  alterTopicDefaults(changes: Pick<TopicChanges, keyof TopicDefaults>): Promise<void> {
+    return alterTopicDefaults(this.#cluster, changes);
   }
 
   /**

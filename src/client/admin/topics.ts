@@ -4,7 +4,9 @@ import {
   alterCommand,
   createCommand,
   type CreateTopicOptions,
+  defaultsCommand,
   type TopicChanges,
+  type TopicDefaults,
   type TopicSettings,
 } from '../../cluster/topic-commands.js';
 import { VarveError } from '../../errors.js';
@@ -13,7 +15,7 @@ import { allTopicPages } from '../../rpc/pages.js';
 import type { ClusterClient } from '../cluster-client.js';
 import type { PartitionMetadata } from '../metadata-cache.js';
 
-export type { CreateTopicOptions, TopicChanges, TopicSettings };
+export type { CreateTopicOptions, TopicChanges, TopicDefaults, TopicSettings };
 
 /** A topic and its settings. */
 export interface TopicSummary {
@@ -66,6 +68,8 @@ export interface ClusterDescription {
   /** The feature level in effect on all nodes. */
   readonly featureLevel: number;
   readonly nodes: readonly NodeDescription[];
+  /** The settings that new topics get unless they name their own. */
+  readonly topicDefaults: TopicDefaults;
 }
 
 export async function createTopic(cluster: ClusterClient, name: string, options: CreateTopicOptions): Promise<void> {
@@ -78,6 +82,10 @@ export async function deleteTopic(cluster: ClusterClient, name: string): Promise
 
 export async function alterTopic(cluster: ClusterClient, name: string, changes: TopicChanges): Promise<void> {
   await command(cluster, alterCommand(await idOf(cluster, name), changes));
+}
+
+export async function alterTopicDefaults(cluster: ClusterClient, changes: TopicChanges): Promise<void> {
+  await command(cluster, defaultsCommand(changes));
 }
 
 export async function addPartitions(cluster: ClusterClient, name: string, partitions: number): Promise<void> {
@@ -114,11 +122,12 @@ const NOBODY: PartitionMetadata = Object.freeze({ leader: 0, epoch: 0, replicas:
 
 export async function describeCluster(cluster: ClusterClient): Promise<ClusterDescription> {
   const { header } = await cluster.requestAny('the nodes of the cluster', FrameType.DescribeCluster, []);
-  const [clusterId, controller, featureLevel, nodes] = header as DescribeClusterReplyHeader;
+  const [clusterId, controller, featureLevel, nodes, topicDefaults = {}] = header as DescribeClusterReplyHeader;
   return {
     clusterId,
     controller,
     featureLevel,
+    topicDefaults,
     nodes: nodes.map(([id, directory, host, port, rack, isUp, advertised = {}]) => {
       return { id, directory, host, port, rack, isUp, advertised };
     }),

@@ -18,6 +18,7 @@ const FOR_CLIENTS: ReadonlySet<unknown> = new Set<Type>([
   'create-topic',
   'delete-topic',
   'alter-topic',
+  'alter-topic-defaults',
   'add-partitions',
   'add-shards',
   'add-node',
@@ -93,6 +94,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
     settings: (value) => topicSettings(withoutNulls(value)),
     properties: (value) => properties(value, true),
   },
+  'alter-topic-defaults': { settings: topicDefaults },
   'add-partitions': { topicId: id, partitions: integer(1, MAX_PARTITIONS, 'partitions'), assignments },
   'add-shards': { topicId: id, shards: integer(1, MAX_QUEUE_SHARDS, 'shards') },
 };
@@ -178,6 +180,18 @@ function topicSettings(value: unknown, besides: readonly string[] = []): void {
   const { log, partition } = splitSettings(value);
   resolveLogOptions(log);
   checkPartitionSettings(partition, log);
+}
+
+/** Also checks the names of the defaults that are removed, so that a misspelled one does not appear to succeed. */
+function topicDefaults(value: unknown): void {
+  mustBePlain(value);
+  const names = SETTING_NAMES.filter((name) => !['machine', 'offsets', 'targetReplicas'].includes(name));
+  const other = Object.keys(value).find((name) => !names.includes(name));
+  if (other !== undefined) {
+    const advice = didYouMean(other, names) || ': give it when you create a topic';
+    throw new VarveError('INVALID_ARGUMENT', `"${other}" cannot have a default for the cluster${advice}`);
+  }
+  topicSettings(withoutNulls(value));
 }
 
 function properties(value: unknown, mayRemove: boolean): void {

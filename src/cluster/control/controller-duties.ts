@@ -10,6 +10,7 @@ import {
   BOUNDED_STATE_LEVEL,
   BROKER_SAFETY_LEVEL,
   type ControllerCommand,
+  LEVEL_6_SETTINGS,
   type StoredMember,
 } from '../../controller/controller-state.js';
 import { isLater } from '../../controller/placements.js';
@@ -182,7 +183,9 @@ export class ControllerDuties {
     for (const configured of this.#unsettled) {
       const { name, topicId, partitions, log, partitionSettings } = configured;
       const isSupported = partitionSettings !== undefined && controller.nodesBelow(PARTITION_API_LEVEL).length === 0;
-      const settings = isSupported ? { ...log, ...partitionSettings } : log;
+      const wanted = Object.entries(isSupported ? { ...log, ...partitionSettings } : log);
+      const usable = wanted.filter(([setting]) => state.hasBegunLevel6 || !LEVEL_6_SETTINGS.includes(setting));
+      const settings = Object.fromEntries(usable);
       const topic = state.topics.get(name);
       const key = toldKey({ topicId, settings });
       const isKnown = [settings, { ...log, ...partitionSettings }].some((each) =>
@@ -194,7 +197,7 @@ export class ControllerDuties {
       const isThere =
         topic?.topicId === topicId && topic.isConfigured && topic.partitions.length >= partitions && isTold;
       const isOther = topic !== undefined && topic.topicId !== topicId;
-      const isFinal = isSupported || partitionSettings === undefined;
+      const isFinal = (isSupported || partitionSettings === undefined) && usable.length === wanted.length;
       if ((isThere && isFinal) || state.isDeleted(topicId)) this.#unsettled.delete(configured);
       if (isThere || isOther || state.isDeleted(topicId)) continue;
       const all = members.map(({ id, directory }): [number, string] => [id, directory]);

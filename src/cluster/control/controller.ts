@@ -5,6 +5,7 @@
  * Commands are idempotent: they refer to objects by id, and a repeat changes nothing.
  */
 import {
+  BOUNDED_STATE_LEVEL,
   BROKER_SAFETY_LEVEL,
   type ControllerCommand,
   type ControllerState,
@@ -185,6 +186,12 @@ export class Controller {
     // An older node that is down now would come back and enforce nothing, or put queues on the wrong shards.
     if ((command.type === 'change-access' || command.type === 'add-shards') && !this.isAtLevel5)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
+    // Level 6 waits for the nodes that are down too.
+    const old = this.state.hasBegunLevel6 ? [] : this.nodesBelow(BOUNDED_STATE_LEVEL);
+    if (levelOf(command) === BOUNDED_STATE_LEVEL && old.length > 0) throw tooOld(BOUNDED_STATE_LEVEL, old);
+    // Settings that are valid alone may conflict with the defaults.
+    if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
+      resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
     await this.#raiseTo(levelOf(command));
     if (command.type === 'alter-topic') {
       const altered = this.#altering.then(() => this.#alter(command));

@@ -7,6 +7,7 @@ import type { Log } from '../../log/log.js';
 import { openNodeStore, readOwner } from '../../store/store.js';
 import { Raft } from '../../raft/raft.js';
 import type { RaftOptions } from '../../raft/types.js';
+import { codecFor } from '../../record/codecs.js';
 import { type Transport, tcpTransport } from '../../rpc/transport.js';
 import { type LoadFigures, ProcessLoad } from './process-load.js';
 
@@ -21,6 +22,8 @@ export interface NodeRuntime {
   readonly storage: NodeStorage;
   /** Creates a replica's Raft core. The simulator uses this to observe it. */
   readonly createCore: (options: RaftOptions, log: Log) => Raft;
+  /** The codecs for topics' compression. The simulator's use no threads. */
+  readonly codecFor: typeof codecFor;
   /** The highest supported feature level. Tests change it to imitate other releases. */
   readonly featureLevel: number;
   /** Creates the process load monitor. Call `start` and `stop` once each. */
@@ -32,6 +35,7 @@ export const systemRuntime: NodeRuntime = Object.freeze({
   transport: tcpTransport,
   storage: { readOwner, openStore: openNodeStore },
   createCore: (options: RaftOptions) => new Raft(options),
+  codecFor,
   featureLevel: FEATURE_LEVEL,
   createLoad: () => new ProcessLoad(),
 });

@@ -424,10 +424,11 @@ export class Node {
       onPartition: (topicId, partition) => this.#cluster?.partitionChanged(topicId, partition),
       onOpened: (replica) => this.#machines?.opened(replica),
     });
-    const { environment, transport } = this.#runtime;
+    const { environment, transport, codecFor } = this.#runtime;
     this.#cluster = new Cluster({
       environment,
       transport,
+      codecFor,
       options: this.options,
       plane: this.#plane,
       partitions: this.#replication.partitions,

@@ -4,6 +4,7 @@ import type { ControlPlane } from '../control/control-plane.js';
 import type { KnownTopic } from '../control/known-topics.js';
 import type { PartitionState } from '../control/metadata.js';
 import type { Address, ResolvedNodeOptions, TopicOptions } from '../node-options.js';
+import type { TopicDefaults } from '../topic-commands.js';
 import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 
 /** A node of the cluster. */
@@ -73,6 +74,8 @@ export interface ClusterView {
   readonly nodes: readonly NodeView[];
   /** All topics except the cluster's internal logs. */
   readonly topics: readonly TopicView[];
+  /** The settings that new topics get unless they name their own. A change makes a new object. */
+  readonly topicDefaults: TopicDefaults;
   /** The reassignments in progress. */
   readonly reassignments: readonly Reassignment[];
   /** The topic of this name, if it exists. */
@@ -132,6 +135,10 @@ export class LiveClusterView implements ClusterView {
 
   get topics(): readonly TopicView[] {
     return Array.from(this.#plane.topics.values(), (topic) => this.#viewOf(topic));
+  }
+
+  get topicDefaults(): TopicDefaults {
+    return this.#plane.controller.state.topicDefaults;
   }
 
   get reassignments(): readonly Reassignment[] {

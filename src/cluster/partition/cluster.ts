@@ -17,10 +17,18 @@ import { unknownTopic } from '../control/known-topics.js';
 import { whenOpened } from '../control/opened-replicas.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
 import { Watchers } from '../replica/watchers.js';
-import { alterCommand, type CreateTopicOptions, createCommand, type TopicChanges } from '../topic-commands.js';
+import {
+  alterCommand,
+  type CreateTopicOptions,
+  createCommand,
+  defaultsCommand,
+  type TopicChanges,
+  type TopicDefaults,
+} from '../topic-commands.js';
 import { packMembers } from '../wire/founding.js';
 import { timeoutOf } from './arguments.js';
 import { type ClusterView, LiveClusterView, type TopicView } from './cluster-view.js';
+import { Compressor } from './compression-queue.js';
 import { FetchSession } from './fetch-session.js';
 import { ForwardedPartition } from './forwarded-partition.js';
 import { Forwarder, type ForwarderHost } from './forwarder.js';
@@ -34,10 +42,11 @@ export interface RetryOptions {
 }
 
 export interface ClusterParts
-  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireLevel' | 'closing'>,
+  extends Omit<PartitionHost, 'stateOf' | 'isDeleted' | 'requireLevel' | 'closing' | 'compressor' | 'compressionOf'>,
     Omit<ForwarderHost, 'nodes'> {
   readonly options: ResolvedNodeOptions;
   readonly plane: ControlPlane;
+  readonly codecFor: Compressor['codecFor'];
 }
 
 /** Every call that is retried here is idempotent. CLOSED may come from another node. */
@@ -79,6 +88,8 @@ export class Cluster {
     this.#host = {
       ...parts,
       closing: this.#closing.signal,
+      compressor: new Compressor(parts.environment, parts.codecFor),
+      compressionOf: (topic) => plane.topics.get(topic)?.partitionSettings.compression ?? 'producer',
       stateOf: (topic, topicId, index) => plane.stateOf(topic, topicId, index),
       isDeleted: (topicId) => plane.controller.state.isDeleted(topicId),
       requireLevel: (level) => plane.controller.requireLevel(level),
@@ -167,6 +178,14 @@ export class Cluster {
   /** Changes settings and properties; null removes one. @throws VarveError UNKNOWN_TOPIC, INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT */
   alterTopic(name: string, changes: TopicChanges, options: RetryOptions = {}): Promise<void> {
     return this.#submit(options, async () => alterCommand(await this.#idOf(name, options), changes));
+  }
+
+  /**
+   * Changes `view.topicDefaults`; null removes one. Existing topics keep their settings. Needs feature level 6.
+   * @throws VarveError INVALID_ARGUMENT, UNSUPPORTED_VERSION, TIMEOUT
+   */
+  alterTopicDefaults(changes: Pick<TopicChanges, keyof TopicDefaults>, options: RetryOptions = {}): Promise<void> {
+    return this.#submit(options, async () => defaultsCommand(changes));
   }
 
   /**

@@ -15,6 +15,10 @@ import type { Environment } from '../../environment.js';
 import { type ErrorCode, VarveError } from '../../errors.js';
 import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
 import { checkInteger, checkOptionNames } from '../../arguments.js';
+import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
+import { hasOtherCodec } from '../../record/recompress.js';
+import { readBatchHeader } from '../../record/record-batch.js';
+import type { Compression } from '../../record/types.js';
 import { CONDITIONAL_APPEND_LEVEL } from '../../rpc/protocol.js';
 import type { PartitionState } from '../control/metadata.js';
 import type { Partitions } from '../replica/partitions.js';
@@ -31,6 +35,7 @@ import {
   readRequest,
   waitOptions,
 } from './arguments.js';
+import { CompressionQueue, type Compressor } from './compression-queue.js';
 import { FetchSession, type FetchSource } from './fetch-session.js';
 import { availableBytes, isInRange, limitOf, type ReadRequest, readReplica, warm } from './replica-reads.js';
 import type {
@@ -48,6 +53,8 @@ export interface PartitionHost {
   readonly partitions: Pick<Partitions, 'find' | 'watchers'>;
   stateOf(topic: string, topicId: string, partition: number): PartitionState;
   isDeleted(topicId: string): boolean;
+  compressionOf(topic: string): 'producer' | Compression;
+  readonly compressor: Compressor;
   /** @see Controller.requireLevel */
   requireLevel(level: number): void;
   /** Aborted, with CLOSED, when the node stops. */
@@ -66,12 +73,16 @@ const NEED_CONFIRMATION: ReadonlySet<ErrorCode> = new Set([
   'OFFSET_OUT_OF_RANGE',
 ]);
 
+const NO_BATCHES = Buffer.alloc(0);
+
 export class LocalPartition implements Partition, FetchSource {
   readonly topic: string;
   readonly index: number;
   readonly topicId: string;
   readonly watchers: Watchers;
   readonly host: PartitionHost;
+  /** Created for the first batch that needs another codec. */
+  #queue: CompressionQueue | undefined;
 
   constructor(host: PartitionHost, topic: string, topicId: string, index: number) {
     this.host = host;
@@ -144,14 +155,21 @@ export class LocalPartition implements Partition, FetchSource {
   endTransaction(marker: EndTransactionOptions, epoch?: number): Promise<AppendResult> {
     return new Promise((resolve, reject) => {
       const request = this.#request(-1, checkMarker(marker), resolve, reject);
-      this.#write(request, 0, epoch, (replica) => replica.endTransaction(request, marker));
+      const append = (replica: Replica): void => replica.endTransaction(request, marker);
+      this.#write(request, 0, epoch, (replica) => {
+        const { isLeader, term } = replica;
+        if (!isLeader || this.#queue?.isEmpty !== false) return append(replica);
+        const complete = (): void => void this.#write(request, 0, term, append);
+        this.#queue.add({ request, part: 0, batches: NO_BATCHES, marker, complete });
+      });
     });
   }
 
   /**
    * `append` without a promise, for one part of a request to many partitions.
    * @param epoch the only leader epoch in which it may be appended
-   * @returns why it was refused, if it was; the part is settled in any case
+   * @param onLateRefusal called if it is refused after waiting for compression
+   * @returns why it was refused at once, if it was; the part is settled in any case
    */
   produce(
     request: ProduceRequest,
@@ -161,17 +179,39 @@ export class LocalPartition implements Partition, FetchSource {
     end: number,
     epoch?: number,
     expectedOffset?: number,
+    onLateRefusal?: (error: VarveError) => void,
   ): VarveError | undefined {
-    return this.#write(request, part, epoch, (replica) =>
-      replica.produce(request, part, body, start, end, expectedOffset),
-    );
+    return this.#write(request, part, epoch, (replica) => {
+      const compression = this.host.compressionOf(this.topic);
+      const changes = compression !== 'producer' && hasOtherCodec(body, start, end, compression);
+      const { isLeader, term, log } = replica;
+      if (!isLeader || (!changes && this.#queue?.isEmpty !== false))
+        return replica.produce(request, part, body, start, end, expectedOffset);
+
+      // A connection reuses the memory of its frames.
+      const batches = Buffer.from(body.subarray(start, end));
+      const complete = (outcome: Buffer | Error): void => {
+        const refusal = this.#write(request, part, term, (leader) => {
+          if (outcome instanceof Error && !(outcome instanceof VarveError && this.#isRetry(batches))) throw outcome;
+          const run = outcome instanceof Error ? batches : outcome;
+          leader.produce(request, part, run, 0, run.length, expectedOffset);
+        });
+        if (refusal !== undefined) onLateRefusal?.(refusal);
+      };
+      const { maxBatchBytes, cleanup } = log.options;
+      const rules = { maxBatchBytes, maxRunBytes: MAX_RUN_BYTES, needsKeys: cleanup !== 'delete' };
+      const recompression = changes ? { ...rules, compression } : undefined;
+      this.#queue ??= new CompressionQueue(this.host.compressor, this.name);
+      this.#queue.add({ request, part, batches, recompression, complete });
+    });
   }
 
   get throttled(): boolean {
-    return this.found?.throttled === true;
+    return this.found?.throttled === true || this.#queue?.throttled === true;
   }
 
   async whenWritable(): Promise<void> {
+    if (this.#queue?.throttled) await this.#queue.whenWritable();
     // If the store has failed, the next append says so.
     await this.found?.whenWritable().catch(() => {});
   }
@@ -289,7 +329,8 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   producer(producerId: number): ProducerDescription | undefined {
-    return this.#leaderLog.producerState.describe(checkInteger('producerId', producerId, 0))[0];
+    const [stored] = this.#leaderLog.producerState.describe(checkInteger('producerId', producerId, 0));
+    return this.#queue === undefined ? stored : this.#queue.afterMarkers(producerId, stored);
   }
 
   producers(): ProducerDescription[] {
@@ -349,6 +390,13 @@ export class LocalPartition implements Partition, FetchSource {
     const { replica } = this;
     if (!replica.isMachine) return replica;
     throw new VarveError('INVALID_ARGUMENT', `${replica.name} belongs to a state machine: clients can only read it`);
+  }
+
+  /** Whether the log is past these batches' sequence. It answers a retry with the original offset, whatever the settings are by now. */
+  #isRetry(batches: Buffer): boolean {
+    const { producerId, producerEpoch, baseSequence } = readBatchHeader(batches, 0);
+    const [known] = producerId < 0 ? [] : this.#leaderLog.producerState.describe(producerId);
+    return known?.producerEpoch === producerEpoch && baseSequence <= known.lastSequence;
   }
 
   #request(

@@ -150,7 +150,7 @@ export interface Partition {
    * @throws VarveError PRODUCER_FENCED, COORDINATOR_FENCED, NOT_ENOUGH_NODES, OUTCOME_UNKNOWN, DISK_FULL, DISK_FAILED
    */
   endTransaction(marker: EndTransactionOptions): Promise<AppendResult>;
-  /** Resolves when the disk, or the connection to the leader, can take more. Stop reading from producers until then. */
+  /** Resolves when the disk, compression, or the connection to the leader, can take more. Stop reading from producers until then. */
   whenWritable(): Promise<void>;
   /** True while `whenWritable` would wait. */
   readonly throttled: boolean;
@@ -186,7 +186,7 @@ export interface Partition {
 
   /**
    * The state of one producer; undefined if it is unknown. Synchronous, so that an `append` can depend on it, and therefore
-   * never forwarded.
+   * never forwarded. With the topic setting `compression`, an append shows a moment after its call, and a marker at once.
    */
   producer(producerId: number): ProducerDescription | undefined;
   /** All known producers; those with an open transaction have a `transactionStart`. Never forwarded. */

@@ -329,6 +329,11 @@ export class ClientSession {
     this.#inflightBytes += bytes;
     if (this.#inflightBytes > this.#host.clientMaxInflightBytes) connection.hold(Hold.InFlight);
 
+    const onRefused = (refusal: VarveError): void => {
+      this.#onRefused(refusal);
+      // Under acks 0, closing the connection is the only way to report a refusal.
+      if (acks === 0) connection.close(refusal);
+    };
     let position = 0;
     for (let part = 0; part < parts.length; part++) {
       const [topic, index, byteLength, topicId, epoch, expectedOffset] = parts[part]!;
@@ -336,7 +341,7 @@ export class ClientSession {
       let refusal: VarveError | undefined;
       try {
         const partition = this.#partition('produce', topic, index, topicId);
-        refusal = partition.produce(request, part, body, position, end, epoch, expectedOffset);
+        refusal = partition.produce(request, part, body, position, end, epoch, expectedOffset, onRefused);
         if (refusal === undefined && partition.throttled) this.#throttle(partition);
       } catch (error) {
         if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') {
@@ -347,12 +352,8 @@ export class ClientSession {
         request.fail(part, error.code, error.message);
       }
       if (refusal !== undefined) {
-        this.#onRefused(refusal);
-        // Under acks 0, closing the connection is the only way to report a refusal.
-        if (acks === 0) {
-          connection.close(refusal);
-          return;
-        }
+        onRefused(refusal);
+        if (acks === 0) return;
       }
       position = end;
     }

@@ -84,6 +84,7 @@ async function describeCluster(host: ControllerRequestHost): Promise<DescribeClu
         state.listenersOf(id),
       ];
     }),
+    state.topicDefaults,
   ]);
 }
 

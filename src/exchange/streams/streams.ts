@@ -147,7 +147,8 @@ export class Streams {
       const retention = wantedRetention(this.#router, stream);
       const properties = { ...retention.properties, [OWNER_PROPERTY]: stream.name };
       const options = { ...retention, targetReplicas: REPLICAS, maxBatchBytes: cluster.view.maxBatchBytes, properties };
-      await cluster.createTopic(name, options).catch(unless('TOPIC_EXISTS'));
+      // The cluster's default may be compaction, which refuses messages without a key.
+      await cluster.createTopic(name, { ...options, cleanup: 'delete' }).catch(unless('TOPIC_EXISTS'));
       await cluster.sync();
       await whenLeadersKnown(this.#node, name, FIRST_LEADER_MS);
     }

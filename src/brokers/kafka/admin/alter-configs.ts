@@ -1,6 +1,7 @@
 /**
  * AlterConfigs, versions 0 to 2, which replaces all configs of a resource, and IncrementalAlterConfigs, versions 0 and 1
- * (KIP-339). The changes to one resource are applied together or not at all.
+ * (KIP-339). The changes to one resource are validated together. They are also applied together, except that the defaults for new
+ * topics go before the other broker configs.
  */
 import type { RetryOptions, TopicChanges } from '../../../main.js';
 import {
@@ -12,7 +13,16 @@ import {
   storedConfigs,
 } from '../configs/broker-configs.js';
 import { type ConfigTable, type ConfigValues, excerpt, itemsOf, parseConfig } from '../configs/definition.js';
-import { checkTopicConfigs, configsOf, TOPIC_CONFIGS, topicChangesFor } from '../configs/topic-configs.js';
+import {
+  checkTopicConfigs,
+  configsOf,
+  DEFAULTABLE,
+  defaultChangesFor,
+  defaultConfigsOf,
+  ownConfigsOf,
+  TOPIC_CONFIGS,
+  topicChangesFor,
+} from '../configs/topic-configs.js';
 import { CoordinatorTopic, GROUP_TOPIC } from '../coordinator/coordinator-topic.js';
 import { checkTopicName, topicNamed } from '../data/topics.js';
 import { AlterConfigs, IncrementalAlterConfigs } from '../protocol/apis/admin.js';
@@ -73,8 +83,12 @@ async function alterConfigs({ resources, validateOnly }: Request, context: Reque
     );
     checkChanges(alteration.configs);
     checkResource(alteration, 'alterConfigs', context);
-    const [topic, changes] = plan(alteration, context);
+    const isForAll = alteration.resourceType === RESOURCES.broker && alteration.resourceName === '';
+    const others = alteration.configs.filter(({ name }) => !(isForAll && DEFAULTABLE.has(name)));
+    const defaults = isForAll ? planDefaults(alteration.configs, context) : {};
+    const [topic, changes] = plan({ ...alteration, configs: others }, context);
     if (validateOnly) return;
+    if (Object.keys(defaults).length > 0) await context.node.cluster.alterTopicDefaults(defaults, timeLeft());
     await apply(topic, changes, context, timeLeft());
     warnOfIgnored(context, alteration.resourceName, alteration.configs);
   };
@@ -108,8 +122,20 @@ function plan(alteration: Alteration, context: RequestContext): readonly [topic:
   checkTopicName(resourceName);
   const topic = topicNamed(context, 'alterConfigs', resourceName);
   refuseInternal(topic);
-  const wanted = changed(configsOf(topic), configs, TOPIC_CONFIGS, context);
-  return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted), context.node.cluster.view.maxBatchBytes)];
+  const { view } = context.node.cluster;
+  const defaults = defaultConfigsOf(view);
+  const wanted = changed(ownConfigsOf(topic, defaults), configs, TOPIC_CONFIGS, context, configsOf(topic));
+  return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted), view.maxBatchBytes, defaults)];
+}
+
+/** Validates the changes of the defaults for new topics, among those of all brokers' configs. */
+function planDefaults(changes: readonly Change[], context: RequestContext): TopicChanges {
+  const { view } = context.node.cluster;
+  const renamed = changes.flatMap((change) => {
+    const name = DEFAULTABLE.get(change.name);
+    return name === undefined ? [] : [{ ...change, name }];
+  });
+  return defaultChangesFor(view, checkTopicConfigs(changed(defaultConfigsOf(view), renamed, TOPIC_CONFIGS, context)));
 }
 
 function planStored(
@@ -134,17 +160,20 @@ function planStored(
 
 function unalterable(kind: StoredKind, name: string): KafkaError {
   if (kind === 'group') return new KafkaError('INVALID_CONFIG', `Unknown group config name: ${name}`);
+  if (DEFAULTABLE.has(name))
+    return new KafkaError('INVALID_REQUEST', `Cannot update ${name} for one broker: use --entity-default.`);
   const [topicConfig] = [...TOPIC_CONFIGS].find(([, { synonym }]) => synonym === name) ?? [];
   const advice = topicConfig === undefined ? "see the node's configuration" : `set ${topicConfig} on each topic`;
   return new KafkaError('INVALID_REQUEST', `Cannot update ${name} dynamically: ${advice}.`);
 }
 
-/** The configs after the changes, not validated yet. */
+/** The configs after the changes, not validated yet. @param inherited the lists to append to where `current` has none */
 function changed(
   current: ConfigValues,
   changes: readonly Change[],
   table: ConfigTable,
   { api }: RequestContext,
+  inherited: ConfigValues = current,
 ): ConfigValues {
   const configs = new Map(api === AlterConfigs ? [] : current);
   for (const { name, value, configOperation = SET } of changes) {
@@ -157,7 +186,7 @@ function changed(
           'INVALID_CONFIG',
           `Cannot append to or subtract from ${excerpt(name)}, which is not a list.`,
         );
-      const items = new Set(itemsOf(configs.get(name) ?? definition.default));
+      const items = new Set(itemsOf(configs.get(name) ?? inherited.get(name) ?? definition.default));
       for (const item of itemsOf(value!)) items[configOperation === APPEND ? 'add' : 'delete'](item);
       configs.set(name, [...items].join(','));
     }

@@ -4,7 +4,7 @@
  *   CreateTopics   4   -1 asks for the default partition count or replication factor      5   returns the configs      7   and the id
  */
 import { type CreateTopicOptions, type RetryOptions, VarveError } from '../../../main.js';
-import { checkTopicConfigs, topicOptionsFor } from '../configs/topic-configs.js';
+import { checkTopicConfigs, defaultConfigsOf, topicOptionsFor } from '../configs/topic-configs.js';
 import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { checkTopicName, isReserved, topicNamed } from '../data/topics.js';
 import { CreatePartitions, CreateTopics } from '../protocol/apis/admin.js';
@@ -75,7 +75,8 @@ async function createTopics(
     if (unset) throw new KafkaError('INVALID_CONFIG', `Null value not supported for topic configs: ${unset.name}`);
     const configs = checkTopicConfigs(new Map(topic.configs.map((config) => [config.name, config.value!])));
     const layout = layoutOf(topic, context);
-    const creation = { ...topicOptionsFor(configs, context.node.cluster.view.maxBatchBytes), ...layout };
+    const defaults = defaultConfigsOf(node.cluster.view);
+    const creation = { ...topicOptionsFor(configs, node.cluster.view.maxBatchBytes, defaults), ...layout };
     const topicId = validateOnly
       ? undefined
       : await node.cluster.createTopic(name, creation, timeLeft()).catch((error) => rethrow(error, layout));
@@ -83,7 +84,7 @@ async function createTopics(
     if (!context.holds('describeConfigs', 'topic', name))
       return { topicId, topicConfigErrorCode: Errors.TOPIC_AUTHORIZATION_FAILED };
     const replicationFactor = layout.replicas ?? defaultReplicasOf(node);
-    return { topicId, numPartitions: layout.partitions, replicationFactor, configs: topicEntries(configs) };
+    return { topicId, numPartitions: layout.partitions, replicationFactor, configs: topicEntries(configs, defaults) };
   };
   const results = await context.map(distinct(topics), async (topic) => ({
     name: topic.name,

@@ -7,7 +7,7 @@
 import type { Node } from '../../../main.js';
 import { BROKER_CONFIGS, configuredGroups, GROUP_CONFIGS, storedConfigs } from '../configs/broker-configs.js';
 import { CONFIG_TYPES, type ConfigDefinition, type ConfigValues } from '../configs/definition.js';
-import { configsOf, TOPIC_CONFIGS } from '../configs/topic-configs.js';
+import { configsOf, DEFAULTABLE, defaultConfigsOf, ownConfigsOf, TOPIC_CONFIGS } from '../configs/topic-configs.js';
 import { catchUp, checkTopicName, topicNamed } from '../data/topics.js';
 import { DescribeConfigs, ListConfigResources } from '../protocol/apis/admin.js';
 import { KafkaError } from '../protocol/errors.js';
@@ -60,7 +60,8 @@ function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
   const { view } = context.node.cluster;
   if (resourceType === RESOURCES.topic) {
     checkTopicName(resourceName);
-    return topicEntries(configsOf(topicNamed(context, 'describeConfigs', resourceName)));
+    const topic = topicNamed(context, 'describeConfigs', resourceName);
+    return topicEntries(ownConfigsOf(topic, defaultConfigsOf(view)), configsOf(topic));
   }
   if (resourceType === RESOURCES.group) {
     const own = storedConfigs(view, 'group', resourceName);
@@ -73,10 +74,19 @@ function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
   }
   if (resourceType !== RESOURCES.broker) return [];
   const shared = storedConfigs(view, 'broker', '');
-  if (resourceName === '')
-    return Array.from(shared, ([name, value]) =>
-      entry(BROKER_CONFIGS.get(name)!.type, [name, value, SOURCES.allBrokers]),
-    );
+  const defaults = defaultConfigsOf(view);
+  const forTopics = Array.from(DEFAULTABLE, ([synonym, name]) => {
+    const { type, default: value } = TOPIC_CONFIGS.get(name)!;
+    return entry(type, [synonym, defaults.get(name), SOURCES.allBrokers], [synonym, value, SOURCES.default]);
+  });
+  if (resourceName === '') {
+    return [
+      ...Array.from(shared, ([name, value]) =>
+        entry(BROKER_CONFIGS.get(name)!.type, [name, value, SOURCES.allBrokers]),
+      ),
+      ...forTopics.filter(({ configSource }) => configSource === SOURCES.allBrokers),
+    ];
+  }
   const own = storedConfigs(view, 'broker', resourceName);
   const alterable = Array.from(BROKER_CONFIGS, ([name, { type, default: value }]) =>
     entry(
@@ -86,7 +96,7 @@ function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
       [name, value, SOURCES.default],
     ),
   );
-  return [...fixedEntries(context.broker), ...alterable];
+  return [...fixedEntries(context.broker), ...forTopics, ...alterable];
 }
 
 function groupDefaults(broker: Broker): ReadonlyMap<string, string> {
@@ -109,20 +119,26 @@ function entry(type: ConfigDefinition['type'], ...candidates: Candidate[]): Entr
   };
 }
 
-function topicEntry(name: string, own: string | undefined): Entry {
+function topicEntry(name: string, own?: string, inherited?: string): Entry {
   const { type, default: value, synonym = name } = TOPIC_CONFIGS.get(name)!;
-  return entry(type, [name, own, SOURCES.topic], [synonym, value, SOURCES.default]);
+  return entry(
+    type,
+    [name, own, SOURCES.topic],
+    [synonym, inherited, SOURCES.allBrokers],
+    [synonym, value, SOURCES.default],
+  );
 }
 
 /** Shared by all answers, since one request may describe every topic. */
-const DEFAULT_ENTRIES = Array.from(TOPIC_CONFIGS.keys(), (name) => topicEntry(name, undefined));
+const DEFAULT_ENTRIES = Array.from(TOPIC_CONFIGS.keys(), (name) => topicEntry(name));
 const bareEntries = new WeakMap(DEFAULT_ENTRIES.map((each) => [each, { ...each, synonyms: [] }]));
 
-/** Every config of a topic, given those that are set. */
-export function topicEntries(configs: ConfigValues): Entry[] {
+/** Every config of a topic, given those that are set. @param inherited the values that it has from the cluster's defaults */
+export function topicEntries(configs: ConfigValues, inherited: ConfigValues): Entry[] {
   return DEFAULT_ENTRIES.map((byDefault) => {
     const { name } = byDefault;
-    return configs.has(name) ? topicEntry(name, configs.get(name)) : byDefault;
+    if (configs.has(name)) return topicEntry(name, configs.get(name));
+    return inherited.has(name) ? topicEntry(name, undefined, inherited.get(name)) : byDefault;
   });
 }
 
@@ -131,7 +147,7 @@ export function defaultReplicasOf(node: Node): number {
   return Math.min(3, node.cluster.view.nodes.length);
 }
 
-/** The node's configuration and the defaults of topics, under Kafka's names. */
+/** The node's configuration and the fixed defaults of topics, under Kafka's names. */
 function fixedEntries({ node, options }: Broker): Entry[] {
   const facts: readonly (readonly [string, ConfigDefinition['type'], unknown])[] = [
     ['auto.create.topics.enable', 'boolean', options.autoCreateTopics],
@@ -155,7 +171,7 @@ function fixedEntries({ node, options }: Broker): Entry[] {
     ['transactional.id.expiration.ms', 'int', options.transactionalIdExpirationMs],
   ];
   const defaults = [...TOPIC_CONFIGS.values()].flatMap(({ type, default: value, synonym }) =>
-    synonym === undefined ? [] : [entry(type, [synonym, value, SOURCES.default])],
+    synonym === undefined || DEFAULTABLE.has(synonym) ? [] : [entry(type, [synonym, value, SOURCES.default])],
   );
   const fixed = facts.map(([name, type, value]) => entry(type, [name, String(value), SOURCES.static]));
   return [...fixed, ...defaults].map((each) => ({ ...each, readOnly: true }));

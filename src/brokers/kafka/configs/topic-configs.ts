@@ -5,7 +5,7 @@
  * engine's range is narrower. The settings are what takes effect. If one differs from what the stored configs give, because the
  * topic was created or altered natively, the setting wins and is reported as a config of the topic.
  */
-import type { TopicChanges, TopicSettings, TopicView } from '../../../main.js';
+import type { ClusterView, TopicChanges, TopicSettings, TopicView } from '../../../main.js';
 import { KafkaError } from '../protocol/errors.js';
 import {
   boolean,
@@ -83,6 +83,13 @@ const unclean: Mapping = {
   fromSetting: (setting) => String(setting === 'longest-log'),
 };
 
+/** The controller derives this setting from the config's property, once the feature level allows it. */
+const compression: Mapping = {
+  setting: 'compression',
+  toSetting: (value) => (value === 'uncompressed' ? 'none' : value),
+  fromSetting: (setting) => (setting === 'none' ? 'uncompressed' : String(setting)),
+};
+
 const replicaList = list('', /^(\*|\d+:\d+|)$/, 'a list of partition:broker, or *');
 
 // biome-ignore format: a table
@@ -90,7 +97,7 @@ const ROWS: readonly (readonly [name: string, definition: ConfigDefinition, syno
   ['cleanup.policy', list('delete', /^(compact|delete)$/, 'a list of compact and delete'), 'log.cleanup.policy', cleanup],
   ['compression.gzip.level', int(-1, -1, 9), 'compression.gzip.level'],
   ['compression.lz4.level', int(9, 1, 17), 'compression.lz4.level'],
-  ['compression.type', choice('producer', 'uncompressed', 'zstd', 'lz4', 'snappy', 'gzip'), 'compression.type'],
+  ['compression.type', choice('producer', 'uncompressed', 'zstd', 'lz4', 'snappy', 'gzip'), 'compression.type', compression],
   ['compression.zstd.level', int(3, -131_072, 22), 'compression.zstd.level'],
   ['delete.retention.ms', long(DAY_MS, 0), 'log.cleaner.delete.retention.ms', clamped('deleteRetentionMs', 0, CENTURY_MS)],
   ['errors.deadletterqueue.group.enable', boolean(false)],
@@ -138,12 +145,13 @@ function lookUp(configs: ConfigValues): (name: string) => string {
   return (name) => configs.get(name) ?? TOPIC_CONFIGS.get(name)!.default;
 }
 
-/** Every mapped setting. */
+/** Every mapped setting except `compression`. */
 function settingsFor(configs: ConfigValues, maxBatchBytes: number): Record<string, SettingValue> {
   const config = lookUp(configs);
   const settings: Record<string, SettingValue> = {};
   for (const [name, { mapping }] of TOPIC_CONFIGS) {
-    if (mapping !== undefined) settings[mapping.setting] = mapping.toSetting(config(name), config);
+    if (mapping !== undefined && mapping !== compression)
+      settings[mapping.setting] = mapping.toSetting(config(name), config);
   }
   return { ...settings, maxBatchBytes: Math.min(Number(settings['maxBatchBytes']), maxBatchBytes) };
 }
@@ -162,11 +170,55 @@ export function configsOf({ properties, settings }: Pick<TopicView, 'properties'
     if (mapping === undefined) continue;
     const config = lookUp(configs);
     const actual = settings[mapping.setting]!;
+    // Below feature level 6, the property is stored alone.
+    if (mapping === compression && (actual ?? 'producer') === 'producer') continue;
     const wanted = mapping.toSetting(config(name), config);
     const isCapped = name === 'max.message.bytes' && wanted > actual && BATCH_LIMITS.includes(Number(actual));
-    if (actual !== wanted && !isCapped) configs.set(name, (mapping.fromSetting ?? String)(actual).replace('+', ','));
+    if (actual !== wanted && !isCapped) configs.set(name, textOf(mapping, actual));
   }
   return configs;
+}
+
+function textOf({ fromSetting = String }: Mapping, setting: SettingValue): string {
+  return fromSetting(setting).replace('+', ',');
+}
+
+/** The cluster's defaults for new topics, by the names of the topic configs. */
+export function defaultConfigsOf({ topicDefaults }: ClusterView): ConfigValues {
+  const configs = new Map<string, string>();
+  for (const [name, { mapping }] of TOPIC_CONFIGS) {
+    const setting = mapping && (topicDefaults as TopicSettings)[mapping.setting];
+    if (setting !== undefined) configs.set(name, textOf(mapping!, setting));
+  }
+  return configs;
+}
+
+/** The configs that are set on a topic, without those that it has from the cluster's defaults. */
+export function ownConfigsOf(topic: TopicView, defaults: ConfigValues): ConfigValues {
+  const isOwn = ([name, value]: [string, string]): boolean =>
+    PROPERTY_PREFIX + name in topic.properties || defaults.get(name) !== value;
+  return new Map([...configsOf(topic)].filter(isOwn));
+}
+
+/** The topic configs that can have a default for the cluster, by the name of that broker config. */
+export const DEFAULTABLE: ReadonlyMap<string, string> = new Map(
+  [...TOPIC_CONFIGS].flatMap(([name, { synonym, mapping }]) => (synonym && mapping ? [[synonym, name] as const] : [])),
+);
+
+/** The changes that turn the cluster's defaults into these. @param wanted from `checkTopicConfigs` */
+export function defaultChangesFor(view: ClusterView, wanted: ConfigValues): TopicChanges {
+  if (wanted.get('cleanup.policy') === '')
+    throw invalid('log.cleanup.policy must not be empty: to keep everything, set log.retention.ms to -1');
+  const current = defaultConfigsOf(view);
+  const all = settingsFor(wanted, view.maxBatchBytes);
+  const changes: Record<string, SettingValue | null> = {};
+  for (const [name, { mapping }] of TOPIC_CONFIGS) {
+    const value = wanted.get(name);
+    if (mapping === undefined || value === current.get(name)) continue;
+    const { setting, toSetting } = mapping;
+    changes[setting] = value === undefined ? null : (all[setting] ?? toSetting(value, lookUp(wanted)));
+  }
+  return changes;
 }
 
 /** @returns the canonical values @throws KafkaError INVALID_CONFIG */
@@ -192,28 +244,37 @@ function invalid(message: string): KafkaError {
 }
 
 /**
- * The options of `createTopic` for a topic with these configs, and Kafka's defaults for the others.
+ * The options of `createTopic` for a topic with these configs, and the cluster's or else Kafka's defaults for the others.
  * @param configs from `checkTopicConfigs`
  * @param maxBatchBytes of the cluster's view
+ * @param defaults from `defaultConfigsOf`
  */
 export function topicOptionsFor(
   configs: ConfigValues = new Map(),
   maxBatchBytes: number = BATCH_LIMITS[0]!,
+  defaults: ConfigValues = new Map(),
 ): TopicSettings & { readonly properties: Record<string, string> } {
   const properties = Array.from(configs, ([name, value]) => [PROPERTY_PREFIX + name, value]);
-  return { ...settingsFor(configs, maxBatchBytes), properties: Object.fromEntries(properties) };
+  return {
+    ...settingsFor(new Map([...defaults, ...configs]), maxBatchBytes),
+    properties: Object.fromEntries(properties),
+  };
 }
 
 /**
  * The changes that give a topic these configs. They name only what differs, so concurrent changes of other configs are kept.
  * @param configs from `checkTopicConfigs`
+ * @param defaults the cluster's: they replace the configs that are removed, and those that came from them stay
  */
 export function topicChangesFor(
   topic: TopicView,
   configs: ConfigValues,
   maxBatchBytes: number = BATCH_LIMITS[0]!,
+  defaults: ConfigValues = new Map(),
 ): TopicChanges {
-  const wanted = settingsFor(configs, maxBatchBytes);
+  const current = configsOf(topic);
+  const effective = new Map([...[...defaults].filter(([name]) => current.has(name)), ...configs]);
+  const wanted = settingsFor(effective, maxBatchBytes);
   const changes = Object.fromEntries(
     Object.entries(wanted).filter(([name, value]) => topic.settings[name as keyof TopicSettings] !== value),
   );
@@ -223,6 +284,13 @@ export function topicChangesFor(
   for (const name of TOPIC_CONFIGS.keys()) {
     const value = configs.get(name);
     if (value !== topic.properties[PROPERTY_PREFIX + name]) properties[PROPERTY_PREFIX + name] = value ?? null;
+  }
+  const codec = lookUp(effective)('compression.type');
+  const isOtherCodec = compression.toSetting(codec, lookUp(effective)) !== (topic.settings.compression ?? 'producer');
+  if (isOtherCodec || 'kafka.compression.type' in properties) {
+    if (configs.has('compression.type')) properties['kafka.compression.type'] = codec;
+    else if (!effective.has('compression.type')) properties['kafka.compression.type'] = null;
+    else changes['compression'] = compression.toSetting(codec, lookUp(effective));
   }
   const asksForFsync = properties['kafka.flush.messages'] === '1' || properties['kafka.flush.ms'] === '0';
   return { ...changes, ...(asksForFsync && topic.settings.flush !== 'sync' && { flush: 'sync' }), properties };

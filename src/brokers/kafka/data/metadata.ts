@@ -5,7 +5,7 @@
  *   4    the client can forbid auto-creation                    12   topics can be named by id; names are then ignored
  */
 import type { NodeView, TopicView } from '../../../main.js';
-import { topicOptionsFor } from '../configs/topic-configs.js';
+import { defaultConfigsOf, topicOptionsFor } from '../configs/topic-configs.js';
 import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { Metadata } from '../protocol/apis/cluster.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';
@@ -111,9 +111,13 @@ async function createMissing(request: Request, context: RequestContext): Promise
   const creations: Promise<void>[] = [];
   const create = async (name: string): Promise<void> => {
     try {
+      const { view } = node.cluster;
       await node.cluster.createTopic(
         name,
-        { ...topicOptionsFor(), partitions: broker.options.defaultPartitions },
+        {
+          ...topicOptionsFor(new Map(), view.maxBatchBytes, defaultConfigsOf(view)),
+          partitions: broker.options.defaultPartitions,
+        },
         { timeoutMs: WAIT_MS },
       );
     } catch (error) {

@@ -1,6 +1,6 @@
 /**
  * Produce, versions 3 to 13. Only batch headers are read here: the addon validates the records, and the log stores the bytes as
- * they came.
+ * they came, unless the topic has a codec of its own.
  *
  *   0-2   older message formats: advertised because librdkafka otherwise does not compress, but they close the connection
  *   7     zstd          8    error messages          10   leader hints          13   topics by id
@@ -175,9 +175,11 @@ class Production {
       if (header.codec !== 0) this.#countTimeSince(start);
       return { appending };
     });
-    context.holdNext(begun);
+    const appended = begun.then(({ appending }) => appending);
+    // The next batch is checked against the transaction that this one opens, which it has not done while it is being compressed.
+    context.holdNext(topic.settings.compression === 'producer' ? begun : appended);
     this.#verifying.push(begun);
-    return begun.then(({ appending }) => appending);
+    return appended;
   }
 
   #append(topic: TopicView, partition: Partition, batch: Buffer, result: Result): Promise<AppendResult> {

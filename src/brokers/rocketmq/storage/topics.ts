@@ -110,7 +110,13 @@ export class Topics {
         Status.NoPermission,
         `${quote(name)} is reserved for an internal topic: choose another name`,
       );
-    const options = { partitions, targetReplicas: REPLICAS, maxBatchBytes: MAX_MESSAGE_BYTES };
+    // The cluster's default may be compaction, which would drop messages that share a key.
+    const options = {
+      partitions,
+      targetReplicas: REPLICAS,
+      maxBatchBytes: MAX_MESSAGE_BYTES,
+      cleanup: 'delete',
+    } as const;
     await this.#node.cluster.createTopic(varveName(name), options).catch(unlessExists);
     await whenLeadersKnown(this.#node, varveName(name), CATCH_UP_MS);
     return this.require(name);

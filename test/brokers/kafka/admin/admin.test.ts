@@ -1,9 +1,14 @@
 import { beforeAll, describe, expect, test } from 'vitest';
 import { partitionOf } from '../../../../src/brokers/kafka/coordinator/coordinator-topic.js';
 import * as apis from '../../../../src/brokers/kafka/protocol/apis/admin.js';
-import { DescribeCluster, DescribeTopicPartitions } from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
+import {
+  DescribeCluster,
+  DescribeTopicPartitions,
+  Metadata,
+} from '../../../../src/brokers/kafka/protocol/apis/cluster.js';
 import { ConsumerGroupHeartbeat } from '../../../../src/brokers/kafka/protocol/apis/groups.js';
 import { Errors } from '../../../../src/brokers/kafka/protocol/errors.js';
+import { readBatchHeader } from '../../../../src/main.js';
 import type { RawClient } from '../support/client.js';
 import { until, useKafka } from '../support/cluster.js';
 import { batchOf, fetchFrom, produce } from '../support/records.js';
@@ -15,6 +20,7 @@ const timeoutMs = 60_000;
 
 const kafka = useKafka({
   nodes: 3,
+  kafka: { autoCreateTopics: true },
   families: [
     {
       start({ hooks }) {
@@ -177,11 +183,60 @@ describe('configs', () => {
     expect(await overrides(TOPIC, 'none')).toBe('UNKNOWN_TOPIC_OR_PARTITION');
   });
 
+  test('compression.type is the setting compression, whichever side changes it', async () => {
+    await create('packed', { replicationFactor: 3, configs: pairs({ 'compression.type': 'uncompressed' }) });
+    const both = async () => [viewOf('packed').settings.compression, await overrides(TOPIC, 'packed')];
+    expect(await both()).toEqual(['none', { 'compression.type': 'uncompressed' }]);
+    await alter(TOPIC, 'packed', [SET, 'compression.type', 'gzip']);
+    const leader = await kafka.connect(await kafka.leaderOf('packed', 0));
+    for (const id of [1, 2, 3]) await kafka.node(id).cluster.sync();
+    await produce(leader, 'packed', batchOf(['a', 'b']));
+    const { records, values } = await fetchFrom(leader, 'packed', 0);
+    expect([readBatchHeader(records, 0).codec, values]).toEqual([1, ['a', 'b']]);
+    await kafka.node(2).cluster.alterTopic('packed', { compression: 'lz4' });
+    expect(await both()).toEqual(['lz4', { 'compression.type': 'lz4' }]);
+    await alter(TOPIC, 'packed', [DELETE, 'compression.type']);
+    expect(await both()).toEqual(['producer', {}]);
+  });
+
+  test('new topics get the defaults of all brokers, and a deleted config goes back to them', async () => {
+    await create('before');
+    const defaults = { 'compression.type': 'zstd', 'log.retention.ms': '3600000' };
+    expect(await alter(BROKER, '', [SET, 'log.retention.ms', '1'], [SET, 'compression.type', 'zip'])).toBe(
+      'INVALID_CONFIG',
+    );
+    expect(await alter(BROKER, '', ...Object.entries(defaults).map((pair) => [SET, ...pair]))).toBe('NONE');
+    expect([await overrides(BROKER, ''), await overrides(BROKER, '2')]).toEqual([defaults, defaults]);
+    await create('after');
+    await create('own', { configs: pairs({ 'compression.type': 'producer', 'retention.ms': '5' }) });
+    await client.send(Metadata, 12, { topics: [{ name: 'automatic' }], allowAutoTopicCreation: true });
+    const settingsOf = (name: string) => [viewOf(name).settings.compression, viewOf(name).settings.retentionMs];
+    for (const name of ['before', 'after']) await alter(TOPIC, name, [SET, 'segment.ms', '60000']);
+    expect(['before', 'after', 'automatic', 'own'].map(settingsOf)).toEqual([
+      ['producer', 604_800_000],
+      ['zstd', 3_600_000],
+      ['zstd', 3_600_000],
+      ['producer', 5],
+    ]);
+
+    await alter(TOPIC, 'own', [DELETE, 'compression.type'], [DELETE, 'retention.ms']);
+    const resources = [
+      { resourceType: TOPIC, resourceName: 'own', configurationKeys: ['compression.type', 'retention.ms'] },
+    ];
+    expect((await client.send(apis.DescribeConfigs, 4, { resources })).results[0].configs).toMatchObject([
+      { value: 'zstd', configSource: 3 },
+      { value: '3600000', configSource: 3 },
+    ]);
+    await alter(BROKER, '', ...Object.keys(defaults).map((name) => [DELETE, name]));
+    expect(await overrides(BROKER, '')).toEqual({});
+    expect(await overrides(TOPIC, 'own')).toEqual({ 'compression.type': 'zstd', 'retention.ms': '3600000' });
+  });
+
   test('broker and group configs are stored, and their internal topic is protected', async () => {
     expect(await alter(BROKER, '', [SET, 'num.io.threads', '4'])).toBe('NONE');
     expect(await alter(BROKER, '2', [SET, 'leader.replication.throttled.rate', '9'])).toBe('NONE');
     expect(await overrides(BROKER, '2')).toEqual({ 'num.io.threads': '4', 'leader.replication.throttled.rate': '9' });
-    expect(await alter(BROKER, '', [SET, 'log.retention.ms', '1'])).toBe('INVALID_REQUEST');
+    expect(await alter(BROKER, '2', [SET, 'log.retention.ms', '1'])).toBe('INVALID_REQUEST');
     expect(await overrides(BROKER, '1')).toBe('INVALID_REQUEST');
     expect(await alter(GROUP, 'a:b', [SET, 'consumer.session.timeout.ms', '50000'])).toBe('NONE');
     expect(await overrides(GROUP, 'a:b')).toEqual({ 'consumer.session.timeout.ms': '50000' });

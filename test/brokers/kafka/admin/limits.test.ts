@@ -8,15 +8,15 @@ const kafka = useKafka();
 test('a config that has no effect is logged, and reads back as it was set', async () => {
   const client = await kafka.connect();
   const configs = [
-    { name: 'compression.type', value: 'gzip' },
+    { name: 'compression.gzip.level', value: '9' },
     { name: 'retention.ms', value: '1000' },
   ];
   await client.send(CreateTopics, 5, { topics: [{ name: 'packed', numPartitions: 1, replicationFactor: 1, configs }] });
   const resources = [{ resourceType: 2, resourceName: 'packed', configurationKeys: configs.map(({ name }) => name) }];
   const { results } = await client.send(DescribeConfigs, 4, { resources });
-  expect(results[0].configs.map(({ value }) => value)).toEqual(['gzip', '1000']);
+  expect(results[0].configs.map(({ value }) => value)).toEqual(['9', '1000']);
   expect(kafka.events.filter(({ event }) => event === 'kafka-config-ignored')).toMatchObject([
-    { details: { resource: 'packed', message: 'compression.type: not implemented, so without effect' } },
+    { details: { resource: 'packed', message: 'compression.gzip.level: not implemented, so without effect' } },
   ]);
 });
 

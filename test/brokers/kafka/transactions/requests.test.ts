@@ -50,7 +50,7 @@ let ids = 0;
 let unusedTopics: { name: string }[];
 
 beforeAll(async () => {
-  unusedTopics = await Promise.all(Array.from({ length: 12 }, () => kafka.createTopic()));
+  unusedTopics = await Promise.all(Array.from({ length: 13 }, () => kafka.createTopic()));
 });
 
 async function coordinatorOf(key: string) {
@@ -149,6 +149,15 @@ test('a write outside its open transaction is refused, before it began and after
   await it.completed();
   expect(await it.write('late', 3)).toBe(Errors.INVALID_TXN_STATE);
   expect(await committed(it.name)).toEqual(['pipelined 0', 'pipelined 1', 'pipelined 2']);
+});
+
+test('batches that are pipelined behind a first one wait until it is compressed', async () => {
+  const it = await setUp();
+  await kafka.node(await kafka.leaderOf(it.name)).cluster.alterTopic(it.name, { compression: 'gzip' });
+  const values = [0, 1, 2].map((i) => `${i}`.repeat(8000));
+  expect(await Promise.all(values.map((value, i) => it.write(value, i, 12)))).toEqual([0, 0, 0]);
+  await it.end(true, 5).then(it.completed);
+  expect(await committed(it.name)).toEqual(values);
 });
 
 test('a marker between the check and the append refuses the write', async () => {
