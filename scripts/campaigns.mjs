@@ -47,6 +47,10 @@ const CAMPAIGNS = {
     about: 'three processes grow to five under Kafka and AMQP load',
     commands: ['node test/operations/run.mjs grow'],
   },
+  quotas: {
+    about: 'greedy Kafka and AMQP producers get their quota, beside a light one (needs KAFKA_HOME)',
+    commands: ['node test/operations/quotas.mjs'],
+  },
   backlogs: {
     about: 'three processes with a heap of 256 MiB reach the memory alarm, restart and are drained',
     commands: ['node test/operations/backlogs.mjs'],

@@ -92,6 +92,8 @@ export { type AccessChange, checkAccessChange } from './access/access-changes.js
 export type { AccessDescription, AccessSource, UserDescription } from './access/access-listing.js';
 export type { PolicyTarget } from './access/grants.js';
 export type { ChangeAccessOptions, ClusterAccess } from './cluster/node/cluster-access.js';
+export type { ClusterQuotas } from './cluster/node/cluster-quotas.js';
+export type { Quota, QuotaChange, QuotaEntity, QuotaLimits } from './controller/quotas.js';
 export { qualifyName } from './access/queue-names.js';
 export type {
   AclRight,

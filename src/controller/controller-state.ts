@@ -20,6 +20,7 @@ import { shardCounts } from './internal-topics.js';
 import { compressionIn, withCompressionInStep } from './kafka-compression.js';
 import { type Candidate, placeReplicas } from './placement.js';
 import { type Placement, type PlacementRow, Placements } from './placements.js';
+import { type Quota, type QuotaChange, Quotas } from './quotas.js';
 import { type ReassignmentRecord, Reassignments } from './reassignments.js';
 
 /** Producer ids that one node may give out. */
@@ -110,6 +111,7 @@ export type ControllerCommand =
   | { readonly type: 'begin-level-6' }
   /** Users, ACL rules, virtual hosts and policies. */
   | { readonly type: 'change-access'; readonly changes: readonly StoredChange[] }
+  | { readonly type: 'change-quotas'; readonly changes: readonly QuotaChange[] }
   | { readonly type: 'register-node'; readonly node: NodeRecord }
   | { readonly type: 'add-node'; readonly node: number; readonly host: string; readonly port: number }
   /** Removes a node, even from nodes whose configuration still lists it. */
@@ -198,6 +200,7 @@ export interface ControllerSnapshot {
   readonly hasBegunLevel5?: boolean;
   readonly hasBegunLevel6?: boolean;
   readonly access?: AccessSnapshot;
+  readonly quotas?: readonly Quota[];
   readonly topicDefaults?: TopicSettings;
 }
 
@@ -216,6 +219,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'begin-level-6': BOUNDED_STATE_LEVEL,
   'change-access': BROKER_SAFETY_LEVEL,
   'add-shards': BROKER_SAFETY_LEVEL,
+  'change-quotas': BOUNDED_STATE_LEVEL,
   'alter-topic-defaults': BOUNDED_STATE_LEVEL,
 };
 
@@ -271,6 +275,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #hasBegunLevel5 = false;
   #hasBegunLevel6 = false;
   #access = new AccessState();
+  #quotas = new Quotas();
   #topicDefaults: TopicSettings = {};
 
   /** @param level the feature level that this node supports */
@@ -295,6 +300,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   /** A restore replaces this object. */
   get access(): AccessState {
     return this.#access;
+  }
+
+  /** A restore replaces this object. */
+  get quotas(): Quotas {
+    return this.#quotas;
   }
 
   get nodes(): readonly NodeRecord[] {
@@ -378,6 +388,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       hasBegunLevel5: this.#hasBegunLevel5,
       hasBegunLevel6: this.#hasBegunLevel6,
       access: this.#access.snapshot(),
+      quotas: this.#quotas.rows,
       topicDefaults: this.#topicDefaults,
     };
   }
@@ -396,6 +407,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     hasBegunLevel5 = false,
     hasBegunLevel6 = false,
     access,
+    quotas,
     topicDefaults = {},
   }: ControllerSnapshot): void {
     this.#nextProducerId = nextProducerId;
@@ -412,6 +424,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#hasBegunLevel5 = hasBegunLevel5;
     this.#hasBegunLevel6 = hasBegunLevel6;
     this.#access = new AccessState(access);
+    this.#quotas = new Quotas(quotas);
     this.#topicDefaults = topicDefaults;
     this.#replicaCounts = new Map();
     for (const topic of topics) this.#count(topic, 1);
@@ -427,6 +440,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return null;
       case 'change-access':
         return this.#access.apply(command.changes);
+      case 'change-quotas':
+        return this.#quotas.apply(command.changes);
       case 'register-node':
         return this.#register(command.node);
       case 'add-node':

@@ -62,6 +62,7 @@ export const EVENTS = {
   'queue-work-failed': 'Background work of the queues, such as routing a dead letter, failed',
   'queues-unavailable': 'The AMQP, OpenWire or STOMP listener cannot open the queues',
   ready: '`varve node` serves',
+  'quota-changed': 'A stored quota was changed, `by` this client',
   'reassignment-delayed': 'A step of a replica move failed, and will be retried',
   'reassignment-dropped': 'A replica move was given up, because a target node has left the cluster',
   recovered: "Result of a partition's crash recovery",

@@ -2,7 +2,7 @@
 import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
 import { isTransient, type Node, VarveError } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
-import type { BrokerConnection, FrameHandler, RequestBudget } from '../shared/kit.js';
+import type { BrokerConnection, FrameHandler, QuotaKind, RequestBudget } from '../shared/kit.js';
 import type { Broker, Member } from './broker.js';
 import { Client } from './client.js';
 import type { Connected } from './machine.js';
@@ -12,12 +12,15 @@ import { MAX_TOPIC_ALIAS, Publisher } from './publisher.js';
 import { Subscriptions } from './subscriptions.js';
 
 const CONNECT_TYPE = 1;
+const PUBLISH_TYPE = 3;
 /** The listener counts this much for every unanswered packet. */
 const COVERED_BYTES = 4096;
 /** The timeout for the CONNECT, and again for a quorum. */
 const CONNECT_MS = 10_000;
 /** How long a CONNACK waits for the will of the client's last connection. Its messages wait for as long as that takes. */
 const WILL_MS = 2000;
+/** Unrequested PINGRESPs to a throttled client, in 1.5 times its keep-alive. */
+const PONGS_PER_TIMEOUT = 6;
 /** MQTT 3's return codes, by reason. For other reasons it has none. */
 const RETURN_CODES: Readonly<Record<number, number>> = {
   [Reason.unsupportedVersion]: 1,
@@ -63,6 +66,7 @@ export class MqttConnection implements FrameHandler, Member {
   #unanswered = 0;
   #heardAt: number;
   #patienceMs = CONNECT_MS;
+  #pongedAt = Number.NEGATIVE_INFINITY;
 
   constructor(host: Host, transport: BrokerConnection) {
     this.#host = host;
@@ -86,6 +90,10 @@ export class MqttConnection implements FrameHandler, Member {
     }
   }
 
+  quotaOf(head: Buffer): QuotaKind | undefined {
+    return head[0]! >> 4 === PUBLISH_TYPE ? 'produce' : undefined;
+  }
+
   onFrame(bytes: Buffer, budget: RequestBudget): unknown {
     if (this.#transport.closed) return undefined;
     this.#heardAt = this.#transport.environment.monotonic();
@@ -93,6 +101,7 @@ export class MqttConnection implements FrameHandler, Member {
       const packet = decode(bytes, this.#version, this.#isBridge);
       const expanded = expandedBytes(packet);
       if (expanded > COVERED_BYTES) budget.charge(expanded, 'the filters and properties of a packet');
+      if (packet.cmd === 'publish') this.#transport.quota.count('produce', bytes.length);
       const work = this.#handle(packet);
       if (work === undefined) return undefined;
       this.#unanswered++;
@@ -133,6 +142,7 @@ export class MqttConnection implements FrameHandler, Member {
       if (this.#state === 'open' && hasAccessChanged) this.#session!.client.checkVirtualHost();
       if (this.#state === 'open') this.#session!.subscriptions.shed(now);
       if (this.#state === 'open' && this.#unanswered > 0) this.#heardAt = Math.max(this.#heardAt, now);
+      if (this.#state === 'open' && this.#transport.isThrottled) this.#keepAlive(now);
       if (now - this.#heardAt <= this.#patienceMs) return;
       if (this.#state === 'open' || this.#state === 'new')
         throw new MqttError(Reason.keepAliveTimeout, `no packet from the client in ${this.#patienceMs} ms`, 'TIMEOUT');
@@ -140,6 +150,14 @@ export class MqttConnection implements FrameHandler, Member {
     } catch (error) {
       this.#fail(error);
     }
+  }
+
+  /** The client's PINGREQ may be behind messages that wait for their quota, and it hangs up without an answer. */
+  #keepAlive(now: number): void {
+    this.#heardAt = Math.max(this.#heardAt, now);
+    if (this.#patienceMs === Infinity || now - this.#pongedAt < this.#patienceMs / PONGS_PER_TIMEOUT) return;
+    this.#pongedAt = now;
+    this.#write({ cmd: 'pingresp' });
   }
 
   /** @returns a promise that never rejects, if the answer takes time */
@@ -195,6 +213,11 @@ export class MqttConnection implements FrameHandler, Member {
     [this.#state, this.#version, this.#isBridge] = ['connecting', packet.protocolVersion!, packet.bridgeMode === true];
     const client = new Client(node, transport, packet, this.#fail);
     await client.logIn(packet);
+    try {
+      transport.quota.admit();
+    } catch (error) {
+      throw new MqttError(Reason.quotaExceeded, (error as VarveError).message, 'OVERLOADED');
+    }
     const will = client.willOf(packet);
     const wantedMs = this.#version === 5 ? 1000 * (properties?.sessionExpiryInterval ?? 0) : clean ? 0 : Infinity;
     const expiryMs = Math.min(wantedMs, settings.maxSessionExpiryMs);

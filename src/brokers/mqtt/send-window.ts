@@ -39,7 +39,7 @@ export class SendWindow {
 
   /** Whether a message with QoS 0 may be sent now. If not, call `adjust`. */
   get isOpen(): boolean {
-    return this.#holds === 0 && this.#transport.writable && !this.#transport.closed;
+    return this.#holds === 0 && this.#transport.mayDeliver && !this.#transport.closed;
   }
 
   /** @param onDelivery calls `send`, or settles the delivery */
@@ -87,9 +87,11 @@ export class SendWindow {
     while (this.#inFlight.has(this.#lastId));
     const parts = publishParts(message, { ...sending, messageId: this.#lastId }, version);
     // §3.1.2.11.4: a packet that is too large for the client is dropped as if it had been sent.
-    const fits = parts[0]!.length + (parts[1]?.length ?? 0) <= maxPacketBytes;
+    const bytes = parts[0]!.length + (parts[1]?.length ?? 0);
+    const fits = bytes <= maxPacketBytes;
     this.#broker.counts[fits ? 'sent' : 'dropped']++;
     if (fits) this.#transport.write(parts);
+    if (fits) this.#transport.quota.count('consume', bytes);
     if (fits && sending.qos === 1) this.#inFlight.set(this.#lastId, delivery);
     else void delivery?.ack();
     if (!this.#hasRoom) this.adjust();
@@ -109,9 +111,9 @@ export class SendWindow {
     if (this.#hasRoom && this.#holds === 0 && !transport.closed) this.#consumer?.resume();
     else this.#consumer?.pause();
     if (this.#hasRoom || transport.closed) this.#onRoom?.();
-    if (transport.writable || this.#isAwaitingSocket) return;
+    if (transport.mayDeliver || this.#isAwaitingSocket) return;
     this.#isAwaitingSocket = true;
-    void transport.whenWritable().then(() => {
+    void transport.whenMayDeliver().then(() => {
       this.#isAwaitingSocket = false;
       this.adjust();
     });
@@ -124,6 +126,6 @@ export class SendWindow {
   }
 
   get #hasRoom(): boolean {
-    return this.#inFlight.size < Math.min(PREFETCH, this.#receiver.receiveMaximum) && this.#transport.writable;
+    return this.#inFlight.size < Math.min(PREFETCH, this.#receiver.receiveMaximum) && this.#transport.mayDeliver;
   }
 }

@@ -2,7 +2,7 @@
  * One client of a broker: cuts its bytes into frames, knows who it is, and bounds the memory that it holds.
  *
  * A frame takes memory as its bytes arrive. The socket is not read while the connection's unanswered requests or unsent output exceed
- * their limit, while a large frame waits for memory, or after the connection has used its slice of the event loop.
+ * their limit, while a frame waits for memory or for its quota, or after the connection has used its slice of the event loop.
  */
 import type { X509Certificate } from 'node:crypto';
 import {
@@ -18,6 +18,7 @@ import {
 } from '../../main.js';
 import { type Authenticator, isAdmitted, type SaslExchange } from './authenticator.js';
 import type { Budget } from './budget.js';
+import { ClientQuota, type QuotaKind } from './client-quota.js';
 import type { ResolvedListenerOptions } from './options.js';
 import { type FramedBody, Output } from './output.js';
 import { PartialFrame, SMALL_FRAME_BYTES } from './partial-frame.js';
@@ -42,6 +43,11 @@ export interface FrameHandler {
    * is then used again.
    */
   borrows?(head: Buffer): boolean;
+  /**
+   * The quota that the frame which starts with `head` waits for, if any. Without this, reading stops only after a message that should
+   * have waited.
+   */
+  quotaOf?(head: Buffer): QuotaKind | undefined;
   /** A frame is too long. The connection closes after what is written here. */
   onOversized?(bytes: number): void;
   /** The listener is closing. The connection closes after what is written here. */
@@ -77,7 +83,7 @@ export interface ConnectionHost extends Resources {
   readonly options: ResolvedListenerOptions;
   readonly security: BrokerSecurity;
   readonly authenticator: Authenticator;
-  readonly counters: WorkCounters & { refusals: number };
+  readonly counters: WorkCounters & { refusals: number; throttledMs: number };
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
   /** The broker's side is closing a connection, because of this error. */
   onError(connection: BrokerConnection, error: unknown): void;
@@ -125,6 +131,8 @@ export class BrokerConnection {
   /** For operators: what the client calls itself, and its virtual host. The protocol sets them. */
   name = '';
   vhost: string | null = null;
+  /** The protocol counts its messages here. */
+  readonly quota: ClientQuota;
   readonly #socket: InPlaceSocket;
   readonly #host: ConnectionHost;
   readonly #output: Output;
@@ -148,6 +156,7 @@ export class BrokerConnection {
   #lastReply: Promise<void> | undefined;
   #isDelivering = false;
   #isReading = true;
+  #isThrottled = false;
   /** When bytes last arrived, or reading was resumed. */
   #readAt: number;
   /** When the partial frame began, or reading was resumed. */
@@ -170,6 +179,7 @@ export class BrokerConnection {
     if (certificate !== undefined || host.options.allowAnonymous)
       this.#access = host.security.accessOf(certificate, host.protocol.name);
     this.#output = new Output(socket, host.output, host.unsentBodies, host.environment, () => this.#onSent());
+    this.quota = new ClientQuota(host.meters, this, host.counters, () => this.#throttle('produce'));
     this.#handler = host.protocol.accept(this);
     socket.nextRead = () => (this.#unread.length === 0 && !this.#tunnel ? this.#partial?.room : undefined);
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
@@ -229,6 +239,21 @@ export class BrokerConnection {
   /** Resolves when the socket takes more output, or closes. */
   whenWritable(): Promise<void> {
     return this.#output.whenWritable();
+  }
+
+  /** As `writable`, and the client's quota allows another message. */
+  get mayDeliver(): boolean {
+    return this.#output.writable && this.quota.waitMs('consume') === 0;
+  }
+
+  /** Also resolves when the socket closes. */
+  async whenMayDeliver(): Promise<void> {
+    while (!this.mayDeliver) await (this.writable ? this.quota.whenDue('consume') : this.whenWritable());
+  }
+
+  /** A quota keeps the socket from being read, so the client's silence means nothing. */
+  get isThrottled(): boolean {
+    return this.#isThrottled;
   }
 
   /** For what outlives a request, such as an open transaction: `charge` it and `release` it. It ends with the connection. */
@@ -368,6 +393,7 @@ export class BrokerConnection {
     this.#unread = EMPTY;
     this.#tunnel?.close();
     this.#retained?.end();
+    this.quota.close();
     this.#host.preLogin.set(this, 0);
     // Borrowed memory does not go back: the socket may still read into it.
     this.#partial?.release();
@@ -422,7 +448,7 @@ export class BrokerConnection {
       timeOut('the client did not finish a WebSocket message in time');
     } else if (this.#output.bytes > 0 && unsentMs > patienceMs(output)) {
       timeOut('the client stopped reading');
-    } else if (this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs) > idleMs) {
+    } else if (this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs, now - this.quota.waitsUntil) > idleMs) {
       this.close();
     } else if (this.#hasClientEnded && this.#dueReplies > 0 && Math.min(now - this.#readAt, unsentMs) > HALF_OPEN_MS) {
       this.close();
@@ -505,6 +531,7 @@ export class BrokerConnection {
     this.#isDelivering = true;
     try {
       for (let at = 0, hasMore = true; hasMore && this.#unread.length > 0 && this.#mayRead() && this.#hasSlice(); ) {
+        if (this.quota.isActive && !this.#hasQuota()) break;
         const from = at || this.environment.monotonic();
         hasMore = this.#consume();
         at = this.environment.monotonic();
@@ -535,6 +562,25 @@ export class BrokerConnection {
     this.pause();
     void this.#pacer.nextSlice().then(() => this.resume());
     return false;
+  }
+
+  /** A frame waits before it takes memory, which other clients may need meanwhile. */
+  #hasQuota(): boolean {
+    const kind =
+      this.#partial === undefined && this.isAuthenticated ? this.#handler.quotaOf?.(this.#unread) : undefined;
+    if (kind === undefined || this.quota.waitMs(kind) === 0) return true;
+    this.#throttle(kind);
+    return false;
+  }
+
+  #throttle(kind: QuotaKind): void {
+    if (this.#isThrottled) return;
+    this.#isThrottled = true;
+    this.pause();
+    void this.quota.whenDue(kind).then(() => {
+      this.#isThrottled = false;
+      this.resume();
+    });
   }
 
   /** Takes one step with the unread bytes. @returns false if they are too few to tell a frame's length */

@@ -63,7 +63,7 @@ export class BrokerListener {
       security: node.security,
       authenticator: new Authenticator(node.security, given.users),
       ...resourcesOf(node, given.maxTotalBytes),
-      counters: { steps: 0, peakTurnSteps: 0, refusals: 0 },
+      counters: { steps: 0, peakTurnSteps: 0, refusals: 0, throttledMs: 0 },
       onAuthenticationFailed: ({ remote }, { message }) => {
         this.#totals.failedLogins++;
         this.#log('warn', 'login-failed', { client: remote.host, message });
@@ -325,6 +325,7 @@ export class BrokerListener {
       metric('work_steps_total', 'Work done for clients, in steps of about a microsecond', Math.round(counters.steps)),
       metric('peak_turn_steps', 'The most work of one connection without yielding', Math.round(counters.peakTurnSteps)),
       metric('over_budget_requests_total', 'Requests refused for their memory or work', counters.refusals),
+      metric('throttled_seconds_total', 'Waits that quotas have imposed on connections', counters.throttledMs / 1000),
       {
         ...metric('dropped_connections_total', 'Connections that the listener refused or closed, by error code', 0),
         samples: [...this.#errors].map(([code, count]) => [count, { listener, code }]),

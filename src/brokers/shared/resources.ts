@@ -1,6 +1,7 @@
-/** The memory that the listeners of one node share. */
+/** The memory and the meters that the listeners of one node share. */
 import { FrameMemory, type Node, VarveError } from '../../main.js';
 import { Budget } from './budget.js';
+import { Meters } from './meters.js';
 import { UnsentBodies } from './unsent-bodies.js';
 
 const MIB = 2 ** 20;
@@ -25,6 +26,7 @@ export interface Resources {
   readonly advances: Budget;
   readonly preLogin: PreLoginMemory;
   readonly frameMemory: FrameMemory;
+  readonly meters: Meters;
 }
 
 interface Closable {
@@ -58,6 +60,7 @@ export function resourcesOf(node: Node, totalBytes: number | undefined): Resourc
     advances: new Budget(ADVANCE_BYTES),
     preLogin: new PreLoginMemory(),
     frameMemory: new FrameMemory(),
+    meters: new Meters(node),
   };
   ofNode.set(node, shared);
   return {

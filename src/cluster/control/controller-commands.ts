@@ -1,6 +1,7 @@
 /** Validates controller commands from the network field by field, since every node applies whatever enters the log. */
 import { type ControllerCommand, MAX_PROPERTIES, type TopicChanges } from '../../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
+import { checkQuotaChanges } from '../../controller/quotas.js';
 import { VarveError } from '../../errors.js';
 import type { LogOptions } from '../../log/options.js';
 import { DEFAULT_LOG_OPTIONS, resolveLogOptions } from '../../log/resolved-options.js';
@@ -50,6 +51,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   'begin-level-5': {},
   'begin-level-6': {},
   'change-access': { changes: checkStoredChanges },
+  'change-quotas': { changes: checkQuotaChanges },
   'register-node': {
     node: (value) => checkFields(value, { id: node, directory: id, host: text, port: integer(1, 65_535), rack: text }),
   },

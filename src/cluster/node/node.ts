@@ -39,6 +39,7 @@ import { type BrokerSecurity, brokerSecurity } from '../../access/broker-securit
 import { ACTIVITY_CHANNEL, type ActivitySource } from '../activity.js';
 import { NodeActivity } from './node-activity.js';
 import { ACCESS_CHANNEL, ClusterAccess } from './cluster-access.js';
+import { ClusterQuotas } from './cluster-quotas.js';
 import { MEMORY_CHANNEL, MemoryAccount } from './memory-account.js';
 import { NodeEvents } from './node-events.js';
 import { NodeSecurity } from '../../access/node-security.js';
@@ -96,6 +97,7 @@ export class Node {
   /** Undefined only while the node starts. */
   #cluster: Cluster | undefined;
   #access: ClusterAccess | undefined;
+  #quotas: ClusterQuotas | undefined;
   #machines: HostedMachines | undefined;
   #handles!: MachineHandles;
   #channels!: Channels;
@@ -206,6 +208,11 @@ export class Node {
   /** The users, ACL rules, virtual hosts and policies that the cluster stores: docs/reference/access.md. */
   get access(): ClusterAccess {
     return this.#access!;
+  }
+
+  /** The client quotas that the cluster stores: docs/reference/quotas.md. */
+  get quotas(): ClusterQuotas {
+    return this.#quotas!;
   }
 
   /**
@@ -447,6 +454,7 @@ export class Node {
       channel: this.channel(ACCESS_CHANNEL),
       onEvent: this.options.onEvent,
     });
+    this.#quotas = new ClusterQuotas(this.#cluster, this.#plane.controller, this.options.onEvent);
     this.#security.nodes = () => this.#plane.nodes;
     this.#security.isInternal = (topic) => this.#plane.isInternal(topic);
     this.#readiness.watch(this.#cluster, this.#plane, this.#replication.partitions);

@@ -93,7 +93,7 @@ export class Client {
   #pauses = 0;
   #closing: Promise<void> | undefined;
 
-  /** @param transport authenticated @throws JmsError InvalidClientID */
+  /** @param transport authenticated @throws JmsError InvalidClientID, ResourceAllocation */
   constructor(router: Router, transport: BrokerConnection, options: ClientOptions) {
     this.connectionId = options.connectionId ?? `ID:${router.ids.unique()}`;
     this.clientId = options.clientId ?? this.connectionId;
@@ -105,6 +105,11 @@ export class Client {
     this.#engine = router.engine;
     this.#transport = transport;
     transport.name = options.clientId ?? '';
+    try {
+      transport.quota.admit();
+    } catch (error) {
+      throw new JmsError('ResourceAllocation', (error as Error).message);
+    }
     this.#onLost = (error) => this.#closing === undefined && options.onLost(error);
     this.#owner = router.engine.owner();
     this.#dispatcher = new Dispatcher(transport);
@@ -125,7 +130,7 @@ export class Client {
 
   /** The broker is not reading, so the client's silence means nothing. */
   get isPaused(): boolean {
-    return this.#pauses > 0;
+    return this.#pauses > 0 || this.#transport.isThrottled;
   }
 
   /** Sends and commits wait for disk space now. Other frames do not. */

@@ -326,7 +326,7 @@ export class Consumer {
     const pull: { isWaiting: boolean; timer?: Timer } = { isWaiting: false };
     invariant(this.#pull === undefined, 'a consumer has two pulls');
     this.#pull = pull;
-    await transport.whenWritable();
+    await transport.whenMayDeliver();
     for (const source of [...this.#sources.values()]) {
       while (this.#pull === pull) {
         const filter = this.#filterFor(source.queue);

@@ -1,6 +1,6 @@
 /**
  * Schedules all messages to one connection. Its consumers take turns while the socket is full or the connection has used its
- * slice of the event loop, so that ten thousand of them cost no more at once than one.
+ * quota or its slice of the event loop, so that ten thousand of them cost no more at once than one.
  */
 import { Budget } from '../../shared/budget.js';
 import type { BrokerConnection } from '../../shared/connection.js';
@@ -21,7 +21,7 @@ export class Dispatcher {
 
   /** A message may be handled now. Otherwise, `wait`. */
   get isOpen(): boolean {
-    return this.#waiting.size === 0 && this.#nextSlice === undefined && this.#transport.writable;
+    return this.#waiting.size === 0 && this.#nextSlice === undefined && this.#transport.mayDeliver;
   }
 
   /** Counts the work for a message. */
@@ -37,7 +37,8 @@ export class Dispatcher {
   async #serve(): Promise<void> {
     const transport = this.#transport;
     for (const task of this.#waiting) {
-      while (this.#nextSlice !== undefined || !transport.writable) await (this.#nextSlice ?? transport.whenWritable());
+      while (this.#nextSlice !== undefined || !transport.mayDeliver)
+        await (this.#nextSlice ?? transport.whenMayDeliver());
       task();
       this.#waiting.delete(task);
     }

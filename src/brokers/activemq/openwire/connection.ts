@@ -5,6 +5,7 @@
  * that is refused gets an exception. One whose outcome is unknown closes the socket: a `failover:` client then repeats it elsewhere.
  */
 import { type Environment, type Node, type Timer, VarveError } from '../../../main.js';
+import type { QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { Client } from '../jms/client.js';
@@ -25,6 +26,8 @@ const TICKS = 3;
 const FLUSH_BYTES = 48 * 1024;
 /** The type of `WireFormatInfo`. */
 const HANDSHAKE = 1;
+/** From `Message` to `BlobMessage`. */
+const MESSAGE_TYPES = { first: 23, last: 29 };
 
 export class OpenWireConnection implements FrameHandler {
   readonly #node: Node;
@@ -60,8 +63,14 @@ export class OpenWireConnection implements FrameHandler {
     return length > 0 ? LENGTH_BYTES + length : -1;
   }
 
+  quotaOf(head: Buffer): QuotaKind | undefined {
+    const type = head[LENGTH_BYTES] ?? 0;
+    return type >= MESSAGE_TYPES.first && type <= MESSAGE_TYPES.last ? 'produce' : undefined;
+  }
+
   onFrame(frame: Buffer, budget: RequestBudget): unknown {
     this.#silentTicks = 0;
+    if (this.quotaOf(frame) !== undefined) this.#transport.quota.count('produce', frame.length);
     const command = decodeCommand(frame, this.#version);
     if (this.#version === 0 && command.type === 'WireFormatInfo') return this.#negotiate(command);
     if (!('commandId' in command)) throw malformed(`${command.type} is not a command`);
@@ -215,10 +224,12 @@ export class OpenWireConnection implements FrameHandler {
 
   readonly #send = (command: Draft): void => {
     if (this.#transport.closed) return;
+    const before = this.#writer.length;
     if (command.type === 'Response') encodeResponse(this.#writer, command.correlationId ?? 0);
     else if (command.type === 'MessageDispatch' && command.message !== undefined && !command.message.dataStructure) {
       encodeDispatch(this.#writer, command.consumerId, command.message, this.#version);
     } else encodeFrame(this.#writer, command, this.#version);
+    if (command.type === 'MessageDispatch') this.#transport.quota.count('consume', this.#writer.length - before);
     if (this.#writer.length >= FLUSH_BYTES) this.#flush();
     else if (!this.#isFlushDue) {
       this.#isFlushDue = true;

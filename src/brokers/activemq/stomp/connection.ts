@@ -6,6 +6,7 @@
  * login, and a frame whose outcome is unknown.
  */
 import { type Node, type Timer, VarveError } from '../../../main.js';
+import type { QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { Client } from '../jms/client.js';
@@ -65,12 +66,17 @@ export class StompConnection implements FrameHandler {
     }
   }
 
+  quotaOf(head: Buffer): QuotaKind | undefined {
+    return head.toString('latin1', 0, 4) === 'SEND' ? 'produce' : undefined;
+  }
+
   onFrame(bytes: Buffer, budget: RequestBudget): unknown {
     if (this.#isEnding) return undefined;
     this.#silentTicks = 0;
     try {
       const frame = this.#decoder.decode(bytes);
       if (frame === undefined) return undefined;
+      if (frame.command === 'SEND') this.#transport.quota.count('produce', bytes.length);
       const isBlocked = this.#session?.client.isBlocked === true;
       return this.#answer(frame, this.#handle(frame, budget), isBlocked);
     } catch (error) {

@@ -134,7 +134,10 @@ export class Session {
     const { headers, body } = contentOf(dispatch, message, this.#names);
     if (id !== undefined) headers.set('subscription', id);
     if (mode !== 'auto' && this.#version === '1.2') headers.set('ack', `${number}-${dispatch.sequence}`);
-    this.#transport.write(encodeFrame('MESSAGE', headers, this.#version, body));
+    const frame = encodeFrame('MESSAGE', headers, this.#version, body);
+    this.#transport.write(frame);
+    const bytes = Array.isArray(frame) ? frame.reduce((sum, { length }) => sum + length, 0) : frame.length;
+    this.#transport.quota.count('consume', bytes);
     if (mode === 'auto') this.#transport.afterSent(() => void consumer!.ack([dispatch]));
   }
 

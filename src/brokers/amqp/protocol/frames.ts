@@ -21,6 +21,7 @@ export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
 const JOINED_BYTES = 4096;
 const FRAME_END = 0xce;
 const BASIC_CLASS = 60;
+const PUBLISH_METHOD = 40;
 const DELIVER_ID = (BASIC_CLASS << 16) | 60;
 
 export interface Frame {
@@ -44,6 +45,12 @@ export function messageBytes(head: Buffer): number {
   if (body >= head.length || head[body] !== FrameType.BODY) return header;
   const end = body + frameBytes(head, body);
   return end > body && end <= Math.min(head.length, JOINED_BYTES) ? end : header;
+}
+
+/** The frame is a `basic.publish`, or too little of it has arrived to tell. */
+export function mayPublish(head: Buffer): boolean {
+  if (head[0] !== FrameType.METHOD) return false;
+  return head.length < PREFIX_BYTES + 4 || head.readUInt32BE(PREFIX_BYTES) === ((BASIC_CLASS << 16) | PUBLISH_METHOD);
 }
 
 /** @throws AmqpError FRAME_ERROR */

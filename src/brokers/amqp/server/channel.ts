@@ -179,6 +179,7 @@ export class Channel {
       if (content.bodySize > LARGE_MESSAGE_BYTES) this.#awaitRoom();
       return undefined;
     }
+    connection.quota.count('produce', content.properties!.length + content.bodySize);
     if (this.#tail !== undefined || connection.hasFailed || !engine.topology.isCurrent || engine.blocked !== undefined)
       return this.#publishLater(content);
     this.#dropContent();

@@ -14,9 +14,18 @@ import {
   type Timer,
   VarveError,
 } from '../../../main.js';
+import type { ClientQuota, QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import { AmqpError } from '../../../exchange/format/errors.js';
-import { decodeFrame, type Frame, FrameType, frameBytes, messageBytes, PROTOCOL_HEADER } from '../protocol/frames.js';
+import {
+  decodeFrame,
+  type Frame,
+  FrameType,
+  frameBytes,
+  mayPublish,
+  messageBytes,
+  PROTOCOL_HEADER,
+} from '../protocol/frames.js';
 import { decodeMethod, idsOf, type Method, type MethodName } from '../protocol/methods.js';
 import { qualify } from '../../../exchange/routing/names.js';
 import type { Router } from '../../../exchange/routing/router.js';
@@ -105,6 +114,15 @@ export class AmqpConnection implements FrameHandler {
 
   get identity(): ClientIdentity {
     return this.#transport.identity;
+  }
+
+  get quota(): ClientQuota {
+    return this.#transport.quota;
+  }
+
+  /** A message that has begun is read to its end, so that it gives its memory back. */
+  quotaOf(head: Buffer): QuotaKind | undefined {
+    return this.isOpen && mayPublish(head) ? 'produce' : undefined;
   }
 
   frameBytes(head: Buffer): number {
@@ -259,11 +277,21 @@ export class AmqpConnection implements FrameHandler {
     } else if (method.name === 'connection.open') {
       const { vhost } = method;
       this.#checkMayOpen(vhost, 'NOT_ALLOWED');
+      this.#admit();
       const router = await withQuorum(this.#transport.environment, this.#broker.router());
       if (!this.#advance('frames')) return;
       this.#transport.vhost = vhost;
       this.#host = new VirtualHost(vhost, this.#user, router, this.#broker.owners, this.#transport);
       this.link.send(0, 'connection.open-ok');
+    }
+  }
+
+  /** @throws AmqpError NOT_ALLOWED, as for RabbitMQ's limit on the connections of a user */
+  #admit(): void {
+    try {
+      this.quota.admit();
+    } catch (cause) {
+      throw new AmqpError('NOT_ALLOWED', (cause as VarveError).message, { cause });
     }
   }
 

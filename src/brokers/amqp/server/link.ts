@@ -43,12 +43,12 @@ export class Link {
 
   /** The broker is not reading, so the client's silence means nothing. */
   get isPaused(): boolean {
-    return this.#pauses > 0;
+    return this.#pauses > 0 || this.#transport.isThrottled;
   }
 
-  /** Resolves when the socket takes more output, or closes. */
+  /** Resolves when the socket and the client's quota take another delivery, or the socket closes. */
   whenWritable(): Promise<void> {
-    return this.#transport.whenWritable();
+    return this.#transport.whenMayDeliver();
   }
 
   send<N extends MethodName>(channel: number, name: N, values: Partial<Arguments<N>> = {}, content?: Content): void {
@@ -70,9 +70,9 @@ export class Link {
 
   /** Updates `isFull`, and returns its opposite. Call it before a delivery: other connections may have used up the memory. */
   checkRoom(): boolean {
-    if (this.#isFull || this.#transport.writable) return !this.isFull;
+    if (this.#isFull || this.#transport.mayDeliver) return !this.isFull;
     this.#setFull(true);
-    void this.#transport.whenWritable().then(() => this.#setFull(false));
+    void this.whenWritable().then(() => this.#setFull(false));
     return false;
   }
 
@@ -115,6 +115,7 @@ export class Link {
   }
 
   #sendContent(channel: number, { properties, body }: Content): void {
+    this.#transport.quota.count('consume', properties.length + body.length);
     if (body.length < BODY_BYTES) this.frames.content(channel, properties, body);
     else {
       this.frames.header(channel, properties, body.length);

@@ -1,6 +1,7 @@
 /** The requests of admin clients for topics, configs, the cluster and replicas. */
 import type { Family } from '../server/contract.js';
 import { serveAlterConfigs } from './alter-configs.js';
+import { serveClientQuotas } from './client-quotas.js';
 import { serveCreateTopics } from './create-topics.js';
 import { serveDeleteTopics } from './delete-topics.js';
 import { serveDescribeCluster } from './describe-cluster.js';
@@ -17,5 +18,6 @@ export const admin: Family = {
     serveDescribeCluster(broker);
     serveDescribeQuorum(broker);
     serveReplicas(broker);
+    serveClientQuotas(broker);
   },
 };

@@ -43,7 +43,7 @@ function release(fetcher: Fetcher): void {
 }
 
 export function serveFetch(broker: Broker): void {
-  broker.handle(Fetch, [4, 18], fetch);
+  broker.handle(Fetch, [4, 18], fetch, { quota: 'consume' });
 }
 
 async function fetch(request: RequestOf<typeof Fetch>, context: RequestContext): Promise<ResponseOf<typeof Fetch>> {

@@ -121,6 +121,7 @@ export class FetchedPartitions {
         if (error !== undefined) throw error;
         this.#checkServed(entry, context);
         if (read.release !== undefined) context.connection.afterResponse(read.release);
+        if (read.views !== NO_RECORDS) context.connection.transport.quota.count('consume', read.bytes);
         if (read.bytes > 0 || !isSame(entry.sent, read)) results.set(entry, this.#resultOf(entry, read));
       } catch (error) {
         this.#fail(entry, error);
@@ -172,7 +173,9 @@ export class FetchedPartitions {
     const room = (): Promise<void> | undefined => (transport.writable ? transport.pace(0) : transport.whenWritable());
     for (let waiting = room(); waiting !== undefined; waiting = room()) await waiting;
     const count = (bytes: number): void => void transport.pace(bytes / READ_BYTES_PER_STEP);
-    const results = await this.#poll.read(Math.max(0, Math.min(maxBytes, broker.options.fetchMaxBytes)), count);
+    // With a second's worth at most, the wait that follows stays short.
+    const limit = Math.min(maxBytes, broker.options.fetchMaxBytes, transport.quota.bytesPerSecond('consume'));
+    const results = await this.#poll.read(Math.max(0, limit), count);
     if (transport.writable) return results;
     // Others have used up the memory while this one waited for the disk. The client asks again.
     return results.map((result) => {

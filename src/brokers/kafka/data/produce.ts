@@ -39,7 +39,8 @@ const BYTES_PER_STEP = 4096;
 const MAX_VERIFYING = 256;
 
 export function serveProduce(broker: Broker): void {
-  broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).run(), { pipelined: true });
+  const options = { pipelined: true, quota: 'produce' } as const;
+  broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).run(), options);
 }
 
 /** One request in progress. */

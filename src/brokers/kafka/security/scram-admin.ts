@@ -1,11 +1,7 @@
-/** DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554), and the quotas that `kafka-configs.sh` lists with them. */
+/** DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554). */
 import { type AccessChange, checkAccessChange, type ScramMechanism, type UserDescription } from '../../../main.js';
 import { outcomeOf, repeated, requireOnCluster } from '../admin/requests.js';
-import {
-  AlterUserScramCredentials,
-  DescribeClientQuotas,
-  DescribeUserScramCredentials,
-} from '../protocol/apis/security.js';
+import { AlterUserScramCredentials, DescribeUserScramCredentials } from '../protocol/apis/security.js';
 import { KafkaError } from '../protocol/errors.js';
 import type { RequestOf } from '../protocol/schema.js';
 import type { Broker, RequestContext } from '../server/contract.js';
@@ -60,16 +56,6 @@ export function serveScramAdmin(broker: Broker): void {
         results: Array.from(byUser(request).keys(), (user) => ({ user, errorCode, errorMessage })),
       }),
     },
-  );
-
-  broker.handle(
-    DescribeClientQuotas,
-    [0, 1],
-    (_request, context) => {
-      requireOnCluster(context, 'describeConfigs');
-      return { errorMessage: null, entries: [] };
-    },
-    { failed },
   );
 }
 

@@ -7,6 +7,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import type { Address } from '../../../main.js';
+import type { QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection, FrameHandler } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { Produce } from '../protocol/apis/data.js';
@@ -91,6 +92,12 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   /** The log copies a Produce request's records. Other requests' bytes may be kept, in a group's state for example. */
   borrows(head: Buffer): boolean {
     return head.length >= LENGTH_BYTES + 2 && head.readInt16BE(LENGTH_BYTES) === Produce.key;
+  }
+
+  /** KIP-219: a response names the wait at once, and a client that does not keep it finds the connection muted. */
+  quotaOf(head: Buffer): QuotaKind | undefined {
+    if (head.length < LENGTH_BYTES + 2) return this.transport.quota.waitMs('consume') > 0 ? 'consume' : 'produce';
+    return this.#broker.routes.get(head.readInt16BE(LENGTH_BYTES))?.quota;
   }
 
   onFrame(frame: Buffer, budget: RequestBudget): Promise<void> {

@@ -18,6 +18,7 @@
  * `context.map`, and counts on `context.budget` whatever grows with the stored state.
  */
 import type { Address, BatchHeader, MachineFactory, MachineKind, Node, Partition } from '../../../main.js';
+import type { QuotaKind } from '../../shared/client-quota.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import type { Api, RequestOf, ResponseOf, VersionRange } from '../protocol/schema.js';
@@ -69,6 +70,8 @@ export interface HandlerOptions<A extends Api> {
   readonly failed?: (request: RequestOf<A>, errorCode: number, errorMessage: string | null) => ResponseOf<A>;
   /** The handler may be called while earlier pipelined requests of the connection are still in progress. */
   readonly pipelined?: boolean;
+  /** The quota that the request waits for, and that sets its `throttleTimeMs`. A handler that sends records counts them. */
+  readonly quota?: QuotaKind;
   /** The handler stores nothing, and is needed to remove what an earlier release has stored: see `Reader.overlongField`. */
   readonly takesOverlongText?: boolean;
 }

@@ -14,6 +14,7 @@ import {
   readRequest,
   readRequestHeader,
 } from '../protocol/frames.js';
+import { SaslAuthenticate, SaslHandshake } from '../protocol/apis/security.js';
 import { MAX_STRING_BYTES, type Reader } from '../protocol/reader.js';
 import { mergeRepeats } from '../protocol/repeats.js';
 import { type Api, parseFields, type RequestOf, type ResponseOf } from '../protocol/schema.js';
@@ -31,6 +32,7 @@ const RESPONSE_STEPS = 20_000;
 const SLICED_RESPONSE_BYTES = 16 * 1024 * 1024;
 /** Clients take no larger response by default. */
 const MAX_RESPONSE_BYTES = 100 * 1024 * 1024;
+const MAX_THROTTLE_MS = 0x7fff_ffff;
 
 /**
  * Calls the handler before it first awaits, or else holds the connection's next request back until it has.
@@ -63,8 +65,14 @@ export async function serveRequest(
   }
   const context = new Context(broker, connection, budget, api, header);
   if (!broker.hooks.admits(context)) throw new VarveError('AUTHENTICATION_FAILED', `${api.name} before authentication`);
+  const { quota } = connection.transport;
+  // Until its first other request, a client may still log in as somebody else.
+  if (api !== ApiVersions && api !== SaslHandshake && api !== SaslAuthenticate) quota.admit();
+  if (route.quota === 'produce') quota.count('produce', frame.length);
   const response = await dispatch(route, context, frame, reader);
   if (response === null) return [];
+  if (route.quota !== undefined && quota.isActive)
+    Object.assign(response, { throttleTimeMs: Math.min(quota.waitMs(route.quota), MAX_THROTTLE_MS) });
   const writer = new Writer(RESPONSE_STEPS);
   try {
     return encodeResponse(api, version, correlationId, response, writer);

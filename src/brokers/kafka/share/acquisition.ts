@@ -100,7 +100,8 @@ export class Acquisition {
     const { partitions, groupId, used } = this.#session;
     const context = this.#context;
     this.#recordsLeft = this.#request.maxRecords;
-    this.#bytesLeft = Math.min(this.#request.maxBytes, context.broker.options.fetchMaxBytes);
+    const quotaBytes = context.connection.transport.quota.bytesPerSecond('consume');
+    this.#bytesLeft = Math.min(this.#request.maxBytes, context.broker.options.fetchMaxBytes, quotaBytes);
     const tried: SharedPartition[] = [];
     const claims: Promise<void>[] = [];
     for (const [key, entry] of [...partitions]) {

@@ -14,7 +14,7 @@ export const shareGroups: Family = {
     const shares = sharesOf(broker.node);
     broker.handle(apis.ShareGroupHeartbeat, [1, 1], shareGroupHeartbeat);
     broker.handle(apis.ShareGroupDescribe, [1, 1], shareGroupDescribe);
-    broker.handle(apis.ShareFetch, [1, 2], shareFetch);
+    broker.handle(apis.ShareFetch, [1, 2], shareFetch, { quota: 'consume' });
     broker.handle(apis.ShareAcknowledge, [1, 2], shareAcknowledge);
     broker.handle(apis.DescribeShareGroupOffsets, [0, 1], describeShareGroupOffsets);
     broker.handle(apis.AlterShareGroupOffsets, [0, 0], alterShareGroupOffsets);

@@ -45,6 +45,7 @@ export const shareFetch: Handler<typeof ShareFetch> = async (request, context) =
   const hints = new LeaderHints(context);
   for (const each of fetched) {
     const { errorCode, records, granted } = each;
+    for (const { length } of records ?? []) context.connection.transport.quota.count('consume', length);
     results.add(each, {
       errorCode,
       currentLeader:

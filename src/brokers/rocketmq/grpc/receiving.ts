@@ -78,6 +78,7 @@ async function deliver(
       const stored = reception.messageOf(queue, record);
       const attempt = Math.max(1, (stored.message.reconsumeTimes + deliveries) | 0);
       const delivery = { queueId: queue.partition.index, receipt: receiptOf(shared, record.offset, holder), attempt };
+      session.transport.quota.count('consume', bytesOf(record));
       context.write({ message: toWire(reception.subscription.name, stored, delivery) });
     }
     service.broker.counts.pulled += received.length;
@@ -130,6 +131,12 @@ class Reception {
     const { signal } = this.#context;
     const { group, name } = this.subscription;
     while (!signal.aborted) {
+      const throttledMs = this.#session.transport.quota.waitMs('consume');
+      if (throttledMs > 0) {
+        if (environment.monotonic() >= this.#deadline) break;
+        await sleep(environment, Math.min(throttledMs, RETRY_MS));
+        continue;
+      }
       const topic = await broker.topics.require(name);
       const settings = await this.#session.service.settingsOf(group);
       const taken =

@@ -14,6 +14,8 @@ import { CallError, Code, OK, withCode } from './status.js';
 
 export const MAX_BODY_BYTES = 4 * 2 ** 20;
 const DECISIONS: Readonly<Record<number, 'commit' | 'rollback'>> = { 1: 'commit', 2: 'rollback' };
+/** Of a call's deadline, for storing its messages after a wait for the quota. */
+const MARGIN_MS = 500;
 /** Deflate's maximum expansion ratio. */
 const INFLATED_RATIO = 1032;
 
@@ -34,6 +36,14 @@ export const send: Method<'SendRequest', 'SendResponse'> = async (session, { mes
   const name = caller.topicIn('produce', first.topic);
   if (given.some(({ topic }) => topic?.name !== name))
     throw new CallError(Code.MessageCorrupted, 'the messages of a request must have the same topic');
+  // Only this call waits: the connection's other streams, and HTTP/2's pings, go on.
+  const { quota, environment } = session.transport;
+  for (let waitMs = quota.waitMs('produce'); waitMs > 0; waitMs = quota.waitMs('produce')) {
+    if (environment.monotonic() + waitMs > context.deadline - MARGIN_MS || context.signal.aborted)
+      throw new CallError(Code.TooManyRequests, `the client's quota allows the next message in ${waitMs} ms`);
+    await quota.whenDue('produce');
+  }
+  for (const { body } of given) quota.count('produce', body?.length ?? 0);
   const blocked = broker.held.diskAlarm;
   if (blocked !== undefined) throw new CallError(Code.InternalError, `the broker's disk is full: ${blocked}`);
   const topic = broker.topics.known(name) ?? (await broker.topics.require(name));

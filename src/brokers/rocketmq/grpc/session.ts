@@ -132,6 +132,7 @@ export class Session {
     try {
       known = { caller: this.#authenticate(headers), clientId: clientIdOf(headers) };
       transport.name = known.clientId;
+      transport.quota.admit();
     } catch (error) {
       call.fail(error);
     }

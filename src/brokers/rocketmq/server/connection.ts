@@ -125,10 +125,13 @@ export class RocketmqConnection implements FrameHandler {
   #answer(request: Command, frame: Buffer, budget: RequestBudget): Promise<void> | undefined {
     let response: Content | Promise<Content>;
     try {
-      authenticate(this.#client.transport, request);
+      const { transport } = this.#client;
+      authenticate(transport, request);
+      admit(transport);
       const handler = HANDLERS.get(request.code);
       if (handler === undefined)
         throw new RemotingError(Status.NotSupported, `request type ${request.code} is not supported`);
+      if (handler === send || handler === reply) transport.quota.count('produce', frame.length);
       const headerBytes = frame.length - request.body.length;
       if (headerBytes > SMALL_HEADER_BYTES) budget.charge(parsedBytes(frame.subarray(0, headerBytes)), 'the header');
       response = handler(this.#broker, this.#client, request, budget);
@@ -156,6 +159,16 @@ export class RocketmqConnection implements FrameHandler {
     const code = STATUSES[error.code] ?? Status.ServiceNotAvailable;
     this.#respond(request, { code, remark: `${error.code}: ${error.message}` });
     if (error.code === 'AUTHENTICATION_FAILED') this.#client.transport.close();
+  }
+}
+
+/** The connection closes after the answer. @throws VarveError OVERLOADED */
+function admit(transport: BrokerConnection): void {
+  try {
+    transport.quota.admit();
+  } catch (error) {
+    queueMicrotask(() => transport.close(error));
+    throw error;
   }
 }
 

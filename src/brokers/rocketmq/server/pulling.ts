@@ -1,5 +1,5 @@
 /** Pulls (11, 361), offsets by position and time (29 to 32), and messages by physical offset (33). */
-import { type PartitionRead, type TopicView, withoutRaftBatches } from '../../../main.js';
+import { type PartitionRead, sleep, type TopicView, withoutRaftBatches } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import { quote, RemotingError, Status } from '../protocol/codes.js';
 import type { Command, Content } from '../protocol/command.js';
@@ -24,6 +24,8 @@ import { isOffset, MAX_CHARGED_BYTES, pageAt } from './reading.js';
 
 const PullFlag = { Commit: 1, Suspend: 2, Subscription: 4, ClassFilter: 8 };
 const MAX_WAIT_MS = 60_000;
+/** How long a pull that does not wait for messages waits for its quota. */
+const MIN_THROTTLED_MS = 1000;
 /** A response has at least one message, even if it exceeds this. */
 const MAX_PULL_BYTES = 256 * 1024;
 /** About what a delivered message has besides its body and its properties. */
@@ -54,14 +56,19 @@ export const pull: Handler = async (broker, client, request, budget) => {
   const maxCount = Math.max(1, request.int('maxMsgNums'));
   const maxBytes = Math.min(MAX_PULL_BYTES, request.int('maxMsgBytes', 0) || MAX_PULL_BYTES);
   const waitMs = flags & PullFlag.Suspend ? Math.min(request.long('suspendTimeoutMillis'), MAX_WAIT_MS) : 0;
-  const deadline = environment.monotonic() + waitMs;
+  const startedAt = environment.monotonic();
+  const deadline = startedAt + waitMs;
   const committed = flags & PullFlag.Commit ? request.long('commitOffset') : -1;
   if (isOffset(committed)) broker.groups.commitSoon(broker.groups.admit(group), queue.partition, committed);
   let offset = request.long('queueOffset');
 
-  const attempt = async (isFirst: boolean, arrived?: PartitionRead): Promise<Content | 'again' | 'wait'> => {
+  const attempt = async (
+    isFirst: boolean,
+    arrived?: PartitionRead,
+  ): Promise<Content | 'again' | 'wait' | 'throttled'> => {
     await transport.whenWritable();
     if (transport.closed) return { code: Status.PullNotFound };
+    if (transport.quota.waitMs('consume') > 0) return 'throttled';
     const page = await pageAt(queue, offset, budget, arrived);
     if (page === undefined) {
       const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
@@ -69,14 +76,16 @@ export const pull: Handler = async (broker, client, request, budget) => {
     }
     const number = queue.number ?? (await broker.groups.numberOf(queue));
     const { messages, used } = await select(queue, page, choice, { maxCount, maxBytes }, budget);
-    if (!transport.writable) return 'again';
+    if (!transport.mayDeliver) return 'again';
     offset = queue.keep(page, used);
     if (messages.length > 0) {
       broker.counts.pulled += messages.length;
       if (broker.topics.known(TRACE_TOPIC) !== undefined) for (const { message } of messages) addRegion(message);
       const { storeHost } = client;
       const origin = { topic: request.text('topic'), queueId: queue.partition.index, number, storeHost };
-      return { ...pulled(Status.Success, offset, page), ...encodePulled(origin, messages) };
+      const content = encodePulled(origin, messages);
+      for (const { length } of [content.body, ...(content.more ?? [])]) transport.quota.count('consume', length);
+      return { ...pulled(Status.Success, offset, page), ...content };
     }
     if (offset < page.end || (isFirst && used > 0)) return pulled(Status.PullRetryImmediately, offset, page);
     return environment.monotonic() >= deadline ? pulled(Status.PullNotFound, offset, page) : 'wait';
@@ -89,11 +98,22 @@ export const pull: Handler = async (broker, client, request, budget) => {
     const outcome = await client.reads.run(() => attempt(isFirst, arrived));
     if (typeof outcome === 'object') return outcome;
     budget.release(budget.chargedBytes - chargedBytes);
-    isFirst &&= outcome === 'again';
+    isFirst &&= outcome !== 'wait';
+    if (outcome === 'throttled' && !(await isDueBy(transport, Math.max(deadline, startedAt + MIN_THROTTLED_MS)))) {
+      const [start, end] = await Promise.all([queue.bound('start'), queue.bound('end')]);
+      return pulled(Status.PullNotFound, offset, { start, end });
+    }
     const waits = outcome === 'wait' && !transport.closed;
     arrival = waits ? queue.poll(offset, deadline - environment.monotonic(), client.wakers) : undefined;
   }
 };
+
+/** Waits for the client's quota, but not until its request times out. */
+async function isDueBy({ quota, environment }: Client['transport'], deadline: number): Promise<boolean> {
+  const [waitMs, leftMs] = [quota.waitMs('consume'), deadline - environment.monotonic()];
+  await (waitMs <= leftMs ? quota.whenDue('consume') : sleep(environment, Math.max(0, leftMs)));
+  return waitMs <= leftMs;
+}
 
 /** A Java consumer traces only messages that name a region. */
 function addRegion({ properties }: Message): void {

@@ -161,6 +161,7 @@ const ROWS: Row[] = [
   ['DescribeUserScramCredentials', {}, CLUSTER, { 'no-admin': CLUSTER }],
   ['AlterUserScramCredentials', { deletions: [{ name: 'app' }] }, CLUSTER, { 'no-admin': CLUSTER }],
   ['DescribeClientQuotas', {}, CLUSTER, { 'no-admin': CLUSTER }],
+  ['AlterClientQuotas', { entries: [{}] }, CLUSTER, { 'no-admin': CLUSTER }],
 ];
 
 /** APIs that need no login. sasl.test.ts covers them. */

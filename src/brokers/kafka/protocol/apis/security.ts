@@ -1,4 +1,4 @@
-/** SASL, ACLs and SCRAM users. ../schema.ts explains the notation. */
+/** SASL, ACLs, quotas and SCRAM users. ../schema.ts explains the notation. */
 import { api } from '../schema.js';
 
 export const SaslHandshake = api({
@@ -134,6 +134,31 @@ export const DescribeClientQuotas = api({
         entity: ['[]', { entityType: 'string', entityName: 'string?' }],
         values: ['[]', { key: 'string', value: 'float64' }],
       },
+    ],
+  },
+});
+
+export const AlterClientQuotas = api({
+  key: 49,
+  name: 'AlterClientQuotas',
+  keepsRepeats: true,
+  versions: [0, 1],
+  flexible: 1,
+  request: {
+    entries: [
+      '[]',
+      {
+        entity: ['[]', { entityType: 'string', entityName: 'string?' }],
+        ops: ['[]', { key: 'string', value: 'float64', remove: 'bool' }],
+      },
+    ],
+    validateOnly: 'bool',
+  },
+  response: {
+    throttleTimeMs: 'int32',
+    entries: [
+      '[]',
+      { errorCode: 'int16', errorMessage: 'string?', entity: ['[]', { entityType: 'string', entityName: 'string?' }] },
     ],
   },
 });

@@ -1,0 +1,195 @@
+/**
+ * The quotas of one connection, for every protocol: docs/reference/quotas.md.
+ *
+ * A message is counted when it passes, whatever its size, and the next one in that direction waits until it is paid for. Nothing else
+ * waits, so acknowledgements and heartbeats go on. While the cluster has no quotas, each call returns after one comparison.
+ */
+import { type ClientAccess, type ClientIdentity, type Timer, VarveError } from '../../main.js';
+import type { Meters, Share } from './meters.js';
+
+/** The direction of the bytes that a quota counts. */
+export type QuotaKind = 'produce' | 'consume';
+
+/** Shorter waits would cost a timer and a round of replication for every few messages. */
+const MIN_WAIT_MS = 20;
+/** A new connection waits for its meter's debt, or reconnecting would escape it; but not for so long that its requests time out. */
+const MAX_INHERITED_MS = 10_000;
+/** Longer waits take several timers. */
+const MAX_TIMER_MS = 3_600_000;
+/** Kafka's name for a client without a login. */
+const ANONYMOUS = 'ANONYMOUS';
+const LIMITS = { produce: 'produceBytesPerSecond', consume: 'consumeBytesPerSecond' } as const;
+
+interface Client {
+  readonly name: string;
+  /** Replaced by each login. */
+  readonly access: ClientAccess;
+  readonly identity: ClientIdentity;
+}
+
+interface Flow {
+  readonly share: Share;
+  /** When the connection may go on. Undefined before its first message. */
+  until: number | undefined;
+  waiting: { readonly done: Promise<void>; readonly end: () => void } | undefined;
+}
+
+/** The quotas that apply to a connection, by its user and its `name`. */
+export class ClientQuota {
+  readonly #meters: Meters;
+  readonly #client: Client;
+  readonly #counters: { throttledMs: number };
+  readonly #onOverrun: () => void;
+  readonly #flows: Record<QuotaKind, Flow | undefined> = { produce: undefined, consume: undefined };
+  /** Whom `#flows` and `#connections` were looked up for. */
+  #access: ClientAccess | undefined;
+  #name = '';
+  #connections: Share | undefined;
+  /** The key under which this connection is counted. */
+  #countedAs: string | undefined;
+  #isAdmitted = false;
+  #isClosed = false;
+
+  /** @param onOverrun called when the client has produced a message that should have waited @internal */
+  constructor(meters: Meters, client: Client, counters: { throttledMs: number }, onOverrun: () => void) {
+    this.#onOverrun = onOverrun;
+    this.#meters = meters;
+    this.#client = client;
+    this.#counters = counters;
+    meters.clients.add(this);
+  }
+
+  /** False while the cluster has no quotas. */
+  get isActive(): boolean {
+    return !this.#meters.isEmpty;
+  }
+
+  /**
+   * Counts the connection. Call it once the client has logged in and has its `name`, and again if either may have changed.
+   * @throws VarveError OVERLOADED beyond `maxConnections`
+   */
+  admit(): void {
+    if (this.isActive && !this.#isClosed) {
+      this.#followClient();
+      const share = this.#connections;
+      if (share && share.key !== this.#countedAs && this.#meters.connectionsOf(share.key) >= share.value) {
+        const who = `user ${JSON.stringify(this.#user)} with client id ${JSON.stringify(this.#client.identity.name)}`;
+        throw new VarveError('OVERLOADED', `the quota of ${who} allows ${share.value} connections to each node`);
+      }
+      this.#countAs(share?.key);
+    }
+    this.#isAdmitted = true;
+  }
+
+  /** Counts a message that the client has sent, or is being sent. */
+  count(kind: QuotaKind, bytes: number): void {
+    const flow = this.#flowOf(kind);
+    if (flow === undefined || bytes === 0) return;
+    const now = this.#meters.environment.monotonic();
+    const isEarly = flow.waiting !== undefined;
+    this.#waitUntil(flow, this.#meters.count(flow.share, bytes, now), now);
+    if (isEarly && kind === 'produce') this.#onOverrun();
+  }
+
+  /** How long the next message has to wait; 0: not at all. A wait ends only when `whenDue` resolves. */
+  waitMs(kind: QuotaKind): number {
+    const flow = this.#flowOf(kind);
+    if (flow === undefined || (flow.until !== undefined && flow.waiting === undefined)) return 0;
+    const now = this.#meters.environment.monotonic();
+    if (flow.until === undefined)
+      this.#waitUntil(flow, Math.min(this.#meters.count(flow.share, 0, now), now + MAX_INHERITED_MS), now);
+    return flow.waiting === undefined ? 0 : Math.max(1, Math.ceil(flow.until! - now));
+  }
+
+  /** Resolves when the present wait is over, its quota has changed, or the connection has closed. */
+  whenDue(kind: QuotaKind): Promise<void> {
+    return this.waitMs(kind) === 0 ? Promise.resolve() : this.#flows[kind]!.waiting!.done;
+  }
+
+  /** Infinity without a quota. */
+  bytesPerSecond(kind: QuotaKind): number {
+    return this.#flowOf(kind)?.share.value ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** The end of the latest wait, by the monotonic clock. @internal */
+  get waitsUntil(): number {
+    const { produce, consume } = this.#flows;
+    return Math.max(produce?.until ?? Number.NEGATIVE_INFINITY, consume?.until ?? Number.NEGATIVE_INFINITY);
+  }
+
+  /** An open connection counts towards a new `maxConnections`, but is not closed by it. @internal */
+  onQuotasChanged(): void {
+    this.#lookUp();
+    if (this.#isAdmitted) this.#countAs(this.#connections?.key);
+  }
+
+  /** @internal */
+  close(): void {
+    this.#isClosed = true;
+    this.#meters.clients.delete(this);
+    this.#countAs(undefined);
+    for (const flow of Object.values(this.#flows)) flow?.waiting?.end();
+  }
+
+  get #user(): string {
+    return this.#client.identity.user ?? ANONYMOUS;
+  }
+
+  #flowOf(kind: QuotaKind): Flow | undefined {
+    if (this.#meters.isEmpty || this.#isClosed) return undefined;
+    this.#followClient();
+    return this.#flows[kind];
+  }
+
+  #followClient(): void {
+    if (this.#client.access !== this.#access || this.#client.name !== this.#name) this.#lookUp();
+  }
+
+  #lookUp(): void {
+    const user = this.#user;
+    this.#access = this.#client.access;
+    this.#name = this.#client.name;
+    this.#connections = this.#meters.shareOf('maxConnections', user, this.#name);
+    for (const kind of ['produce', 'consume'] as const) {
+      const share = this.#meters.shareOf(LIMITS[kind], user, this.#name);
+      if (share?.key === this.#flows[kind]?.share.key) continue;
+      this.#flows[kind]?.waiting?.end();
+      this.#flows[kind] = share && { share, until: undefined, waiting: undefined };
+    }
+  }
+
+  #waitUntil(flow: Flow, paidAt: number, now: number): void {
+    flow.until ??= Number.NEGATIVE_INFINITY;
+    if (paidAt <= now) return;
+    const from = Math.max(flow.until, now);
+    flow.until = Math.max(paidAt, flow.waiting === undefined ? now + MIN_WAIT_MS : from);
+    this.#counters.throttledMs += Math.max(0, flow.until - from);
+    flow.waiting ??= this.#startWaiting(flow);
+  }
+
+  #startWaiting(flow: Flow): Flow['waiting'] {
+    const { environment } = this.#meters;
+    let timer: Timer | undefined;
+    let resolve: () => void;
+    const end = (): void => {
+      environment.cancel(timer);
+      flow.waiting = undefined;
+      resolve();
+    };
+    const leftMs = (): number => flow.until! - environment.monotonic();
+    // Further messages may have been counted meanwhile.
+    const look = (): void => (leftMs() < 1 ? end() : sleep());
+    const sleep = (): void => {
+      timer = environment.after(Math.min(Math.max(1, Math.ceil(leftMs())), MAX_TIMER_MS), look);
+    };
+    sleep();
+    return { done: new Promise((done) => (resolve = done)), end };
+  }
+
+  #countAs(key: string | undefined): void {
+    if (key === this.#countedAs) return;
+    if (this.#countedAs !== undefined) this.#meters.addConnections(this.#countedAs, -1);
+    if (key !== undefined) this.#meters.addConnections(key, 1);
+    this.#countedAs = key;
+  }
+}

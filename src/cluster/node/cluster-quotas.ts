@@ -1,0 +1,53 @@
+/** `node.quotas`: lists and changes the client quotas that the cluster stores. */
+import type { ChangeAccessOptions } from './cluster-access.js';
+import { checkQuotaChanges, type Quota, type QuotaChange, type Quotas } from '../../controller/quotas.js';
+import { printable } from '../../input/terminal-text.js';
+import type { NodeEvent } from '../../node-event.js';
+import type { Controller } from '../control/controller.js';
+import type { Cluster } from '../partition/cluster.js';
+
+/** The cluster's client quotas, with the node's own rights: docs/reference/quotas.md. */
+export class ClusterQuotas {
+  readonly #cluster: Cluster;
+  readonly #controller: Controller;
+  readonly #onEvent: (event: NodeEvent) => void;
+
+  /** @internal */
+  constructor(cluster: Cluster, controller: Controller, onEvent: (event: NodeEvent) => void) {
+    this.#cluster = cluster;
+    this.#controller = controller;
+    this.#onEvent = onEvent;
+  }
+
+  /** Every quota that was stored before this call. @throws VarveError TIMEOUT */
+  async list(): Promise<Quota[]> {
+    await this.#cluster.sync();
+    return this.state.rows;
+  }
+
+  /**
+   * Makes all of the changes, in order, or none. Resolves when this node has them; the others follow within a heartbeat.
+   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 6; TIMEOUT, after which they may still take effect
+   */
+  async change(given: readonly QuotaChange[], { by }: ChangeAccessOptions = {}): Promise<void> {
+    const changes = checkQuotaChanges(given);
+    if (changes.length === 0) return;
+    await this.#cluster.submit({ type: 'change-quotas', changes });
+    const who = by === undefined ? 'an operator' : printable(by.names.join(', ') || 'anonymous');
+    for (const change of changes) {
+      const details = { by: who, quota: printable(JSON.stringify(change)) };
+      this.#onEvent({ level: 'info', event: 'quota-changed', details });
+    }
+    await this.#cluster.sync();
+  }
+
+  /** Throws what `change` would throw for an invalid change. @internal */
+  check(change: QuotaChange): void {
+    checkQuotaChanges([change]);
+  }
+
+  /** As this node knows it now. A restore replaces the object. @internal */
+  get state(): Quotas {
+    return this.#controller.state.quotas;
+  }
+}

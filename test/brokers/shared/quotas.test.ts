@@ -1,0 +1,209 @@
+// Quotas on every listener, on simulated time. test/operations/quotas.mjs repeats the rates with real clients.
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { Prng } from '../../../harness/prng.js';
+import { listenKafka } from '../../../src/brokers/kafka/listener.js';
+import { Metadata } from '../../../src/brokers/kafka/protocol/apis/cluster.js';
+import { Produce } from '../../../src/brokers/kafka/protocol/apis/data.js';
+import { toTime } from '../../../src/brokers/rocketmq/grpc/schema.js';
+import { MAX_METERS, Meters } from '../../../src/brokers/shared/meters.js';
+import type { Node, QuotaChange } from '../../../src/main.js';
+import { ModelClient } from '../../../torture/brokers/model-client.js';
+import { GrpcClient, listenWithoutHttp2 } from '../../../torture/brokers/rocketmq-grpc-client.js';
+import { freePorts, simulateCluster, sleep, until } from '../../cluster/harness.js';
+import { SimulatedHost } from '../../cluster/simulated-host.js';
+import { RawClient } from '../kafka/support/client.js';
+import { batchOf } from '../kafka/support/records.js';
+import { ALL_MACHINES, amqpMethod, BODY, DIALECTS, type Dialect, RawPeer, TOPIC } from './raw-clients.js';
+
+/** Ten messages a second. */
+const RATE = 10 * BODY.length;
+
+async function startNode(...quotas: QuotaChange[]): Promise<Node> {
+  const node = (await simulateCluster(1, { machines: ALL_MACHINES, topics: [] })).node(1);
+  await node.cluster.createTopic(TOPIC);
+  await node.quotas.change(quotas);
+  return node;
+}
+
+async function anyPort() {
+  return { listen: { host: '127.0.0.1', port: (await freePorts(1))[0]! } };
+}
+
+/** @returns a function that connects, and resolves when the broker has answered */
+async function serve(node: Node, dialect: Dialect): Promise<(clientId: string) => Promise<RawPeer>> {
+  const { port } = await dialect.listen(node, await anyPort());
+  return async (clientId) => {
+    const peer = new RawPeer(dialect, port, clientId);
+    onTestFinished(() => peer.close());
+    await sleep(1500);
+    return peer;
+  };
+}
+
+/** How much a count grows in ten seconds, after the burst. */
+async function inTenSeconds(count: () => number): Promise<number> {
+  await sleep(2000);
+  const before = count();
+  await sleep(10_000);
+  return count() - before;
+}
+
+function expectWithinTenPercent(actual: number, expected: number): void {
+  expect(actual).toBeGreaterThanOrEqual(0.9 * expected);
+  expect(actual).toBeLessThanOrEqual(1.1 * expected);
+}
+
+describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
+  test('a greedy producer and a greedy consumer get their rates, and a client beside them is not slowed', async () => {
+    const node = await startNode(
+      { clientId: 'producer', produceBytesPerSecond: RATE },
+      { clientId: 'consumer', consumeBytesPerSecond: RATE / 2 },
+    );
+    const connect = await serve(node, dialect);
+    const [producer, consumer, other] = await Promise.all(['producer', 'consumer', 'other'].map(connect));
+    consumer!.subscribe();
+    await sleep(200);
+    producer!.publish(150);
+    const rates = Promise.all([inTenSeconds(() => producer!.stored), inTenSeconds(() => consumer!.received)]);
+    await sleep(3000);
+    other!.publish(30);
+    await sleep(500);
+    expect(other!.stored).toBe(30);
+    const [produced, consumed] = await rates;
+    expectWithinTenPercent(produced, 100);
+    expectWithinTenPercent(consumed, 50);
+    await until('every message has arrived', () => consumer!.received === 180);
+  });
+
+  test('a long wait costs no heartbeat and no connection, and ends with its quota', async () => {
+    const node = await startNode({ user: null, produceBytesPerSecond: 100 });
+    const producer = await (await serve(node, dialect))('producer');
+    producer.publish(5);
+    await sleep(8000);
+    expect(producer.stored).toBe(name === 'rocketmq' ? 2 : 1);
+    await node.quotas.change([{ user: null, produceBytesPerSecond: null }]);
+    await sleep(500);
+    expect([producer.stored, producer.isClosed]).toEqual([5, false]);
+    if (dialect.heartbeat !== undefined) expect(producer.silenceMs).toBeLessThan(1500);
+  });
+
+  test('a connection beyond the limit is refused until another one closes, and open ones count', async () => {
+    const node = await startNode();
+    const connect = await serve(node, dialect);
+    const isServed = async (peer: RawPeer): Promise<boolean> => {
+      const before = peer.stored;
+      peer.publish(1);
+      await sleep(500);
+      return peer.stored > before;
+    };
+    const open = await Promise.all(['a', 'b', 'c'].map(connect));
+    await node.quotas.change([{ user: 'ANONYMOUS', maxConnections: 2 }]);
+    expect(await Promise.all(open.map(isServed))).toEqual([true, true, true]);
+    open[0]!.close();
+    const refused = await connect('d');
+    expect(await isServed(refused)).toBe(false);
+    if (name !== 'kafka') expect(Buffer.concat(refused.frames).toString()).toContain('allows 2 connections');
+    open[1]!.close();
+    await sleep(100);
+    expect(await isServed(await connect('e'))).toBe(true);
+  });
+});
+
+test("a user's connections share one rate over all protocols, and each client id has a default of its own", async () => {
+  const node = await startNode({ user: 'ANONYMOUS', produceBytesPerSecond: RATE });
+  const [kafka, amqp] = [await serve(node, DIALECTS.kafka), await serve(node, DIALECTS.amqp)];
+  const peers = await Promise.all([kafka('a'), amqp('b')]);
+  const rates = () => Promise.all(peers.map((peer) => inTenSeconds(() => peer.stored)));
+  for (const peer of peers) peer.publish(220);
+  for (const rate of await rates()) expectWithinTenPercent(rate, 50);
+  await node.quotas.change([{ user: 'ANONYMOUS', clientId: null, produceBytesPerSecond: RATE }]);
+  for (const rate of await rates()) expectWithinTenPercent(rate, 100);
+});
+
+test('an AMQP client that has to wait with its next message still acknowledges, and gets deliveries', async () => {
+  const node = await startNode({ clientId: 'worker', produceBytesPerSecond: 100 });
+  const connect = await serve(node, DIALECTS.amqp);
+  const [worker, other] = await Promise.all([connect('worker'), connect('other')]);
+  other.publish(1);
+  worker.publish(1);
+  worker.write(amqpMethod('basic.qos', { prefetchCount: 1 }));
+  worker.write(amqpMethod('basic.consume', { queue: TOPIC }));
+  await sleep(500);
+  worker.write(amqpMethod('basic.ack', { deliveryTag: 1 }));
+  await sleep(500);
+  expect(worker.received).toBe(2);
+});
+
+test('a Kafka client is told its wait at once, and is not closed as idle while it keeps it', async () => {
+  const node = await startNode({ clientId: 'test', produceBytesPerSecond: BODY.length / 4 });
+  const { port } = await listenKafka(node, { ...(await anyPort()), connectionIdleMs: 2000 });
+  const client = await RawClient.connect(port);
+  const topicData = [{ name: TOPIC, partitionData: [{ records: batchOf([`${BODY}`]) }] }];
+  const produce = () => client.send(Produce, 9, { acks: -1, timeoutMs: 1000, topicData });
+  const start = node.environment.monotonic();
+  const { throttleTimeMs } = await produce();
+  // Key and value take 8 s, less the burst.
+  expectWithinTenPercent(throttleTimeMs, 7000);
+  await client.send(Metadata, 9, {});
+  expect(node.environment.monotonic() - start).toBeLessThan(500);
+  await sleep(throttleTimeMs + 1500);
+  await produce();
+});
+
+test('new connections do not escape the debt of their quota', async () => {
+  const node = await startNode({ clientId: 'app', produceBytesPerSecond: BODY.length / 8 });
+  const connect = await serve(node, DIALECTS.kafka);
+  const first = await connect('app');
+  first.publish(1);
+  await sleep(100);
+  first.close();
+  const second = await connect('app');
+  second.publish(1);
+  await sleep(4000);
+  expect([first.stored, second.stored]).toEqual([1, 0]);
+  await sleep(2000);
+  expect(second.stored).toBe(1);
+});
+
+test("RocketMQ's gRPC clients get their rates", async () => {
+  const node = await startNode({ user: null, produceBytesPerSecond: RATE, consumeBytesPerSecond: RATE / 2 });
+  const { listen } = await anyPort();
+  await listenWithoutHttp2(node, { listen });
+  const { environment, transport } = SimulatedHost.current!.runtime;
+  const local = {
+    ...transport,
+    connect: (_: string, __: number, done: () => void) => transport.connect(listen.host, listen.port, done),
+  };
+  const client = () => new GrpcClient(new ModelClient('grpc', environment, local, new Prng(1)), [1]);
+  const [producer, consumer, topic] = [client(), client(), { name: TOPIC }];
+  let [sent, received] = [0, 0];
+  const sending = async (): Promise<void> => {
+    const messages = [{ topic, body: BODY, system: { messageId: 'id' } }];
+    for (; sent < 140; sent++) await producer.call(['SendMessage', 'SendRequest', 'SendResponse'], { messages });
+  };
+  const receiving = async (): Promise<void> => {
+    const request = {
+      group: { name: 'g' },
+      queue: { topic },
+      batchSize: 2,
+      invisible: toTime(60_000),
+      wait: toTime(2000),
+    };
+    while (received < 70) {
+      const responses = await consumer.call(['ReceiveMessage', 'ReceiveRequest', 'ReceiveResponse'], request);
+      received += responses.filter(({ message }) => message).length;
+    }
+  };
+  const rates = await Promise.all([inTenSeconds(() => sent), inTenSeconds(() => received), sending(), receiving()]);
+  expectWithinTenPercent(rates[0], 100);
+  expectWithinTenPercent(rates[1], 50);
+});
+
+test('client ids beyond the bound of the meters share one, until idle meters make room', async () => {
+  const meters = new Meters(await startNode({ clientId: null, produceBytesPerSecond: 1000 }));
+  const count = (id: number, now: number) =>
+    meters.count(meters.shareOf('produceBytesPerSecond', 'u', `${id}`)!, 2000, now);
+  for (let id = 0; id < MAX_METERS; id++) count(id, 0);
+  expect([count(-1, 0), count(-2, 0), count(-3, 0), meters.size]).toEqual([1000, 3000, 5000, MAX_METERS + 1]);
+  expect([count(-4, 2000), meters.size]).toEqual([3000, 2]);
+});
