@@ -11,7 +11,7 @@
 FROM node:22-bookworm-slim
 
 COPY varve-*.tgz /tmp/varve.tgz
-RUN npm install --global --ignore-scripts /tmp/varve.tgz \
+RUN npm install --global --ignore-scripts /tmp/varve.tgz @aws-sdk/client-s3@3.1194 \
   && rm -rf /tmp/varve.tgz /root/.npm \
   && install -d -o 1000 -g 1000 /var/lib/varve
 

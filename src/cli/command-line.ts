@@ -52,6 +52,8 @@ function warnOfRepeats(command: Command, option: Option): void {
 
 /** Runs a command on the arguments of the process, and then ends the process. */
 export async function runAsProcess(run: (args: readonly string[]) => Promise<void>): Promise<never> {
+  // AWS's client would print a paragraph about its future releases into a node's JSON log.
+  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
   // A closed pipe (`| head`) must not stop a command that has other work to do.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') process.exitCode = 1;

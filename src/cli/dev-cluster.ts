@@ -5,6 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, closeSync, constants, fstatSync, mkdirSync, openSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve as absolute } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { VarveError } from '../errors.js';
 import { formatAddress, type HostAndPort } from '../input/address.js';
 import {
@@ -48,7 +49,7 @@ export class DevCluster {
   #fail!: (error: VarveError) => void;
   #onAllReady = (): void => {};
 
-  /** @param program the compiled `main.js` of the command @param folder holds `n1`, `n2` … and `n1.log`, `n2.log` … */
+  /** @param program the compiled `main.js` of the command @param folder holds `n1`, `n1.log`, `n2` … and `objects` */
   constructor(program: string, settings: DevSettings, folder: string, events: DevEvents) {
     this.#program = program;
     this.#settings = settings;
@@ -137,6 +138,7 @@ export class DevCluster {
       ...['--id', String(id), '--cluster-id', CLUSTER_ID, '--format-if-missing'],
       ...['--data', absolute(this.#folder, `n${id}`), '--listen', at(bind, native!)],
       ...['--peers', native!.map((port, i) => `${i + 1}@${formatAddress({ host: peerHost, port })}`).join(',')],
+      ...['--object-store', pathToFileURL(join(this.#folder, 'objects')).href],
       ...(advertise === peerHost ? [] : ['--advertise', at(advertise, native!)]),
       ...(isExposed ? ['--allow-plaintext'] : []),
       ...topics.flatMap((topic) => ['--topic', topic]),

@@ -250,6 +250,13 @@ export const SETTINGS: readonly Setting[] = [
     ...size(),
   },
   {
+    key: 'objectStore',
+    flag: '--object-store <url>',
+    help: 'where tiered topics keep old records: s3://bucket/prefix, with ?endpoint=https://host:port for other providers, or file:///path (default: none)',
+    // The node checks it: an error here would quote the URL, and any secret in it.
+    ...name,
+  },
+  {
     key: 'metricsListen',
     flag: '--metrics-listen <host:port>',
     help: 'address for Prometheus (/metrics) and health checks (/healthz, /readyz), in plain HTTP (default: none)',
@@ -370,6 +377,7 @@ const OPTIONAL = [
   'scrubIntervalMs',
   'scrubBytesPerSecond',
   'repairBytesPerSecond',
+  'objectStore',
 ];
 
 export interface NodeSettings {

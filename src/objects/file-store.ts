@@ -9,7 +9,6 @@ import { pathToFileURL } from 'node:url';
 import { abortable } from '../abort.js';
 import { syncDirectory } from '../disk/file-calls.js';
 import {
-  ABANDONED_MS,
   checkKey,
   notFound,
   type ObjectBody,
@@ -20,6 +19,8 @@ import {
 } from './object-store.js';
 
 const UPLOADS = '.uploads';
+/** An upload that was not written to for this long is that of a process that died. */
+const ABANDONED_MS = 24 * 3600 * 1000;
 const WRITE_BYTES = 2 ** 20;
 
 type CallOptions = { signal?: AbortSignal };

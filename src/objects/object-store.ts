@@ -6,9 +6,6 @@
  */
 import { invariant, VarveError } from '../errors.js';
 
-/** A store removes the remains of an upload that has not finished in this time. */
-export const ABANDONED_MS: number = 24 * 3600 * 1000;
-
 /** The bytes of an object to be stored. */
 export interface ObjectBody {
   readonly size: number;

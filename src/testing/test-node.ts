@@ -1,5 +1,6 @@
 /** One node of a test cluster with its listeners, through any number of kills and restarts. */
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import type { RunningListener } from '../brokers/shared/start-listener.js';
 import { systemRuntime } from '../cluster/node/node-runtime.js';
 import { Node, type NodeOptions, type PeerOptions, type Store } from '../main.js';
@@ -79,6 +80,7 @@ export class TestNode {
       dataDirectory: nodes === 1 ? directory : join(directory, `node-${this.id}`),
       listen: { host: LOOPBACK, port: this.host.nodePort },
       formatIfMissing: true,
+      objectStore: pathToFileURL(join(directory, 'objects')).href,
       machines,
       // Leaders stay where a test has put them.
       balanceAfterMs: 0,

@@ -1,0 +1,225 @@
+/**
+ * An object store on S3, through AWS's client. That is an optional package, which finds the credentials, and makes three attempts
+ * when a request is throttled or its reply is lost. Every request here can be repeated; a repeated completion of a multipart upload
+ * may fail although the object exists, which the interface allows.
+ */
+import { createHash, subtle } from 'node:crypto';
+import type { Readable } from 'node:stream';
+import type { CompletedPart, S3 } from '@aws-sdk/client-s3';
+import { abortable } from '../abort.js';
+import { VarveError } from '../errors.js';
+import { inParallel } from '../in-parallel.js';
+import { requireNative } from '../package-files.js';
+import {
+  checkKey,
+  notFound,
+  type ObjectBody,
+  type ObjectStore,
+  readBody,
+  type StoredObject,
+  unavailable,
+} from './object-store.js';
+
+/** The tested version, which still supports Node.js 20. */
+const CLIENT_PACKAGE = '@aws-sdk/client-s3@3.1194';
+/** S3 takes up to 10,000 parts of 5 MiB or more, and deletes up to 1,000 keys at once. */
+const PART_BYTES = 8 * 2 ** 20;
+const PARTS_MAX = 10_000;
+const DELETED_KEYS_MAX = 1000;
+const PARALLEL_PARTS = 4;
+const CONNECT_TIMEOUT_MS = 5000;
+const IDLE_TIMEOUT_MS = 30_000;
+const CAUSE_CHARS_MAX = 300;
+
+export interface S3Address {
+  readonly location: string;
+  readonly bucket: string;
+  /** Empty, or ends with "/". */
+  readonly prefix: string;
+  readonly endpoint: string | undefined;
+  readonly region: string | undefined;
+}
+
+type CallOptions = { signal?: AbortSignal };
+type Sending = { abortSignal?: AbortSignal };
+type ObjectName = { readonly Bucket: string; readonly Key: string };
+
+export class S3Store implements ObjectStore {
+  readonly location: string;
+  readonly #bucket: string;
+  readonly #prefix: string;
+  readonly #client: S3;
+
+  /** @throws VarveError INVALID_CONFIG if the client is not installed */
+  constructor(address: S3Address, idleTimeoutMs: number = IDLE_TIMEOUT_MS) {
+    this.location = address.location;
+    this.#bucket = address.bucket;
+    this.#prefix = address.prefix;
+    this.#client = createClient(address, idleTimeoutMs);
+  }
+
+  async put(key: string, body: ObjectBody, { signal }: CallOptions = {}): Promise<void> {
+    const name = this.#nameOf(key);
+    if (body.size > PART_BYTES) return this.#putParts(key, body, signal);
+    const Body = await readBody(body, 0, body.size);
+    await this.#call(`write ${key}`, signal, (sending) => this.#client.putObject({ ...name, Body }, sending));
+  }
+
+  async get(key: string, options: CallOptions & { position?: number; length?: number } = {}): Promise<Buffer> {
+    const { position = 0, length, signal } = options;
+    const name = this.#nameOf(key);
+    // HTTP has no empty range.
+    const last = length === undefined ? '' : position + Math.max(length, 1) - 1;
+    const range = position === 0 && length === undefined ? {} : { Range: `bytes=${position}-${last}` };
+    const bytes = await this.#call(`read ${key}`, signal, async (sending) => {
+      try {
+        const { Body, ContentLength, ContentRange } = await this.#client.getObject({ ...name, ...range }, sending);
+        if (position === 0 || ContentRange?.startsWith(`bytes ${position}-`))
+          return await collect(Body as Readable, ContentLength);
+        (Body as Readable).destroy();
+        throw new Error('the server ignored the requested range');
+      } catch (error) {
+        if ((error as Error).name === 'InvalidRange') return Buffer.alloc(0);
+        if ((error as Error).name === 'NoSuchKey') return undefined;
+        throw error;
+      }
+    });
+    if (bytes === undefined) throw notFound(this.location, key);
+    return bytes.subarray(0, length);
+  }
+
+  async *list(prefix: string, { signal }: CallOptions = {}): AsyncIterable<StoredObject> {
+    const action = `list ${prefix}*`;
+    for (let token: string | undefined, hasMore = true; hasMore; ) {
+      const request = { Bucket: this.#bucket, Prefix: this.#prefix + prefix, ContinuationToken: token };
+      const page = await this.#call(action, signal, (sending) => this.#client.listObjectsV2(request, sending));
+      token = page.NextContinuationToken;
+      hasMore = page.IsTruncated !== false;
+      // An incomplete listing must not pass for a whole one: objects are deleted for not being referred to by a listed one.
+      if (hasMore && !token) throw unavailable(this.location, action, 'the reply is not a listing of S3');
+      for (const { Key, Size, LastModified } of page.Contents ?? []) {
+        // Consoles create an empty object for each folder.
+        if (Key!.endsWith('/')) continue;
+        yield { key: Key!.slice(this.#prefix.length), size: Size!, modifiedMs: LastModified!.getTime() };
+      }
+    }
+  }
+
+  async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
+    const objects = keys.map((key) => ({ Key: this.#nameOf(key).Key }));
+    for (let i = 0; i < keys.length; i += DELETED_KEYS_MAX) {
+      const Delete = { Objects: objects.slice(i, i + DELETED_KEYS_MAX), Quiet: true };
+      await this.#call(`delete ${keys[i]}`, signal, async (sending) => {
+        // The reply is 200 even if some keys were not deleted.
+        const { Errors = [] } = await this.#client.deleteObjects({ Bucket: this.#bucket, Delete }, sending);
+        const failed = Errors.find(({ Code }) => Code !== 'NoSuchKey');
+        if (failed !== undefined) throw new Error(`${failed.Code} for ${failed.Key}: ${failed.Message}`);
+      });
+    }
+  }
+
+  async #putParts(key: string, body: ObjectBody, signal: AbortSignal | undefined): Promise<void> {
+    const call = <T>(send: (sending: Sending) => Promise<T>): Promise<T> => this.#call(`write ${key}`, signal, send);
+    const name = this.#nameOf(key);
+    const partBytes = Math.max(PART_BYTES, Math.ceil(body.size / PARTS_MAX));
+    const Parts: CompletedPart[] = new Array(Math.ceil(body.size / partBytes));
+    const { UploadId } = await call((sending) => this.#client.createMultipartUpload(name, sending));
+    const upload = { ...name, UploadId };
+    try {
+      await inParallel(Parts.keys(), PARALLEL_PARTS, async (i) => {
+        const Body = await readBody(body, i * partBytes, Math.min(partBytes, body.size - i * partBytes));
+        const PartNumber = i + 1;
+        const { ETag } = await call((sending) => this.#client.uploadPart({ ...upload, PartNumber, Body }, sending));
+        Parts[i] = { PartNumber, ETag };
+      });
+      await call((sending) => this.#client.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } }, sending));
+    } catch (error) {
+      // Parts are billed until then. If this fails too, or the process dies, the bucket's lifecycle rule removes them.
+      const abortSignal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
+      this.#client.abortMultipartUpload(upload, { abortSignal }).catch(() => {});
+      throw error;
+    }
+  }
+
+  #nameOf(key: string): ObjectName {
+    checkKey(key);
+    return { Bucket: this.#bucket, Key: this.#prefix + key };
+  }
+
+  /** The client's error is not kept as the cause: it holds the signed request, with the session token. */
+  async #call<T>(action: string, signal: AbortSignal | undefined, send: (sending: Sending) => Promise<T>): Promise<T> {
+    signal?.throwIfAborted();
+    try {
+      // The client does not notice the signal while it looks for credentials, or pauses between attempts.
+      return await abortable(send(signal === undefined ? {} : { abortSignal: signal }), signal);
+    } catch (error) {
+      signal?.throwIfAborted();
+      throw unavailable(this.location, action, causeOf(error as Error));
+    }
+  }
+}
+
+function createClient({ endpoint, region: given }: S3Address, idleTimeoutMs: number): S3 {
+  const { AWS_REGION, AWS_DEFAULT_REGION, AWS_PROFILE } = process.env;
+  // Most other providers have no regions, but a signature needs one.
+  const fallback = endpoint !== undefined && !AWS_PROFILE ? 'us-east-1' : undefined;
+  const region = given || AWS_REGION || AWS_DEFAULT_REGION || fallback;
+  const client = new (loadPackage().S3)({
+    ...(region !== undefined && { region }),
+    ...(endpoint !== undefined && { endpoint, forcePathStyle: true }),
+    // Not every provider knows the newer checksums. S3 checks a body against the SHA-256 in the signature.
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    // It would cost each part a round trip and a new connection.
+    expectContinueHeader: false,
+    requestHandler: { connectionTimeout: CONNECT_TIMEOUT_MS, socketTimeout: idleTimeoutMs },
+  });
+  client.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        const { body, headers } = args.request as { body?: string | Uint8Array; headers: Record<string, string> };
+        // Older servers require this checksum.
+        if (commandName === 'DeleteObjectsCommand')
+          headers['content-md5'] = createHash('md5').update(body!).digest('base64');
+        // The signer would hash the body on the event loop.
+        else if (body instanceof Uint8Array)
+          headers['x-amz-content-sha256'] = Buffer.from(await subtle.digest('SHA-256', body)).toString('hex');
+        return next(args);
+      },
+    { step: 'build' },
+  );
+  return client;
+}
+
+function loadPackage(): typeof import('@aws-sdk/client-s3') {
+  try {
+    return requireNative('@aws-sdk/client-s3') as typeof import('@aws-sdk/client-s3');
+  } catch (cause) {
+    const advice = `run "npm install ${CLIENT_PACKAGE}" where Varve is installed, with --global if Varve is global`;
+    throw new VarveError('INVALID_CONFIG', `an s3:// store needs AWS's client, which did not load: ${advice}`, {
+      cause,
+    });
+  }
+}
+
+/** Copies each piece as it arrives, so that no turn of the event loop copies the whole. */
+async function collect(stream: Readable, size: number | undefined): Promise<Buffer> {
+  if (size === undefined) return Buffer.concat(await stream.toArray());
+  const bytes = Buffer.allocUnsafeSlow(size);
+  let filled = 0;
+  for await (const piece of stream) filled += (piece as Buffer).copy(bytes, filled);
+  if (filled < size) throw new Error(`the reply ended after ${filled} of ${size} bytes`);
+  return bytes;
+}
+
+function causeOf({ name, message, code }: NodeJS.ErrnoException): string {
+  // Its message may quote the command line of a profile's credential_process.
+  if (name === 'CredentialsProviderError')
+    return 'no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or check the profile or role';
+  if (message === 'Region is missing') return 'the region is missing: set AWS_REGION, or add ?region= to the URL';
+  const kind = code ?? (name === 'Error' ? '' : name);
+  let text = message.includes(kind) ? message : `${kind}: ${message}`;
+  for (const secret of [process.env['AWS_SECRET_ACCESS_KEY'], process.env['AWS_SESSION_TOKEN']])
+    if (secret) text = text.replaceAll(secret, '***');
+  return text.replaceAll(/[\s\p{Cc}]+/gu, ' ').slice(0, CAUSE_CHARS_MAX);
+}

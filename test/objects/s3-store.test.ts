@@ -1,0 +1,124 @@
+import { inspect } from 'node:util';
+import { describe, expect, test, vi } from 'vitest';
+import { bodyOf } from '../../src/objects/object-store.js';
+import { S3Store } from '../../src/objects/s3-store.js';
+import { openObjectStore, parseS3Url } from '../../src/objects/store-url.js';
+import { MockS3, refuse, SECRET, TOKEN } from './mock-s3.js';
+import { keysOf, testStoreContract, text } from './store-contract.js';
+
+const TWO_PARTS = bodyOf(Buffer.alloc(8 * 2 ** 20 + 1));
+const failure = (cause: string) => ({ code: 'OBJECT_STORE_UNAVAILABLE', message: expect.stringContaining(cause) });
+
+async function start() {
+  const mock = await MockS3.start();
+  return { mock, store: openObjectStore(mock.url) };
+}
+
+describe('a store on S3', () => {
+  testStoreContract(async () => (await start()).store);
+
+  test("stays within its prefix, and does not list a console's folders", async () => {
+    const { mock, store } = await start();
+    for (const key of ['some/prefix-2/a', 'some/prefix/folder/']) mock.objects.set(key, Buffer.alloc(0));
+    await store.put('a', text('1'));
+    expect(mock.objects.has('some/prefix/a')).toBe(true);
+    expect(await keysOf(store)).toEqual(['a']);
+  });
+
+  test('repeats a request that was throttled, or whose reply was lost', async () => {
+    const { mock, store } = await start();
+    const faults = [(response) => refuse(response, 503, 'SlowDown'), (response) => response.destroy()];
+    mock.intercept = (_, response) => faults.shift()?.(response);
+    await store.put('a', text('1'));
+    expect([faults.length, String(await store.get('a'))]).toEqual([0, '1']);
+  });
+
+  test('aborts a multipart upload whose completion reports an error with status 200', async () => {
+    const { mock, store } = await start();
+    mock.intercept = ({ method, url }, response) =>
+      method === 'POST' && url.includes('uploadId') && refuse(response, 200, 'InvalidPart');
+    await expect(store.put('a', TWO_PARTS)).rejects.toMatchObject(failure('InvalidPart'));
+    await expect.poll(() => mock.uploads.size).toBe(0);
+    expect(mock.objects.size).toBe(0);
+  });
+
+  test('deletes more keys than fit a request, and reports a key that stays', async () => {
+    const { mock, store } = await start();
+    const keys = Array.from({ length: 1002 }, (_, i) => `k${i}`);
+    for (const key of keys) mock.objects.set(`some/prefix/${key}`, Buffer.alloc(0));
+    mock.undeletable.add('some/prefix/k1001');
+    await expect(store.delete(keys)).rejects.toMatchObject(failure('AccessDenied for some/prefix/k1001'));
+    expect(await keysOf(store)).toEqual(['k1001']);
+  });
+
+  test.each([
+    ['stalls', 'TimeoutError', (response) => response.writeHead(200, { 'content-length': 9 }).write('part')],
+    ['ignores the range', 'ignored the requested range', (response) => response.end('whole')],
+    ['has no such bucket', 'NoSuchBucket', (response) => refuse(response, 404, 'NoSuchBucket')],
+  ])('a read fails if the server %s', async (name, cause, answer) => {
+    const mock = await MockS3.start();
+    const store = new S3Store(parseS3Url(mock.url), name === 'stalls' ? 100 : undefined);
+    mock.intercept = (_, response) => answer(response) || true;
+    await expect(store.get('a', { position: name === 'stalls' ? 0 : 1 })).rejects.toMatchObject(failure(cause));
+  });
+
+  test('a web page is not taken for an empty listing', async () => {
+    const { mock, store } = await start();
+    mock.intercept = (_, response) => response.end('<html><body>Welcome</body></html>');
+    await expect(keysOf(store)).rejects.toMatchObject(failure('not a listing'));
+  });
+
+  test('a signal ends a request that hangs', async () => {
+    const { mock, store } = await start();
+    const abort = new AbortController();
+    mock.intercept = () => abort.abort(new Error('closing')) ?? true;
+    await expect(store.get('a', abort)).rejects.toThrow(/^closing$/);
+  });
+
+  test('an error shows no secret, even if the server repeats it', async () => {
+    const { mock, store } = await start();
+    mock.intercept = (_, response) => refuse(response, 403, 'InvalidToken', `${TOKEN} is\nwrong`);
+    const error = await store.put('a', text('1')).catch((error) => error);
+    expect(error.message).toBe(`cannot write a in the object store ${mock.url}: InvalidToken: *** is wrong`);
+    expect(inspect([error, store], { depth: null, showHidden: true })).not.toMatch(new RegExp(`${SECRET}|${TOKEN}`));
+  });
+
+  test('says where credentials come from if it finds none', async () => {
+    const { store } = await start();
+    vi.stubEnv('AWS_ACCESS_KEY_ID', undefined);
+    await expect(store.get('a')).rejects.toMatchObject(failure('set AWS_ACCESS_KEY_ID'));
+  });
+});
+
+describe("a store's URL", () => {
+  test('is read as people type it', () => {
+    expect(parseS3Url('S3://bucket//a b/c@d/?region=auto&endpoint=http%3A%2F%2F127.0.0.1:9000/')).toEqual({
+      location: 's3://bucket/a b/c@d?endpoint=http://127.0.0.1:9000',
+      bucket: 'bucket',
+      prefix: 'a b/c@d/',
+      endpoint: 'http://127.0.0.1:9000',
+      region: 'auto',
+    });
+    expect(parseS3Url('s3://bucket')).toMatchObject({ location: 's3://bucket', prefix: '' });
+    expect(openObjectStore(' file:///mnt/my objects/\n').location).toBe('file:///mnt/my%20objects');
+  });
+
+  test.each([
+    ['s3://key:hunter2@bucket/a', 'takes no credentials'],
+    ['s3://key:a/hunter2@bucket/a', 'takes no credentials'],
+    ['s3://bucket?endpoint=http://key:hunter2@127.0.0.1', 'takes no credentials'],
+    ['s3://bucket?secretKey=hunter2', 'the parameters are endpoint and region'],
+    ['s3://bucket?endpoint=127.0.0.1:9000', 'expected an endpoint such as'],
+    ['s3://bucket?endpoint=http://127.0.0.1?region=a', '"&" before the next parameter'],
+    ['s3://127.0.0.1:9000/bucket', 'a server goes into ?endpoint='],
+    ['s3://bucket/../a', 'the prefix has'],
+    ['file://./objects', 'an absolute path'],
+    ['file://', 'an absolute path'],
+    ['/mnt/objects', 'file:///path'],
+    ['gs://bucket', 'expected s3://'],
+    [{}, 'expected a URL'],
+  ])('%s is refused without being quoted', (url, advice) => {
+    expect(() => openObjectStore(url)).toThrow(advice);
+    expect(() => openObjectStore(url)).not.toThrow('hunter2');
+  });
+});
