@@ -141,7 +141,7 @@ const RETRIABLE: ReadonlySet<ErrorCode> = new Set([
 
 /** Every error that Varve throws by itself. The message says what happened, where, and what to do about it. */
 export class VarveError extends Error {
-  /** What programs tell errors apart by. */
+  /** The code by which programs tell errors apart. */
   readonly code: ErrorCode;
 
   constructor(code: ErrorCode, message: string, options?: { cause?: unknown }) {

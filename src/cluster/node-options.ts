@@ -36,7 +36,7 @@ export interface Address {
 
 /** A node of the cluster, and where it listens. */
 export interface PeerOptions extends Address {
-  /** Its node id. */
+  /** The peer's node id. */
   readonly id: number;
 }
 

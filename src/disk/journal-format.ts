@@ -49,7 +49,7 @@ export interface JournalGroupHeader {
   readonly fileNumber: number;
   /** How far the journal was known to be on disk when this group was written. */
   readonly durableLsn: number;
-  /** Header and records, without padding. */
+  /** The size of the group's header and records, without padding. */
   readonly contentBytes: number;
   readonly recordCount: number;
   readonly previousChecksum: number;

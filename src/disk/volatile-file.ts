@@ -54,7 +54,7 @@ export class SharedMemoryFile implements VolatileFile {
       this.#descriptor ??= openSync(this.#path, 'wx', OWNER_ONLY);
       writeSync(this.#descriptor, bytes, 0, bytes.length, position);
     });
-    // Older contents must not pass for current ones.
+    // After a failed write the file is emptied, so that its older contents are not taken for current ones.
     if (!isWritten && this.#descriptor !== undefined) attempt(() => ftruncateSync(this.#descriptor!));
   }
 

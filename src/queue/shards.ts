@@ -102,7 +102,7 @@ export class Shards {
     if (index >= this.all.length) await this.#catchUp();
   }
 
-  /** @param known the queue of that name in the topology */
+  /** Declares a queue on its shard. @param known the topology's queue with the same name, if any */
   async declare(queue: NewQueue, known: Queue | undefined): Promise<Declared> {
     const [name, settings, owner, adjustment] = queue;
     // Without a shard count, a fenced shard returns an existing queue but creates none.

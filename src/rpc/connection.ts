@@ -46,7 +46,7 @@ export interface ConnectionOptions {
 export const Hold = {
   /** Replies wait for the kernel. */
   Outgoing: 1,
-  /** Too many bytes of requests without a reply. */
+  /** Reading pauses because the unanswered requests hold too many bytes. */
   InFlight: 2,
   /** The store accepts nothing at present. */
   Throttled: 4,

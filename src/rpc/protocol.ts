@@ -292,7 +292,7 @@ export type ListOffsetsReplyHeader = [offset: number, timestamp: number, epoch?:
 export type DeleteRecordsHeader = [topic: string, partition: number, beforeOffset: number, topicId?: string];
 export type DeleteRecordsReplyHeader = [logStart: number];
 
-/** The request is empty. */
+/** The reply to InitProducerId, whose request is empty. */
 export type InitProducerIdReplyHeader = [producerId: number];
 
 /** See ControllerCommand in controller/controller-state.ts; cluster/control/controller-commands.ts says which of them a client may send. */
@@ -300,7 +300,7 @@ export type CommandHeader = [command: unknown];
 /** The first id of an allocated block of producer ids; otherwise null. */
 export type CommandReplyHeader = [answer: number | null];
 
-/** The request is empty. */
+/** The reply to ControllerIndex, whose request is empty. */
 export type ControllerIndexReplyHeader = [offset: number];
 
 /** Null: all topics. */
@@ -347,7 +347,7 @@ export type CommitPositionsHeader = [
   sequence: number,
   changes: [topic: string, topicId: string, partition: number, generation: number, offset: number, epoch: number][],
 ];
-/** In the order of the changes. */
+/** The reply to CommitPositions, in the order of the request's changes. */
 export type CommitPositionsReplyHeader = [
   answers: [accepted: boolean, generation: number, offset: number, epoch: number][],
 ];
@@ -361,7 +361,7 @@ export type ListPositionsReplyHeader = [
   next?: Place,
 ];
 
-/** The reply is empty. */
+/** The request of ForgetPositions, whose reply is empty. */
 export type ForgetPositionsHeader = [name: string];
 
 type OffsetRow = readonly [topic: string, partition: number, offset: number];

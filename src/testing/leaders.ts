@@ -32,7 +32,7 @@ function retryIfUnfit(error: VarveError): never {
   throw error.code === 'CHANGE_FAILED' ? new VarveError('NOT_LEADER', error.message) : error;
 }
 
-/** @throws VarveError NOT_LEADER unless a healthy node leads it */
+/** The target's partition. @throws VarveError NOT_LEADER unless a healthy node leads that partition */
 async function ledPartition(cluster: TestCluster, node: Node, target: Replicated): Promise<Partition> {
   const partition = await partitionOf(cluster, node, target);
   const { topic, index, leader } = partition;

@@ -112,7 +112,7 @@ describe('malformed', () => {
     ['an empty batch', { ...append, batches: [{ ...batch, end: 4 }] }, /is empty/],
     ['an epoch that goes back', { ...append, batches: [{ ...batch, epoch: 1 }] }, /goes back/],
     ['an epoch above the term', { ...append, batches: [{ ...batch, epoch: 4 }] }, /above term 3/],
-  ])('names %s', (_, message, reason) => {
+  ])('reports a message with %s', (_, message, reason) => {
     expect(malformed(message)).toMatch(reason);
   });
 });

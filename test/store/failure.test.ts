@@ -83,7 +83,7 @@ test('a checkpoint that finds no space is made later, and what it would have cov
   await again.close();
 });
 
-test('any other checkpoint error fails the store permanently', async () => {
+test('a disk failure in a checkpoint fails the store permanently', async () => {
   const faults = new Faults();
   const store = await openFailing(temporaryDirectory(), faults, OPTIONS);
   const log = await store.openLog('t', 0);

@@ -161,7 +161,7 @@ export class ClusterSimulation {
     this.#random = new Prng(seed);
     const random = this.#random;
     this.#network = new SimNetwork(this.#loop, this.#fork());
-    // Drawn even if an option overrides them, so that later draws stay the same.
+    // The counts are drawn even if an option overrides them, so that later draws stay the same.
     const [nodes, topicPartitions] = [random.pick([3, 3, 3, 5]), random.pick([1, 2, 3])];
     const { nodes: count = nodes, partitions = topicPartitions } = options;
     this.#flush = random.pick(FLUSH_MODES);

@@ -51,7 +51,7 @@ export class SimNode {
   #hasDisk = false;
   /** The last process was killed: what it had written is in the page cache still. */
   wasKilled = false;
-  /** Consulted before each disk call. */
+  /** The faults to inject, consulted before each disk call. */
   faults: TwinFaults | undefined;
 
   constructor(machine: SimMachine, network: SimNetwork, options: NodeOptions, watcher: SimNodeWatcher) {

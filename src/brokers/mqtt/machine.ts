@@ -38,7 +38,7 @@ export interface Claim {
   readonly user: string;
   /** The user may take the client id from another user. */
   readonly mayTake: boolean;
-  /** The user becomes the owner: others then need `mayTake`. */
+  /** Whether the user becomes the session's owner. Other users then need `mayTake` to use its client id. */
   readonly mayOwn: boolean;
 }
 

@@ -24,7 +24,7 @@ interface Peer {
   inFlightBytes: number;
   /** Resolves when the latest batch is answered. Never rejects. */
   answered?: Promise<void>;
-  /** Ends at the next answer, or after PATIENCE_MS. Only an answer clears it. */
+  /** The wait for the peer, which ends at its next answer or after PATIENCE_MS. Only an answer clears this field. */
   wait?: { readonly done: Promise<void>; end(): void } | undefined;
 }
 

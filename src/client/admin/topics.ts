@@ -41,7 +41,7 @@ export interface TopicDescription extends Omit<TopicSummary, 'partitions'> {
 /** A node as the controller knows it. */
 export interface NodeDescription {
   readonly id: number;
-  /** The id of its data directory. */
+  /** The id of the node's data directory. */
   readonly directory: string;
   readonly host: string;
   readonly port: number;

@@ -37,7 +37,7 @@ export interface ControllerDutiesParts {
   readonly links: ReadonlyMap<NodeId, PeerLink>;
   readonly addresses: NodeAddresses;
   readonly configured: ConfiguredTopics;
-  /** Undefined: not known yet. */
+  /** The cluster's initial voters; undefined until they are known. */
   readonly initialVoters: () => readonly Member[] | undefined;
   /** Called once, when the local state has caught up. */
   readonly onCurrent: () => void;

@@ -14,7 +14,7 @@ export interface NodeView {
   readonly rack: string;
   /** True for this node and for those connected to it. */
   readonly isUp: boolean;
-  /** Where its clients connect, by listener name. */
+  /** Where the node's clients connect, by listener name. */
   readonly advertised: Readonly<Record<string, Address>>;
 }
 
@@ -28,9 +28,9 @@ export interface TopicView {
    * docs/internals/controller.md.
    */
   readonly isInternal: boolean;
-  /** With the defaults filled in. */
+  /** The topic's settings, with the defaults filled in. */
   readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | 'machine'>> & Pick<TopicOptions, 'machine'>;
-  /** Stored for brokers; they mean nothing to Varve. */
+  /** Properties that brokers store with the topic; they mean nothing to Varve. */
   readonly properties: Readonly<Record<string, string>>;
   readonly partitions: readonly PartitionState[];
 }
@@ -49,7 +49,7 @@ export interface Reassignment {
 export interface QuorumView {
   /** The leader epoch. */
   readonly epoch: number;
-  /** As this node knows it. */
+  /** The high watermark, as this node knows it. */
   readonly highWatermark: number;
   /** `logEnd` is known on the controller only, and −1 elsewhere. */
   readonly members: readonly { readonly id: number; readonly isVoter: boolean; readonly logEnd: number }[];
@@ -70,7 +70,7 @@ export interface ClusterView {
   readonly featureLevel: number;
   /** The highest `maxBatchBytes` that a topic can be given: 20 MiB, or 4 MiB while a node is below feature level 5. */
   readonly maxBatchBytes: number;
-  /** Ordered by id. */
+  /** The cluster's nodes, ordered by id. */
   readonly nodes: readonly NodeView[];
   /** All topics except the cluster's internal logs. */
   readonly topics: readonly TopicView[];
@@ -88,7 +88,7 @@ export class LiveClusterView implements ClusterView {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly #plane: ControlPlane;
-  /** Cached by `KnownTopic`, which is replaced on each change. */
+  /** The views of topics, cached by `KnownTopic`, which is replaced on each change. */
   #topics = new WeakMap<KnownTopic, TopicView>();
 
   constructor({ clusterId, nodeId }: Pick<ResolvedNodeOptions, 'clusterId' | 'nodeId'>, plane: ControlPlane) {

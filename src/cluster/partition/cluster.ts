@@ -360,7 +360,7 @@ export class Cluster {
     this.#watchers.notify();
   }
 
-  /** After the node's links were closed. @internal */
+  /** Call this after the node's links were closed. @internal */
   close(): void {
     this.#closing.abort(new VarveError('CLOSED', 'this node is shutting down'));
     this.linksChanged();

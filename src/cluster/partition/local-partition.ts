@@ -255,7 +255,7 @@ export class LocalPartition implements Partition, FetchSource {
     try {
       return availableBytes(replica, request, enough);
     } catch {
-      // The read will report it.
+      // The read will report this error.
       return Number.POSITIVE_INFINITY;
     }
   }

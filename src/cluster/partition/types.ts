@@ -44,7 +44,7 @@ export interface EndTransactionOptions {
   readonly coordinatorEpoch: number;
   /** Whether the transaction is committed or aborted. */
   readonly result: TransactionResult;
-  /** As in `AppendOptions`. */
+  /** The call's timeout, as in `AppendOptions`. */
   readonly timeoutMs?: number;
 }
 
@@ -61,7 +61,7 @@ export interface ReadLimits {
   readonly fromFollower?: boolean;
 }
 
-/** A long poll. */
+/** Options of a long poll. */
 export interface WaitOptions {
   /** Wait until this many bytes can be read. Default 1. */
   readonly minBytes?: number;

@@ -104,14 +104,14 @@ export class ClientSession {
   readonly #connection: Connection;
   readonly #host: SessionHost;
   readonly #access: SessionAccess;
-  /** For requests about replicas and topics. */
+  /** The host that serves requests about replicas and topics. */
   readonly #adminHost: ReplicaRequestHost & ControllerRequestHost;
   readonly #throttledBy = new Set<LocalPartition>();
   readonly #fetches: FetchRequests;
   readonly #maxWaiting: number;
   /** Undefined for a node, which forwards the requests of many clients that it has paced itself. */
   readonly #queue: RequestQueue | undefined;
-  /** Serialized, since each lookup may decompress a batch. */
+  /** Timestamp lookups run one at a time, since each may decompress a batch. */
   readonly #timestampLookups = new SerialQueue();
   #waitingBytes = 0;
   #inflightBytes = 0;

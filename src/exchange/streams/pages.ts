@@ -50,7 +50,7 @@ export class Pages {
   /** The last stable offset, when this node last heard of it. */
   #end = 0;
 
-  /** @param stream its name, as clients know it */
+  /** @param stream the stream's name, as clients know it */
   constructor(
     partition: Partition,
     stream: string,

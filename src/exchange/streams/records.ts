@@ -79,7 +79,7 @@ export interface StreamMessage {
   readonly envelope: Envelope;
 }
 
-/** @param stream its name, as clients know it */
+/** @param stream the stream's name, as clients know it */
 export function toRecord({ exchange, routingKey, properties: bytes, body }: Envelope, stream: string): StreamRecord {
   const properties = decodeProperties(bytes);
   const headers: Header[] = [];

@@ -48,7 +48,7 @@ const FIRST_LEADER_MS = 5000;
 const DELIVERY_BYTES = 256;
 /** Publishers to streams are throttled above this. */
 const UNCONFIRMED_BYTES_MAX = 16 * 2 ** 20;
-/** What an unconfirmed message costs besides its bytes. */
+/** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
 /** The partitions that the consumers of one connection may start to read. */
 const READS_MAX = 20_000;

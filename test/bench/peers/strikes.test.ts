@@ -103,7 +103,7 @@ function resultOf(...rows: RowResult[]): StrikesResult {
   return { schema: STRIKES_SCHEMA, environment: {} as Environment, rows, finished: [], skipped: [], failures: [] };
 }
 
-describe('the report', () => {
+describe('the report of a run under faults', () => {
   const fast = row('fast', 90_000, NONE, lost('power-all', 20, 8000), lost('power-all', 700, 3000));
   const safe = row('safe', 10_000, SAFE, lost('cut-off', 0, 2500));
 

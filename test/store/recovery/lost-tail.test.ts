@@ -78,13 +78,13 @@ describe('with four batches acknowledged, of which the first is synced', () => {
     ['is gone', (image) => rmSync(segmentOf(image)), 1],
     ['lost its unsynced pages in a remount', (image) => rewrite(segmentOf(image), (bytes) => bytes.fill(0)), 1],
     ['has a corrupted batch', (image) => rewrite(segmentOf(image), (bytes) => bytes.fill(7, 60_000, 60_001)), 3],
-  ])('it abstains if its segment %s', async (_, damage, end) => {
+  ])('a replica abstains if its segment %s', async (_, damage, end) => {
     const image = await killed();
     damage(image);
     expect(await recovered(image)).toMatchObject({ end, abstains: true });
   });
 
-  test('it abstains without the witness file, although nothing is missing and the machine did not reboot', async () => {
+  test('a replica abstains without the witness file, although nothing is missing and there was no reboot', async () => {
     const image = await killed();
     volatileFileOf(image).remove();
     expect(await recovered(image)).toMatchObject({ end: 4, abstains: true });

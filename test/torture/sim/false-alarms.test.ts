@@ -32,7 +32,7 @@ describe('false alarms of the referee', () => {
     return referee;
   }
 
-  test("a leader's commit in the event in which it steps down counts, and nothing beyond it (sim 4287)", () => {
+  test('the referee accepts what a leader commits as it steps down, but no later offset (sim 4287)', () => {
     const referee = refereeAt(0);
     referee.commits(1, 1);
     referee.movedAway(1);

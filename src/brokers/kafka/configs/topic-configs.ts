@@ -133,7 +133,7 @@ const ROWS: readonly (readonly [name: string, definition: ConfigDefinition, syno
   ['unclean.leader.election.enable', boolean(false), 'unclean.leader.election.enable', unclean],
 ];
 
-/** Ordered by name. */
+/** The definitions of topic configs, ordered by name. */
 export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfigDefinition> = new Map(
   ROWS.map(([name, definition, synonym, mapping]) => [
     name,
@@ -308,7 +308,7 @@ export interface ProduceConfig {
 
 const produceConfigs = new WeakMap<TopicView, ProduceConfig>();
 
-/** Cached per view. */
+/** A topic's produce settings, cached for each view of the topic. */
 export function produceConfigOf(topic: TopicView): ProduceConfig {
   let found = produceConfigs.get(topic);
   if (found === undefined) {
