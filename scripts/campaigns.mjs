@@ -122,6 +122,10 @@ const CAMPAIGNS = {
     about: 'every Kafka client, against Kafka and against Varve',
     commands: ['--all --reference', '--all'].map((flags) => `node test/clients/run.mjs kafka ${flags}`),
   },
+  'kafka-acls': {
+    about: '200 generated sets of ACLs allow the same on Kafka and on Varve',
+    commands: ['node test/clients/kafka/acls/run.mjs'],
+  },
   amqp: {
     about: 'every AMQP client, against RabbitMQ and against Varve; Celery and NestJS while their node is killed',
     commands: [

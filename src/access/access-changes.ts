@@ -8,6 +8,7 @@ import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
 import { didYouMean } from '../suggestion.js';
 import { OPERATIONS } from './access-rules.js';
+import { networkOf } from './networks.js';
 import { compilePattern, loadPatterns } from './patterns.js';
 import {
   credentialOf,
@@ -138,13 +139,21 @@ const PASSWORD_HASH = fields(
 const RULE = fields(
   {
     who: expect(
-      '"User:…", "CN:…", "DNS:…", "URI:…", "email:…" or "*"',
-      (value) => isText(value, 1, 2048) && /^(\*|(CN|DNS|URI|email|User):\P{Cc}+)$/u.test(value),
+      '"User:…", "Group:…", "CN:…", "DNS:…", "URI:…", "email:…" or "*"',
+      (value) => isText(value, 1, 2048) && /^(\*|(CN|DNS|URI|email|User|Group):\P{Cc}+)$/u.test(value),
     ),
     may: oneOf(...RIGHTS),
     on: oneOf('topic', 'group', 'transactionalId', 'queue', 'exchange', 'cluster', 'all'),
     name: text(0, 2048),
     isPrefix: oneOf(true, false),
+    isDeny: optional(oneOf(true, false)),
+    host: optional(
+      expect(
+        'an IP address or a CIDR block, such as 10.1.2.3 or 10.1.0.0/16',
+        (value) => isText(value, 1, 64) && networkOf(value) !== undefined,
+      ),
+    ),
+    isExact: optional(oneOf(true, false)),
   },
   ({ may, on, name, isPrefix }: AclRule) => {
     const isWhole = on === 'cluster' || on === 'all';

@@ -2,7 +2,7 @@
 
 /**
  * What a rule allows. 'produce', 'consume' and 'admin' are the operations of the ACL file, and 'all' is every right. The others are
- * parts of those that only Kafka's protocol tells apart, and have no effect on other listeners.
+ * parts of those that only Kafka's protocol tells apart. Allowing one has no effect on other listeners.
  */
 export type AclRight =
   | 'produce'
@@ -18,9 +18,12 @@ export type AclRight =
   | 'idempotentWrite'
   | 'clusterAction';
 
-/** One right of one principal. Rules only allow. */
+/** One right of one principal, allowed or denied. */
 export interface AclRule {
-  /** `User:alice`, a certificate name such as `CN:orders`, `User:ANONYMOUS` for clients without either, or `*` for everybody. */
+  /**
+   * `User:alice`, `Group:ops`, a certificate name such as `CN:orders` or `User:CN=orders,O=Example`, `User:ANONYMOUS` for clients
+   * without a name, or `*` for everybody.
+   */
   readonly who: string;
   /** The right that the rule grants. */
   readonly may: AclRight;
@@ -30,6 +33,25 @@ export interface AclRule {
   readonly name: string;
   /** The rule covers every name that begins with `name`, which may be empty. */
   readonly isPrefix: boolean;
+  /** The rule takes the right away, whatever else gives it. Needs feature level 6. Default false. */
+  readonly isDeny?: boolean;
+  /** The rule covers only clients at this IP address or in this CIDR block. Needs feature level 6. Default: all. */
+  readonly host?: string;
+  /**
+   * `produce` or `consume` does not include `describeConfigs`, like Kafka's Write and Read. Rules that differ only in this are the
+   * same rule. Default false.
+   */
+  readonly isExact?: boolean;
+}
+
+/** A client, as rules tell it apart. */
+export interface AclClient {
+  /** As in `AccessRequest`. */
+  readonly names: readonly string[];
+  /** The distinguished name of its certificate. */
+  readonly subject?: string | undefined;
+  /** Its IP address. */
+  readonly host?: string | undefined;
 }
 
 /** A password as RabbitMQ stores it. It serves logins that send the password itself, so not SCRAM. */

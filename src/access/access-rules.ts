@@ -43,7 +43,7 @@ const RESOURCE_KEYS: Readonly<Record<string, Resource['type']>> = {
 export interface AccessRequest {
   /**
    * The client's identity: all names of the certificate, as "CN:orders", "DNS:…", "URI:…", "email:…", or "User:alice" after a
-   * login at a broker. Empty for an anonymous client.
+   * login at a broker, followed by a token's groups as "Group:ops". Empty for an anonymous client.
    */
   readonly names: readonly string[];
   readonly operation: Operation;
@@ -65,8 +65,6 @@ interface Rule {
 
 /** An authorizer with the rules of an ACL file. */
 export interface AccessRules extends Authorizer {
-  /** Whether any rule gives the operation on some resource of the type. */
-  allowsSome(names: readonly string[], operation: Operation, type: Resource['type']): boolean;
   /** The same rules, in the form of stored ones. */
   readonly list: readonly AclRule[];
 }
@@ -77,10 +75,7 @@ export function parseAccessRules(text: string, path: string): AccessRules {
   const { rules } = mapping(contents, ['rules'], wrong);
   if (!isSeq<YamlNode>(rules)) throw wrong(rules?.range?.[0] ?? 0, 'expected a list of rules under the key "rules"');
   const all = rules.items.map((item) => readRule(item, wrong));
-  const allowsSome: AccessRules['allowsSome'] = (names, operation, type) =>
-    all.some((rule) => appliesTo(rule, names, operation) && (rule.patterns?.has(type) ?? true));
   return Object.assign((request: AccessRequest) => all.some((rule) => allows(rule, request)), {
-    allowsSome,
     list: all.flatMap(flatten),
   });
 }
@@ -122,7 +117,7 @@ function readRule(node: YamlNode, wrong: Wrong): Rule {
     who: words(
       who,
       isName,
-      'is not a certificate name or user: expected "CN:orders", "DNS:…", "URI:…", "email:…", "User:…" or "*"',
+      'is not a certificate name or user: expected "CN:orders", "DNS:…", "URI:…", "email:…", "User:…", "Group:…" or "*"',
       wrong,
     ),
     may: words(may, isOperation, `is not an operation: expected one of ${OPERATIONS.join(', ')}`, wrong),
@@ -130,7 +125,7 @@ function readRule(node: YamlNode, wrong: Wrong): Rule {
   };
 }
 
-const isName = (word: string): boolean => word === '*' || /^(CN|DNS|URI|email|User):./.test(word);
+const isName = (word: string): boolean => word === '*' || /^(CN|DNS|URI|email|User|Group):./.test(word);
 const isOperation = (word: string): boolean => (OPERATIONS as readonly string[]).includes(word);
 const isTopicPattern = (word: string): boolean => /^[a-zA-Z0-9._-]{0,249}\*?$/.test(word) && word !== '';
 const isNamePattern = (word: string): boolean => /^[^*]*\*?$/.test(word) && word !== '';

@@ -141,8 +141,9 @@ export class AccessState {
   }
 }
 
-export function ruleKey({ who, may, on, name, isPrefix }: AclRule): string {
-  return JSON.stringify([who, may, on, name, isPrefix]);
+export function ruleKey({ who, may, on, name, isPrefix, isDeny = false, host }: AclRule): string {
+  // Nodes of all releases must get the same digest of the same ACL file.
+  return JSON.stringify([who, may, on, name, isPrefix, ...(isDeny || host !== undefined ? [isDeny, host] : [])]);
 }
 
 export function keyIn(vhost: string, name: string): string {

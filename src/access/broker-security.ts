@@ -1,9 +1,9 @@
 /** `node.security`: the node's users, ACLs and certificate handling, as brokers use them. */
 import type { X509Certificate } from 'node:crypto';
-import type { AclRight } from './access-model.js';
+import type { AclClient, AclRight, AclRule } from './access-model.js';
 import { PeerCertificate } from '../rpc/peer-certificate.js';
 import { OPERATIONS, type Operation, type Resource } from './access-rules.js';
-import { reachesInto, userOf } from './grants.js';
+import { namesOf, reachesInto, userOf } from './grants.js';
 import { SessionAccess } from './session-access.js';
 import type { User } from './users.js';
 import type { NodeSecurity } from './node-security.js';
@@ -26,6 +26,10 @@ export interface ClientAccess {
   mayOpen(vhost: string): boolean;
   /** Whether a stored rule gives the client this right, for protocols with finer rights than `allows` knows. */
   holds(right: AclRight, resource?: Resource): boolean;
+  /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this very right takes it. */
+  allowsExactly(right: Exclude<AclRight, 'admin' | 'all'>, resource?: Resource): boolean;
+  /** Whether a deny rule takes this from the client. `allows` has taken that into account. */
+  isDenied(operation: Operation, resource?: Resource): boolean;
   /**
    * Logs and counts a denial. Call it when a request is refused, and not when a listing is filtered.
    * @param operation 'any' after `mayKnow`
@@ -58,8 +62,9 @@ export interface BrokerSecurity {
    * The rights of a client that the broker has authenticated: by a user name, by a verified certificate, or as anonymous.
    * A node's certificate has no special rights here. Topics of state machines need `admin` on the cluster.
    * @param listener its name, for the log and the metric of denials
+   * @param host the client's IP address, without which no rule for a host covers it
    */
-  accessOf(client?: string | X509Certificate, listener?: string): ClientAccess;
+  accessOf(client?: string | X509Certificate, listener?: string, host?: string): ClientAccess;
   /**
    * The present rights of a client that may have left, on any node. A removed user has none. Await `node.access.whenCurrent()` first.
    * @param principal a `ClientAccess.principal`
@@ -74,53 +79,84 @@ export interface BrokerSecurity {
 }
 
 /** Brokers store its JSON, so it must stay readable. The users in a listener's own options are not known to the node. */
-type StoredPrincipal = [isKnownUser: boolean, ...names: string[]];
+type StoredPrincipal = [isKnownUser: boolean, ...names: string[], details: Omit<AclClient, 'names'>];
+
+const EVERYTHING: AclRule = { who: '*', may: 'all', on: 'all', name: '', isPrefix: false };
+
+/** The finer rights that imply one, besides itself. */
+const IMPLIED_BY: Partial<Record<AclRight, readonly AclRight[]>> = {
+  describe: ['delete', 'alter'],
+  describeConfigs: ['alterConfigs'],
+};
+
+function clientAccess(
+  security: NodeSecurity,
+  isMachineTopic: (topic: string) => boolean,
+  client: AclClient,
+  { principal, listener, isRevoked }: { principal: string; listener: string; isRevoked: () => boolean },
+): ClientAccess {
+  const { brokerRules } = security;
+  const session = new SessionAccess(brokerRules, client, () => false);
+  /** A machine's log holds the state of resources that have ACLs of their own. */
+  const isShut = (resource: Resource | undefined): boolean =>
+    isRevoked() ||
+    (brokerRules.authorizer !== undefined &&
+      resource?.type === 'topic' &&
+      isMachineTopic(resource.name) &&
+      !session.allows('admin', undefined));
+  const isGranted = (operation: Operation, resource: Resource | undefined, withConfigs = false): boolean =>
+    resource?.type === 'topic'
+      ? session.isGranted(operation, resource.name, undefined, withConfigs)
+      : session.isGranted(operation, undefined, resource, withConfigs);
+  const isDenied = (right: AclRight | 'any', resource?: Resource): boolean =>
+    session.isDenied(right, undefined, resource);
+  const allows: ClientAccess['allows'] = (operation, resource) =>
+    !isShut(resource) && isGranted(operation, resource) && !isDenied(operation, resource);
+  const isStored = (right: AclRight, resource: Resource | undefined): boolean =>
+    security.isCurrent && security.grants.allows(client, right, resource);
+  const holds: ClientAccess['holds'] = (right, resource) =>
+    !isShut(resource) && isStored(right, resource) && !isDenied(right, resource);
+  const allowingRules = (): AclRule[] => {
+    const { grants, rules, isCurrent, hasOwnRules } = security;
+    // An `authorize` hook cannot be asked about all resources at once.
+    if (!security.binds(client) || (hasOwnRules && !rules)) return [EVERYTHING];
+    const names = namesOf(client);
+    const ofFile = rules?.list.filter(({ who }) => who === '*' || names.includes(who)) ?? [];
+    return isCurrent ? [...ofFile, ...grants.rulesOf(client)] : ofFile;
+  };
+  const allowsSome: ClientAccess['allowsSome'] = (operation, type) =>
+    !isRevoked() && (!security.binds(client) || security.grants.allowsSome(client, operation, type, allowingRules()));
+  return {
+    names: client.names,
+    principal,
+    get isRevoked() {
+      return isRevoked();
+    },
+    allows,
+    allowsSome,
+    holds,
+    isDenied,
+    mayKnow: (resource) => OPERATIONS.some((operation) => allows(operation, resource)) && !isDenied('any', resource),
+    allowsExactly(right, resource) {
+      if (right === 'produce' || right === 'consume') return allows(right, resource);
+      if (isShut(resource) || isDenied(right, resource)) return false;
+      const implying = IMPLIED_BY[right];
+      const operations = implying !== undefined && resource !== undefined ? OPERATIONS : (['admin'] as const);
+      return (
+        operations.some((operation) => isGranted(operation, resource, right === 'describeConfigs')) ||
+        [right, ...(implying ?? [])].some((finer) => isStored(finer, resource))
+      );
+    },
+    mayOpen(vhost) {
+      if (isRevoked()) return false;
+      if (security.isCurrent && security.grants.permissionOf(client.names, vhost) !== undefined) return true;
+      return allowingRules().some((rule) => reachesInto(rule, vhost));
+    },
+    denied: (operation, resource) => session.denied(listener, operation, resource),
+  };
+}
 
 export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): BrokerSecurity {
-  const accessFor = (
-    names: readonly string[],
-    principal: string,
-    listener: string,
-    isRevoked: () => boolean,
-  ): ClientAccess => {
-    const { brokerRules } = security;
-    const session = new SessionAccess(brokerRules, names.length > 0 ? { names } : undefined, () => false);
-    // A machine's log holds the state of resources that have ACLs of their own.
-    const isHidden = (resource: Resource | undefined): boolean =>
-      resource?.type === 'topic' && isMachineTopic(resource.name) && !session.allows('admin', undefined);
-    const allows: ClientAccess['allows'] = (operation, resource) => {
-      if (isRevoked()) return false;
-      if (brokerRules.authorizer === undefined) return true;
-      if (resource?.type !== 'topic') return session.allows(operation, undefined, resource);
-      return !isHidden(resource) && session.allows(operation, resource.name);
-    };
-    /** An `authorize` hook cannot be asked about all resources at once. */
-    const isUnlimited = (): boolean => !security.binds(names) || (security.hasOwnRules && !security.rules);
-    return {
-      names,
-      principal,
-      get isRevoked() {
-        return isRevoked();
-      },
-      allows,
-      mayKnow: (resource) => OPERATIONS.some((operation) => allows(operation, resource)),
-      allowsSome(operation, type) {
-        if (isRevoked()) return false;
-        if (isUnlimited() || security.rules?.allowsSome(names, operation, type)) return true;
-        return security.isCurrent && security.grants.allowsSome(names, operation, type);
-      },
-      mayOpen(vhost) {
-        if (isRevoked()) return false;
-        const { grants, rules, isCurrent } = security;
-        const ofFile = rules?.list.filter(({ who }) => who === '*' || names.includes(who)) ?? [];
-        if (isUnlimited() || (isCurrent && grants.permissionOf(names, vhost) !== undefined)) return true;
-        return [...ofFile, ...(isCurrent ? grants.rulesOf(names) : [])].some((rule) => reachesInto(rule, vhost));
-      },
-      holds: (right, resource) =>
-        security.isCurrent && !isRevoked() && !isHidden(resource) && security.grants.allows(names, right, resource),
-      denied: (operation, resource) => session.denied(listener, operation, resource),
-    };
-  };
   const isKnownUser = (names: readonly string[]): boolean => security.users?.has(userOf(names) ?? '') === true;
 
   return {
@@ -128,18 +164,22 @@ export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: s
       return security.users;
     },
 
-    accessOf(client, listener = 'other') {
-      const names =
-        typeof client === 'string' ? [`User:${client}`] : ((client && PeerCertificate.from(client)?.names) ?? []);
-      const userId = typeof client === 'string' ? security.storedUserId(client) : undefined;
-      const isRevoked = (): boolean => userId !== undefined && security.storedUserId(client as string) !== userId;
-      const principal: StoredPrincipal = [isKnownUser(names), ...names];
-      return accessFor(names, JSON.stringify(principal), listener, isRevoked);
+    accessOf(given, listener = 'other', host) {
+      const certificate = given && typeof given !== 'string' ? PeerCertificate.from(given) : undefined;
+      const names = typeof given === 'string' ? [`User:${given}`] : (certificate?.names ?? []);
+      const details = { subject: certificate?.subject, host };
+      const userId = typeof given === 'string' ? security.storedUserId(given) : undefined;
+      const isRevoked = (): boolean => userId !== undefined && security.storedUserId(given as string) !== userId;
+      const principal = JSON.stringify([isKnownUser(names), ...names, details] satisfies StoredPrincipal);
+      return clientAccess(security, isMachineTopic, { names, ...details }, { principal, listener, isRevoked });
     },
 
     accessOfPrincipal(principal, listener = 'other') {
-      const [wasKnownUser, ...names] = JSON.parse(principal) as StoredPrincipal;
-      return accessFor(names, principal, listener, () => wasKnownUser && !isKnownUser(names));
+      const [wasKnownUser, ...rest] = JSON.parse(principal) as StoredPrincipal;
+      const names = rest.filter((each) => typeof each === 'string');
+      const client = { ...rest.find((each) => typeof each === 'object'), names };
+      const isRevoked = (): boolean => wasKnownUser && !isKnownUser(names);
+      return clientAccess(security, isMachineTopic, client, { principal, listener, isRevoked });
     },
 
     watchCertificates({ certFile, keyFile, caFile }, onRead) {

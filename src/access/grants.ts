@@ -1,13 +1,20 @@
 /** Evaluates stored rules, permissions, tags and policies. It lazily indexes one revision of the state. */
-import type { AclRight, AclRule, Permission, Policy } from './access-model.js';
+import type { AclClient, AclRight, AclRule, Permission, Policy } from './access-model.js';
 import { type AccessState, keyIn } from './access-state.js';
 import { ANONYMOUS } from './access-changes.js';
 import type { Resource } from './access-rules.js';
+import { networkOf } from './networks.js';
 import { compilePattern, loadPatterns, type Matcher } from './patterns.js';
 import { placeOf, qualifyName } from './queue-names.js';
 
 /** What a policy can apply to: an exchange, or a queue of any type. */
 export type PolicyTarget = 'exchange' | 'classic' | 'quorum' | 'stream';
+
+/** What a client can be denied. 'any': to learn that the resource exists, and its settings. */
+export type Deniable = AclRight | 'any';
+
+const CHANGING: readonly AclRight[] = ['create', 'delete', 'alter', 'alterConfigs'];
+const DESCRIBING: readonly AclRight[] = ['describe', 'describeConfigs'];
 
 const PERMISSION_FIELDS: Partial<Record<AclRight, 'configure' | 'write' | 'read'>> = {
   admin: 'configure',
@@ -40,7 +47,9 @@ const FOREIGN_KEYS: Readonly<Record<PolicyTarget, readonly string[]>> = {
 export class Grants {
   readonly #state: AccessState;
   readonly #matchers = new Map<string, Matcher>();
-  #rules: ReadonlyMap<string, readonly AclRule[]> | undefined;
+  readonly #networks = new Map<string, string>();
+  #allowing: ReadonlyMap<string, readonly AclRule[]> | undefined;
+  #denying: ReadonlyMap<string, readonly AclRule[]> | undefined;
   #policies: ReadonlyMap<string, readonly Policy[]> | undefined;
 
   /** Create a new instance once `loadPatternsOf` has finished. */
@@ -48,9 +57,16 @@ export class Grants {
     this.#state = state;
   }
 
-  /** @param resource undefined: the cluster */
-  allows(names: readonly string[], right: AclRight, resource: Resource | undefined): boolean {
-    if (this.rulesOf(names).some((rule) => gives(rule, right) && covers(rule, resource))) return true;
+  /**
+   * Whether anything gives the right, regardless of deny rules.
+   * @param resource undefined: the cluster
+   * @param withConfigs only what includes `describeConfigs` counts
+   */
+  allows(client: AclClient, right: AclRight, resource: Resource | undefined, withConfigs = false): boolean {
+    const fits = (rule: AclRule): boolean =>
+      gives(rule, right) && covers(rule, resource) && !(withConfigs && rule.isExact);
+    if (this.rulesOf(client).some(fits)) return true;
+    const { names } = client;
     const user = userOf(names);
     if (user === undefined) return false;
     if (resource === undefined)
@@ -61,17 +77,59 @@ export class Grants {
     return !!pattern && this.#matches(pattern, place!.name);
   }
 
-  /** Whether there may be a resource of the type on which the client has the right. */
-  allowsSome(names: readonly string[], right: AclRight, type: Resource['type']): boolean {
-    if (this.rulesOf(names).some((rule) => gives(rule, right) && (rule.on === type || rule.on === 'all'))) return true;
-    const [user, field] = [userOf(names), PERMISSION_FIELDS[right]];
-    if (!isInVirtualHost(type) || field === undefined) return false;
+  /**
+   * Whether there may be a resource of the type on which the client has the right, and is not denied it.
+   * @param given the rules that allow the client anything, stored or not
+   */
+  allowsSome(client: AclClient, right: AclRight, type: Resource['type'], given: readonly AclRule[]): boolean {
+    const isOfType = ({ on }: AclRule): boolean => on === type || on === 'all';
+    const denying = this.#select(this.#denyRules, client).filter((rule) => isOfType(rule) && takes(rule, right));
+    const isLeft = (rule: Pick<AclRule, 'on' | 'name' | 'isPrefix'>): boolean =>
+      !denying.some((deny) => covers(deny, { type, name: rule.name }) && (isOpenEnded(deny) || !isOpenEnded(rule)));
+    if (given.some((rule) => gives(rule, right) && isOfType(rule) && isLeft(rule))) return true;
+    const [user, field] = [userOf(client.names), PERMISSION_FIELDS[right]];
+    if (!isInVirtualHost(type) || field === undefined || !isLeft({ on: type, name: '', isPrefix: true })) return false;
     return [...this.#state.permissions.values()].some((each) => each.user === user && each[field] !== '');
   }
 
-  rulesOf(names: readonly string[]): AclRule[] {
-    this.#rules ??= groupBy(this.#state.rules.values(), ({ who }) => who);
-    return ['*', ...(names.length === 0 ? [ANONYMOUS] : names)].flatMap((who) => this.#rules!.get(who) ?? []);
+  get hasDenyRules(): boolean {
+    return this.#denyRules.size > 0;
+  }
+
+  /** Whether a deny rule takes the right. @param resource undefined: the cluster */
+  denies(client: AclClient, right: Deniable, resource: Resource | undefined): boolean {
+    const isHit = (rule: AclRule): boolean =>
+      covers(rule, resource) || (right === 'consume' && resource !== undefined && meetsWildcard(rule, resource));
+    return this.#select(this.#denyRules, client).some((rule) => takes(rule, right, resource) && isHit(rule));
+  }
+
+  /** The rules that allow the client something. */
+  rulesOf(client: AclClient): AclRule[] {
+    this.#allowing ??= this.#index(false);
+    return this.#select(this.#allowing, client);
+  }
+
+  get #denyRules(): ReadonlyMap<string, readonly AclRule[]> {
+    this.#denying ??= this.#index(true);
+    return this.#denying;
+  }
+
+  #index(isDeny: boolean): Map<string, AclRule[]> {
+    const rules = [...this.#state.rules.values()].filter((rule) => (rule.isDeny ?? false) === isDeny);
+    return groupBy(rules, ({ who }) => who);
+  }
+
+  #select(index: ReadonlyMap<string, readonly AclRule[]>, client: AclClient): AclRule[] {
+    const principals = ['*', ...(client.names.length === 0 ? [ANONYMOUS] : []), ...namesOf(client)];
+    const rules = principals.flatMap((who) => index.get(who) ?? []);
+    if (rules.every(({ host }) => host === undefined)) return rules;
+    // A link-local address ends with the name of its interface.
+    const address = networkOf(client.host?.replace(/%.*/, '') ?? '');
+    return rules.filter(({ host }) => {
+      if (host === undefined) return true;
+      if (!this.#networks.has(host)) this.#networks.set(host, networkOf(host)!);
+      return address?.startsWith(this.#networks.get(host)!);
+    });
   }
 
   permissionOf(names: readonly string[], vhost: string): Permission | undefined {
@@ -103,6 +161,11 @@ export function loadPatternsOf({ permissions, policies }: AccessState): Promise<
   ]);
 }
 
+/** The names by which a rule can mean the client. */
+export function namesOf({ names, subject }: AclClient): readonly string[] {
+  return subject === undefined ? names : [...names, `User:${subject}`];
+}
+
 /** The client's login name. No certificate name begins with "User:". */
 export function userOf([first]: readonly string[]): string | undefined {
   return first?.startsWith('User:') ? first.slice('User:'.length) : undefined;
@@ -120,6 +183,30 @@ function isInVirtualHost(type: AclRule['on']): boolean {
 
 function gives({ may }: AclRule, right: AclRight): boolean {
   return may === right || may === 'all';
+}
+
+/**
+ * As in Kafka, a deny rule implies no other: who is denied `consume` may still describe. Listeners that do not tell the parts of
+ * `admin` apart refuse all of it if one is denied.
+ * @param resource undefined: the cluster, where `admin` is every right
+ */
+function takes({ may }: AclRule, right: Deniable, resource?: Resource): boolean {
+  if (may === right || may === 'all') return true;
+  if (right === 'any') return DESCRIBING.includes(may);
+  if (right === 'admin') return CHANGING.includes(may) || DESCRIBING.includes(may);
+  if (may !== 'admin' || right === 'produce' || right === 'consume') return false;
+  return resource === undefined || CHANGING.includes(right);
+}
+
+function isOpenEnded({ on, isPrefix }: Pick<AclRule, 'on' | 'isPrefix'>): boolean {
+  return isPrefix || on === 'all';
+}
+
+/** A JMS consumer of `orders.>` reads every destination below `orders`, among them perhaps one that the rule names. */
+function meetsWildcard(rule: AclRule, { type, name }: Resource): boolean {
+  if (rule.on !== type || !isInVirtualHost(type)) return false;
+  const start = /^((?:[^.]*\.)*?)[*>](?:\.|$)/.exec(name)?.[1];
+  return start !== undefined && `${rule.name}.`.startsWith(start);
 }
 
 function covers({ on, name, isPrefix }: AclRule, resource: Resource | undefined): boolean {

@@ -2,8 +2,10 @@
  * A node's certificates and ACLs. Their files are reread every few seconds and on SIGHUP, so changes need no restart. New
  * certificates apply to new connections only; new ACLs apply to all at once.
  *
- * The users and rules that the cluster stores are a second layer: a right from either counts, and a user of the file hides a stored one.
+ * The users and rules that the cluster stores are a second layer: a right from either counts unless a stored rule denies it, and a
+ * user of the file hides a stored one.
  */
+import type { AclClient } from './access-model.js';
 import { AccessState } from './access-state.js';
 import type { Environment, Timer } from '../environment.js';
 import { VarveError } from '../errors.js';
@@ -14,14 +16,14 @@ import type { Transport } from '../rpc/transport.js';
 import { printable } from '../input/terminal-text.js';
 import { readSettingsFile } from '../input/settings-file.js';
 import { type AccessRules, type Authorizer, parseAccessRules } from './access-rules.js';
-import { Grants, userOf } from './grants.js';
+import { Grants, namesOf, userOf } from './grants.js';
 import { decodeUser, parseUsers, type User } from './users.js';
 import { RenewedFiles } from './renewed-files.js';
 import { AccessDenials } from './access-denials.js';
 import { type AccessDigests, accessDigestsOf, type AclSettings } from './access-digests.js';
 import { virtualTopicResource } from './queue-names.js';
 import type { Metric, Sample } from '../metric.js';
-import { SessionAccess, type SessionRules } from './session-access.js';
+import { type Denier, type Granter, SessionAccess, type SessionRules } from './session-access.js';
 import type { NodeEvent } from '../node-event.js';
 
 /** The fields of `ResolvedNodeOptions` that decide who may connect, and what they may do. */
@@ -148,7 +150,7 @@ export class NodeSecurity {
   }
 
   /** Whether a client is limited to what rules give it. If not, it may do everything. */
-  binds(names: readonly string[]): boolean {
+  binds({ names }: AclClient): boolean {
     return this.isEnforced || this.#stored.users.has(userOf(names) ?? '');
   }
 
@@ -199,18 +201,23 @@ export class NodeSecurity {
     return [{ name, type: 'gauge', help, samples: this.#expiries() }, this.#denials.metric];
   }
 
-  /** The rights of a client with this certificate. */
-  accessOf(certificate: PeerCertificate | undefined): SessionAccess {
+  /** The rights of a client with this certificate. @param remote its IP address and port */
+  accessOf(certificate: PeerCertificate | undefined, remote = ''): SessionAccess {
     const { clusterId } = this.#options;
     const isNode = (): boolean =>
       certificate !== undefined && this.nodes().some(({ id }) => certificate.isOfNode(id, clusterId));
+    const client = {
+      names: certificate?.names ?? [],
+      subject: certificate?.subject,
+      host: remote.replace(/:\d+$/, ''),
+    };
     // Recheck a node on each request, since it may be removed while connected. Other clients skip that cost.
-    return new SessionAccess(this.#nativeRules, certificate, isNode() ? isNode : () => false);
+    return new SessionAccess(this.#nativeRules, client, isNode() ? isNode : () => false, certificate);
   }
 
   /** For calls that a peer forwards, whose handshake has passed the checks for nodes. */
   accessOfNode(nodeId: number): SessionAccess {
-    return new SessionAccess(this.#nativeRules, undefined, () => this.nodes().some(({ id }) => id === nodeId));
+    return new SessionAccess(this.#nativeRules, { names: [] }, () => this.nodes().some(({ id }) => id === nodeId));
   }
 
   /** Reports an exception in the `authorize` hook, unless it repeats the last one. */
@@ -263,6 +270,7 @@ export class NodeSecurity {
   #sessionRules(): { -readonly [Key in keyof SessionRules]: SessionRules[Key] } {
     return {
       authorizer: undefined,
+      denier: undefined,
       lastKnown: undefined,
       isInternal: (topic) => this.isInternal(topic),
       onDenied: (denial) => this.#denials.add(denial),
@@ -273,29 +281,39 @@ export class NodeSecurity {
   /** Rebuilds the authorizers, which invalidates cached answers. An undefined authorizer allows everything, at no cost. */
   #combine(): void {
     const own = this.#ownAuthorizer;
-    const { isEnforced } = this;
+    const { isEnforced, rules } = this;
     const { users } = this.#stored;
-    const both: Authorizer = (request) => {
-      const {
-        names,
-        operation,
-        topic,
-        resource = topic === undefined ? undefined : { type: 'topic', name: topic },
-      } = request;
-      return !this.binds(names) || this.#grants.allows(names, operation, resource) || own?.(request) === true;
+    const byOwn: Granter = (request, client) =>
+      own?.(rules ? { ...request, names: namesOf(client) } : request) === true;
+    const both: Granter = (request, client, withConfigs) => {
+      const { operation, topic, resource = topic === undefined ? undefined : { type: 'topic', name: topic } } = request;
+      return (
+        !this.binds(client) || this.#grants.allows(client, operation, resource, withConfigs) || byOwn(request, client)
+      );
     };
     // A stored right may have been removed while the node was down.
-    const inForce = this.#isCurrent ? both : (own ?? (() => false));
+    const inForce: Granter = this.#isCurrent ? both : byOwn;
     const isOpen = !isEnforced && users.size === 0;
-    const forBrokers = this.#options.virtualTopicAcls ? withVirtualTopics(inForce) : inForce;
+    const denier = this.#grants.hasDenyRules ? this.#denies : undefined;
+    const forBrokers = this.#options.virtualTopicAcls ? withVirtualTopics(inForce, denier) : inForce;
     this.brokerRules.authorizer = isOpen ? undefined : forBrokers;
+    this.brokerRules.denier = isOpen ? undefined : denier;
     // Without certificates, no stored rule could name a client of the node's own port, and the first would lock the operator out.
     const isNativeOpen = own === undefined && (this.#certificates === undefined || (this.#isCurrent && !isEnforced));
     this.#nativeRules.authorizer = isNativeOpen ? undefined : inForce;
+    this.#nativeRules.denier = isNativeOpen ? undefined : denier;
     this.#nativeRules.lastKnown = isNativeOpen || this.#isCurrent ? undefined : both;
     this.#allUsers = undefined;
     this.#digests = undefined;
   }
+
+  /** Like Kafka's super users, the administrators that the ACL file names can always undo a rule that denies everybody. */
+  readonly #denies: Denier = (client, right, resource) => {
+    if (!this.binds(client) || !this.#grants.denies(client, right, resource)) return false;
+    if (resource !== undefined) return true;
+    const names = namesOf(client);
+    return !this.rules?.list.some(({ who, may, on }) => may === 'admin' && on === 'all' && names.includes(who));
+  };
 
   #readAgain(): void {
     const [rules, users] = [this.rules, this.fileUsers];
@@ -318,14 +336,16 @@ export class NodeSecurity {
 }
 
 /** Creating the queue of a virtual topic subscribes to the topic, and every listener can read that queue. */
-function withVirtualTopics(allows: Authorizer): Authorizer {
-  return (request) => {
-    if (allows(request) !== true) return false;
+function withVirtualTopics(allows: Granter, denies: Denier | undefined): Granter {
+  return (request, client, withConfigs) => {
+    if (!allows(request, client, withConfigs)) return false;
     const { names, operation, resource } = request;
     const name =
       resource?.type === 'queue' && operation !== 'produce' ? virtualTopicResource(resource.name) : undefined;
-    if (name === undefined || (operation === 'admin' && allows({ names, operation, topic: undefined }) === true))
+    if (name === undefined || (operation === 'admin' && allows({ names, operation, topic: undefined }, client)))
       return true;
-    return allows({ names, operation: 'consume', topic: undefined, resource: { type: 'exchange', name } });
+    const source = { type: 'exchange', name } as const;
+    const subscription = { names, operation: 'consume', topic: undefined, resource: source } as const;
+    return allows(subscription, client) && !denies?.(client, 'consume', source);
   };
 }

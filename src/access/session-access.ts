@@ -1,6 +1,9 @@
 /** Authorizes the client of one connection. Decisions are cached per operation and topic until the ACLs change. */
 import { VarveError } from '../errors.js';
-import { type Authorizer, OPERATIONS, type Operation, type Resource } from './access-rules.js';
+import type { AclClient } from './access-model.js';
+import { type AccessRequest, OPERATIONS, type Operation, type Resource } from './access-rules.js';
+import type { Deniable } from './grants.js';
+import type { PeerCertificate } from '../rpc/peer-certificate.js';
 import { isInternalTopic, isTopicName } from '../topic-name.js';
 import { NATIVE_LISTENER } from '../rpc/protocol.js';
 
@@ -8,11 +11,10 @@ import { NATIVE_LISTENER } from '../rpc/protocol.js';
 const REMEMBERED_MAX = 10_000;
 const REMEMBERED_NAME_LENGTH = 255;
 
-/** A certificate, or a user of a broker. */
-interface Principal {
-  readonly names: readonly string[];
-  toString(): string;
-}
+/** Whether anything gives the right, regardless of deny rules. @param withConfigs as in `Grants.allows` */
+export type Granter = (request: AccessRequest, client: AclClient, withConfigs?: boolean) => boolean;
+/** Whether a deny rule takes the right. @param resource undefined: the cluster */
+export type Denier = (client: AclClient, right: Deniable, resource: Resource | undefined) => boolean;
 
 /** A request that the ACLs have refused. */
 export interface Denial {
@@ -25,9 +27,11 @@ export interface Denial {
 }
 
 export interface SessionRules {
-  readonly authorizer: Authorizer | undefined;
+  readonly authorizer: Granter | undefined;
+  /** Undefined without deny rules. It changes only together with `authorizer`. */
+  readonly denier: Denier | undefined;
   /** Until the node has caught up after its start: the rules as it last knew them. `authorizer` allows less meanwhile. */
-  readonly lastKnown: Authorizer | undefined;
+  readonly lastKnown: Granter | undefined;
   isInternal(topic: string): boolean;
   onDenied(denial: Denial): void;
   /** Reports an exception in the `authorize` hook, which counts as a denial. */
@@ -36,17 +40,19 @@ export interface SessionRules {
 
 export class SessionAccess {
   readonly #rules: SessionRules;
-  readonly #certificate: Principal | undefined;
+  readonly #client: AclClient;
+  readonly #certificate: PeerCertificate | undefined;
   readonly #isNode: () => boolean;
-  #asked: Authorizer | undefined;
+  #asked: Granter | undefined;
   readonly #answers = new Map<string, boolean>();
 
   /**
-   * @param certificate undefined for an anonymous client
    * @param isNode whether the certificate is that of a node of this cluster at present, which may do everything
+   * @param certificate of a client of the node's own port
    */
-  constructor(rules: SessionRules, certificate: Principal | undefined, isNode: () => boolean) {
+  constructor(rules: SessionRules, client: AclClient, isNode: () => boolean, certificate?: PeerCertificate) {
     this.#rules = rules;
+    this.#client = client;
     this.#certificate = certificate;
     this.#isNode = isNode;
   }
@@ -58,30 +64,51 @@ export class SessionAccess {
 
   /** @param topic undefined: the cluster as a whole, or `resource` */
   allows(operation: Operation, topic: string | undefined, resource?: Resource): boolean {
+    return this.isGranted(operation, topic, resource) && !this.isDenied(operation, topic, resource);
+  }
+
+  /** As `allows`, regardless of deny rules. @param withConfigs as in `Grants.allows` */
+  isGranted(operation: Operation, topic: string | undefined, resource?: Resource, withConfigs = false): boolean {
     const { authorizer } = this.#rules;
     if (authorizer === undefined || this.#isNode()) return true;
+    const question = this.#question(withConfigs ? `${operation}+` : operation, topic, resource);
+    const known = this.#answers.get(question);
+    if (known !== undefined) return known;
+    // Deny invalid names without caching them.
+    if (topic !== undefined && !isTopicName(topic)) return false;
+    return this.#remember(question, this.#ask(authorizer, operation, topic, resource, withConfigs));
+  }
+
+  /** Whether a deny rule takes the right. */
+  isDenied(right: Deniable, topic: string | undefined, resource?: Resource): boolean {
+    const { denier } = this.#rules;
+    if (denier === undefined || this.#isNode()) return false;
+    const question = this.#question(`-${right}`, topic, resource);
+    const target = resource ?? (topic === undefined ? undefined : { type: 'topic', name: topic });
+    return this.#answers.get(question) ?? this.#remember(question, denier(this.#client, right, target));
+  }
+
+  /** Whether there is anything that this client may do with a resource; if not, it is not told that it exists. */
+  mayKnow(topic: string | undefined, resource?: Resource): boolean {
+    const hasRight = OPERATIONS.some((operation) => this.allows(operation, topic, resource));
+    return hasRight && !this.isDenied('any', topic, resource);
+  }
+
+  /** The key of an answer, after dropping those that are out of date. Empty if the name is too long to remember. */
+  #question(right: string, topic: string | undefined, resource: Resource | undefined): string {
+    const { authorizer } = this.#rules;
     if (authorizer !== this.#asked || this.#answers.size >= REMEMBERED_MAX) {
       this.#asked = authorizer;
       this.#answers.clear();
     }
-    let question = topic === undefined ? operation : `${operation} ${topic}`;
-    if (resource !== undefined) {
-      if (resource.name.length > REMEMBERED_NAME_LENGTH) return this.#ask(authorizer, operation, undefined, resource);
-      question = `${resource.type} ${operation} ${resource.name}`;
-    }
-    let answer = this.#answers.get(question);
-    if (answer === undefined) {
-      // Deny invalid names without caching them.
-      if (topic !== undefined && !isTopicName(topic)) return false;
-      answer = this.#ask(authorizer, operation, topic, resource);
-      this.#answers.set(question, answer);
-    }
-    return answer;
+    if ((resource?.name ?? topic ?? '').length > REMEMBERED_NAME_LENGTH) return '';
+    if (resource !== undefined) return `${resource.type} ${right} ${resource.name}`;
+    return topic === undefined ? right : `${right} ${topic}`;
   }
 
-  /** Whether there is anything that this client may do with a topic; if not, it is not told that it exists. */
-  mayKnow(topic: string): boolean {
-    return OPERATIONS.some((operation) => this.allows(operation, topic));
+  #remember(question: string, answer: boolean): boolean {
+    if (question !== '') this.#answers.set(question, answer);
+    return answer;
   }
 
   /** @throws VarveError NOT_AUTHORIZED */
@@ -96,13 +123,14 @@ export class SessionAccess {
   requireForRepair(topic: string | undefined): void {
     const { lastKnown } = this.#rules;
     const isOfCluster = topic === undefined || isInternalTopic(topic) || this.#rules.isInternal(topic);
-    if (lastKnown === undefined || !this.#ask(lastKnown, 'admin', isOfCluster ? undefined : topic))
+    const name = isOfCluster ? undefined : topic;
+    if (lastKnown === undefined || !this.#ask(lastKnown, 'admin', name) || this.isDenied('admin', name))
       this.require('admin', topic);
   }
 
   /** Logs and counts a refused request. */
   denied(listener: string, operation: Denial['operation'], resource: Resource | undefined): void {
-    const who = this.#certificate?.names.join(', ') || 'anonymous';
+    const who = this.#client.names.join(', ') || 'anonymous';
     this.#rules.onDenied({ listener, who, operation, resource });
   }
 
@@ -115,14 +143,13 @@ export class SessionAccess {
     return new VarveError('NOT_AUTHORIZED', `${what} is denied to ${who}`);
   }
 
-  #ask(authorizer: Authorizer, operation: Operation, topic: string | undefined, resource?: Resource): boolean {
+  #ask(authorizer: Granter, operation: Operation, topic?: string, resource?: Resource, withConfigs = false): boolean {
     // The internal logs need admin on the cluster.
     if (topic !== undefined && isInternalTopic(topic)) return this.allows('admin', undefined);
     // Only `true` allows; a promise returned by mistake does not.
     try {
-      return (
-        authorizer({ names: this.#certificate?.names ?? [], operation, topic, ...(resource && { resource }) }) === true
-      );
+      const request = { names: this.#client.names, operation, topic, ...(resource && { resource }) };
+      return authorizer(request, this.#client, withConfigs) === true;
     } catch (error) {
       this.#rules.onThrown(error);
       return false;

@@ -24,6 +24,8 @@ type RuleFlags = BrokerFlags &
     readonly may: readonly AclRight[];
     readonly cluster?: boolean;
     readonly everything?: boolean;
+    readonly deny?: boolean;
+    readonly hosts?: readonly string[];
   };
 
 export function aclCommand(): Command {
@@ -31,12 +33,13 @@ export function aclCommand(): Command {
     'after',
     `
 From the first rule on, clients may do only what a rule of the cluster or of the ACL file allows,
-unless the nodes run with --enforce-acls off.
+unless the nodes run with --enforce-acls off. A rule with --deny wins over all that allow.
 A name that ends in * is a prefix. Kafka's finer rights are ${KAFKA_RIGHTS.join(', ')}.
 
 Examples:
   $ varve acl add --who User:alice --may produce,consume --topics 'orders-*' --groups billing
-  $ varve acl add --who User:root --may all --everything`,
+  $ varve acl add --who User:root --may all --everything
+  $ varve acl add --who '*' --deny --may produce --topics payments --hosts 10.8.0.0/16`,
   );
   withRule(command.command('add').description('add a rule for each principal, right and resource')).action(add);
   withRule(command.command('remove').description('remove rules, named as they were added')).action(remove);
@@ -52,8 +55,13 @@ Examples:
 
 function withRule(command: Command): Command {
   const names = argument((text, previous) => [...((previous as string[] | undefined) ?? []), ...parseList(text)]);
+  const principals = argument((text, previous) => [...((previous as string[] | undefined) ?? []), ...parseWho(text)]);
   return command
-    .requiredOption('--who <names>', 'User:alice, a certificate name such as CN:orders, User:ANONYMOUS, or *', names)
+    .requiredOption(
+      '--who <names>',
+      'User:alice, Group:ops, a certificate name such as CN:orders, User:ANONYMOUS, or *',
+      principals,
+    )
     .requiredOption('--may <rights>', 'produce, consume, admin, or all', names)
     .option('--topics <names>', 'on these topics', names)
     .option('--groups <names>', 'on these consumer groups', names)
@@ -61,7 +69,15 @@ function withRule(command: Command): Command {
     .option('--queues <names>', 'on these queues; outside the virtual host /, @VHOST/NAME', names)
     .option('--exchanges <names>', 'on these exchanges and JMS topics', names)
     .option('--cluster', 'on the cluster itself')
-    .option('--everything', 'on all resources and the cluster');
+    .option('--everything', 'on all resources and the cluster')
+    .option('--deny', 'deny the rights instead of allowing them')
+    .option('--hosts <addresses>', 'only for clients at these IP addresses or in these CIDR blocks', names);
+}
+
+/** A distinguished name contains commas, so it ends only where the next principal begins. */
+function parseWho(text: string): string[] {
+  if (!/User:[\w.]+=/.test(text)) return parseList(text);
+  return text.trim().split(/(?<!\\),\s*(?=[A-Za-z]+:|\*)/);
 }
 
 function rulesOf(flags: RuleFlags): AclRule[] {
@@ -76,7 +92,10 @@ function rulesOf(flags: RuleFlags): AclRule[] {
   if (flags.everything) resources.push({ on: 'all', name: '', isPrefix: false });
   if (resources.length === 0)
     throw invalid('name what the rule is about: --topics, --queues, --cluster, --everything …');
-  return flags.who.flatMap((who) => flags.may.flatMap((may) => resources.map((each) => ({ who, may, ...each }))));
+  const scopes = (flags.hosts ?? ['*']).flatMap((host) =>
+    resources.map((each) => ({ ...each, ...(flags.deny && { isDeny: true }), ...(host !== '*' && { host }) })),
+  );
+  return flags.who.flatMap((who) => flags.may.flatMap((may) => scopes.map((each) => ({ who, may, ...each }))));
 }
 
 async function add(flags: RuleFlags): Promise<void> {
@@ -113,8 +132,9 @@ async function list(flags: BrokerFlags & { readonly who?: string }): Promise<voi
   const shown = rules.filter(({ who }) => who === (flags.who ?? who));
   printList(flags, 'rules', shown, {
     who: ({ who }) => who,
-    may: ({ may }) => may,
+    may: rightOf,
     on: resourceOf,
+    ...(shown.some(({ host }) => host !== undefined) && { host: ({ host = '*' }: AclRule) => host }),
     source: ({ source }) => (source === 'node' ? 'file' : source),
   });
   if (flags.json !== true && rules.length === 0)
@@ -131,7 +151,12 @@ function disable(flags: BrokerFlags): Promise<void> {
 }
 
 function textOf(rule: AclRule): string {
-  return `${rule.who} may ${rule.may} on ${resourceOf(rule)}`;
+  return `${rule.who} may ${rightOf(rule)} on ${resourceOf(rule)}${rule.host === undefined ? '' : ` from ${rule.host}`}`;
+}
+
+function rightOf({ may, isDeny }: AclRule): string {
+  if (!isDeny) return may;
+  return may === 'all' ? 'nothing' : `not ${may}`;
 }
 
 function resourceOf({ on, name, isPrefix }: AclRule): string {

@@ -18,7 +18,13 @@ import { Field, type Table } from '../exchange/format/field-table.js';
 import type { ApplyEach } from './apply.js';
 import type { Plan, PlannedQueue } from './declarations.js';
 
-const EVERY_RIGHT: Caller['access'] = { principal: '', allows: () => true, mayKnow: () => true, denied: () => {} };
+const EVERY_RIGHT: Caller['access'] = {
+  principal: '',
+  allows: () => true,
+  mayKnow: () => true,
+  isDenied: () => false,
+  denied: () => {},
+};
 const REQUEST = { passive: false, exclusive: false };
 
 export async function declareForAmqp(node: Node, plan: Plan, applyEach: ApplyEach): Promise<void> {

@@ -22,7 +22,7 @@ const OPERATIONS = { configure: 'admin', write: 'produce', read: 'consume' } as 
 /** On whose behalf a virtual host is used: a connection, or the node itself. */
 export interface Caller {
   readonly environment: BrokerConnection['environment'];
-  readonly access: Pick<BrokerConnection['access'], 'allows' | 'mayKnow' | 'denied' | 'principal'>;
+  readonly access: Pick<BrokerConnection['access'], 'allows' | 'mayKnow' | 'isDenied' | 'denied' | 'principal'>;
 }
 
 export class VirtualHost {
@@ -78,10 +78,14 @@ export class VirtualHost {
 
   /**
    * Binding to a stream required the right on its topic. The default exchange has no bindings, so there the publisher needs that
-   * right.
+   * right. It needs none on a queue, but must not be denied it.
    */
   authorizeRoute(exchange: string, queues: readonly Queue[]): void {
-    if (exchange === '') this.authorizeTopics('write', queues);
+    if (exchange !== '') return;
+    this.authorizeTopics('write', queues);
+    for (const { name } of queues)
+      if (this.access.isDenied('produce', { type: 'queue', name }))
+        this.authorize('write', 'queue', unqualify(name).name);
   }
 
   mayUseTopic(permission: 'read' | 'write', name: string): boolean {

@@ -67,9 +67,9 @@ export class Logins {
       authorization !== undefined && this.hasUsers
         ? await this.#check(addressOf(c), ...basicCredentials(authorization))
         : this.#sessionOf(c);
-    if (login !== undefined) return this.#callerFor(login);
+    if (login !== undefined) return this.#callerFor(c, login);
     if (certificate === undefined && !this.#allowAnonymous) return undefined;
-    const access = this.#node.security.accessOf(certificate, 'http');
+    const access = this.#node.security.accessOf(certificate, 'http', addressOf(c));
     return new Caller(access.names.join(', ') || null, access);
   }
 
@@ -87,7 +87,7 @@ export class Logins {
     const secure = c.env.incoming.socket instanceof TLSSocket;
     setCookie(c, this.#cookieName, token, { httpOnly: true, sameSite: 'Strict', secure, path: '/' });
     this.#node.options.onEvent({ level: 'info', event: 'http-login', details: { user: name, client: addressOf(c) } });
-    return this.#callerFor(login);
+    return this.#callerFor(c, login);
   }
 
   logOut(c: Context<HttpEnv>): void {
@@ -113,8 +113,8 @@ export class Logins {
     throw new HttpError(503, 'NOT_ENOUGH_NODES', message);
   }
 
-  #callerFor({ name, user }: Login): Caller {
-    return new Caller(name, this.#node.security.accessOf(name, 'http'), user.tags);
+  #callerFor(c: Context<HttpEnv>, { name, user }: Login): Caller {
+    return new Caller(name, this.#node.security.accessOf(name, 'http', addressOf(c)), user.tags);
   }
 
   #sessionOf(c: Context<HttpEnv>): Login | undefined {

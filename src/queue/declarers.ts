@@ -57,11 +57,15 @@ export async function addDeclarer(
 ): Promise<void> {
   const known = declarersOf(topology, queue);
   if (known.length === 0 || known.includes(client.principal) || !hasAll(client, rights)) return;
+  // A principal includes the client's address, and one user's many hosts must not fill the entries.
+  const accessOf = (principal: string): ClientAccess => node.security.accessOfPrincipal(principal);
+  const [name] = accessOf(client.principal).names;
+  if (known.map(accessOf).some((other) => other.names[0] === name && hasAll(other, rights))) return;
   const value = declarerFor(node, client) ?? ADMINISTRATOR;
   for (const key of keysOf(queue)) {
     const holder = topology.entry(key)?.value as string | undefined;
     if (holder === ADMINISTRATOR) return;
-    if (holder !== undefined && hasAll(node.security.accessOfPrincipal(holder), rights)) continue;
+    if (holder !== undefined && hasAll(accessOf(holder), rights)) continue;
     if (holder !== undefined) await topology.remove(key);
     const stored = await topology.add({ key, value, queue: queue.id });
     if (stored === undefined || stored.value === value) return;

@@ -6,6 +6,7 @@
  */
 import type { X509Certificate } from 'node:crypto';
 import { VarveError } from '../errors.js';
+import { distinguishedName } from './distinguished-name.js';
 
 export class PeerCertificate {
   /**
@@ -13,16 +14,20 @@ export class PeerCertificate {
    * "DNS:…", "URI:…" and "email:…". ACLs match these.
    */
   readonly names: readonly string[];
+  /** The distinguished name, by which Kafka's ACLs know the owner. */
+  readonly subject: string | undefined;
 
-  private constructor(names: readonly string[]) {
+  private constructor(names: readonly string[], subject?: string) {
     this.names = Object.freeze(names);
+    this.subject = subject;
   }
 
-  static from(certificate: Pick<X509Certificate, 'subjectAltName' | 'toLegacyObject'>): PeerCertificate {
+  static from(certificate: Pick<X509Certificate, 'subjectAltName' | 'toLegacyObject' | 'raw'>): PeerCertificate {
     // Several common names come as an array. That is ambiguous, so none is used.
     const commonName: unknown = certificate.toLegacyObject().subject?.CN;
     const subject = typeof commonName === 'string' ? [`CN:${commonName}`] : [];
-    return new PeerCertificate([...subject, ...alternativeNames(certificate.subjectAltName ?? '')]);
+    const names = [...subject, ...alternativeNames(certificate.subjectAltName ?? '')];
+    return new PeerCertificate(names, distinguishedName(certificate.raw));
   }
 
   /** The identity of a client in the node's own process, which needs no proof. */

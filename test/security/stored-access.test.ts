@@ -149,7 +149,7 @@ test("Kafka's rules are stored exactly, and those that cannot be are refused", a
   const resource = { resourceType: 2, resourceName: 'orders-', resourcePatternType: 4 };
   const create = { ...resource, principal: 'User:app', host: '*', operation: 5, permissionType: 3 };
   await admin.createAcls({ acl: [create] });
-  for (const other of [{ permissionType: 2 }, { host: '192.0.2.1' }])
+  for (const other of [{ resourceType: 6 }, { host: 'example.com' }])
     await expect(admin.createAcls({ acl: [{ ...create, ...other }] })).rejects.toMatchObject({
       type: 'INVALID_REQUEST',
     });

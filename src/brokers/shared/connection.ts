@@ -117,6 +117,8 @@ const NO_ACCESS: ClientAccess = {
   allowsSome: no,
   mayOpen: no,
   holds: no,
+  allowsExactly: no,
+  isDenied: no,
   denied() {},
 };
 
@@ -177,7 +179,7 @@ export class BrokerConnection {
     this.#pacer = new Pacer(host.environment, host.counters);
     this.#account = { pool: host.charged, pacer: this.#pacer, counters: host.counters, bytes: 0 };
     if (certificate !== undefined || host.options.allowAnonymous)
-      this.#access = host.security.accessOf(certificate, host.protocol.name);
+      this.#access = host.security.accessOf(certificate, host.protocol.name, this.remote.host);
     this.#output = new Output(socket, host.output, host.unsentBodies, host.environment, () => this.#onSent());
     this.quota = new ClientQuota(host.meters, this, host.counters, () => this.#throttle('produce'));
     this.#handler = host.protocol.accept(this);
@@ -462,7 +464,7 @@ export class BrokerConnection {
   #logIn(user: string): void {
     this.#host.preLogin.set(this, 0);
     this.#user = user;
-    this.#access = this.#host.security.accessOf(user, this.#host.protocol.name);
+    this.#access = this.#host.security.accessOf(user, this.#host.protocol.name, this.remote.host);
   }
 
   async #reportFailure<T>(authentication: Promise<T>): Promise<T> {

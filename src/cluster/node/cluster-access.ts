@@ -2,6 +2,7 @@
 import { checkCallback } from '../../arguments.js';
 import type { AclRule, Policy, StoredChange, VirtualHostSettings } from '../../access/access-model.js';
 import { type AccessState, ruleKey } from '../../access/access-state.js';
+import { BOUNDED_STATE_LEVEL } from '../../controller/controller-state.js';
 import { type Environment, sleep } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import { printable } from '../../input/terminal-text.js';
@@ -114,7 +115,7 @@ export class ClusterAccess {
 
   /**
    * Makes all of the changes, in order, or none. Resolves when they are in effect on every node that this one reaches.
-   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below feature level 5; TIMEOUT, after which they may still take effect
+   * @throws VarveError INVALID_ARGUMENT; UNSUPPORTED_VERSION below the feature level that a change needs; TIMEOUT, after which they may still take effect
    */
   async change(changes: readonly AccessChange[], { by }: ChangeAccessOptions = {}): Promise<void> {
     await this.store(await toStoredChanges(changes), by?.names);
@@ -148,7 +149,7 @@ export class ClusterAccess {
     await checkPatterns(wanted);
     await this.#catchUp();
     for (const change of wanted) this.#checkAgainstNode(change, wanted);
-    const changes = [...wanted, ...this.#keepAdmin(wanted, names)];
+    const changes = [...(await this.#fitToLevel(wanted)), ...this.#keepAdmin(wanted, names)];
     if (changes.length === 0) return;
     await cluster.submit({ type: 'change-access', changes });
     const by = names === undefined ? 'an operator' : printable(names.join(', ') || 'anonymous');
@@ -230,10 +231,38 @@ export class ClusterAccess {
     }
   }
 
+  /**
+   * An earlier release would take a deny rule for one that allows, and ignore a rule's host. So those wait until no node of such a
+   * release can return.
+   */
+  async #fitToLevel(changes: readonly StoredChange[]): Promise<StoredChange[]> {
+    const { controller, cluster } = this.#parts;
+    const rules = changes.flatMap((change) => ('rule' in change ? [change.rule] : []));
+    const needsLevel = rules.some(({ isDeny, host, who }) => isDeny || host !== undefined || who.startsWith('Group:'));
+    let hasLevel = controller.state.hasBegunLevel6;
+    if (!hasLevel && (needsLevel || rules.some(({ isExact }) => isExact))) {
+      const old = controller.nodesBelow(BOUNDED_STATE_LEVEL);
+      hasLevel = old.length === 0;
+      if (hasLevel) await cluster.submit({ type: 'begin-level-6' });
+      else if (needsLevel) {
+        const needs = `rules that deny, or name a host or a group, need feature level ${BOUNDED_STATE_LEVEL} on every node`;
+        throw new VarveError('UNSUPPORTED_VERSION', `${needs}: upgrade and start node ${old.join(', ')} first`);
+      }
+    }
+    return changes.map((change) => {
+      if (!('rule' in change)) return change;
+      const { isDeny, isExact, ...rule } = change.rule;
+      // Adding a rule again must not narrow it.
+      const known = this.#state.rules.get(ruleKey(change.rule));
+      const staysExact = isExact && hasLevel && (known === undefined || known.isExact);
+      return { ...change, rule: { ...rule, ...(isDeny && { isDeny }), ...(staysExact && { isExact }) } };
+    });
+  }
+
   /** The first rule would take every right from the client that adds it, even the right to add a second one. */
   #keepAdmin(changes: readonly StoredChange[], names: readonly string[] | undefined): StoredChange[] {
     const { security } = this.#parts;
-    if (names === undefined || !security.followsStoredRules || security.binds(names)) return [];
+    if (names === undefined || !security.followsStoredRules || security.binds({ names })) return [];
     if (!changes.some(({ type }) => type === 'add-rule')) return [];
     const rule: AclRule = { who: names[0] ?? ANONYMOUS, may: 'admin', on: 'cluster', name: '', isPrefix: false };
     return [{ type: 'add-rule', rule }];

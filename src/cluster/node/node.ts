@@ -574,7 +574,7 @@ export class Node {
     }
     connection.setIdleTimeout(CLIENT_IDLE_MS);
     if (handshake.kind === 'client') {
-      new ClientSession(connection, this.#sessionHost(0), this.#security.accessOf(certificate));
+      new ClientSession(connection, this.#sessionHost(0), this.#security.accessOf(certificate, connection.remote));
       this.#activity.addClient(connection, certificate);
     } else
       new ClientSession(

@@ -24,6 +24,7 @@ export interface BindingFilter {
 
 /** The wildcard for a filter's numeric fields. */
 const ANY = 1;
+const DENY = 2;
 const ALLOW = 3;
 const PATTERN = { match: 2, literal: 3, prefixed: 4 };
 const CLUSTER_NAME = 'kafka-cluster';
@@ -52,45 +53,44 @@ const OPERATIONS: ReadonlyMap<AclRight, number> = new Map([
 
 /** @throws KafkaError INVALID_REQUEST */
 export function ruleOf(binding: Binding): AclRule {
-  const { resourceName, patternType, principal } = binding;
+  const { resourceName, patternType, principal, host, permissionType } = binding;
   const [on, may] = [keyOf(TYPES, binding.resourceType), keyOf(OPERATIONS, binding.operation)];
-  if (binding.permissionType !== ALLOW) throw invalid('Only ALLOW rules are supported: what no rule allows is denied.');
-  if (binding.host !== '*') throw invalid('Rules for single hosts are not supported: use the host "*".');
+  if (permissionType !== ALLOW && permissionType !== DENY) throw invalid('The permission type must be ALLOW or DENY.');
   if (on === undefined) throw invalid('Rules are supported on topics, groups, transactional ids and the cluster.');
   if (may === undefined) throw invalid(`Operation ${binding.operation} is not supported.`);
   if (patternType !== PATTERN.literal && patternType !== PATTERN.prefixed)
     throw invalid('The pattern type must be LITERAL or PREFIXED.');
   if (resourceName === '') throw invalid('The resource name is empty.');
-  if (/^User:(?:.*,\s*)?CN=/.test(principal))
-    throw invalid('A certificate is named by its common name, as in "CN:orders", not by its distinguished name.');
-  const who = principal === EVERYBODY ? '*' : principal;
-  if (on === 'cluster') {
-    if (resourceName !== CLUSTER_NAME) throw invalid(`The name of the cluster resource is "${CLUSTER_NAME}".`);
-    return { who, may, on, name: '', isPrefix: false };
-  }
+  if (on === 'cluster' && resourceName !== CLUSTER_NAME)
+    throw invalid(`The name of the cluster resource is "${CLUSTER_NAME}".`);
   const isWildcard = patternType === PATTERN.literal && resourceName === '*';
   return {
-    who,
+    who: principal === EVERYBODY ? '*' : principal,
     may,
     on,
-    name: isWildcard ? '' : resourceName,
-    isPrefix: isWildcard || patternType === PATTERN.prefixed,
+    name: isWildcard || on === 'cluster' ? '' : resourceName,
+    isPrefix: on !== 'cluster' && (isWildcard || patternType === PATTERN.prefixed),
+    ...(permissionType === DENY && { isDeny: true }),
+    ...(host !== '*' && { host }),
+    ...(permissionType === ALLOW && (may === 'produce' || may === 'consume') && { isExact: true }),
   };
 }
 
 /** None for a rule on queues or exchanges; several for `admin`, and for a rule on everything. */
-export function bindingsOf({ who, may, on, name, isPrefix }: AclRule): Binding[] {
+export function bindingsOf({ who, may, on, name, isPrefix, isDeny, host = '*' }: AclRule): Binding[] {
+  // Denying `admin` takes nothing on a transactional id.
+  const isVoid = (type: AclRule['on']): boolean => isDeny === true && may === 'admin' && type === 'transactionalId';
   return [...TYPES]
-    .filter(([type]) => on === type || on === 'all')
+    .filter(([type]) => (on === type || on === 'all') && !isVoid(type))
     .flatMap(([type, resourceType]) =>
       partsOf(may, type).map((right) => ({
         resourceType,
         resourceName: type === 'cluster' ? CLUSTER_NAME : name || '*',
         patternType: isPrefix && name !== '' ? PATTERN.prefixed : PATTERN.literal,
         principal: who === '*' ? EVERYBODY : who,
-        host: '*',
+        host,
         operation: OPERATIONS.get(right)!,
-        permissionType: ALLOW,
+        permissionType: isDeny ? DENY : ALLOW,
       })),
     );
 }
