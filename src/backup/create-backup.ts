@@ -6,7 +6,6 @@
  * compaction drops a record for a later one. Then a new cut is taken and the files are extended to it. Each such pass copies only
  * what was written during the one before.
  */
-import { readdir } from 'node:fs/promises';
 import { ClusterClient } from '../client/cluster-client.js';
 import type { NodeLink } from '../client/node-link.js';
 import type { ClientOptions } from '../client/options.js';
@@ -17,15 +16,16 @@ import { CONTROLLER_TOPIC } from '../topic-name.js';
 import { BROKER_SAFETY_LEVEL } from '../controller/controller-state.js';
 import { VarveError } from '../errors.js';
 import { inParallel } from '../in-parallel.js';
+import { isStoreUrl, openObjectStore } from '../objects/store-url.js';
 import { FrameType, type ListLogsReplyHeader } from '../rpc/protocol.js';
-import { makeRoot } from '../store/store.js';
-import { onFiles } from './files.js';
+import { type BackupTarget, folderTarget } from './backup-target.js';
 import { type Bounds, LogCopy, type Source } from './log-copy.js';
-import { type BackupLog, type BackupManifest, fileOf, writeManifest } from './manifest.js';
+import { type BackupLog, type BackupManifest, fileOf } from './manifest.js';
+import { storeTarget } from './store-target.js';
 
 /** The options of a client, and where the backup goes. */
 export interface BackupOptions extends ClientOptions {
-  /** Must be missing or empty. */
+  /** A missing or empty directory, or the URL of an object store, where only what the last backup lacks is uploaded. */
   readonly directory: string;
   /** Called when a partition has been copied. A later cut may still extend the copy. */
   readonly onProgress?: (log: BackupLog) => void;
@@ -47,30 +47,38 @@ const MAX_PASSES = 10;
 /**
  * Backs up a running cluster: docs/guides/operations.md. Every partition needs a leader.
  * @throws VarveError INVALID_ARGUMENT if the directory is not empty; TIMEOUT, also if no consistent cut can be copied;
- *   NOT_AUTHORIZED, UNSUPPORTED_VERSION, DISK_FULL, DISK_FAILED; the signal's reason
+ *   NOT_AUTHORIZED, UNSUPPORTED_VERSION, DISK_FULL, DISK_FAILED, OBJECT_STORE_UNAVAILABLE; the signal's reason
  */
 export async function createBackup(options: BackupOptions): Promise<BackupManifest> {
   const { directory, onProgress, onOvertaken, signal, ...client } = options;
+  const store = isStoreUrl(directory) ? openObjectStore(directory) : undefined;
   const cluster = new ClusterClient(resolveClientOptions(client));
   try {
     signal?.throwIfAborted();
     const startedAt = new Date().toISOString();
     const { clusterId, nodes } = await cluster.fetchMetadata();
     const isConsistent = (await Promise.all(nodes.map(({ id }) => supportsCuts(cluster, id)))).every(Boolean);
-    await makeEmptyDirectory(directory);
-    const copies = await (isConsistent ? copyCut : copyInOrder)(cluster, options);
-    signal?.throwIfAborted();
+    const target = await (store === undefined
+      ? folderTarget(directory)
+      : storeTarget(store, clusterId, await compactedTopicIds(cluster), signal));
+    let copies: LogCopy[];
+    try {
+      copies = await (isConsistent ? copyCut : copyInOrder)(cluster, target, options);
+      signal?.throwIfAborted();
+    } catch (error) {
+      await target.abandon?.();
+      throw error;
+    }
     for (const { isOvertaken, log } of copies) if (isOvertaken) onOvertaken?.(log);
     const logs = copies.map(({ log }) => log);
-    const manifest = { clusterId, startedAt, finishedAt: new Date().toISOString(), isConsistent, logs };
-    await writeManifest(directory, manifest);
-    return manifest;
+    return await target.finish({ clusterId, startedAt, finishedAt: new Date().toISOString(), isConsistent, logs });
   } finally {
     cluster.close();
   }
 }
 
-async function copyCut(cluster: ClusterClient, { directory, signal, onProgress }: BackupOptions): Promise<LogCopy[]> {
+async function copyCut(cluster: ClusterClient, target: BackupTarget, options: BackupOptions): Promise<LogCopy[]> {
+  const { signal, onProgress } = options;
   const copies = new Map<string, LogCopy>();
   const reported = new Set<LogCopy>();
   for (let pass = 1; ; pass++) {
@@ -80,7 +88,7 @@ async function copyCut(cluster: ClusterClient, { directory, signal, onProgress }
     for (const [topic, topicId, partitions] of responseOf(reply) as Cut) {
       for (const [partition, [start, end, hiddenBelow, isMachine]] of partitions.entries()) {
         const file = fileOf({ topicId, partition });
-        if (!copies.has(file)) copies.set(file, new LogCopy(cluster, { topic, topicId, partition }, directory));
+        if (!copies.has(file)) copies.set(file, new LogCopy(cluster, { topic, topicId, partition }, target));
         cut.set(copies.get(file)!, { start, end, hiddenBelow, isMachine });
       }
     }
@@ -112,8 +120,8 @@ async function copyCut(cluster: ClusterClient, { directory, signal, onProgress }
  *   4. The controller's log, so that it has allocated every producer id in the copied batches. A restored cluster that gave one
  *      out again would drop the new producer's records as duplicates.
  */
-async function copyInOrder(cluster: ClusterClient, options: BackupOptions): Promise<LogCopy[]> {
-  const { directory, signal, onProgress } = options;
+async function copyInOrder(cluster: ClusterClient, target: BackupTarget, options: BackupOptions): Promise<LogCopy[]> {
+  const { signal, onProgress } = options;
   const sources = await listSources(cluster);
   const copies: LogCopy[] = [];
   const step = ({ topic }: Source): number => LATE_STEPS.get(topic) ?? (topic.startsWith('__') ? 1 : 2);
@@ -121,7 +129,7 @@ async function copyInOrder(cluster: ClusterClient, options: BackupOptions): Prom
     const firstBounds = new Map<LogCopy, Bounds>();
     const ofStep = sources.filter((source) => step(source) === number);
     await inParallel(ofStep, PARALLEL_BOUNDS, async (source) => {
-      const copy = new LogCopy(cluster, source, directory);
+      const copy = new LogCopy(cluster, source, target);
       await unlessDeleted(cluster, copy, async () => firstBounds.set(copy, await copy.currentBounds()));
     });
     await inParallel(firstBounds, PARALLEL_COPIES, ([copy, first]) =>
@@ -161,15 +169,8 @@ async function supportsCuts(cluster: ClusterClient, node: number): Promise<boole
   return link?.peer.id !== node || link.featureLevel >= BROKER_SAFETY_LEVEL;
 }
 
-async function makeEmptyDirectory(directory: string): Promise<void> {
-  if (typeof directory !== 'string' || directory === '') {
-    throw new VarveError('INVALID_ARGUMENT', 'the backup directory is missing: expected a path');
-  }
-  await makeRoot(directory);
-  const names = await onFiles(directory, () => readdir(directory), 'INVALID_ARGUMENT');
-  const other = names.find((name) => name !== 'lost+found');
-  if (other === undefined) return;
-  throw new VarveError('INVALID_ARGUMENT', `${directory} is not empty (${other}): give each backup a new directory`);
+async function compactedTopicIds(cluster: ClusterClient): Promise<Set<string>> {
+  return new Set((await listSources(cluster)).flatMap(({ topicId, isCompacted }) => (isCompacted ? topicId : [])));
 }
 
 async function listSources(cluster: ClusterClient): Promise<Source[]> {

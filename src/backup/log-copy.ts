@@ -1,7 +1,4 @@
-/** One partition's file in a backup that is being created. It grows from one cut to the next. */
-import { createHash, type Hash } from 'node:crypto';
-import { type FileHandle, open, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+/** One partition's copy in a backup that is being created. It grows from one cut to the next. */
 import type { ClusterClient } from '../client/cluster-client.js';
 import type { LogPieceHeader } from '../cluster/session/backup-requests.js';
 import { VarveError } from '../errors.js';
@@ -10,8 +7,9 @@ import { encodeEmptyBatch, hasRemovedMarkersAt, isEmptyAt } from '../record/empt
 import { OpenTransactions } from '../record/open-transactions.js';
 import { baseOffsetAt, batchSizeAt, epochAt, lastOffsetAt } from '../record/record-batch.js';
 import { FrameType, type LogBoundsReplyHeader } from '../rpc/protocol.js';
-import { onFiles } from './files.js';
-import { type BackupLog, fileOf } from './manifest.js';
+import type { BackupTarget, LogSink } from './backup-target.js';
+import type { BackupLog } from './manifest.js';
+import { patiently } from './stored-backups.js';
 
 export interface Source extends Pick<BackupLog, 'topic' | 'topicId' | 'partition'> {
   /** Needed only for older nodes, which do not report whether a batch was compacted. */
@@ -26,12 +24,10 @@ export interface Bounds extends Pick<BackupLog, 'start' | 'end' | 'hiddenBelow'>
 interface Copied {
   readonly start: number;
   readonly hiddenBelow: number;
-  readonly hash: Hash;
   readonly open: OpenTransactions;
   end: number;
-  /** The last batch's epoch. */
+  /** The last batch's epoch; -1 before the first read. */
   epoch: number;
-  bytes: number;
 }
 
 /** How often one partition's copy may restart because the log start overtook it. */
@@ -42,20 +38,20 @@ export class LogCopy {
   /** Retention or a deletion removed records before they could be copied. */
   isOvertaken = false;
   readonly #cluster: ClusterClient;
-  readonly #path: string;
+  readonly #sink: LogSink;
   #copied: Copied | undefined;
 
-  constructor(cluster: ClusterClient, source: Source, directory: string) {
+  constructor(cluster: ClusterClient, source: Source, target: BackupTarget) {
     this.source = source;
     this.#cluster = cluster;
-    this.#path = join(directory, fileOf(source));
+    this.#sink = target.sinkOf(source);
   }
 
   /** Valid once `extend` has returned true. */
   get log(): BackupLog {
     const { topic, topicId, partition } = this.source;
-    const { start, end, hiddenBelow, bytes, hash } = this.#copied!;
-    return { topic, topicId, partition, start, end, hiddenBelow, bytes, sha256: hash.copy().digest('hex') };
+    const { start, end, hiddenBelow } = this.#copied!;
+    return { topic, topicId, partition, start, end, hiddenBelow, ...this.#sink.summary };
   }
 
   async currentBounds(): Promise<Bounds> {
@@ -89,34 +85,22 @@ export class LogCopy {
 
   async remove(): Promise<void> {
     this.#copied = undefined;
-    await onFiles(this.#path, () => rm(this.#path, { force: true }));
+    await this.#sink.remove();
   }
 
   async #append({ start, end, hiddenBelow }: Bounds, signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#copied !== undefined && this.#copied.end >= end) return true;
-    const flags = this.#copied === undefined ? 'wx' : 'a';
-    this.#copied ??= {
-      start,
-      hiddenBelow,
-      hash: createHash('sha256'),
-      open: new OpenTransactions(),
-      end: start,
-      epoch: -1,
-      bytes: 0,
-    };
-    return onFiles(this.#path, async () => {
-      const file = await open(this.#path, flags, 0o600);
-      return this.#copyBatches(this.#copied!, end, file, signal).finally(() => file.close());
-    });
+    this.#copied ??= { start, hiddenBelow, open: new OpenTransactions(), end: this.#sink.begin(start, end), epoch: -1 };
+    return this.#copyBatches(this.#copied, end, signal).finally(() => this.#sink.pause());
   }
 
-  async #copyBatches(copied: Copied, end: number, file: FileHandle, signal: AbortSignal | undefined): Promise<boolean> {
+  async #copyBatches(copied: Copied, end: number, signal: AbortSignal | undefined): Promise<boolean> {
     const { topic, partition, isCompacted } = this.source;
     let isFaithful = true;
     while (copied.end < end) {
       signal?.throwIfAborted();
       const offset = copied.end;
-      const { header, body } = await this.#ask(FrameType.ReadLog, offset, copied.epoch, end);
+      const { header, body } = await patiently(() => this.#ask(FrameType.ReadLog, offset, copied.epoch, end), signal);
       const [highWatermark, isOriginal] = header as LogPieceHeader;
       // Compaction may have removed a record in favour of one after `end`.
       if (isOriginal === undefined && isCompacted) end = highWatermark;
@@ -132,19 +116,18 @@ export class LogCopy {
       let length = 0;
       for (; length < batches.length && copied.end < end; length += batchSizeAt(batches, length)) {
         // Compaction has removed the marker of records that were copied before.
-        if (!copied.open.add(batches, length)) {
-          await this.remove();
-          return false;
-        }
+        if (!copied.open.add(batches, length)) return this.#discard();
         copied.end = lastOffsetAt(batches, length) + 1;
         copied.epoch = epochAt(batches, length);
       }
-      copied.hash.update(batches.subarray(0, length));
-      await file.appendFile(batches.subarray(0, length));
-      copied.bytes += length;
+      if (!(await this.#sink.append(batches.subarray(0, length), isOriginal === true))) return this.#discard();
     }
-    await file.sync();
-    return isFaithful;
+    return (await this.#sink.sync()) ? isFaithful : this.#discard();
+  }
+
+  async #discard(): Promise<false> {
+    await this.remove();
+    return false;
   }
 
   async #ask(type: FrameType, ...fields: number[]): ReturnType<ClusterClient['requestLeader']> {

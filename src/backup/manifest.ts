@@ -1,5 +1,5 @@
 /**
- * A backup is a directory:
+ * A backup outside an object store (stored-backups.ts) is a directory:
  *
  *   <topic id>-<partition>.batches   the record batches of one partition as its leader stores them, control batches included
  *   manifest.json                    {"sha256": of the next member as compact JSON, "backup": Manifest}
@@ -25,7 +25,7 @@ export interface BackupLog {
   readonly end: number;
   /** For dense offsets: hidden batches below `start`. */
   readonly hiddenBelow: number;
-  /** Size and checksum of its file. */
+  /** Size and checksum of its file. In an object store: the size of its chunks, and a checksum of theirs. */
   readonly bytes: number;
   readonly sha256: string;
 }
@@ -40,6 +40,10 @@ export interface BackupManifest {
   readonly isConsistent?: boolean;
   /** Includes the internal logs. */
   readonly logs: readonly BackupLog[];
+  /** Only in an object store: its name there. */
+  readonly id?: string;
+  /** Only in an object store: the bytes that it did not share with an earlier backup. */
+  readonly uploadedBytes?: number;
 }
 
 export function fileOf({ topicId, partition }: Pick<BackupLog, 'topicId' | 'partition'>): string {
@@ -47,8 +51,7 @@ export function fileOf({ topicId, partition }: Pick<BackupLog, 'topicId' | 'part
 }
 
 export async function writeManifest(directory: string, manifest: BackupManifest): Promise<void> {
-  const backup = { formatVersion: FORMAT_VERSION, ...manifest };
-  await replaceFile(directory, MANIFEST_FILE, `${JSON.stringify({ sha256: checksum(backup), backup }, null, 1)}\n`);
+  await replaceFile(directory, MANIFEST_FILE, encodeSealed(versioned(manifest), 1));
 }
 
 /** @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
@@ -57,11 +60,22 @@ export async function readManifest(directory: string): Promise<BackupManifest> {
   if (!names.includes(MANIFEST_FILE)) {
     const problem = names.some((name) => name.endsWith('.batches'))
       ? 'is an incomplete backup: it was interrupted, or is still being written or copied'
-      : 'is not a backup';
+      : names.includes('backups')
+        ? 'is not a backup; if it is an object store, name it with file://'
+        : 'is not a backup';
     throw new VarveError('INVALID_BACKUP', `${directory} ${problem} (it has no ${MANIFEST_FILE})`);
   }
   const path = join(directory, MANIFEST_FILE);
-  const backup = parse(await onFiles(path, () => readFile(path, 'utf8'), 'INVALID_BACKUP'));
+  return decodeManifest(await onFiles(path, () => readFile(path, 'utf8'), 'INVALID_BACKUP'), path);
+}
+
+export function versioned(manifest: object): object {
+  return { formatVersion: FORMAT_VERSION, ...manifest };
+}
+
+/** @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
+export function decodeManifest(text: string, path: string): BackupManifest {
+  const backup = decodeSealed<BackupManifest & { readonly formatVersion: number }>(text);
   if (backup === undefined) throw new VarveError('INVALID_BACKUP', `${path} is corrupted: use another backup`);
   const { formatVersion, ...manifest } = backup;
   if (formatVersion !== FORMAT_VERSION) {
@@ -76,8 +90,13 @@ export async function readManifest(directory: string): Promise<BackupManifest> {
   return manifest;
 }
 
+/** JSON with a checksum. */
+export function encodeSealed(backup: object, indent = 0): string {
+  return `${JSON.stringify({ sha256: checksum(backup), backup }, null, indent)}\n`;
+}
+
 /** Undefined if the checksum does not match. */
-function parse(text: string): (BackupManifest & { readonly formatVersion: number }) | undefined {
+export function decodeSealed<T>(text: string): T | undefined {
   try {
     const { sha256, backup } = JSON.parse(text.replace(/^\uFEFF/, ''));
     return sha256 === checksum(backup) ? backup : undefined;

@@ -16,14 +16,16 @@ import { VarveError } from '../errors.js';
 import type { Log } from '../log/log.js';
 import { checkOptionNames } from '../arguments.js';
 import { readOwner, type Store } from '../store/store.js';
-import { type BackupLog, type BackupManifest, fileOf, readManifest } from './manifest.js';
+import { type BackupLog, type BackupManifest, fileOf } from './manifest.js';
 import { OfflineNode, openOffline, replay } from './offline-node.js';
-import { readBatches } from './verify-backup.js';
+import { type OpenBackup, openBackup } from './verify-backup.js';
 
 /** Options of `restoreBackup`. */
 export interface RestoreOptions {
-  /** The folder of the backup. */
+  /** The directory of the backup, or the URL of the object store that has it. */
   readonly directory: string;
+  /** The id of a backup in the object store. Default: the newest. */
+  readonly backup?: string;
   /** Must be missing or empty. */
   readonly dataDirectory: string;
   /** The new cluster's id. It must differ from that of the backup. */
@@ -36,17 +38,19 @@ export interface RestoreOptions {
   readonly onProgress?: (log: BackupLog) => void;
 }
 
-const OPTION_NAMES = ['directory', 'dataDirectory', 'clusterId', 'nodeId', 'clearRetention', 'onProgress'];
+const OPTION_NAMES = ['directory', 'backup', 'dataDirectory', 'clusterId', 'nodeId', 'clearRetention', 'onProgress'];
 const MAX_EPOCH = 2 ** 31 - 1;
 
 /**
  * Verifies a backup and restores it: docs/guides/operations.md. After a failure the data directory is empty again.
- * @throws VarveError INVALID_BACKUP, INVALID_ARGUMENT, DIRECTORY_MISMATCH if the data directory is in use; DISK_FULL, DISK_FAILED
+ * @throws VarveError INVALID_BACKUP, INVALID_ARGUMENT, DIRECTORY_MISMATCH if the data directory is in use; DISK_FULL, DISK_FAILED,
+ *   OBJECT_STORE_UNAVAILABLE
  */
 export async function restoreBackup(options: RestoreOptions): Promise<BackupManifest> {
   checkOptionNames(options, OPTION_NAMES);
   const { directory, dataDirectory, clusterId, nodeId = 1 } = options;
-  const manifest = await readManifest(directory);
+  const backup = await openBackup(directory, options.backup);
+  const { manifest } = backup;
   if (clusterId === undefined || clusterId === manifest.clusterId) {
     throw new VarveError(
       'INVALID_ARGUMENT',
@@ -63,7 +67,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<BackupMani
   const foreign = await readdir(dataDirectory).catch((): string[] => []);
   const store = await openOffline(dataDirectory, { clusterId, nodeId });
   try {
-    await restoreInto(store, manifest, options);
+    await restoreInto(store, backup, options);
     return manifest;
   } catch (error) {
     await store.close().catch(() => {});
@@ -79,8 +83,9 @@ async function removeAllBut(directory: string, kept: readonly string[]): Promise
   for (const name of names) if (!kept.includes(name)) await rm(join(directory, name), { recursive: true });
 }
 
-async function restoreInto(store: Store, manifest: BackupManifest, options: RestoreOptions): Promise<void> {
-  const { directory, dataDirectory, clusterId, clearRetention = false, onProgress } = options;
+async function restoreInto(store: Store, backup: OpenBackup, options: RestoreOptions): Promise<void> {
+  const { manifest } = backup;
+  const { dataDirectory, clusterId, clearRetention = false, onProgress } = options;
   const node = new OfflineNode(store, dataDirectory);
   await node.begin();
   const saved = new Map(manifest.logs.map((log) => [fileOf(log), log]));
@@ -88,7 +93,7 @@ async function restoreInto(store: Store, manifest: BackupManifest, options: Rest
   /** A partition that was created during the backup is empty. */
   const fill = async (log: Log, oldTopicId: string, settings: TopicSettings): Promise<void> => {
     const source = saved.get(fileOf({ topicId: oldTopicId, partition: log.partition }));
-    if (source !== undefined) await copyInto(log, directory, source);
+    if (source !== undefined) await copyInto(log, backup, source);
     await node.claim(log, settings);
     if (source !== undefined) onProgress?.(source);
   };
@@ -123,9 +128,9 @@ async function restoreInto(store: Store, manifest: BackupManifest, options: Rest
   await node.finish();
 }
 
-async function copyInto(log: Log, directory: string, source: BackupLog): Promise<void> {
+async function copyInto(log: Log, backup: OpenBackup, source: BackupLog): Promise<void> {
   if (source.start > 0) log.reset(source.start, -1, undefined, source.hiddenBelow);
-  await readBatches(directory, source, async (batches) => {
+  await backup.readBatches(source, async (batches) => {
     await log.whenWritable();
     log.appendReplicated(batches, 0, batches.length, MAX_EPOCH);
   });

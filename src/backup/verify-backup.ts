@@ -1,34 +1,58 @@
-/** Reads the files of a backup and checks them against its manifest. */
+/** Reads the files or chunks of a backup and checks them against its manifest. */
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
+import { checkOptionNames } from '../arguments.js';
 import { VarveError } from '../errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
-import { BATCH_HEADER_BYTES, batchSizeAt } from '../record/record-batch.js';
+import { bodyOf, type ObjectBody, type ObjectStore } from '../objects/object-store.js';
+import { isStoreUrl, openObjectStore } from '../objects/store-url.js';
+import { BATCH_HEADER_BYTES, batchSizeAt, lastOffsetAt } from '../record/record-batch.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 import { MAX_BATCH_BYTES } from '../rpc/protocol.js';
 import { onFiles } from './files.js';
 import { type BackupLog, type BackupManifest, fileOf, readManifest } from './manifest.js';
+import { type Chunk, findBackup, keyOf, readObject } from './stored-backups.js';
 
-/**
- * Checks that a backup is complete and that every checksum matches. Needs no cluster.
- * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION
- */
-export async function verifyBackup(directory: string): Promise<BackupManifest> {
-  const manifest = await readManifest(directory);
-  for (const log of manifest.logs) await readBatches(directory, log, async () => {});
-  return manifest;
+const CHUNKS_AHEAD = 3;
+
+type Take = (batches: Buffer) => Promise<void>;
+
+export interface OpenBackup {
+  readonly manifest: BackupManifest;
+  /**
+   * Calls `take` with consecutive runs of whole batches whose CRCs match. A file's checksum is known only at its end.
+   * @throws VarveError INVALID_BACKUP
+   */
+  readBatches(log: BackupLog, take: Take): Promise<void>;
 }
 
 /**
- * Calls `take` with consecutive runs of whole batches whose CRCs match. The file's checksum is known only at the end.
- * @throws VarveError INVALID_BACKUP
+ * Checks that a backup is complete and that every checksum matches. Needs no cluster.
+ * @param directory a path, or the URL of an object store
+ * @param options `backup`: which backup of the object store; default: the newest
+ * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION, OBJECT_STORE_UNAVAILABLE
  */
-export async function readBatches(
-  directory: string,
-  log: BackupLog,
-  take: (batches: Buffer) => Promise<void>,
-): Promise<void> {
+export async function verifyBackup(directory: string, options?: { readonly backup?: string }): Promise<BackupManifest> {
+  // `directories.map(verifyBackup)` passes an index.
+  if (typeof options === 'object') checkOptionNames(options, ['backup']);
+  const { manifest, readBatches } = await openBackup(directory, options?.backup);
+  for (const log of manifest.logs) await readBatches(log, async () => {});
+  return manifest;
+}
+
+export async function openBackup(directory: string, id: string | undefined): Promise<OpenBackup> {
+  if (isStoreUrl(directory)) {
+    const store = openObjectStore(directory);
+    const { chunks, ...manifest } = await findBackup(store, id);
+    return { manifest, readBatches: (log, take) => readChunks(store, chunks[fileOf(log)]!, log, take) };
+  }
+  if (id !== undefined)
+    throw new VarveError('INVALID_ARGUMENT', 'a directory holds one backup: an id goes with an s3:// or file:// URL');
+  return { manifest: await readManifest(directory), readBatches: (log, take) => readFile(directory, log, take) };
+}
+
+async function readFile(directory: string, log: BackupLog, take: Take): Promise<void> {
   const path = join(directory, fileOf(log));
   const name = `${path} (${log.topic}-${log.partition})`;
   const corrupted = (why: string): VarveError =>
@@ -37,37 +61,72 @@ export async function readBatches(
     name,
     async () => {
       const file = await open(path, 'r');
+      const read = async (position: number, length: number): Promise<Buffer> => {
+        const buffer = Buffer.allocUnsafe(length);
+        return buffer.subarray(0, (await file.read(buffer, 0, length, position)).bytesRead);
+      };
       try {
-        const { size } = await file.stat();
-        if (size !== log.bytes) throw corrupted(`it has ${size} bytes instead of ${log.bytes}`);
-        const hash = createHash('sha256');
-        for (let position = 0; position < size; ) {
-          const read = async (bytes: number): Promise<Buffer> => {
-            const buffer = Buffer.allocUnsafe(Math.min(size - position, bytes));
-            return buffer.subarray(0, (await file.read(buffer, 0, buffer.length, position)).bytesRead);
-          };
-          let piece = await read(MAX_BATCH_BYTES);
-          // A larger batch is taken alone.
-          const first = piece.length === MAX_BATCH_BYTES ? batchSizeAt(piece, 0) : 0;
-          if (first > piece.length && first <= MAX_STORED_BATCH_BYTES) piece = await read(first);
-          const batches = wholeBatches(piece);
-          if (batches.length === 0) throw corrupted(`the batch at byte ${position} has an invalid length`);
-          const corruption = findCorruption([batches], log.start);
-          if (corruption !== undefined)
-            throw corrupted(`the batch at offset ${corruption.offset}: ${corruption.fault}`);
-          hash.update(batches);
-          position += batches.length;
-          await take(batches).catch((error: unknown) => {
-            throw error instanceof VarveError && error.code === 'CORRUPT_BATCH' ? corrupted(error.message) : error;
-          });
-        }
-        if (hash.digest('hex') !== log.sha256) throw corrupted('its SHA-256 does not match the manifest');
+        await readChecked({ size: (await file.stat()).size, read }, log, corrupted, take);
       } finally {
         await file.close();
       }
     },
     'INVALID_BACKUP',
   );
+}
+
+async function readChunks(store: ObjectStore, chunks: readonly Chunk[], log: BackupLog, take: Take): Promise<void> {
+  const ahead: Promise<Buffer | undefined>[] = [];
+  for (const [i, chunk] of chunks.entries()) {
+    for (const next of chunks.slice(i + ahead.length, i + 1 + CHUNKS_AHEAD)) {
+      ahead.push(readObject(store, keyOf(next)));
+      // It is awaited later.
+      ahead.at(-1)!.catch(() => {});
+    }
+    const name = `${keyOf(chunk)} in ${store.location} (${log.topic}-${log.partition})`;
+    const advice = 'Other backups may share it. Delete the object, and the next backup uploads it again';
+    const corrupted = (why: string): VarveError =>
+      new VarveError('INVALID_BACKUP', `${name} is corrupted: ${why}. ${advice}`);
+    const bytes = await ahead.shift();
+    if (bytes === undefined)
+      throw new VarveError('INVALID_BACKUP', `${name} is missing. Use another backup, or create a new one`);
+    await readChecked(bodyOf(bytes), chunk, corrupted, async (batches) => {
+      // Retention may have moved the log start into a chunk of an earlier backup.
+      let position = 0;
+      while (position < batches.length && lastOffsetAt(batches, position) < log.start)
+        position += batchSizeAt(batches, position);
+      if (position < batches.length) await take(batches.subarray(position));
+    });
+  }
+}
+
+async function readChecked(
+  body: ObjectBody,
+  expected: Pick<BackupLog, 'start' | 'bytes' | 'sha256'>,
+  corrupted: (why: string) => VarveError,
+  take: Take,
+): Promise<void> {
+  const { size } = body;
+  if (size !== expected.bytes) throw corrupted(`it has ${size} bytes instead of ${expected.bytes}`);
+  const hash = createHash('sha256');
+  for (let position = 0; position < size; ) {
+    const read = async (bytes: number): Promise<Buffer> =>
+      (await body.read(position, Math.min(size - position, bytes))) as Buffer;
+    let piece = await read(MAX_BATCH_BYTES);
+    // A larger batch is taken alone.
+    const first = piece.length === MAX_BATCH_BYTES ? batchSizeAt(piece, 0) : 0;
+    if (first > piece.length && first <= MAX_STORED_BATCH_BYTES) piece = await read(first);
+    const batches = wholeBatches(piece);
+    if (batches.length === 0) throw corrupted(`the batch at byte ${position} has an invalid length`);
+    const corruption = findCorruption([batches], expected.start);
+    if (corruption !== undefined) throw corrupted(`the batch at offset ${corruption.offset}: ${corruption.fault}`);
+    hash.update(batches);
+    position += batches.length;
+    await take(batches).catch((error: unknown) => {
+      throw error instanceof VarveError && error.code === 'CORRUPT_BATCH' ? corrupted(error.message) : error;
+    });
+  }
+  if (hash.digest('hex') !== expected.sha256) throw corrupted('its SHA-256 does not match the manifest');
 }
 
 function wholeBatches(bytes: Buffer): Buffer {

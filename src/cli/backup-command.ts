@@ -1,21 +1,30 @@
-/** `varve backup`: back up a running cluster, verify a backup, and restore it as a new cluster. */
+/** `varve backup`: back up a running cluster, verify a backup, restore it as a new cluster, and list and prune backups. */
 import { Command } from 'commander';
 import { createBackup } from '../backup/create-backup.js';
 import type { BackupLog, BackupManifest } from '../backup/manifest.js';
+import { pruneBackups } from '../backup/prune-backups.js';
 import { restoreBackup } from '../backup/restore-backup.js';
+import { type BackupEntry, listBackups } from '../backup/stored-backups.js';
 import { verifyBackup } from '../backup/verify-backup.js';
 import { isInternalTopic } from '../topic-name.js';
 import { isReservedTopicName } from '../controller/internal-topics.js';
 import { VarveError } from '../errors.js';
-import { shellWord } from '../input/terminal-text.js';
+import { argument } from '../input/argument.js';
+import { printable, shellWord } from '../input/terminal-text.js';
+import { parseInteger } from '../input/values.js';
+import { openObjectStore } from '../objects/store-url.js';
 import { type BrokerFlags, explained, nodeId, print, withBroker } from './broker-command.js';
 import { plural } from './reports/plural.js';
 import { ProgressLine } from './reports/progress-line.js';
 import { tlsOf } from './tls-flags.js';
 
 const EXIT_CODES = 'Exit code: 0 success, 1 failure, 2 usage error.';
+const BACKUP_ARGUMENT = ['<directory>', 'the backup, or the URL of the object store that has it'] as const;
+const BACKUP_FLAG = ['--backup <id>', 'which backup of the object store (default: the newest)'] as const;
+const STORE_ARGUMENT = ['<url>', 'the object store: s3://bucket/prefix or file:///path'] as const;
 
 interface RestoreFlags {
+  readonly backup?: string;
   readonly data: string;
   readonly clusterId: string;
   readonly id: number;
@@ -24,36 +33,40 @@ interface RestoreFlags {
 }
 
 export function backupCommand(): Command {
-  const command = new Command('backup').description('create, verify and restore backups');
+  const command = new Command('backup').description('create, verify, restore, list and prune backups');
   withBroker(command.command('create'))
     .description('back up all topics, their settings and the committed offsets of a running cluster')
-    .argument('<directory>', 'a missing or empty directory')
+    .argument('<directory>', 'a missing or empty directory, or an object store: s3://bucket/prefix or file:///path')
     .addHelpText(
       'after',
       `
 The backup is the state of all partitions at one instant after the command started, less what retention
 deletes before its partition is copied. Every partition needs a leader. Commits pause for a few round
-trips between the nodes, and for 1 s at most.
+trips between the nodes, and for 1 s at most. An object store holds many backups, and gets only what the
+last one lacks.
 ${EXIT_CODES}
 
-Example:
-  $ varve backup create /backups/monday --broker 127.0.0.1:9101`,
+Examples:
+  $ varve backup create /backups/monday --broker 127.0.0.1:9101
+  $ varve backup create s3://bucket/prod --broker 127.0.0.1:9101`,
     )
     .action(create);
   command
     .command('verify')
     .description('check that a backup is complete and that its checksums match')
-    .argument('<directory>', 'the backup')
+    .argument(...BACKUP_ARGUMENT)
+    .option(...BACKUP_FLAG)
     .option('--json', 'print JSON instead of text')
     .addHelpText('after', `\n${EXIT_CODES}\n\nExample:\n  $ varve backup verify /backups/monday`)
-    .action(async (directory: string, { json }: { readonly json?: boolean }) => {
-      const manifest = await verifyBackup(directory);
+    .action(async (directory: string, { json, ...which }: Pick<RestoreFlags, 'json' | 'backup'>) => {
+      const manifest = await verifyBackup(directory, which);
       print(json === true ? manifest : `verified ${summaryOf(manifest)}`);
     });
   command
     .command('restore')
     .description('restore a backup as the first node of a new cluster')
-    .argument('<directory>', 'the backup')
+    .argument(...BACKUP_ARGUMENT)
+    .option(...BACKUP_FLAG)
     .requiredOption('--data <directory>', 'data directory of the new node: missing or empty')
     .requiredOption('--cluster-id <name>', 'id of the new cluster; it must differ from the original')
     .option('--id <number>', 'id of the new node', nodeId, 1)
@@ -72,6 +85,36 @@ Example:
   $ varve backup restore /backups/monday --data ./r1 --cluster-id demo-restored`,
     )
     .action(restore);
+  command
+    .command('list')
+    .description('list the backups in an object store')
+    .argument(...STORE_ARGUMENT)
+    .option('--json', 'print JSON instead of text')
+    .addHelpText('after', `\n${EXIT_CODES}\n\nExample:\n  $ varve backup list s3://bucket/prod`)
+    .action(async (url: string, { json }: { readonly json?: boolean }) => {
+      const backups = await listBackups(openObjectStore(url));
+      print(json === true ? backups : backups.map(lineOf).join('\n') || 'no backups');
+    });
+  command
+    .command('prune')
+    .description('delete old backups from an object store, and the data that only they need')
+    .argument(...STORE_ARGUMENT)
+    .requiredOption(
+      '--keep <n>',
+      'how many of the newest backups of each cluster stay',
+      argument((text) => parseInteger(text, [1, 1_000_000])),
+    )
+    .option('--json', 'print JSON instead of text')
+    .addHelpText(
+      'after',
+      `\nIt may run while a backup is created.\n${EXIT_CODES}\n\nExample:\n  $ varve backup prune s3://bucket/prod --keep 7`,
+    )
+    .action(async (url: string, { keep, json }: { readonly keep: number; readonly json?: boolean }) => {
+      const pruned = await pruneBackups(openObjectStore(url), keep);
+      print(
+        json === true ? pruned : `deleted ${plural(pruned.deleted.length, 'backup')}, freed ${mib(pruned.freedBytes)}`,
+      );
+    });
   return command;
 }
 
@@ -93,13 +136,15 @@ async function create(directory: string, flags: BrokerFlags): Promise<void> {
     process.stderr.write(`varve: warning: ${topic}-${partition}: ${what}\n`);
   }
   warnIfInconsistent(manifest);
-  print(flags.json === true ? manifest : `created ${summaryOf(manifest)}`);
+  const uploaded = manifest.uploadedBytes === undefined ? '' : `, of which ${mib(manifest.uploadedBytes)} uploaded`;
+  print(flags.json === true ? manifest : `created ${summaryOf(manifest)}${uploaded}`);
 }
 
 async function restore(directory: string, flags: RestoreFlags): Promise<void> {
-  const { data: dataDirectory, clusterId, id, clearRetention = false } = flags;
+  const { data: dataDirectory, clusterId, id, clearRetention = false, backup } = flags;
+  const which = backup === undefined ? {} : { backup };
   const manifest = await withProgress((onProgress) =>
-    restoreBackup({ directory, dataDirectory, clusterId, nodeId: id, clearRetention, onProgress }),
+    restoreBackup({ directory, ...which, dataDirectory, clusterId, nodeId: id, clearRetention, onProgress }),
   );
   warnIfInconsistent(manifest);
   const start = `varve node --id ${id} --cluster-id ${clusterId} --data ${shellWord(dataDirectory)} --listen host:port`;
@@ -129,11 +174,17 @@ function withProgress<T>(work: (onProgress: (log: BackupLog) => void) => Promise
   }).finally(() => line.end());
 }
 
-function summaryOf({ clusterId, startedAt, logs }: BackupManifest): string {
+function lineOf({ id, state, clusterId, bytes = 0, uploadedBytes = 0, problem }: BackupEntry): string {
+  if (state === 'complete')
+    return `${id}  cluster "${clusterId}", ${mib(bytes)}, of which ${mib(uploadedBytes)} uploaded`;
+  return `${id}  ${state}: ${printable(problem ?? 'it is running, or was killed')}`;
+}
+
+function summaryOf({ id, clusterId, startedAt, logs }: BackupManifest): string {
   const partitions = logs.filter(({ topic }) => !isInternalTopic(topic));
   const topics = plural(new Set(partitions.map(({ topicId }) => topicId)).size, 'topic');
   const size = mib(logs.reduce((sum, { bytes }) => sum + bytes, 0));
-  return `backup of cluster "${clusterId}" as of ${startedAt}: ${topics}, ${plural(partitions.length, 'partition')}, ${size}`;
+  return `backup ${id === undefined ? '' : `${id} `}of cluster "${clusterId}" as of ${startedAt}: ${topics}, ${plural(partitions.length, 'partition')}, ${size}`;
 }
 
 function mib(bytes: number): string {

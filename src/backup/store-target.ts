@@ -1,0 +1,89 @@
+/** Writes a backup to an object store. It builds on the cluster's newest backup there; prune-backups.ts says why that is safe. */
+import { randomBytes } from 'node:crypto';
+import { VarveError } from '../errors.js';
+import { bodyOf, type ObjectStore } from '../objects/object-store.js';
+import type { BackupTarget } from './backup-target.js';
+import { ChunkSink } from './chunk-sink.js';
+import { fileOf, versioned } from './manifest.js';
+import {
+  type Chunk,
+  CHUNKS,
+  chunkKeysOf,
+  isUnreadable,
+  keyOf,
+  listRecords,
+  MANIFESTS,
+  patiently,
+  readStored,
+  recordKey,
+  RUNNING,
+  RUNNING_MS_MAX,
+  type StoredBackup,
+  writeRecord,
+} from './stored-backups.js';
+
+/** Allows for the difference between the clocks of the store and of whoever prunes. */
+const CLOCK_MARGIN_MS = 24 * 3600 * 1000;
+
+/** @param compacted the ids of the compacted topics */
+export async function storeTarget(
+  store: ObjectStore,
+  clusterId: string,
+  compacted: ReadonlySet<string>,
+  signal: AbortSignal | undefined,
+): Promise<BackupTarget> {
+  const startedMs = Date.now();
+  const id = `${new Date(startedMs).toISOString().replaceAll(/[-:.]/g, '')}-${randomBytes(2).toString('hex')}`;
+  const running = recordKey(RUNNING, id);
+  let base: StoredBackup | undefined;
+  do {
+    base = await newestOf(store, clusterId);
+    await writeRecord(store, running, { held: base === undefined ? [] : chunkKeysOf(base) });
+  } while (base !== undefined && !(await listRecords(store, MANIFESTS)).has(base.id));
+  const sizes = new Map<string, number>();
+  for await (const { key, size } of store.list(CHUNKS)) sizes.set(key, size);
+
+  let uploadedBytes = 0;
+  const shared = {
+    id,
+    exists: (chunk: Chunk): boolean => sizes.get(keyOf(chunk)) === chunk.bytes,
+    async upload(chunk: Chunk, bytes: Buffer): Promise<void> {
+      await patiently(() => store.put(keyOf(chunk), bodyOf(bytes), signal && { signal }), signal);
+      sizes.set(keyOf(chunk), bytes.length);
+      uploadedBytes += bytes.length;
+    },
+  };
+  const sinks = new Map<string, ChunkSink>();
+  // If this fails, the record expires.
+  const release = (): Promise<void> => store.delete([running]).catch(() => {});
+  return {
+    sinkOf(log) {
+      const sink = new ChunkSink(shared, base?.chunks[fileOf(log)] ?? [], compacted.has(log.topicId));
+      sinks.set(fileOf(log), sink);
+      return sink;
+    },
+    async finish(given) {
+      const manifest = { ...given, id, uploadedBytes };
+      const chunks = Object.fromEntries(manifest.logs.map((log) => [fileOf(log), sinks.get(fileOf(log))!.chunks]));
+      if (Date.now() - startedMs > RUNNING_MS_MAX - CLOCK_MARGIN_MS)
+        throw new VarveError('TIMEOUT', 'the backup took more than 6 days, so pruning may have deleted its chunks');
+      // After a failure the manifest may still appear, so the `running` record stays.
+      await patiently(() => writeRecord(store, recordKey(MANIFESTS, id), versioned({ ...manifest, chunks })));
+      await release();
+      return manifest;
+    },
+    abandon: release,
+  };
+}
+
+async function newestOf(store: ObjectStore, clusterId: string): Promise<StoredBackup | undefined> {
+  for (const id of (await listRecords(store, MANIFESTS)).keys()) {
+    try {
+      const backup = await readStored(store, id);
+      if (backup?.clusterId === clusterId) return backup;
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,134 @@
+/**
+ * The backups in an object store:
+ *
+ *   backups/chunks/<id>/<SHA-256>   whole batches of one log, uploaded by backup <id>; later backups refer to them too
+ *   backups/manifests/<id>.json     a complete backup: its manifest, and the chunks of each log
+ *   backups/running/<id>.json       a backup that is being created, or was killed: the earlier chunks that it may refer to
+ *
+ * Ids sort by time. Nothing refers to the objects of tiered topics.
+ */
+import { systemEnvironment } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { bodyOf, type ObjectStore } from '../objects/object-store.js';
+import { retry } from '../retry.js';
+import { type BackupManifest, decodeManifest, encodeSealed } from './manifest.js';
+
+export const CHUNKS = 'backups/chunks/';
+export const MANIFESTS = 'backups/manifests/';
+export const RUNNING = 'backups/running/';
+/** An unfinished backup is protected from pruning for this long. */
+export const RUNNING_MS_MAX: number = 7 * 24 * 3600 * 1000;
+/** A backup or restore that is under way outlasts an outage of this length. */
+const OUTAGE_MS_MAX = 60_000;
+
+export interface Chunk {
+  /** The id of the backup that uploaded it. */
+  readonly backup: string;
+  readonly sha256: string;
+  /** The offsets that it covers. The first chunk of a log may begin below the log start. */
+  readonly start: number;
+  readonly end: number;
+  readonly bytes: number;
+}
+
+export interface StoredBackup extends BackupManifest {
+  readonly id: string;
+  /** By `fileOf`. */
+  readonly chunks: Readonly<Record<string, readonly Chunk[]>>;
+}
+
+/** A backup in a listing. */
+export interface BackupEntry {
+  readonly id: string;
+  /** `unfinished`: it is running, or was killed. */
+  readonly state: 'complete' | 'unfinished' | 'unreadable';
+  /** Only of a complete backup. */
+  readonly clusterId?: string;
+  readonly bytes?: number;
+  readonly uploadedBytes?: number;
+  /** Why it is unreadable. */
+  readonly problem?: string;
+}
+
+export const keyOf = ({ backup, sha256 }: Chunk): string => `${CHUNKS}${backup}/${sha256}`;
+export const recordKey = (folder: string, id: string): string => `${folder}${id}.json`;
+
+export function chunkKeysOf({ chunks }: StoredBackup): string[] {
+  return Object.values(chunks).flat().map(keyOf);
+}
+
+export function patiently<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  const when = ({ code }: VarveError): boolean => code === 'OBJECT_STORE_UNAVAILABLE';
+  return retry(
+    systemEnvironment,
+    { when, timeoutMs: OUTAGE_MS_MAX, maxPauseMs: 5000, ...(signal && { signal }) },
+    call,
+  );
+}
+
+/** The ids in MANIFESTS or RUNNING, newest first, with the times at which they were written. */
+export async function listRecords(store: ObjectStore, folder: string): Promise<Map<string, number>> {
+  const records: [string, number][] = [];
+  for await (const { key, modifiedMs } of store.list(folder)) {
+    const id = /^([\w-]+)\.json$/.exec(key.slice(folder.length))?.[1];
+    if (id !== undefined) records.push([id, modifiedMs]);
+  }
+  return new Map(records.sort(([a], [b]) => (a < b ? 1 : -1)));
+}
+
+export function writeRecord(store: ObjectStore, key: string, record: object): Promise<void> {
+  return store.put(key, bodyOf(Buffer.from(encodeSealed(record))));
+}
+
+/** Undefined if there is no such object. */
+export function readObject(store: ObjectStore, key: string): Promise<Buffer | undefined> {
+  return patiently(() => store.get(key)).catch((error: unknown) => {
+    if (error instanceof VarveError && error.code === 'OBJECT_NOT_FOUND') return undefined;
+    throw error;
+  });
+}
+
+/** Undefined if there is no such backup. @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
+export async function readStored(store: ObjectStore, id: string): Promise<StoredBackup | undefined> {
+  const key = recordKey(MANIFESTS, id);
+  const bytes = await readObject(store, key);
+  return bytes && (decodeManifest(bytes.toString(), `${key} in ${store.location}`) as StoredBackup);
+}
+
+export function isUnreadable(error: unknown): error is VarveError {
+  return error instanceof VarveError && ['INVALID_BACKUP', 'UNSUPPORTED_VERSION'].includes(error.code);
+}
+
+/** Oldest first. */
+export async function listBackups(store: ObjectStore): Promise<BackupEntry[]> {
+  const entries = new Map<string, BackupEntry>();
+  for (const id of (await listRecords(store, RUNNING)).keys()) entries.set(id, { id, state: 'unfinished' });
+  for (const id of (await listRecords(store, MANIFESTS)).keys()) {
+    try {
+      const backup = await readStored(store, id);
+      if (backup === undefined) continue;
+      const { clusterId, logs, uploadedBytes = 0 } = backup;
+      const bytes = logs.reduce((sum, log) => sum + log.bytes, 0);
+      entries.set(id, { id, state: 'complete', clusterId, bytes, uploadedBytes });
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      entries.set(id, { id, state: 'unreadable', problem: error.message });
+    }
+  }
+  return [...entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+}
+
+/** @param id default: the newest, unless it may be that of the wrong cluster @throws VarveError INVALID_BACKUP */
+export async function findBackup(store: ObjectStore, id: string | undefined): Promise<StoredBackup> {
+  const choose = 'see "varve backup list", and choose one with --backup';
+  if (id === undefined) {
+    const finished = (await listBackups(store)).filter(({ state }) => state !== 'unfinished');
+    if (finished.length === 0) throw new VarveError('INVALID_BACKUP', `${store.location} has no complete backup`);
+    if (new Set(finished.flatMap(({ clusterId }) => clusterId ?? [])).size > 1)
+      throw new VarveError('INVALID_BACKUP', `${store.location} has backups of several clusters: ${choose}`);
+    id = finished.at(-1)!.id;
+  }
+  const backup = (await listRecords(store, MANIFESTS)).has(id) ? await readStored(store, id) : undefined;
+  if (backup !== undefined) return backup;
+  throw new VarveError('INVALID_BACKUP', `${store.location} has no complete backup ${JSON.stringify(id)}: ${choose}`);
+}

@@ -1,0 +1,239 @@
+// Incremental backups in an object store, and pruning them.
+import { randomBytes } from 'node:crypto';
+import { readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { LogSink } from '../../src/backup/backup-target.js';
+import { pruneBackups } from '../../src/backup/prune-backups.js';
+import { storeTarget } from '../../src/backup/store-target.js';
+import { chunkKeysOf, findBackup, listBackups } from '../../src/backup/stored-backups.js';
+import { systemEnvironment } from '../../src/environment.js';
+import { BatchBuilder, createBackup, type ObjectStore, restoreBackup, verifyBackup } from '../../src/main.js';
+import { FileStore } from '../../src/objects/file-store.js';
+import { Prng } from '../../harness/prng.js';
+import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
+import { varve } from '../cli/varve.js';
+import { startCluster, type TestCluster } from '../cluster/harness.js';
+import { keysOf } from '../objects/store-contract.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { adminOf, brokersOf, consume, produce } from './clients.js';
+
+const KIB = 1024;
+
+function newStore() {
+  const root = temporaryDirectory();
+  const store = new FileStore(root);
+  const backUp = (cluster: TestCluster) =>
+    createBackup({ brokers: brokersOf(...cluster.nodes), directory: store.location });
+  return { root, store, url: store.location, backUp };
+}
+
+function fill(cluster: TestCluster, count: number, bytes: number, topic = 'events') {
+  const records = Array.from({ length: count }, () => ({ topic, value: randomBytes(bytes / 2).toString('hex') }));
+  return produce(cluster.node(1), records);
+}
+
+async function restored(url: string, topic: string, options = {}) {
+  const dataDirectory = join(temporaryDirectory(), 'data');
+  await restoreBackup({ directory: url, dataDirectory, clusterId: 'restored', ...options });
+  const cluster = await startCluster(1, () => ({ clusterId: 'restored', topics: [], dataDirectory }));
+  return consume(cluster.node(1), topic);
+}
+
+test('a backup uploads only what is new, and each restores as it was, whatever retention and pruning do later', async () => {
+  const { store, url, backUp } = newStore();
+  const cluster = await startCluster(1);
+  const admin = adminOf(...cluster.nodes);
+  await admin.createTopic('dense', { offsets: 'dense' });
+  await fill(cluster, 20, 512 * KIB, 'dense');
+  const first = await backUp(cluster);
+  const atFirst = await consume(cluster.node(1), 'dense');
+  await fill(cluster, 1, 100 * KIB, 'dense');
+  await admin.deleteRecords('dense', 0, 3);
+  const second = await backUp(cluster);
+
+  expect(first.uploadedBytes).toBeGreaterThan(10 * KIB * KIB);
+  expect(second.uploadedBytes).toBeLessThan(110 * KIB);
+  expect(await verifyBackup(url)).toEqual(second);
+  expect(await restored(url, 'dense', { backup: first.id })).toEqual(atFirst);
+  expect(await pruneBackups(store, 1)).toMatchObject({ deleted: [first.id] });
+  const atSecond = await consume(cluster.node(1), 'dense');
+  expect(atSecond).toHaveLength(18);
+  expect(await restored(url, 'dense')).toEqual(atSecond);
+
+  await admin.deleteRecords('dense', 0, 21);
+  await backUp(cluster);
+  expect((await pruneBackups(store, 1)).freedBytes).toBeGreaterThan(10 * KIB * KIB);
+  expect(await keysOf(store, 'backups/chunks/')).toEqual(chunkKeysOf(await findBackup(store, undefined)).sort());
+});
+
+test('a cluster that was created anew under the same names inherits nothing', async () => {
+  const { url, backUp } = newStore();
+  const old = await startCluster(1);
+  for (const _ of [1, 2]) await fill(old, 3, 400 * KIB).then(() => backUp(old));
+  const anew = await startCluster(1);
+  for (const count of [3, 3, 1]) await fill(anew, count, 400 * KIB);
+  await backUp(anew);
+  expect(await restored(url, 'events')).toEqual(await consume(anew.node(1), 'events'));
+});
+
+test('a corrupted or missing chunk is reported, and the next backup replaces a missing one', async () => {
+  const { root, store, url, backUp } = newStore();
+  const cluster = await startCluster(1);
+  for (const _ of [1, 2]) await fill(cluster, 3, 400 * KIB).then(() => backUp(cluster));
+  const { logs, chunks } = await findBackup(store, undefined);
+  const [{ backup, sha256 }] = chunks[`${logs.find(({ topic }) => topic === 'events')!.topicId}-0.batches`];
+  const path = join(root, 'backups/chunks', backup, sha256);
+  // The leader epoch of the first batch, which its CRC does not cover.
+  writeFileSync(path, readFileSync(path).fill(7, 15, 16));
+  await expect(verifyBackup(url)).rejects.toThrow(/\(events-0\) is corrupted: its SHA-256/);
+  rmSync(path);
+  await expect(restored(url, 'events')).rejects.toThrow('(events-0) is missing');
+  expect((await backUp(cluster)).uploadedBytes).toBeLessThan(1300 * KIB);
+  await verifyBackup(url);
+});
+
+test('a backup outlasts a failed upload, and one that is aborted leaves nothing after pruning', async () => {
+  const { store, url, backUp } = newStore();
+  const cluster = await startCluster(1);
+  await fill(cluster, 1, KIB);
+  const abort = new AbortController();
+  const options = { brokers: brokersOf(...cluster.nodes), directory: url, signal: abort.signal };
+  await expect(createBackup({ ...options, onProgress: () => abort.abort() })).rejects.toThrow('aborted');
+  await pruneBackups(store, 1);
+  expect(await keysOf(store)).toEqual([]);
+
+  const { put } = FileStore.prototype;
+  const failed = new Set<string>();
+  const down = new TwinObjectStore(systemEnvironment);
+  down.outage = 'SlowDown';
+  const spy = vi.spyOn(FileStore.prototype, 'put').mockImplementation(function (key, ...rest) {
+    if (key.includes('running') || failed.has(key)) return put.call(this, key, ...rest);
+    failed.add(key);
+    return down.put(key, ...rest);
+  });
+  onTestFinished(() => spy.mockRestore());
+  expect(await backUp(cluster)).toEqual(await verifyBackup(url));
+  expect(failed.size).toBeGreaterThan(2);
+});
+
+test('the commands create, list, verify and prune, and ask which cluster is meant', async () => {
+  const { root, url } = newStore();
+  const [a, b] = [await startCluster(1), await startCluster(1, () => ({ clusterId: 'other' }))];
+  expect((await varve('backup', 'list', url)).stdout).toBe('no backups\n');
+  expect((await varve('backup', 'verify', url)).stderr).toContain('has no complete backup');
+  for (const cluster of [b, a, a]) {
+    const { stdout } = await varve('backup', 'create', url, '--broker', brokersOf(...cluster.nodes)[0]);
+    expect(stdout).toMatch(/^created backup \d{8}T\d{9}Z-\w{4} of cluster .* uploaded\n$/);
+  }
+  expect((await varve('backup', 'verify', url)).stderr).toContain('several clusters');
+  expect((await varve('backup', 'verify', root)).stderr).toContain('name it with file://');
+  expect((await varve('backup', 'verify', url, '--backup', '../x')).stderr).toContain('no complete backup "../x"');
+  expect((await varve('backup', 'prune', url, '--keep', '0')).code).toBe(2);
+  expect((await varve('backup', 'prune', url, '--keep', '1')).stdout).toMatch(/^deleted 1 backup,/);
+  const left = JSON.parse((await varve('backup', 'list', url, '--json')).stdout);
+  expect(left.map(({ clusterId }) => clusterId)).toEqual(['other', 'test']);
+  expect((await varve('backup', 'verify', url, '--backup', left[0].id)).stdout).toContain('of cluster "other"');
+
+  writeFileSync(join(root, `backups/manifests/${left[0].id}.json`), '{}');
+  expect((await varve('backup', 'list', url)).stdout).toContain(`${left[0].id}  unreadable`);
+  expect((await varve('backup', 'prune', url, '--keep', '1')).stderr).toContain('cannot tell which chunks are needed');
+});
+
+describe('without a cluster', () => {
+  const LOG = { topic: 't', topicId: 'a'.repeat(32), partition: 0, start: 0, hiddenBelow: 0 };
+
+  function batchAt(offset: number, bytes: number): Buffer {
+    const builder = new BatchBuilder();
+    builder.append(0, null, Buffer.alloc(bytes));
+    const batch = builder.finish();
+    batch.writeBigInt64BE(BigInt(offset));
+    return batch;
+  }
+
+  /** Backs up one log. @returns also the offset from which it was read */
+  async function backUp(store: ObjectStore, batches: Buffer[], compacted: string[] = []) {
+    const target = await storeTarget(store, 'c', new Set(compacted), undefined);
+    const sink: LogSink = target.sinkOf(LOG);
+    const from = sink.begin(0, batches.length);
+    expect(await sink.append(Buffer.concat(batches.slice(from)), true)).toBe(true);
+    await sink.sync();
+    const logs = [{ ...LOG, end: batches.length, ...sink.summary }];
+    const { id, uploadedBytes } = await target.finish({ clusterId: 'c', startedAt: '', finishedAt: '', logs });
+    return { id, uploadedBytes, from };
+  }
+
+  /** Each backup gets a later id than the one before. */
+  function advancingClock(): void {
+    let now = Date.now();
+    const spy = vi.spyOn(Date, 'now').mockImplementation(() => ++now);
+    onTestFinished(() => spy.mockRestore());
+  }
+
+  test('only the end of a log is read again, unless it is or was compacted', async () => {
+    advancingClock();
+    const store = new TwinObjectStore(systemEnvironment);
+    const batches = [0, 1, 2].map((offset) => batchAt(offset, KIB * KIB));
+    for (const count of [1, 2, 3]) await backUp(store, batches.slice(0, count));
+    expect(await backUp(store, batches)).toMatchObject({ from: 2, uploadedBytes: 0 });
+    expect(await backUp(store, batches, [LOG.topicId])).toMatchObject({ from: 0, uploadedBytes: 0 });
+    const sink = (await storeTarget(store, 'c', new Set(), undefined)).sinkOf(LOG);
+    expect(await sink.append(batches[sink.begin(0, 3)], false)).toBe(false);
+  });
+
+  test('frequent backups of a quiet log do not pile up chunks', async () => {
+    advancingClock();
+    const store = new TwinObjectStore(systemEnvironment);
+    const batches: Buffer[] = [];
+    while (batches.length < 20) {
+      batches.push(batchAt(batches.length, 9));
+      await backUp(store, batches);
+    }
+    expect(chunkKeysOf(await findBackup(store, undefined))).toHaveLength(4);
+  });
+
+  test('the record of a killed backup protects its chunks for a week', async () => {
+    const { root, store } = newStore();
+    const sink = (await storeTarget(store, 'c', new Set(), undefined)).sinkOf(LOG);
+    sink.begin(0, 1);
+    await sink.append(batchAt(0, 9), true);
+    await sink.sync();
+    expect(await pruneBackups(store, 1)).toMatchObject({ freedBytes: 0 });
+    const [{ id, state }] = await listBackups(store);
+    expect(state).toBe('unfinished');
+    utimesSync(join(root, `backups/running/${id}.json`), 0, 0);
+    await pruneBackups(store, 1);
+    expect(await keysOf(store)).toEqual([]);
+  });
+
+  test('no order of concurrent backups and prunings leaves a manifest without its chunks', async () => {
+    advancingClock();
+    const [shared, other] = [[batchAt(0, 1)], [batchAt(0, 2)]];
+    for (let seed = 1; seed <= Number(process.env['PRUNE_SEEDS'] ?? 200); seed++) {
+      const prng = new Prng(seed);
+      // One call at a time takes effect. Some wait for many others.
+      const due: { turn: number; task: () => void }[] = [];
+      let turn = 0;
+      const nextTurn = (task: () => void) => void due.push({ turn: turn + 1 / prng.next() ** 2, task });
+      const store = new TwinObjectStore({ ...systemEnvironment, nextTurn });
+      let isDone = false;
+      const work = (async () => {
+        await backUp(store, shared);
+        const prune = () => pruneBackups(store, 1);
+        const [reuse, replace] = [() => backUp(store, shared), () => backUp(store, other)];
+        await Promise.all([reuse().then(reuse), replace().then(prune), replace().then(prune), prune().then(prune)]);
+      })().finally(() => (isDone = true));
+      while (!isDone) {
+        const [next] = due.sort((a, b) => a.turn - b.turn).splice(0, 1);
+        turn = next?.turn ?? turn;
+        next?.task();
+        await new Promise(setImmediate);
+        for (const [key, { bytes }] of store.objects) {
+          const needed = key.includes('manifests') ? chunkKeysOf(JSON.parse(String(bytes)).backup) : [];
+          if (!needed.every((chunk) => store.objects.has(chunk))) expect.fail(`seed ${seed}: ${key} lacks a chunk`);
+        }
+      }
+      await work;
+    }
+  });
+});
