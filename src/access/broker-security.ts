@@ -12,6 +12,8 @@ import type { NodeSecurity } from './node-security.js';
 export interface ClientAccess {
   /** How the ACLs know the client, as in `AccessRequest`. */
   readonly names: readonly string[];
+  /** The distinguished name of its certificate, unless it has logged in. @internal */
+  readonly subject?: string | undefined;
   /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
   readonly principal: string;
   /** The client logged in as a stored user who has since been removed. Nothing is allowed any more: close its connection. */
@@ -128,6 +130,7 @@ function clientAccess(
     !isRevoked() && (!security.binds(client) || security.grants.allowsSome(client, operation, type, allowingRules()));
   return {
     names: client.names,
+    subject: client.subject,
     principal,
     get isRevoked() {
       return isRevoked();

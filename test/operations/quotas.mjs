@@ -18,11 +18,11 @@ const BODY = Buffer.alloc(1000);
 const WARM_UP_MS = 5000;
 const LIGHT_INTERVAL_MS = 5;
 
-const amqpChannel = async (user, port) =>
-  (await amqp.connect(`amqp://${user}:secret@127.0.0.1:${port}?heartbeat=2`)).createConfirmChannel();
+const amqpChannel = async (user, port, heartbeat = 60) =>
+  (await amqp.connect(`amqp://${user}:secret@127.0.0.1:${port}?heartbeat=${heartbeat}`)).createConfirmChannel();
 
 if (process.argv[2] === 'flood') {
-  const channel = await amqpChannel('greedy', process.argv[3]);
+  const channel = await amqpChannel('greedy', process.argv[3], 2);
   for (;;) if (!channel.sendToQueue('greedy', BODY, { persistent: true })) await once(channel, 'drain');
 }
 

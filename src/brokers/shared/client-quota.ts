@@ -132,7 +132,7 @@ export class ClientQuota {
   }
 
   get #user(): string {
-    return this.#client.identity.user ?? ANONYMOUS;
+    return this.#client.access.subject ?? this.#client.identity.user ?? ANONYMOUS;
   }
 
   #flowOf(kind: QuotaKind): Flow | undefined {

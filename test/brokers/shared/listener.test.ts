@@ -280,6 +280,9 @@ test('with a CA, only clients with a certificate from it are served, under its n
   socket.write(frame('a'));
   await once(socket, 'data');
   expect(connections[0]!.access.allows('consume', { type: 'group', name: 'billing-1' })).toBe(true);
+  await node.quotas.change([{ user: 'CN=orders', produceBytesPerSecond: 7 }]);
+  expect(connections[0]!.quota.bytesPerSecond('produce')).toBe(7);
+  await node.quotas.change([{ user: 'CN=orders', produceBytesPerSecond: null }]);
 });
 
 test.each([

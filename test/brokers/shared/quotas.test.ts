@@ -101,7 +101,8 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     expect(await Promise.all(open.map(isServed))).toEqual([true, true, true]);
     open[0]!.close();
     const refused = await connect('d');
-    expect(await isServed(refused)).toBe(false);
+    // An AMQP client is given time to answer the refusal.
+    expect([await isServed(refused), refused.isClosed]).toEqual([false, name !== 'amqp']);
     if (name !== 'kafka') expect(Buffer.concat(refused.frames).toString()).toContain('allows 2 connections');
     open[1]!.close();
     await sleep(100);

@@ -196,7 +196,7 @@ export class OpenWireConnection implements FrameHandler {
       await client?.close();
       // Nobody waits for the answer to a reconnection, so the client would never learn of the failure.
       if (info.failoverReconnect) this.#close(error);
-      else if (!transport.isAuthenticated || (error as JmsError).kind === 'Security')
+      else if (!transport.isAuthenticated || ['Security', 'ResourceAllocation'].includes((error as JmsError).kind))
         this.#environment.nextTurn(() => this.#close());
       throw error;
     } finally {
