@@ -51,6 +51,10 @@ const CAMPAIGNS = {
     about: 'greedy Kafka and AMQP producers get their quota, beside a light one (needs KAFKA_HOME)',
     commands: ['node test/operations/quotas.mjs'],
   },
+  networks: {
+    about: 'Kafka clients in two network namespaces use one cluster through a leader change',
+    commands: ['node test/deploy/listeners.mjs'],
+  },
   backlogs: {
     about: 'three processes with a heap of 256 MiB reach the memory alarm, restart and are drained',
     commands: ['node test/operations/backlogs.mjs'],

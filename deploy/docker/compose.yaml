@@ -3,13 +3,17 @@
 #
 #   docker compose --file deploy/docker/compose.yaml up --wait
 #
-# Clients are told to connect to 127.0.0.1. For clients in other containers, set VARVE_HOST=varve.
+# Clients on the host use 127.0.0.1 and the ports below. Those in other containers use the host name "varve", with port 19092 for Kafka
+# and 19876 for RocketMQ: see node.yaml. Varve's own clients work on one side only: set VARVE_HOST=varve for containers.
 name: varve
 services:
   varve:
     image: varve
     pull_policy: never
-    command: [dev, --all, --nodes, "1", --bind, 0.0.0.0, --advertise, "${VARVE_HOST:-127.0.0.1}", --data, /var/lib/varve/dev]
+    command:
+      - node
+      - --config=/etc/varve/node.yaml
+      - --advertise=${VARVE_HOST:-127.0.0.1}:9101,kafka=127.0.0.1:9092,rocketmq=127.0.0.1:9876
     environment:
       VARVE_HEALTH_URL: http://127.0.0.1:15672/readyz
     init: true
@@ -26,5 +30,6 @@ services:
       - 127.0.0.1:15672:15672 # HTTP
     volumes:
       - data:/var/lib/varve
+      - ./node.yaml:/etc/varve/node.yaml:ro
 volumes:
   data:

@@ -3,6 +3,7 @@
 #
 #   varve cluster init varve-{1,2,3}.varve.default.svc --kafka --amqp --http
 #   sed -i.orig 's|/etc/varve/node-[0-9]*.key|/etc/varve-key/node.key|' varve-cluster/hosts/*/node-*.yaml
+#   for id in 1 2 3; do echo "kafka.listeners: [{ name: tunnel, listen: 127.0.0.1:1909$id, plaintext: true }]" >> varve-cluster/hosts/*/node-$id.yaml; done
 #   kubectl create secret generic varve $(printf ' --from-file=%s' varve-cluster/{ca.pem,*.yaml,hosts/*/node-*.{pem,yaml}})
 #   kubectl create secret generic varve-keys $(printf ' --from-file=%s' varve-cluster/hosts/*/node-*.key)
 #   kubectl apply --filename varve.yaml
@@ -10,6 +11,13 @@
 # The advertised names resolve only inside Kubernetes. Check the cluster with:
 #
 #   kubectl exec varve-1 -- varve doctor --config /etc/varve/node-1.yaml
+#
+# Kafka clients on your machine connect to 127.0.0.1:19091, with a password and without TLS, through the listener "tunnel":
+#
+#   for id in 1 2 3; do kubectl port-forward varve-$id 1909$id & done
+#
+# For clients in another network, give each pod a load balancer and another listener: see "Several listeners for one protocol" in
+# docs/reference/configuration.md.
 #
 # A change of this file, or "kubectl rollout restart", restarts no pod. Follow it with:
 #

@@ -3,7 +3,9 @@
  * setting that is silently ignored is found out in the worst moment.
  */
 import type { Pair, YAMLMap, Node as YamlNode } from 'yaml';
+import type { ListenerOptions } from '../brokers/shared/options.js';
 import { VarveError } from '../errors.js';
+import { parseAddress } from '../input/address.js';
 import { quoted } from '../input/terminal-text.js';
 import {
   isEmpty,
@@ -17,6 +19,8 @@ import {
   type WrongYaml,
 } from '../input/yaml-file.js';
 import { didYouMean } from '../suggestion.js';
+import { listenerOptions } from './brokers/listener-options.js';
+import { LISTENER_SETTINGS } from './brokers/table.js';
 import { SETTINGS, type Setting } from './settings.js';
 import { topicName, topicSetting } from './topic-spec.js';
 
@@ -46,6 +50,11 @@ function readMapping(
       if (!isEmpty(value)) readMapping(value, key, values, wrong, settings);
       continue;
     }
+    if (hasListeners(key, settings)) {
+      // A list whose items are all commented out.
+      if (!isEmpty(value)) values.set(key, readListeners(key, value, wrong, settings));
+      continue;
+    }
     const setting = settings.find((known) => known.key === key);
     if (setting === undefined) throw wrong(at, `unknown setting ${quoted(key)}${suggest(section, name, settings)}`);
     // A list whose items are all commented out. Not for peers: without them the node would form a cluster of its own.
@@ -54,6 +63,35 @@ function readMapping(
     const read = (item: YamlNode): unknown => readValue(setting, item, wrong);
     values.set(key, items === undefined ? read(value) : items.flatMap(read));
   }
+}
+
+/** Each broker's section takes a list of further listeners, which has no flag. */
+function hasListeners(key: string, settings: readonly Setting[]): boolean {
+  return /^(?!http\.)\w+\.listeners$/.test(key) && settings.some((known) => `${known.key}ers` === key);
+}
+
+function readListeners(key: string, list: YamlNode, wrong: WrongYaml, all: readonly Setting[]): ListenerOptions[] {
+  if (!isSeq<YamlNode>(list))
+    throw wrong(list.range?.[0], `${key}: expected a list, whose items begin with "- name: "`);
+  const [broker] = key.split('.') as [string];
+  const like = (option: string, as = option): Setting => ({
+    ...all.find((known) => known.key === `${broker}.${option}`)!,
+    key: `${key}.${as}`,
+  });
+  const settings: Setting[] = [
+    { ...like('listen', 'name'), parse: (text) => text, isName: true },
+    { ...like('listen', 'advertise'), parse: (text) => parseAddress(text, 1) },
+    like('listen'),
+    ...LISTENER_SETTINGS.flatMap(([option]) => (option === 'maxTotalBytes' ? [] : like(option))),
+  ];
+  return list.items.map((item) => {
+    const values = new Map<string, unknown>();
+    readMapping(item, key, values, wrong, settings);
+    const given = Object.fromEntries(Array.from(values, ([path, value]) => [path.slice(key.length + 1), value]));
+    const missing = ['name', 'listen'].find((option) => !(option in given));
+    if (missing !== undefined) throw wrong(item.range?.[0], `${key}: a listener has no ${missing}`);
+    return located(key, item.range?.[0], () => listenerOptions(broker, given, (option) => option), wrong);
+  });
 }
 
 interface Entry {
@@ -114,5 +152,6 @@ function suggest(section: string, name: string, settings: readonly Setting[]): s
   const names = settings
     .filter((setting) => setting.key.startsWith(prefix))
     .map((setting) => setting.key.slice(prefix.length).split('.')[0]!);
+  if (hasListeners(`${prefix}listeners`, settings)) names.push('listeners');
   return didYouMean(name, [...new Set(names)]);
 }

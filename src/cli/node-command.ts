@@ -6,10 +6,10 @@
 import { setFlagsFromString } from 'node:v8';
 import { Command } from 'commander';
 import { pino } from 'pino';
-import { advertisedAddress, resolveListenerOptions } from '../brokers/shared/options.js';
+import { advertisedAddress, listenersOf, resolveListenerOptions } from '../brokers/shared/options.js';
 import { Node } from '../cluster/node/node.js';
 import type { NodeEvent } from '../node-event.js';
-import { type NodeOptions, resolveNodeOptions } from '../cluster/node-options.js';
+import { type NodeOptions, resolveListeners, resolveNodeOptions } from '../cluster/node-options.js';
 import { chooseBackend } from '../disk/disk-backend.js';
 import { VarveError } from '../errors.js';
 import { MetricsServer } from '../metrics/metrics-server.js';
@@ -107,8 +107,12 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
     const broker = await row.load();
     broker.check(options);
     const shared = Object.entries(options).filter(([name]) => !row.settings.some(([own]) => own === name));
-    const { listen } = resolveListenerOptions(node, row.name, broker.shared?.(options) ?? Object.fromEntries(shared));
-    advertisedAddress(node, row.name, options, listen);
+    for (const [name, own] of listenersOf(row.name, broker.shared?.(options) ?? Object.fromEntries(shared))) {
+      const { listen } = resolveListenerOptions(node, name, own);
+      const { host } = advertisedAddress(node, name, own, listen);
+      // Refuses a wildcard. The port may not be known yet.
+      resolveListeners({ [row.name]: { host, port: 1 } });
+    }
   }
 }
 

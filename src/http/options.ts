@@ -5,7 +5,7 @@ import { shown } from '../shown.js';
 import type { NodeProcesses } from './api/cluster-data.js';
 
 /** Options of `listenHttp`. */
-export interface HttpOptions extends Omit<ListenerOptions, 'maxConnectionBytes'> {
+export interface HttpOptions extends Omit<ListenerOptions, 'maxConnectionBytes' | 'listeners'> {
   /**
    * Further host names under which the listener is reached without TLS. IP addresses, `localhost` and the advertised host always
    * are; a request for any other name is refused, since it may come from a site that has pointed its name at this address.
@@ -24,8 +24,7 @@ export function sharedOptionsOf(options: HttpOptions): ListenerOptions {
     const expected = 'expected a list of names without scheme or port, such as varve.example.com';
     throw new VarveError('INVALID_CONFIG', `http listener: invalid allowed host ${shown(wrong[0])}: ${expected}`);
   }
-  if ('maxConnectionBytes' in shared) {
-    throw new VarveError('INVALID_CONFIG', 'http listener: there is no option "maxConnectionBytes"');
-  }
+  const foreign = ['maxConnectionBytes', 'listeners'].find((name) => name in shared);
+  if (foreign !== undefined) throw new VarveError('INVALID_CONFIG', `http listener: there is no option "${foreign}"`);
   return shared;
 }

@@ -65,17 +65,22 @@ export async function checkDefaultCommand({ folder }, image) {
 
 export async function checkCompose({ folder }, image) {
   const text = read('deploy/docker/compose.yaml').replaceAll(/\$\{\w+:-(.*?)\}/g, '$1');
-  const { command, environment, read_only: isReadOnly, ports } = parse(text).services.varve;
-  const machine = container(folder, 'compose', image);
+  const { command, environment, read_only: isReadOnly, ports, volumes } = parse(text).services.varve;
+  const machine = container(folder, 'varve', image);
+  const [source, target] = volumes[1].split(':');
+  mkdirSync(machine.path(dirname(target)), { recursive: true });
+  writeFileSync(machine.path(target), read(join('deploy/docker', source)));
   const options = { ...image, env: { ...image.env, ...environment }, isReadOnly };
   const stop = machine.start([...image.entrypoint, ...command], options);
   await eventually(() => machine.run(image.health, options));
   await eventually(() => {
     const sockets = run('ip', ['netns', 'exec', machine.namespace, 'ss', '-Hltn']);
     const listening = Array.from(sockets.matchAll(/0\.0\.0\.0:(\d+)/g), ([, port]) => `127.0.0.1:${port}:${port}`);
-    assert.deepEqual(listening.sort(), ports.toSorted());
+    const unpublished = [19092, 19876].map((port) => `127.0.0.1:${port}:${port}`);
+    assert.deepEqual(listening.sort(), [...ports, ...unpublished].sort());
   });
   machine.shell('echo hello | kcat -P -b 127.0.0.1:9092 -t events && amqp-declare-queue --durable --queue jobs');
+  assert.equal(new Machine(folder, 'neighbour', image.layers).shell('kcat -C -e -b varve:19092 -t events'), 'hello\n');
   assert.equal(await stop(), 0);
 }
 
@@ -139,6 +144,7 @@ export async function checkStatefulSet({ folder }, image) {
     }
     for (const { containerPort } of ports) operator.run(['bash', '-c', `: </dev/tcp/${pod.name}/${containerPort}`]);
   }
+  for (const [i, { pod }] of pods.entries()) pod.run(['bash', '-c', `: </dev/tcp/127.0.0.1/${19091 + i}`]);
   await eventually(() => pods[0].pod.shell(doctor.split(' -- ')[1], options));
   assert.deepEqual(await Promise.all(stops.map((stop) => stop())), [0, 0, 0]);
 }

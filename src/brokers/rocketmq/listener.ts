@@ -46,7 +46,8 @@ export async function listenRocketmq(node: Node, options: RocketmqOptions = {}):
     alpn: ['h2'],
     idleMs: IDLE_MS,
     accept: (transport): DualConnection => {
-      const remoting = new RocketmqConnection(opened, transport, ++connections, listener.port);
+      const port = transport.listener.includes('.') ? transport.local.port : listener.port;
+      const remoting = new RocketmqConnection(opened, transport, ++connections, port);
       return new DualConnection(transport, remoting, () => grpc!);
     },
   };

@@ -80,6 +80,8 @@ export interface Protocol {
 export interface ConnectionHost extends Resources {
   readonly environment: Environment;
   readonly protocol: Protocol;
+  /** As in `BrokerConnection.listener`. */
+  readonly name: string;
   readonly options: ResolvedListenerOptions;
   readonly security: BrokerSecurity;
   readonly authenticator: Authenticator;
@@ -126,6 +128,11 @@ const NO_ACCESS: ClientAccess = {
 export class BrokerConnection {
   /** The node's clock, timers and randomness. */
   readonly environment: Environment;
+  /**
+   * The listener that the client came through: the protocol's name, or `kafka.external` for one of its `listeners`. Tell the client
+   * only addresses that nodes advertise under this name.
+   */
+  readonly listener: string;
   readonly remote: Address;
   readonly local: Address;
   /** The client's verified certificate, if it has shown one. */
@@ -170,6 +177,7 @@ export class BrokerConnection {
   constructor(socket: InPlaceSocket, host: ConnectionHost, acceptedAt: number, certificate?: X509Certificate) {
     this.environment = host.environment;
     this.#readAt = host.environment.monotonic();
+    this.listener = host.name;
     this.remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 };
     this.local = { host: socket.localAddress ?? '', port: socket.localPort ?? 0 };
     this.certificate = certificate;

@@ -1,6 +1,8 @@
 /**
  * A broker's port, for any protocol: accepts TCP or TLS connections, limits their number, enforces their deadlines, and reports
  * metrics. connection.ts frames the bytes and bounds memory.
+ *
+ * The first port of a protocol owns its named ones. They have the same `Protocol` and memory, and their own addresses, TLS and logins.
  */
 import type { X509Certificate } from 'node:crypto';
 import {
@@ -16,8 +18,8 @@ import {
 } from '../../main.js';
 import { Authenticator } from './authenticator.js';
 import { BrokerConnection, type ConnectionHost, type Protocol } from './connection.js';
-import { advertisedAddress, type ListenerOptions, resolveListenerOptions } from './options.js';
-import { resourcesOf } from './resources.js';
+import { advertisedAddress, type ListenerOptions, listenersOf, resolveListenerOptions } from './options.js';
+import { type Resources, resourcesOf } from './resources.js';
 import { listenTls, type SecureSocket } from './tls-server.js';
 
 export type { ListenerOptions };
@@ -52,17 +54,27 @@ export class BrokerListener {
   readonly #totals = { accepted: 0, failedLogins: 0, bytesIn: 0, bytesOut: 0 };
   #address!: Address;
   #closing: Promise<void> | undefined;
+  #named: readonly BrokerListener[] = [];
+  /** A protocol gets no client before all of its ports are open. */
+  #isServing = false;
 
-  private constructor(node: Node, protocol: Protocol, given: ListenerOptions) {
-    const options = resolveListenerOptions(node.options, protocol.name, given);
+  private constructor(
+    node: Node,
+    protocol: Protocol,
+    name: string,
+    given: ListenerOptions,
+    resources: () => Resources,
+  ) {
+    const options = resolveListenerOptions(node.options, name, given);
     this.#node = node;
     this.#host = {
       protocol,
+      name,
       options,
       environment: node.environment,
       security: node.security,
       authenticator: new Authenticator(node.security, given.users),
-      ...resourcesOf(node, given.maxTotalBytes),
+      ...resources(),
       counters: { steps: 0, peakTurnSteps: 0, refusals: 0, throttledMs: 0 },
       onAuthenticationFailed: ({ remote }, { message }) => {
         this.#totals.failedLogins++;
@@ -77,9 +89,15 @@ export class BrokerListener {
    * @throws VarveError INVALID_CONFIG
    */
   static async open(node: Node, protocol: Protocol, options: ListenerOptions = {}): Promise<BrokerListener> {
-    const listener = new BrokerListener(node, protocol, options);
+    const given = [...listenersOf(protocol.name, options)];
+    let shared: Resources | undefined;
+    const resources = (): Resources => (shared ??= resourcesOf(node, options.maxTotalBytes));
+    const all = given.map(([name, own]) => new BrokerListener(node, protocol, name, own, resources));
+    const listener = all[0]!;
+    listener.#named = all.slice(1);
     try {
-      await listener.#listen(options);
+      for (const [i, each] of all.entries()) await each.#listen(given[i]![1]);
+      for (const each of all) each.#isServing = true;
     } catch (error) {
       await listener.close();
       throw error;
@@ -101,7 +119,8 @@ export class BrokerListener {
   close(): Promise<void> {
     this.#closing ??= new Promise((resolve) => {
       for (const cleanup of this.#cleanups) cleanup();
-      resolve(this.#server?.close());
+      const closing = [this.#server, ...this.#named].map((each) => each?.close());
+      resolve(Promise.all(closing).then(() => {}));
       for (const { socket, connection } of this.#clients.values()) {
         if (connection === undefined) socket.destroy();
         else connection.shutDown();
@@ -111,7 +130,7 @@ export class BrokerListener {
   }
 
   async #listen(given: ListenerOptions): Promise<void> {
-    const { protocol, options } = this.#host;
+    const { protocol, name, options } = this.#host;
     const { host, port } = options.listen;
     const { environment, security } = this.#node;
     const onError = ({ message }: Error): void => this.#report('', new VarveError('OVERLOADED', message));
@@ -138,12 +157,12 @@ export class BrokerListener {
         code === 'EADDRINUSE' ? 'Stop the process that uses the port, or choose another' : 'Choose another address';
       throw new VarveError(
         'INVALID_CONFIG',
-        `${protocol.name} listener: cannot listen on ${host}:${port} (${code}). ${advice}`,
+        `${name} listener: cannot listen on ${host}:${port} (${code}). ${advice}`,
         { cause },
       );
     }
-    this.#address = advertisedAddress(this.#node.options, protocol.name, given, { host, port: this.port });
-    this.#node.advertise(protocol.name, this.#address);
+    this.#address = advertisedAddress(this.#node.options, name, given, { host, port: this.port });
+    this.#node.advertise(name, this.#address);
     const sweepMs = Math.min(SWEEP_MS, options.authenticationTimeoutMs / 2, options.frameTimeoutMs / 2);
     // After a blocked event loop, what clients have sent meanwhile is read first.
     const timer = environment.every(sweepMs, () => environment.nextTurn(() => this.#sweep()));
@@ -164,7 +183,7 @@ export class BrokerListener {
   /** @returns undefined if it was refused */
   #accept(socket: InPlaceSocket): Client | undefined {
     socket.on('error', () => {});
-    if (socket.remoteAddress === undefined) return void socket.destroy();
+    if (socket.remoteAddress === undefined || !this.#isServing) return void socket.destroy();
     const { maxConnections } = this.#host.options;
     if (this.#clients.size >= maxConnections && !this.#evictUnauthenticated()) {
       this.#refuse(socket, 'OVERLOADED', `too many connections (limit ${maxConnections})`);
@@ -256,7 +275,7 @@ export class BrokerListener {
     const [kind, now] = [`${event} ${details['code']}`, this.#node.environment.monotonic()];
     if (now - (this.#loggedAt.get(kind) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return;
     this.#loggedAt.set(kind, now);
-    this.#node.options.onEvent({ level, event, details: { listener: this.#host.protocol.name, ...details } });
+    this.#node.options.onEvent({ level, event, details: { listener: this.#host.name, ...details } });
   }
 
   #traffic(): TrafficActivity {
@@ -265,7 +284,7 @@ export class BrokerListener {
       bytesIn += socket.bytesRead;
       bytesOut += socket.bytesWritten;
     }
-    return { listener: this.#host.protocol.name, connections: this.#clients.size, bytesIn, bytesOut };
+    return { listener: this.#host.name, connections: this.#clients.size, bytesIn, bytesOut };
   }
 
   #activity(): ActivitySource {
@@ -291,13 +310,17 @@ export class BrokerListener {
   }
 
   #metrics(): Metric[] {
-    const { protocol, input, preLoginInput, output, charged, retained, counters } = this.#host;
-    const listener = protocol.name;
+    const { protocol, name: listener, input, preLoginInput, output, charged, retained, counters } = this.#host;
     const metric = (name: string, help: string, value: number): Metric => ({
       name: `varve_listener_${name}`,
       type: name.endsWith('_total') ? 'counter' : 'gauge',
       help,
       samples: [[value, { listener }]],
+    });
+    // The first port reports the memory of all.
+    const memory = (name: string, help: string, value: number): Metric => ({
+      ...metric(name, help, value),
+      ...(listener !== protocol.name && { samples: [] }),
     });
     const { bytesIn, bytesOut } = this.#traffic();
     return [
@@ -310,14 +333,14 @@ export class BrokerListener {
       ),
       metric('received_bytes_total', 'Bytes received from clients', bytesIn),
       metric('sent_bytes_total', 'Bytes sent to clients', bytesOut),
-      metric(
+      memory(
         'request_bytes',
         'Memory held by incomplete and unanswered requests',
         input.usedBytes + preLoginInput.usedBytes + charged.usedBytes,
       ),
-      metric('retained_bytes', 'Memory that connections keep between requests', retained.usedBytes),
-      metric('unsent_bytes', 'Output that clients have not read yet', output.usedBytes),
-      metric(
+      memory('retained_bytes', 'Memory that connections keep between requests', retained.usedBytes),
+      memory('unsent_bytes', 'Output that clients have not read yet', output.usedBytes),
+      memory(
         'peak_bytes',
         'The sum of the peaks of request, retained and unsent bytes',
         input.peakBytes + preLoginInput.peakBytes + charged.peakBytes + retained.peakBytes + output.peakBytes,

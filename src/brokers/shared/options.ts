@@ -1,7 +1,7 @@
 /** The options that every broker's listener has, and the rules that keep a listener from being open by accident. */
 import { type Address, type Node, type ServerTlsOptions, VarveError } from '../../main.js';
 import { DEFAULT_TOTAL_BYTES } from './resources.js';
-import { isInteger } from '../../arguments.js';
+import { invalid as invalidValue, isInteger, isObject } from '../../arguments.js';
 
 /** Where a broker listens, whom it admits, and its limits. */
 export interface ListenerOptions {
@@ -35,10 +35,23 @@ export interface ListenerOptions {
    * requests, and for unsent responses. Default: 96 MiB each, shared by all listeners of the node that do not set this.
    */
   readonly maxTotalBytes?: number;
+  /** Further ports of the same broker, for clients in other networks. Give every node the same names. */
+  readonly listeners?: readonly NamedListenerOptions[];
+}
+
+/**
+ * A further port of a broker. Its addresses, TLS and logins have their usual defaults, whatever the first port has. Its limits default
+ * to those of the first port, whose memory it shares.
+ */
+export interface NamedListenerOptions extends Omit<ListenerOptions, 'maxTotalBytes' | 'listeners'> {
+  /** Up to 32 of a-z, 0-9 and "-". With `external`, a Kafka listener is `kafka.external` in advertised addresses and metrics. */
+  readonly name: string;
 }
 
 export interface ResolvedListenerOptions
-  extends Required<Omit<ListenerOptions, 'advertise' | 'tls' | 'users' | 'allowPlaintext' | 'requireLogin'>> {
+  extends Required<
+    Omit<ListenerOptions, 'advertise' | 'tls' | 'users' | 'allowPlaintext' | 'requireLogin' | 'listeners'>
+  > {
   readonly tls: ServerTlsOptions | undefined;
 }
 
@@ -55,7 +68,42 @@ const NAMES = Object.keys({
   frameTimeoutMs: 0,
   maxConnectionBytes: 0,
   maxTotalBytes: 0,
+  listeners: 0,
 } satisfies Record<keyof ListenerOptions, 0>);
+
+const INHERITED: readonly string[] = [
+  'maxConnections',
+  'authenticationTimeoutMs',
+  'frameTimeoutMs',
+  'maxConnectionBytes',
+] satisfies (keyof ListenerOptions)[];
+
+/** The options of each port of a protocol, under the name that it is advertised by. @throws VarveError INVALID_CONFIG */
+export function listenersOf(protocol: string, options: ListenerOptions): Map<string, ListenerOptions> {
+  const { listeners = [] } = options;
+  const invalid = (what: string, value: unknown, expected: string): VarveError =>
+    invalidValue(`${protocol} ${what}`, value, expected, 'INVALID_CONFIG');
+  if (!Array.isArray(listeners) || !Array.from(listeners).every(isObject))
+    throw new VarveError('INVALID_CONFIG', `${protocol} listeners: expected a list of { name, listen, … }`);
+  const inherited = Object.fromEntries(Object.entries(options).filter(([key]) => INHERITED.includes(key)));
+  const all = new Map([[protocol, options]]);
+  for (const { name, ...own } of listeners as readonly NamedListenerOptions[]) {
+    if (typeof name !== 'string' || !/^[a-z][a-z0-9-]{0,31}$/.test(name))
+      throw invalid('listener name', name, 'a lower-case letter, then up to 31 of a-z, 0-9 and "-"');
+    if (all.has(`${protocol}.${name}`)) throw invalid('listener name', name, 'a different name for each listener');
+    const shared = ['maxTotalBytes', 'listeners'].find((key) => key in own);
+    if (shared !== undefined)
+      throw new VarveError('INVALID_CONFIG', `${protocol}.${name} listener: there is no option "${shared}"`);
+    all.set(`${protocol}.${name}`, { ...inherited, ...own });
+  }
+  return all;
+}
+
+/** How an operator sets an option of a listener: by a flag, or in its entry of the configuration file. */
+function settingOf(listener: string, option: string): string {
+  if (listener.includes('.')) return `"${option}" in its entry`;
+  return `--${listener}-${option.replace('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+}
 
 /** @throws VarveError INVALID_CONFIG */
 export function resolveListenerOptions(
@@ -85,13 +133,13 @@ export function resolveListenerOptions(
   const isLocal = isLoopback(listen.host);
   if (tls === undefined && allowPlaintext !== true && !isLocal) {
     throw invalid(
-      `listening on ${listen.host} without TLS exposes records and passwords. Configure a certificate (--${name}-tls-cert-file …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
+      `listening on ${listen.host} without TLS exposes records and passwords. Configure a certificate (${settingOf(name, 'tls.certFile')} …), listen on 127.0.0.1, or set --allow-plaintext (allowPlaintext) on a trusted network`,
     );
   }
   const allowAnonymous = (options.allowAnonymous ?? (isLocal && !canAuthenticate)) === true;
   if (!allowAnonymous && !canAuthenticate) {
     throw invalid(
-      `listening on ${listen.host} without authentication admits everybody. Configure users (--users-file, or --${name}-require-login for those of "varve user") or client certificates (--${name}-tls-ca-file), or set --${name}-allow-anonymous (allowAnonymous)`,
+      `listening on ${listen.host} without authentication admits everybody. Configure users (--users-file, or ${settingOf(name, 'requireLogin')} for those of "varve user") or client certificates (${settingOf(name, 'tls.caFile')}), or set ${settingOf(name, 'allowAnonymous')} (allowAnonymous)`,
     );
   }
 
@@ -122,9 +170,10 @@ export function advertisedAddress(
   const hosts = [bound.host, advertise['varve']?.host, peers.find(({ id }) => id === nodeId)?.host];
   const host = hosts.find((each) => each !== undefined && !/^(?:0\.0\.0\.0|[0:]+)$/.test(each));
   if (host !== undefined) return { host, port: bound.port };
+  const setting = name.includes('.') ? settingOf(name, 'advertise') : `--advertise ${name}=host:port`;
   throw new VarveError(
     'INVALID_CONFIG',
-    `${name} listener: clients cannot connect to ${bound.host}. Set the address that they reach with --advertise ${name}=host:port`,
+    `${name} listener: clients cannot connect to ${bound.host}. Set the address that they reach with ${setting}`,
   );
 }
 

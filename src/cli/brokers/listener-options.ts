@@ -4,11 +4,15 @@ import { VarveError } from '../../errors.js';
 import { flagOf } from './table.js';
 
 /** @param given values by option path, such as `tls.certFile` @throws VarveError INVALID_CONFIG */
-export function listenerOptions(broker: string, given: Readonly<Record<string, unknown>>): ListenerOptions {
+export function listenerOptions(
+  broker: string,
+  given: Readonly<Record<string, unknown>>,
+  flag = (option: string): string => flagOf(broker, option),
+): ListenerOptions {
   const { 'tls.certFile': certFile, 'tls.keyFile': keyFile, 'tls.caFile': caFile, plaintext, ...options } = given;
-  const flag = (option: string): string => flagOf(broker, option);
   if (options['listen'] === undefined) {
-    throw invalid(`${flag(Object.keys(given)[0]!)} needs ${flag('listen')} <host:port> (in a file: ${broker}.listen)`);
+    const first = 'listeners' in given ? `${broker}.listeners` : flag(Object.keys(given)[0]!);
+    throw invalid(`${first} needs ${flag('listen')} <host:port> (in a file: ${broker}.listen)`);
   }
   if ((certFile ?? keyFile ?? caFile) === undefined) return { ...options, ...(plaintext === true && { tls: false }) };
   if (plaintext === true)

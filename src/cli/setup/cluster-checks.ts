@@ -168,7 +168,8 @@ function judgeListeners(nodes: readonly NodeDescription[]): readonly Finding[] {
     const lacking = up.filter(({ advertised }) => !Object.hasOwn(advertised, name));
     if (lacking.length === 0) return [];
     const message = `the ${name} listener is missing on node ${idsOf(lacking)}`;
-    return failure('listeners', message, `Set ${name}.listen on every node, or on none.`);
+    const setting = name.includes('.') ? `the same ${name.split('.')[0]}.listeners` : `${name}.listen`;
+    return failure('listeners', message, `Set ${setting} on every node, or on none.`);
   });
   return orOk('listeners', `the nodes have the same listeners: ${[NATIVE_LISTENER, ...names].join(', ')}`, findings);
 }
@@ -178,21 +179,27 @@ function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
   const findings = endpoints.flatMap(({ node, listener, address, error }) => {
     const text = formatAddress(address);
     const claim = `node ${node} advertises ${text} for ${listener}`;
-    const advice = `Set advertise.${listener} on that node to an address that its clients reach.`;
+    const [protocol, name] = listener.split('.');
+    const setting = name === undefined ? `advertise.${listener}` : "that listener's advertise";
+    const advice = `Set ${setting} on that node to an address that its clients reach.`;
     const first = endpoints.find((other) => other.listener === listener && formatAddress(other.address) === text)!;
-    if (!isLocal && isLoopback(address.host))
+    // A named listener is for another network, where loopback may be a tunnel.
+    const isElsewhere = name !== undefined && error !== undefined;
+    if (!isLocal && isLoopback(address.host) && name === undefined)
       return warning('addresses', `${claim}, which clients on other machines cannot reach`, advice);
-    if (error !== undefined)
+    if (error !== undefined && !isElsewhere)
       return failure(
         'addresses',
         `${claim}, which this machine cannot reach (${error})`,
         `${advice} Check DNS and firewalls.`,
       );
     // Clients of these protocols are sent to one particular node. The others may share a load balancer.
-    const isRouted = [NATIVE_LISTENER, 'kafka'].includes(listener);
+    const isRouted = [NATIVE_LISTENER, 'kafka'].includes(protocol!);
     return isRouted && first.node !== node ? failure('addresses', `${claim}, as node ${first.node} does`, advice) : [];
   });
-  return orOk('addresses', 'this machine reaches every advertised address', findings);
+  const unreached = [...new Set(endpoints.flatMap(({ listener, error }) => (error === undefined ? [] : listener)))];
+  const except = unreached.length === 0 ? '' : `, except those of ${unreached.join(', ')}: try them from their network`;
+  return orOk('addresses', `this machine reaches every advertised address${except}`, findings);
 }
 
 function judgeCertificates(endpoints: readonly Endpoint[]): readonly Finding[] {

@@ -1,6 +1,6 @@
 /** Checks a node's configuration file, and the files that it names, with the code that a starting node uses. */
 import type { X509Certificate } from 'node:crypto';
-import { advertisedAddress } from '../../brokers/shared/options.js';
+import { advertisedAddress, type ListenerOptions, listenersOf } from '../../brokers/shared/options.js';
 import { NodeSecurity } from '../../access/node-security.js';
 import { type ResolvedNodeOptions, resolveNodeOptions } from '../../cluster/node-options.js';
 import { systemEnvironment } from '../../environment.js';
@@ -34,10 +34,11 @@ export async function checkConfig(file: string): Promise<{ node?: LocalNode; fin
       const message = `${file} allows unclean recovery, which can lose acknowledged records`;
       findings.push(warning('config', message, 'Remove uncleanRecovery once the recovery is done.'));
     }
-    const addresses = [options.listen, settings.metricsListen, ...settings.brokers.map((each) => each.options.listen)];
+    const listeners = allListeners(settings).map(([, each]) => each);
+    const addresses = [options.listen, settings.metricsListen, ...listeners.map(({ listen }) => listen)];
     const ports = addresses.flatMap((address) => address?.port ?? []);
-    const maxConnections = settings.brokers.reduce(
-      (sum, each) => sum + (each.options.maxConnections ?? options.maxConnections),
+    const maxConnections = listeners.reduce(
+      (sum, each) => sum + (each.maxConnections ?? options.maxConnections),
       options.maxConnections,
     );
     return { node: { file, options, ports, maxConnections }, findings };
@@ -62,7 +63,11 @@ async function checkOwner(file: string, options: ResolvedNodeOptions): Promise<F
   return ok('config', `${file} is valid`);
 }
 
-function checkCertificates(node: ResolvedNodeOptions, { brokers }: NodeSettings): readonly Finding[] {
+function allListeners({ brokers }: NodeSettings): [name: string, options: ListenerOptions][] {
+  return brokers.flatMap(({ row, options }) => [...listenersOf(row.name, options)]);
+}
+
+function checkCertificates(node: ResolvedNodeOptions, settings: NodeSettings): readonly Finding[] {
   const findings: Finding[] = [];
   if (node.tls !== undefined) {
     const { chain, trusted } = read(node.tls, findings);
@@ -76,11 +81,11 @@ function checkCertificates(node: ResolvedNodeOptions, { brokers }: NodeSettings)
     const advice = 'Unless the network is trusted, use certificates: "varve cluster init" makes them.';
     findings.push(warning('certificates', `node ${node.nodeId} has no TLS on its own port`, advice));
   }
-  for (const { row, options } of brokers) {
+  for (const [name, options] of allListeners(settings)) {
     const tls = options.tls ?? node.tls;
     if (!tls) continue;
     const { chain } = read({ caFile: tls.certFile, ...tls }, findings);
-    const { host } = advertisedAddress(node, row.name, options, options.listen!);
+    const { host } = advertisedAddress(node, name, options, options.listen!);
     findings.push(...judgeHostName(tls.certFile, chain[0]!, host));
   }
   return node.tls === undefined ? findings : orOk('certificates', `${node.tls.certFile} is valid`, findings);

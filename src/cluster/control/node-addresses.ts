@@ -4,15 +4,20 @@
  *   peer address         where other nodes connect: the last `add-node` command, else the entry in `peers`. A node whose own
  *                        entry in `peers` has changed sends that command itself.
  *   advertised address   where the clients of one listener connect. Each node publishes its own through the controller. For the
- *                        native listener the default is the peer address.
+ *                        native listener the default is the peer address. A protocol's further listeners are named `kafka.external`.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { ControllerCommand, ControllerState, Listeners } from '../../controller/controller-state.js';
+import { VarveError } from '../../errors.js';
 import { isWildcard, sameAddress } from '../../input/address.js';
 import { NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { type Address, type PeerOptions, type ResolvedNodeOptions, resolveListeners } from '../node-options.js';
 
 type Options = Pick<ResolvedNodeOptions, 'nodeId' | 'listen' | 'peers' | 'advertise'>;
+
+/** The end of a name such as `kafka.external`. */
+const NAMED = /\.[a-z][a-z0-9-]{0,31}$/;
+const MAX_ADVERTISED = 32;
 
 export class NodeAddresses {
   readonly #state: ControllerState;
@@ -55,7 +60,11 @@ export class NodeAddresses {
 
   /** @throws VarveError INVALID_CONFIG */
   advertise(listener: string, address: Address): void {
-    this.#advertised = resolveListeners({ ...this.#advertised, [listener]: address });
+    const protocol = String(listener).replace(NAMED, '');
+    const all = { ...this.#advertised, [listener]: resolveListeners({ [protocol]: address })[protocol]! };
+    if (Object.keys(all).length > MAX_ADVERTISED)
+      throw new VarveError('INVALID_CONFIG', `advertise: more than ${MAX_ADVERTISED} listeners`);
+    this.#advertised = all;
   }
 
   /** Tells the cluster that this node has moved. Must be submitted before the node registers its new address. */
@@ -70,7 +79,10 @@ export class NodeAddresses {
   /** Publishes this node's advertised addresses, if the controller has others. */
   advertiseCommand(): ControllerCommand | undefined {
     const { nodeId } = this.#options;
-    if (isDeepStrictEqual(this.#state.listenersOf(nodeId), this.#advertised)) return undefined;
-    return { type: 'advertise', node: nodeId, listeners: this.#advertised };
+    // A node of an earlier release would report that it is not ready, because it lacks the named listeners.
+    const isPublic = ([name]: [string, Address]): boolean => this.#state.hasBegunLevel6 || !NAMED.test(name);
+    const listeners = Object.fromEntries(Object.entries(this.#advertised).filter(isPublic));
+    if (isDeepStrictEqual(this.#state.listenersOf(nodeId), listeners)) return undefined;
+    return { type: 'advertise', node: nodeId, listeners };
   }
 }

@@ -126,7 +126,8 @@ export class ReadinessChecks {
       const lasting = [...nodes].filter(([, since]) => now - since >= LISTENER_GRACE_MS).map(([id]) => id);
       const isReason = nodes.has(this.#options.nodeId) || (name === NEEDED_ON_ALL_NODES && lasting.length > 0);
       const text = `the ${name} listener is not enabled on node ${[...nodes.keys()].join(', ')}: give every node the same listeners`;
-      (isReason ? reasons : warnings).push(text);
+      // A named listener is added by a rolling restart, which waits for the other nodes to be ready.
+      (isReason && !name.includes('.') ? reasons : warnings).push(text);
     }
     return { reasons, warnings };
   }

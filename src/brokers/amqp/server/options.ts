@@ -64,6 +64,9 @@ export function listenerOptionsOf(options: AmqpOptions): ListenerOptions {
     ...(factor > 1 && { maxTotalBytes: factor * DEFAULT_TOTAL_BYTES }),
     ...rest,
     allowAnonymous,
+    ...(Array.isArray(rest.listeners) && {
+      listeners: rest.listeners.map((each) => ({ ...each, allowAnonymous: each?.allowAnonymous ?? false })),
+    }),
     ...(guest && { users: { guest: 'guest', ...rest.users } }),
   };
 }

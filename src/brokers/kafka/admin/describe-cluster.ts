@@ -13,7 +13,7 @@ import { DescribeLogDirs } from '../protocol/apis/admin.js';
 import { DescribeCluster, DescribeTopicPartitions } from '../protocol/apis/cluster.js';
 import { Errors, errorCodeOf, KafkaError } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
-import { type Broker, KAFKA_LISTENER, type RequestContext } from '../server/contract.js';
+import type { Broker, RequestContext } from '../server/contract.js';
 import { requireOnCluster } from './requests.js';
 
 type TopicsResponse = ResponseOf<typeof DescribeTopicPartitions>;
@@ -44,13 +44,13 @@ function describeCluster(
     throw new KafkaError('UNSUPPORTED_ENDPOINT_TYPE', `Unsupported endpoint type ${endpointType}`);
   const { view } = context.node.cluster;
   const nodes = view.nodes.filter(
-    ({ advertised, isUp }) => KAFKA_LISTENER in advertised && (isUp || includeFencedBrokers),
+    ({ advertised, isUp }) => context.listener in advertised && (isUp || includeFencedBrokers),
   );
   const operations = context.holds('describe', 'cluster') ? context.authorizedOperations('cluster') : 0;
   return {
     clusterId: view.clusterId,
-    controllerId: context.broker.addressOf(view.controller) ? view.controller : view.nodeId,
-    brokers: nodes.map((node) => ({ ...endpointOf(node), brokerId: node.id, isFenced: !node.isUp })),
+    controllerId: context.broker.addressOf(view.controller, context.listener) ? view.controller : view.nodeId,
+    brokers: nodes.map((node) => ({ ...endpointOf(node, context.listener), brokerId: node.id, isFenced: !node.isUp })),
     clusterAuthorizedOperations: includeClusterAuthorizedOperations ? operations : undefined,
   };
 }
@@ -67,7 +67,7 @@ async function describeTopicPartitions(
   const all = (): string[] =>
     view.topics.map(({ name }) => name).filter((name) => context.holds('describe', 'topic', name));
   const names = (named.size > 0 ? [...named] : all()).filter((name) => name >= (cursor?.topicName ?? '')).sort();
-  const live = new Set(view.nodes.map(({ id }) => id).filter((id) => context.broker.addressOf(id)));
+  const live = new Set(view.nodes.map(({ id }) => id).filter((id) => context.broker.addressOf(id, context.listener)));
 
   const topics: Topic[] = [];
   let room = Math.max(1, Math.min(PAGE_PARTITIONS, responsePartitionLimit));

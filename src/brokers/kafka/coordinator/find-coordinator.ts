@@ -27,7 +27,7 @@ export const coordinators: Family = {
           const index = partitionOf(key);
           await whenElected(broker.node, [broker.node.cluster.view.topic(type.spec.name)], index);
           const nodeId = type.topic.handle(index).leader;
-          const address = broker.addressOf(nodeId);
+          const address = broker.addressOf(nodeId, context.listener);
           if (address === undefined) throw new KafkaError('COORDINATOR_NOT_AVAILABLE');
           return { key, nodeId, ...address, errorMessage: null };
         } catch (error) {

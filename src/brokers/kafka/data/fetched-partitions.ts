@@ -88,7 +88,7 @@ export class FetchedPartitions {
     for (const { topic, topicId, partitions } of request.topics) {
       for (const position of partitions) stale.add(this.#set(this.usesIds ? topicId : topic, position));
     }
-    const nearby = nodesInRack(context.node, this.#rack);
+    const nearby = nodesInRack(context.node, this.#rack, context.listener);
     for (const entry of stale) {
       const waiting = context.budget.pace(ENTRY_STEPS);
       if (waiting !== undefined) await waiting;

@@ -1,7 +1,7 @@
 /** KIP-951: an error that sends the client elsewhere names the leader, which saves a metadata request. */
 import type { Partition } from '../../../main.js';
 import { Errors } from '../protocol/errors.js';
-import { KAFKA_LISTENER, type RequestContext } from '../server/contract.js';
+import type { RequestContext } from '../server/contract.js';
 import { endpointOf } from './metadata.js';
 
 type Endpoint = ReturnType<typeof endpointOf>;
@@ -24,7 +24,8 @@ export class LeaderHints {
     this.#endpoints ??= new Map();
     if (!this.#endpoints.has(leader)) {
       const node = this.#context.node.cluster.view.nodes.find(({ id, isUp }) => id === leader && isUp);
-      this.#endpoints.set(leader, node?.advertised[KAFKA_LISTENER] && endpointOf(node));
+      const { listener } = this.#context;
+      this.#endpoints.set(leader, node?.advertised[listener] && endpointOf(node, listener));
     }
     return this.#endpoints.get(leader) && { leaderId: leader, leaderEpoch: epoch };
   }

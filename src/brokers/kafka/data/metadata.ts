@@ -10,7 +10,7 @@ import { whenLeadersKnown } from '../../shared/view-waits.js';
 import { Metadata } from '../protocol/apis/cluster.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';
 import { type Item, type RequestOf, type ResponseOf, ZERO_UUID } from '../protocol/schema.js';
-import { type Broker, KAFKA_LISTENER, type RequestContext } from '../server/contract.js';
+import type { Broker, RequestContext } from '../server/contract.js';
 import { whenElected } from './elections.js';
 import { catchUp, isInternal, isReserved, isTopicName } from './topics.js';
 
@@ -41,7 +41,7 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
   const creations = isCurrent && ids.size === 0 ? await createMissing(request, context) : undefined;
   await whenElected(context.node, wanted === null ? view.topics : new Set(wanted.map(find)));
 
-  const nodes = view.nodes.filter(({ advertised }) => KAFKA_LISTENER in advertised);
+  const nodes = view.nodes.filter(({ advertised }) => context.listener in advertised);
   const live = new Set(nodes.filter(({ isUp }) => isUp).map(({ id }) => id));
   const describe = async (topic: TopicView): Promise<Topic> => {
     await context.budget.pace(topic.partitions.length);
@@ -70,7 +70,7 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
   const isCutOff = view.nodes.filter(({ isUp }) => isUp).length * 2 <= view.nodes.length;
   if (isCutOff && topics.some(lacksLeader)) context.connection.end();
   return {
-    brokers: nodes.filter(({ isUp }) => isUp || isCutOff).map(endpointOf),
+    brokers: nodes.filter(({ isUp }) => isUp || isCutOff).map((node) => endpointOf(node, context.listener)),
     clusterId: view.clusterId,
     // Every node serves admin requests.
     controllerId: live.has(view.controller) ? view.controller : view.nodeId,
@@ -81,14 +81,17 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
   };
 }
 
-/** @param node one with a Kafka listener */
-export function endpointOf({ id, rack, advertised }: NodeView): {
+/** @param node one with this listener */
+export function endpointOf(
+  { id, rack, advertised }: NodeView,
+  listener: string,
+): {
   nodeId: number;
   host: string;
   port: number;
   rack: string | null;
 } {
-  return { nodeId: id, ...advertised[KAFKA_LISTENER]!, rack: rack === '' ? null : rack };
+  return { nodeId: id, ...advertised[listener]!, rack: rack === '' ? null : rack };
 }
 
 function namesOf({ topics }: Request): Set<string> {

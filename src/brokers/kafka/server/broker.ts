@@ -4,7 +4,7 @@ import type { Address, Node } from '../../../main.js';
 import { ApiVersions } from '../protocol/apis/cluster.js';
 import { Errors } from '../protocol/errors.js';
 import type { Api, RequestOf, ResponseOf, VersionRange } from '../protocol/schema.js';
-import { type Broker, type Handler, type HandlerOptions, type Hooks, KAFKA_LISTENER } from './contract.js';
+import type { Broker, Handler, HandlerOptions, Hooks } from './contract.js';
 import type { ResolvedKafkaOptions } from './options.js';
 
 export interface Route extends HandlerOptions<Api> {
@@ -57,8 +57,8 @@ export class KafkaBroker implements Broker {
     this.#closers.push(close);
   }
 
-  addressOf(nodeId: number): Address | undefined {
-    return this.node.cluster.view.nodes.find(({ id, isUp }) => id === nodeId && isUp)?.advertised[KAFKA_LISTENER];
+  addressOf(nodeId: number, listener: string): Address | undefined {
+    return this.node.cluster.view.nodes.find(({ id, isUp }) => id === nodeId && isUp)?.advertised[listener];
   }
 
   event(level: 'info' | 'warn' | 'error', event: string, details: Record<string, unknown>): void {

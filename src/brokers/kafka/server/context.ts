@@ -61,6 +61,10 @@ export class Context implements RequestContext {
     this.budget = budget;
   }
 
+  get listener(): string {
+    return this.connection.transport.listener;
+  }
+
   allowed(operation: AclOperation, resourceType: ResourceType, name = ''): boolean {
     if (this.holds(operation, resourceType, name)) return true;
     this.broker.hooks.denied?.(this, operation, resourceType, name);

@@ -24,7 +24,7 @@ import type { RequestBudget } from '../../shared/request-budget.js';
 import type { Api, RequestOf, ResponseOf, VersionRange } from '../protocol/schema.js';
 import type { ResolvedKafkaOptions } from './options.js';
 
-/** The name of the listener in `NodeView.advertised`. */
+/** The name of the first listener in `NodeView.advertised`. */
 export const KAFKA_LISTENER = 'kafka';
 
 export interface Family {
@@ -50,8 +50,8 @@ export interface Broker {
   feature(name: string, level: number): void;
   /** Runs when the listener closes, after its connections. */
   onClose(close: () => void | Promise<void>): void;
-  /** Where Kafka clients reach a node; undefined if it is down or has no Kafka listener. */
-  addressOf(nodeId: number): Address | undefined;
+  /** Where the clients of a listener reach a node; undefined if it is down or lacks that listener. */
+  addressOf(nodeId: number, listener: string): Address | undefined;
   /** Publishes a node event. */
   event(level: 'info' | 'warn' | 'error', event: string, details: Record<string, unknown>): void;
 }
@@ -98,6 +98,8 @@ export interface RequestContext {
   readonly version: number;
   /** Empty if the client sent none. */
   readonly clientId: string;
+  /** The listener that the request came through. A response names only its addresses. */
+  readonly listener: string;
   readonly connection: ClientConnection;
   readonly budget: RequestBudget;
   /** As `Promise.all(items.map(work))`, but a few at a time, and other clients are served in between. */

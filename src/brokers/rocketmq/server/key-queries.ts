@@ -146,7 +146,7 @@ export const queryByKey: Handler = async (broker, client, request, budget) => {
   };
   const count = Math.min(Math.max(request.int('maxNum'), 1), MAX_RESULTS);
   const topic = await broker.topics.require(name);
-  const routed = routedBrokers(broker).map(({ nodeId }) => nodeId);
+  const routed = routedBrokers(broker, client).map(({ nodeId }) => nodeId);
   const deadline = environment.monotonic() + QUERY_MS;
   const mayGoOn = (): boolean => environment.monotonic() < deadline && !client.transport.closed;
   /** Newest first. */

@@ -12,6 +12,7 @@ import { quote, RemotingError, Status } from '../protocol/codes.js';
 import { type Content, jsonBody } from '../protocol/command.js';
 import { isUpgraded } from '../storage/groups.js';
 import type { Broker, Handler } from './broker.js';
+import type { Client } from './client.js';
 
 export const ROCKETMQ_LISTENER = 'rocketmq';
 /** Broadcasting consumers store their offsets under this name. */
@@ -38,16 +39,23 @@ export interface RoutedBroker {
   readonly address: Address;
 }
 
-/** This node, and then the others that are up. Before feature level 5, a consumer can be a member through only one. */
-export function routedBrokers({ node, address, settings }: Broker): RoutedBroker[] {
+/**
+ * This node, and then the others that are up, at the addresses of the client's listener. Before feature level 5, a consumer can be a
+ * member through only one.
+ */
+export function routedBrokers({ node, address: first, settings }: Broker, { transport }: Client): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
-  const serves = ({ isUp, advertised }: NodeView): boolean => isUp && ROCKETMQ_LISTENER in advertised;
+  // Clients derive the VIP port from the first listener's.
+  const isNamed = transport.listener.includes('.');
+  const listener = isNamed ? transport.listener : ROCKETMQ_LISTENER;
+  const address = isNamed ? nodes.find(({ id }) => id === nodeId)!.advertised[listener]! : first;
+  const serves = ({ isUp, advertised }: NodeView): boolean => isUp && listener in advertised;
   const others = [...nodes.filter(({ id }) => id > nodeId), ...nodes.filter(({ id }) => id < nodeId)];
   const standbys = (isUpgraded(node) && !settings.singleBrokerRoutes ? others.filter(serves) : []).map(
     ({ id, advertised }, i) => ({
       name: `${BROKER_NAME}-standby-${i + 1}`,
       nodeId: id,
-      address: advertised[ROCKETMQ_LISTENER]!,
+      address: advertised[listener]!,
     }),
   );
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
@@ -67,17 +75,17 @@ export const route: Handler = async (broker, client, request) => {
   }
   const name = request.text('topic');
   if (name === CLUSTER_NAME || (name === TEMPLATE_TOPIC && settings.autoCreateTopics))
-    return routeOf(broker, TEMPLATE_QUEUES, Permission.ReadWrite | Permission.Inherit);
-  if (name === REPLY_TOPIC) return routeOf(broker, 1, Permission.ReadWrite);
+    return routeOf(broker, client, TEMPLATE_QUEUES, Permission.ReadWrite | Permission.Inherit);
+  if (name === REPLY_TOPIC) return routeOf(broker, client, 1, Permission.ReadWrite);
   // The Go client's tracer does not fall back on the template.
   if (name === TRACE_TOPIC && settings.autoCreateTopics && (await topics.find(name)) === undefined)
     await broker.ensureTopic(client, client.topic('admin', name), 1);
   const topic = await topics.require(client.topic(undefined, name));
-  return routeOf(broker, topic.partitions.length, Permission.ReadWrite);
+  return routeOf(broker, client, topic.partitions.length, Permission.ReadWrite);
 };
 
-function routeOf(broker: Broker, queues: number, perm: number): Content {
-  const brokers = routedBrokers(broker);
+function routeOf(broker: Broker, client: Client, queues: number, perm: number): Content {
+  const brokers = routedBrokers(broker, client);
   const queueDatas = brokers.map(({ name }, i) => ({
     brokerName: name,
     perm: i === 0 ? perm : Permission.Write,
@@ -94,8 +102,8 @@ function routeOf(broker: Broker, queues: number, perm: number): Content {
   };
 }
 
-export const clusterInfo: Handler = (broker) => {
-  const brokers = routedBrokers(broker);
+export const clusterInfo: Handler = (broker, client) => {
+  const brokers = routedBrokers(broker, client);
   const table = brokers.map((each) => `"${each.name}":${brokerData(each)}`).join(',');
   const clusters = JSON.stringify({ [CLUSTER_NAME]: brokers.map(({ name }) => name) });
   return { body: Buffer.from(`{"brokerAddrTable":{${table}},"clusterAddrTable":${clusters}}`) };

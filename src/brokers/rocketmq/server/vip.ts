@@ -23,7 +23,7 @@ export async function withVipPort(
     const vip = await BrokerListener.open(
       node,
       { ...protocol, name: `${protocol.name}-vip` },
-      { ...options, listen, advertise },
+      { ...options, listen, advertise, listeners: [] },
     );
     return { ...listener, close: () => vip.close().then(listener.close) };
   } catch (error) {

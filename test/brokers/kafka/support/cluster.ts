@@ -122,7 +122,7 @@ export class TestKafka {
     await Promise.all(this.nodes.map(({ cluster }) => cluster.sync()));
     const running = [...this.#running];
     await until('all addresses are known', () =>
-      running.every(([, { broker }]) => running.every(([id]) => broker.addressOf(id))),
+      running.every(([, { broker }]) => running.every(([id]) => broker.addressOf(id, 'kafka'))),
     );
   }
 
