@@ -15,6 +15,7 @@ const control = (name, says, flags, terms, entries, more = {}) => {
 };
 const big = { big: true };
 const flush = { model: 'flush.pml', reaches: [] };
+const tier = { model: 'tier.pml', reaches: [] };
 
 /** @type {readonly { name: string, says: string, flags: string[], terms: number, entries: number, refuted: boolean, big: boolean, reaches: string[], model?: string }[]} */
 export const runs = [
@@ -81,4 +82,26 @@ export const runs = [
     2,
     flush,
   ),
+
+  claim('tier', 'tiered storage: every record is on the disks or in a recorded object', [], 2, 2, tier),
+  claim('tier-3-terms', 'the same with two deposed leaders', [], 3, 1, tier),
+  control(
+    'delete-unrecorded',
+    'local segments go before their upload is recorded',
+    ['BUG_DELETE_UNRECORDED'],
+    1,
+    1,
+    tier,
+  ),
+  control('record-failed-put', 'an upload is recorded without its reply', ['BUG_RECORD_FAILED_PUT'], 1, 1, tier),
+  control(
+    'collect-later-terms',
+    "a deposed leader collects its successor's objects",
+    ['BUG_COLLECT_LATER_TERMS'],
+    2,
+    1,
+    tier,
+  ),
+  control('collect-early', 'a new leader collects before its first commit', ['BUG_COLLECT_EARLY'], 2, 1, tier),
+  control('collect-meanwhile', 'a leader collects during its own upload', ['BUG_COLLECT_MEANWHILE'], 1, 1, tier),
 ];
