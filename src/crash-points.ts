@@ -11,6 +11,7 @@ export type CrashPoint =
   | 'snapshot'
   | 'compaction'
   | 'retention'
+  | 'upload'
   | 'truncate'
   | 'vote'
   | 'membership';

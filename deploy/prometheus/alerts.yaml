@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left'
           description: Lower retention, delete data or enlarge the disk.
+      - alert: VarveTierUploadLag
+        expr: varve_tier_upload_lag_seconds > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Segments on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for their upload
+          description: They stay on the disks meanwhile. Look for "tier-failed" in the node's log, or for a transaction that is still open.
       - alert: VarveMemoryAlarm
         expr: varve_memory_alarm > 0
         for: 1m

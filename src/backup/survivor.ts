@@ -3,15 +3,17 @@
  * every partition, with whatever its log holds; all other nodes are removed, and their data directories are refused from then on.
  * The cluster id stays, so that clients and certificates keep working.
  */
+
+import { checkOptionNames } from '../arguments.js';
 import { CONTROLLER_LOG, INTERNAL_LOGS, POSITIONS_LOG } from '../cluster/node-options.js';
 import { configurationsOf } from '../cluster/replica/raft-options.js';
 import { timestampBefore } from '../cluster/replica/unclean-recovery.js';
+import { scanControls } from '../cluster/wire/control-batches.js';
 import { ControllerState, type StoredMember, type TopicSettings } from '../controller/controller-state.js';
 import { PositionState } from '../controller/position-state.js';
 import { reduceToOneNode } from '../controller/single-node.js';
 import { VarveError } from '../errors.js';
 import type { Log } from '../log/log.js';
-import { checkOptionNames } from '../arguments.js';
 import { isMember, isSoleVoter, membersOf, NOBODY } from '../raft/membership.js';
 import type { Configuration, Member } from '../raft/types.js';
 import type { LogName, Store } from '../store/store.js';
@@ -113,7 +115,10 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
 
   await node.begin();
   for (const partition of partitions) {
-    await node.withLog(partition, partition.settings, (log) => node.claim(log, partition.settings));
+    await node.withLog(partition, partition.settings, async (log) => {
+      await adoptRemote(log);
+      await node.claim(log, partition.settings);
+    });
   }
   await node.rewrite(CONTROLLER_LOG, new ControllerState(), (current) => {
     const snapshot = reduceToOneNode(current.snapshot(), node.self);
@@ -130,6 +135,13 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
   });
   await node.finish();
   return report;
+}
+
+/** Claiming commits the log's tail, and a tiered log's latest record of uploads may be there. New replicas will apply it too. */
+async function adoptRemote(log: Log): Promise<void> {
+  if (log.remote === undefined || log.health !== 'sound') return;
+  const last = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1);
+  if (last !== undefined) await log.saveRemote(last.remote);
 }
 
 function partitionsOf(node: OfflineNode, state: ControllerState): Partition[] {

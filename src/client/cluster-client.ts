@@ -21,8 +21,8 @@ import {
   type ClusterMetadata,
   MetadataCache,
   parseMetadata,
-  wholeMetadata,
   type TopicMetadata,
+  wholeMetadata,
 } from './metadata-cache.js';
 import { isRefusedDial, NodeLink, type NodeLinkOptions } from './node-link.js';
 import type { TopicPartition } from './options.js';
@@ -51,6 +51,7 @@ const TRIED_AGAIN: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'CONNECTION_LOST',
   'OUTCOME_UNKNOWN',
+  'OBJECT_STORE_UNAVAILABLE',
   'OVERLOADED',
   'TIMEOUT',
 ]);

@@ -2,9 +2,22 @@
  * Settings of a node: identity, peers, topics and limits. Checked once, then frozen. The lists of peers and topics only bootstrap
  * a cluster; the controller tracks later changes.
  */
+
+import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../arguments.js';
 import { FEATURE_LEVEL } from '../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
+import type { FlushMode } from '../disk/disk.js';
+import { VarveError } from '../errors.js';
+import { isWildcard, sameAddress } from '../input/address.js';
+import type { LogOptions, StoreOptions } from '../log/options.js';
+import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
+import type { NodeEvent } from '../node-event.js';
+import type { ObjectStore } from '../objects/object-store.js';
+import { openObjectStore } from '../objects/store-url.js';
+import { DATA_FRAME_BYTES, MAX_BATCH_BYTES, NATIVE_LISTENER } from '../rpc/protocol.js';
+import type { TlsOptions } from '../rpc/tls-credentials.js';
+import { CLUSTER_ID_PATTERN } from '../store/recovery/data-directory.js';
 import {
   CONTROLLER_TOPIC,
   isInternalTopic,
@@ -13,20 +26,8 @@ import {
   MAX_TOPIC_LENGTH,
   POSITIONS_TOPIC,
 } from '../topic-name.js';
-import type { FlushMode } from '../disk/disk.js';
-import { VarveError } from '../errors.js';
-import { isWildcard, sameAddress } from '../input/address.js';
-import { CLUSTER_ID_PATTERN } from '../store/recovery/data-directory.js';
-import type { LogOptions, StoreOptions } from '../log/options.js';
-import { resolveLogOptions, resolveStoreOptions } from '../log/resolved-options.js';
-import type { ObjectStore } from '../objects/object-store.js';
-import { openObjectStore } from '../objects/store-url.js';
-import { DATA_FRAME_BYTES, MAX_BATCH_BYTES, NATIVE_LISTENER } from '../rpc/protocol.js';
-import type { TlsOptions } from '../rpc/tls-credentials.js';
-import type { Authorizer } from '../access/access-rules.js';
 import { type MachineFactory, type MachineKind, resolveMachineKinds } from './machine-factories.js';
-import { checkPartitionSettings, type PartitionSettings, splitSettings } from './partition-settings.js';
-import type { NodeEvent } from '../node-event.js';
+import { checkPartitionSettings, isTiered, type PartitionSettings, splitSettings } from './partition-settings.js';
 
 /** A TCP address. */
 export interface Address {
@@ -325,6 +326,9 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   const repairBytesPerSecond = options.repairBytesPerSecond ?? 32 * MIB;
   checkSetting('repairBytesPerSecond', repairBytesPerSecond, 0, 1024 ** 4);
 
+  const tiered = topics.find(({ partitionSettings = {} }) => isTiered(partitionSettings));
+  if (tiered !== undefined && options.objectStore === undefined)
+    throw invalid(`topic ${tiered.name} is tiered, which needs an object store: add --object-store`);
   return Object.freeze({
     nodeId,
     clusterId,

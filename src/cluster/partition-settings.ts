@@ -1,8 +1,10 @@
 /** The topic settings that concern a replicated partition and not its log. Changing them reopens nothing. */
+
+import { checkInteger, invalid } from '../arguments.js';
+import { VarveError } from '../errors.js';
 import type { LogOptions } from '../log/options.js';
-import { resolveLogOptions } from '../log/resolved-options.js';
+import { LOG_RANGES, resolveLogOptions } from '../log/resolved-options.js';
 import { checkMachineSettings } from '../machine/machine-log.js';
-import { invalid } from '../arguments.js';
 import { COMPRESSIONS, type Compression } from '../record/types.js';
 
 export const OFFSET_MODES = ['sparse', 'dense'] as const;
@@ -38,6 +40,14 @@ export interface PartitionSettings {
    */
   readonly machine?: string;
   /**
+   * Either of these makes the topic *tiered*: its rolled segments are uploaded to the nodes' `objectStore`, and leave the disks once they
+   * are this old. `retentionMs` and `retentionBytes` then limit the whole log. −1: no limit by age. It excludes compaction and state
+   * machines for good. Needs feature level 6. Default: none.
+   */
+  readonly localRetentionMs?: number;
+  /** Uploaded segments leave the disks while the others hold at least this much: see `localRetentionMs`. −1: no limit by size. */
+  readonly localRetentionBytes?: number;
+  /**
    * The codec in which leaders store new batches, whichever they came in. 'producer' (the default) stores them as they came. Ignored
    * by state machines. Needs feature level 6.
    */
@@ -57,8 +67,19 @@ export const PARTITION_SETTING_NAMES: readonly string[] = [
   'targetReplicas',
   'uncleanRecovery',
   'machine',
+  'localRetentionMs',
+  'localRetentionBytes',
   'compression',
 ];
+
+export const TIER_RANGES = {
+  localRetentionMs: LOG_RANGES.retentionMs,
+  localRetentionBytes: LOG_RANGES.retentionBytes,
+} as const;
+
+export function isTiered({ localRetentionMs, localRetentionBytes }: PartitionSettings): boolean {
+  return localRetentionMs !== undefined || localRetentionBytes !== undefined;
+}
 
 /** Separates a topic's settings; those that are null or undefined are left out. */
 export function splitSettings<T extends object>(
@@ -78,6 +99,15 @@ export function checkMachineKind(kind: unknown): void {
 
 /** @param log the topic's other settings; @throws VarveError INVALID_ARGUMENT */
 export function checkPartitionSettings(settings: PartitionSettings, log: Partial<LogOptions>): void {
+  for (const name of ['localRetentionMs', 'localRetentionBytes'] as const)
+    checkInteger(name, settings[name] ?? -1, ...TIER_RANGES[name]);
+  if (isTiered(settings) && (settings.machine !== undefined || (log.cleanup ?? 'delete') !== 'delete')) {
+    const what = settings.machine === undefined ? 'a compacted topic' : "a state machine's topic";
+    throw new VarveError(
+      'INVALID_ARGUMENT',
+      `${what} cannot be tiered: remove localRetentionMs and localRetentionBytes`,
+    );
+  }
   if (settings.machine !== undefined) {
     checkMachineKind(settings.machine);
     checkMachineSettings('this topic', resolveLogOptions(log));

@@ -1,8 +1,8 @@
 /** The status types, used by `varve status`, the benchmark and the torture tests. */
 import type { FlushMode, JournalStats } from '../disk/disk.js';
 import type { DamageReport, Health, RecoveryReport } from '../log/log.js';
-import type { StoreStats } from '../store/store.js';
 import type { Membership, PeerStatus, Role } from '../raft/types.js';
+import type { StoreStats } from '../store/store.js';
 
 /** A node's status. */
 export interface NodeStatus {
@@ -37,6 +37,17 @@ export interface NodeStatus {
   /** Scrubbing totals since the node started. */
   readonly scrubber: ScrubberStats;
   readonly repairs: RepairStats;
+  /** Totals of the tiered partitions that the node leads; missing if there are none. */
+  readonly tier?: {
+    /** The bytes of rolled segments that are not uploaded yet. */
+    readonly lagBytes: number;
+    /** The longest that one of them has waited under its current leader. */
+    readonly lagMs: number;
+    /** The bytes of record batches in the object store. */
+    readonly remoteBytes: number;
+    /** Why the last attempt to upload or delete objects failed; empty if it did not. */
+    readonly error: string;
+  };
   /** Nodes that the cluster's first start still waits for; empty afterwards. */
   readonly missingFounders: readonly number[];
   readonly connections: number;
@@ -103,6 +114,8 @@ export interface PartitionStatus {
   readonly lastEpoch: number;
   /** The first offset that readers see. */
   readonly logStart: number;
+  /** For a tiered partition: the start of the whole log. `logStart` is then that of the local part. */
+  readonly remoteStart?: number;
   /** The offset of the next record. */
   readonly logEnd: number;
   /** Size of this replica's batches. Earlier releases do not report it. */

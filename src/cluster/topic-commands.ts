@@ -29,7 +29,10 @@ export type TopicChanges = { readonly [Name in keyof TopicSettings]: TopicSettin
 };
 
 /** The settings that new topics get unless they name their own. */
-export type TopicDefaults = Omit<TopicSettings, 'machine' | 'offsets' | 'targetReplicas'>;
+export type TopicDefaults = Omit<
+  TopicSettings,
+  'machine' | 'offsets' | 'targetReplicas' | 'localRetentionMs' | 'localRetentionBytes'
+>;
 
 /** @param topicId random; a retry is recognized by it */
 export function createCommand(name: string, topicId: string, options: CreateTopicOptions): ControllerCommand {

@@ -11,11 +11,12 @@
  *
  * `apply` returns the error of a refused command instead of throwing it.
  */
-import { invariant, VarveError } from '../errors.js';
-import { isLongTopic } from '../topic-name.js';
-import type { StateMachine } from '../machine/state-machine.js';
+
 import type { StoredChange } from '../access/access-model.js';
 import { type AccessSnapshot, AccessState } from '../access/access-state.js';
+import { invariant, VarveError } from '../errors.js';
+import type { StateMachine } from '../machine/state-machine.js';
+import { isLongTopic } from '../topic-name.js';
 import { shardCounts } from './internal-topics.js';
 import { compressionIn, withCompressionInStep } from './kafka-compression.js';
 import { type Candidate, placeReplicas } from './placement.js';
@@ -82,6 +83,11 @@ export interface TopicRecord {
   readonly holdsMachine?: true;
   /** Partitions whose initial voters the caller chose, with the preferred leader first. */
   readonly assigned?: readonly number[];
+  /**
+   * Set once the topic has been tiered: a random name for this cluster's objects of it. Nodes write and delete only under this name.
+   * Empty after a restore or recovery, until the next leader chooses another.
+   */
+  readonly tierOwner?: string;
 }
 
 /** Node ids by partition. */
@@ -122,6 +128,8 @@ export type ControllerCommand =
   | { readonly type: 'suspend-growth'; readonly topicId: string }
   /** A node runs a state machine on a partition of this topic. */
   | { readonly type: 'protect-machine'; readonly topicId: string }
+  /** Sets `tierOwner`, unless the topic has one. */
+  | { readonly type: 'begin-tier'; readonly topicId: string; readonly owner: string }
   /** Starts a reassignment, or replaces the target of one. Null goes back to where it began. */
   | {
       readonly type: 'reassign';
@@ -200,6 +208,7 @@ export interface ControllerSnapshot {
   readonly hasBegunLevel5?: boolean;
   readonly hasBegunLevel6?: boolean;
   readonly access?: AccessSnapshot;
+  readonly deletedTiers?: readonly (readonly [topicId: string, owner: string])[];
   readonly quotas?: readonly Quota[];
   readonly topicDefaults?: TopicSettings;
 }
@@ -217,6 +226,7 @@ const LEVELS: Partial<Record<ControllerCommand['type'], number>> = {
   'end-reassignment': 4,
   'begin-level-5': BROKER_SAFETY_LEVEL,
   'begin-level-6': BOUNDED_STATE_LEVEL,
+  'begin-tier': BOUNDED_STATE_LEVEL,
   'change-access': BROKER_SAFETY_LEVEL,
   'add-shards': BROKER_SAFETY_LEVEL,
   'change-quotas': BOUNDED_STATE_LEVEL,
@@ -232,7 +242,7 @@ const LEVEL_4_SETTINGS = [
   'maxCompactionLagMs',
 ];
 
-export const LEVEL_6_SETTINGS: readonly string[] = ['compression'];
+export const LEVEL_6_SETTINGS: readonly string[] = ['localRetentionMs', 'localRetentionBytes', 'compression'];
 
 /** The lowest feature level that supports a command. */
 export function levelOf(command: ControllerCommand): number {
@@ -262,6 +272,9 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #names = new Map<string, string>();
   /** Names by topic id, the oldest first. */
   #deleted = new Map<string, string>();
+  /** The `tierOwner` of deleted topics by their ids, the oldest first. */
+  #deletedTiers = new Map<string, string>();
+  #hasTiers = false;
   /** Nodes that were added while the cluster ran; null: removed. */
   #members = new Map<number, NodeAddress | null>();
   #placements = new Placements();
@@ -358,6 +371,16 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#deleted.get(topicId);
   }
 
+  /** False if no topic is tiered, or has objects left. It may stay true after the last one has gone. */
+  get hasTiers(): boolean {
+    return this.#hasTiers;
+  }
+
+  /** The deleted topics that may have objects left: their `tierOwner` by topic id. */
+  get deletedTiers(): ReadonlyMap<string, string> {
+    return this.#deletedTiers;
+  }
+
   isDeleted(topicId: string): boolean {
     return this.#deleted.has(topicId);
   }
@@ -379,6 +402,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
       nodes: [...this.#nodes.values()],
       topics: [...this.#topics.values()],
       deleted: [...this.#deleted],
+      deletedTiers: [...this.#deletedTiers],
       members: [...this.#members],
       placements: this.#placements.rows,
       listeners: [...this.#listeners],
@@ -398,6 +422,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     nodes = [],
     topics = [],
     deleted = [],
+    deletedTiers = [],
     members = [],
     placements,
     listeners = [],
@@ -415,6 +440,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#topics = new Map(topics.map((topic) => [topic.name, topic]));
     this.#names = new Map(topics.map(({ topicId, name }) => [topicId, name]));
     this.#deleted = new Map(deleted);
+    this.#deletedTiers = new Map(deletedTiers);
+    this.#hasTiers = deletedTiers.length > 0 || topics.some(hasTier);
     this.#members = new Map(members);
     this.#placements = new Placements(placements);
     this.#reassignments = new Reassignments(reassignments);
@@ -457,6 +484,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
         return null;
       case 'protect-machine':
         return this.#protectMachine(command.topicId);
+      case 'begin-tier':
+        return this.#beginTier(command);
       case 'reassign':
         if (this.topicOf(command.topicId) === undefined) return unknownTopic(command.topicId);
         this.#reassignments.start(command);
@@ -522,6 +551,17 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const topic = this.topicOf(topicId);
     if (topic === undefined) return null;
     return this.#set({ ...topic, settings: withoutCleanup(topic.settings), holdsMachine: true });
+  }
+
+  #beginTier({ topicId, owner }: ControllerCommand & { type: 'begin-tier' }): ControllerAnswer {
+    const topic = this.topicOf(topicId);
+    if (topic === undefined) return unknownTopic(topicId);
+    if (topic.tierOwner) return null;
+    if (!topic.holdsMachine && !isCompacted(topic.settings)) return this.#set({ ...topic, tierOwner: owner });
+    return new VarveError(
+      'INVALID_ARGUMENT',
+      `topic "${topic.name}" cannot be tiered: it is compacted, or holds a state machine`,
+    );
   }
 
   #placed(command: ControllerCommand & { type: 'place-replicas' }): null {
@@ -605,6 +645,8 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     this.#reassignments.forget(topicId);
     this.#growthSuspended.delete(topicId);
     this.#deleted.set(topicId, topic.name);
+    if (topic.tierOwner) this.#deletedTiers.set(topicId, topic.tierOwner);
+    if (this.#deletedTiers.size > MAX_DELETED) this.#deletedTiers.delete(this.#deletedTiers.keys().next().value!);
     for (const oldest of this.#deleted.keys()) {
       if (this.#deleted.size <= MAX_DELETED) break;
       this.#deleted.delete(oldest);
@@ -619,6 +661,12 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     const settings = merged(topic.settings, changes.settings);
     if (topic.settings['offsets'] === 'dense' && settings['offsets'] !== 'dense') {
       return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" has dense offsets, which cannot be undone`);
+    }
+    if (hasTier({ ...topic, settings }) && (isCompacted(settings) || topic.holdsMachine)) {
+      const why = topic.holdsMachine
+        ? 'holds a state machine, so it cannot be tiered'
+        : 'cannot be both compacted and tiered';
+      return new VarveError('INVALID_ARGUMENT', `topic "${topic.name}" ${why}: create another topic`);
     }
     if (topic.holdsMachine && hasCleanup(changes.settings)) {
       return new VarveError(
@@ -758,6 +806,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
     this.#count(topic, 1, before?.partitions.length);
     this.#topics.set(topic.name, topic);
+    this.#hasTiers ||= hasTier(topic);
     this.#names.set(topic.topicId, topic.name);
     return null;
   }
@@ -769,6 +818,15 @@ const NOBODY: KnownNodes = { all: [], up: [] };
 export function withoutCleanup<T extends object>(settings: T): T {
   const names = ['retentionMs', 'retentionBytes', 'cleanup'];
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !names.includes(name))) as T;
+}
+
+/** The topic is tiered, or has been. */
+function hasTier({ settings, tierOwner }: TopicRecord): boolean {
+  return 'localRetentionMs' in settings || 'localRetentionBytes' in settings || tierOwner !== undefined;
+}
+
+function isCompacted({ cleanup = 'delete' }: TopicSettings): boolean {
+  return cleanup !== 'delete';
 }
 
 function hasCleanup({ retentionMs, retentionBytes, cleanup }: TopicChanges): boolean {

@@ -16,10 +16,12 @@ export function reduceToOneNode(snapshot: Snapshot, self: Member): Snapshot {
     const targetReplicas = Math.max(...counts);
     return {
       ...topic,
+      // The original cluster may still be running, and its objects are its own.
+      ...(topic.tierOwner !== undefined && { tierOwner: '' }),
       partitions: topic.partitions.map(() => [[self.id, self.directory]]),
       settings: targetReplicas > 1 ? { targetReplicas, ...topic.settings } : topic.settings,
     };
   });
   const nodes = snapshot.nodes.filter(({ directory }) => directory === self.directory);
-  return { ...snapshot, topics, nodes, placements: [], listeners: [], growthSuspended: [] };
+  return { ...snapshot, topics, nodes, placements: [], listeners: [], growthSuspended: [], deletedTiers: [] };
 }

@@ -4,6 +4,7 @@ import {
   DEFAULT_PARTITION_SETTINGS,
   MAX_REPLICAS,
   OFFSET_MODES,
+  TIER_RANGES,
   TOPIC_COMPRESSIONS,
   UNCLEAN_RECOVERY_MODES,
 } from '../cluster/partition-settings.js';
@@ -27,7 +28,7 @@ const TOPIC_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   partitions: (text) => parseInteger(text, [1, MAX_PARTITIONS]),
   flush: (text) => parseChoice(text, FLUSH_MODES),
   ...Object.fromEntries(
-    Object.entries(LOG_RANGES).map(([key, bounds]) => [
+    Object.entries({ ...LOG_RANGES, ...TIER_RANGES }).map(([key, bounds]) => [
       key,
       (text: string) => (key.endsWith('Ms') ? parseDuration(text, 'ms', bounds) : parseSize(text, bounds)),
     ]),

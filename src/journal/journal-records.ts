@@ -19,6 +19,7 @@
  *   log start    | offset u64 |
  *   relaxed      | 0 or 1 u8  |
  *   reset        UTF-8 JSON, as the type `Reset` has it
+ *   remote       the text of `LogState.remote`; empty: none
  *
  * Integers are little-endian. A truncation at `to` cuts the end segment at its new length and starts a new segment
  * (base = to, new tag); the generation it begins is in the record's frame, as is that of a reset: the log is emptied,
@@ -42,6 +43,7 @@ export const RecordType = {
   DurableMark: DURABLE_MARK_RECORD_TYPE,
   Swap: 7,
   Reset: 8,
+  Remote: 9,
 } as const;
 
 export interface Truncation {

@@ -2,12 +2,13 @@
  * What must be known of one partition's log to open it without reading it: a row of the checkpoint. The durable mark is
  * the end of the last segment in the list: (that segment, its length, `end`, the last epoch).
  */
-import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
-import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
+
 import type { SegmentName } from '../segment/file-names.js';
 import { isSealMark, type SealMark } from '../segment/seal.js';
 import type { DamagedRange } from '../segment/segment.js';
 import { type IndexMark, isIndexMark } from '../segment/segment-indexes.js';
+import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
+import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
 
@@ -56,6 +57,8 @@ export interface LogState {
   readonly configurations?: readonly ConfigurationRow[];
   /** The batches that dense offsets hide (hidden-batches.ts). Missing: none. */
   readonly hidden?: HiddenRow;
+  /** The committed record of a tiered log's uploads (src/tier/remote-log.ts). Missing: none. */
+  readonly remote?: string;
   /** Batches below this leave no trace in the producer state. Default 0. */
   readonly producersEmptyBelow?: number;
   /** A small producer snapshot that is newer than the log's snapshot files. */
@@ -94,6 +97,7 @@ export function isLogState(value: unknown): value is LogState {
     Array.isArray(epochs) &&
     epochs.every((epoch) => Array.isArray(epoch) && epoch.length === 2 && epoch.every(isNatural)) &&
     (rest.producers === undefined || (isNatural(rest.producers?.[1]) && typeof rest.producers[2] === 'string')) &&
+    typeof (rest.remote ?? '') === 'string' &&
     isHiddenRow(rest.hidden ?? [0]) &&
     Array.isArray(configurations) &&
     configurations.every((row, i) => isConfigurationRow(row) && (i === 0 || configurations[i - 1]![0] < row[0]))

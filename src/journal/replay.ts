@@ -73,6 +73,7 @@ export class LogFold {
   tombstonesRemovedTo: number;
   producersEmptyBelow: number;
   producers: ProducersInRow | undefined;
+  remote: string | undefined;
   segments: FoldedSegment[];
   pieces: Piece[] = [];
   /** Epochs of all batches up to `durable`, including those below the log start. */
@@ -106,6 +107,7 @@ export class LogFold {
     this.tombstonesRemovedTo = state.tombstonesRemovedTo ?? 0;
     this.producersEmptyBelow = state.producersEmptyBelow ?? 0;
     this.producers = producersInRow(state);
+    this.remote = state.remote;
     this.epochs = EpochIndex.fromEntries(state.epochs.map(([epoch, startOffset]) => ({ epoch, startOffset })));
     this.configurations = ConfigurationHistory.fromRows(state.configurations);
     this.hidden = new HiddenBatches(state.hidden);
@@ -150,6 +152,11 @@ export class LogFold {
         if (record.generation < this.generation) break;
         this.logStart = Math.max(this.logStart, decodeLogStart(record.payload));
         this.hwFloor = Math.max(this.hwFloor, record.hwFloor);
+        this.appliedCount++;
+        break;
+      case RecordType.Remote:
+        if (record.generation < this.generation) break;
+        this.remote = record.payload.toString() || undefined;
         this.appliedCount++;
         break;
       case RecordType.Relaxed:
@@ -292,6 +299,7 @@ export class LogFold {
     this.tombstonesRemovedTo = 0;
     this.producersEmptyBelow = 0;
     this.producers = undefined;
+    this.remote = undefined;
     this.#maybeCovered = false;
     this.mark = { segmentBase: segment.base, position: 0, offset: segment.base };
     this.#tail = this.mark;

@@ -89,6 +89,8 @@ export interface LogProducers {
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
   /** One producer, or all. `transactionStart` is a dense offset. */
   describe(producerId?: number): ProducerDescription[];
+  /** The headers for a batch that moves a tiered log's local start: producers/producer-seeds.ts. @internal */
+  seedHeaders(localStart: number): Header[];
 }
 
 /** The result of a zero-copy read. */
@@ -188,6 +190,17 @@ export interface RepairReport {
   /** Batches fetched from other replicas. */
   readonly batches: number;
   readonly bytes: number;
+}
+
+/** What retention and tiering know of a segment. @internal */
+export interface TimedSegment {
+  readonly base: number;
+  readonly end: number;
+  readonly length: number;
+  readonly isActive: boolean;
+  readonly maxTimestamp: number;
+  readonly firstAppend: number;
+  readonly lastAppend: number;
 }
 
 /** One partition on this node: a log of record batches. */
@@ -317,6 +330,12 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * when there is nothing to delete. An embedded log applies it itself; in a replicated log, the leader does.
    */
   retentionPoint(): number;
+  /** Oldest first. @internal */
+  readonly timedSegments: readonly TimedSegment[];
+  /** The committed record of a tiered log's uploads, which means nothing to the log. A reset removes it. @internal */
+  readonly remote: string | undefined;
+  /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
+  saveRemote(remote: string | undefined): Promise<void>;
   /** Changes the options of a replicated log in place, as far as `liveOptions` allows. @internal */
   reconfigure(options: LogOptions): void;
   /** Tells compaction whether every replica can detect that it missed a removed marker. @internal */

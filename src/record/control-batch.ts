@@ -120,6 +120,18 @@ export function stampAt(buf: Buffer, pos: number): number | undefined {
   }
 }
 
+/** A header of the batch at `pos`; undefined if it has none of this name, or is not one of Raft's. */
+export function raftHeaderAt(buf: Buffer, pos: number, key: string): Buffer | undefined {
+  if (!isRaftBatchAt(buf, pos)) return undefined;
+  try {
+    const value = decodeControlBatch(buf, pos).headers?.find((header) => header.key === key)?.value;
+    return value ? Buffer.from(value) : undefined;
+  } catch {
+    // A foreign control batch.
+    return undefined;
+  }
+}
+
 export function int64Header(key: string, number: number): Header {
   const value = Buffer.alloc(INT64_BYTES);
   writeInt64(value, 0, number);

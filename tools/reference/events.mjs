@@ -75,6 +75,8 @@ export const EVENTS = {
   'snapshot-refused':
     "A state machine's state holds a value that cannot be stored, so its log is not trimmed. The message has the path",
   stranger: 'This data directory is not a member of the cluster. After replacing a disk, run `varve node replace`',
+  'tier-failed':
+    'A tiered partition could not upload or delete objects. Logged at its 1st, 2nd, 4th … failure in a row',
   'topic-not-opened': "A topic's settings are invalid. Fix them with `varve topic alter`",
   'topics-delayed': 'Opening or removing replicas failed, and will be retried',
   'twin-refused': "A process with a copy of a connected node's directory tried to connect. Stop it",

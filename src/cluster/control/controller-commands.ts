@@ -1,4 +1,7 @@
 /** Validates controller commands from the network field by field, since every node applies whatever enters the log. */
+
+import { checkStoredChanges } from '../../access/access-changes.js';
+import { checkInteger, invalid, isInteger } from '../../arguments.js';
 import { type ControllerCommand, MAX_PROPERTIES, type TopicChanges } from '../../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../../controller/internal-topics.js';
 import { checkQuotaChanges } from '../../controller/quotas.js';
@@ -6,11 +9,9 @@ import { VarveError } from '../../errors.js';
 import type { LogOptions } from '../../log/options.js';
 import { DEFAULT_LOG_OPTIONS, resolveLogOptions } from '../../log/resolved-options.js';
 import { didYouMean } from '../../suggestion.js';
-import { checkStoredChanges } from '../../access/access-changes.js';
 import { isInternalTopic } from '../../topic-name.js';
 import { checkTopicName, MAX_PARTITIONS } from '../node-options.js';
 import { checkPartitionSettings, MAX_REPLICAS, PARTITION_SETTING_NAMES, splitSettings } from '../partition-settings.js';
-import { checkInteger, invalid, isInteger } from '../../arguments.js';
 
 type Type = ControllerCommand['type'];
 type Check = (value: unknown) => void;
@@ -30,6 +31,7 @@ const MAX_TEXT = 255;
 const MAX_SETTINGS = 100;
 const MAX_PROPERTY_LENGTH = 4096;
 const SETTING_NAMES = [...Object.keys(DEFAULT_LOG_OPTIONS), ...PARTITION_SETTING_NAMES];
+const WITHOUT_DEFAULT = ['machine', 'offsets', 'targetReplicas', 'localRetentionMs', 'localRetentionBytes'];
 
 const text: Check = (value) => must(typeof value === 'string' && value.length <= MAX_TEXT);
 const id: Check = (value) => must(typeof value === 'string' && /^[0-9a-f]{32}$/.test(value));
@@ -60,6 +62,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
   advertise: { node, listeners },
   'suspend-growth': { topicId: id },
   'protect-machine': { topicId: id },
+  'begin-tier': { topicId: id, owner: (value) => must(typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)) },
   reassign: {
     topicId: id,
     partition: integer(0, MAX_PARTITIONS - 1),
@@ -187,7 +190,7 @@ function topicSettings(value: unknown, besides: readonly string[] = []): void {
 /** Also checks the names of the defaults that are removed, so that a misspelled one does not appear to succeed. */
 function topicDefaults(value: unknown): void {
   mustBePlain(value);
-  const names = SETTING_NAMES.filter((name) => !['machine', 'offsets', 'targetReplicas'].includes(name));
+  const names = SETTING_NAMES.filter((name) => !WITHOUT_DEFAULT.includes(name));
   const other = Object.keys(value).find((name) => !names.includes(name));
   if (other !== undefined) {
     const advice = didYouMean(other, names) || ': give it when you create a topic';

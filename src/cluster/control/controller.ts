@@ -28,11 +28,12 @@ import {
   FrameType,
   PARTITION_API_LEVEL,
 } from '../../rpc/protocol.js';
+import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
+import { isTiered, splitSettings } from '../partition-settings.js';
+import type { Replica } from '../replica/replica.js';
+import type { PeerLink } from '../wire/peer-link.js';
 import type { ConfiguredTopic, ConfiguredTopics } from './configured-topics.js';
 import { logOptionsOf, readCommand } from './controller-commands.js';
-import { CONTROLLER_LOG, POSITIONS_LOG, type ResolvedNodeOptions } from '../node-options.js';
-import type { PeerLink } from '../wire/peer-link.js';
-import type { Replica } from '../replica/replica.js';
 import { staticTopicId } from './topic-id.js';
 
 const ANSWER_TIMEOUT_MS = 5000;
@@ -41,7 +42,7 @@ export interface ControllerParts {
   readonly self: NodeId;
   /** The highest feature level that this node supports. */
   readonly featureLevel: number;
-  readonly options: Pick<ResolvedNodeOptions, 'clusterId'>;
+  readonly options: Pick<ResolvedNodeOptions, 'clusterId' | 'objectStore'>;
   readonly configured: ConfiguredTopics;
   readonly replica: Replica;
   readonly machine: RunningMachine<ControllerState>;
@@ -192,6 +193,13 @@ export class Controller {
     // Settings that are valid alone may conflict with the defaults.
     if (command.type === 'alter-topic-defaults' || (command.type === 'create-topic' && !command.settings['machine']))
       resolveLogOptions(logOptionsOf({ ...this.state.topicDefaults, ...command.settings }));
+    // A node's own configuration was checked when it started.
+    const tiers =
+      command.type !== 'adopt-topic' && 'settings' in command && isTiered(splitSettings(command.settings).partition);
+    if (tiers && this.#parts.options.objectStore === undefined) {
+      const advice = `start every node with --object-store; node ${this.#parts.self} has none`;
+      throw new VarveError('INVALID_ARGUMENT', `a tiered topic needs an object store: ${advice}`);
+    }
     await this.#raiseTo(levelOf(command));
     if (command.type === 'alter-topic') {
       const altered = this.#altering.then(() => this.#alter(command));

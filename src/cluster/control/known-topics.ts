@@ -111,7 +111,12 @@ function fromConfiguration(topic: ConfiguredTopic, record: TopicRecord | undefin
     name: topic.name,
     topicId: topic.topicId,
     partitions: Math.max(topic.partitions, other?.partitions ?? 0),
-    log: record?.holdsMachine ? withoutCleanup(log) : log,
+    // Compaction cannot reach what has been uploaded, whatever the configuration says later.
+    log: record?.holdsMachine
+      ? withoutCleanup(log)
+      : record?.tierOwner === undefined
+        ? log
+        : { ...log, cleanup: 'delete' },
     partitionSettings,
     properties,
     isNamedHere: true,

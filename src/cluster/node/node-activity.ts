@@ -4,9 +4,9 @@ import { VarveError } from '../../errors.js';
 import { pack } from '../../machine/values.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { PeerCertificate } from '../../rpc/peer-certificate.js';
+import { NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { shown } from '../../shown.js';
 import type { Activity, ActivityPage, ActivitySource, ConnectionActivity, LeaderActivity } from '../activity.js';
-import { NATIVE_LISTENER } from '../../rpc/protocol.js';
 import { recordCountOf } from '../replica/record-count.js';
 import type { Node } from './node.js';
 import { type CommittedOffset, type NodeFigures, nodeFigures, type ReportedNode } from './node-report.js';
@@ -102,11 +102,12 @@ export class NodeActivity {
   #leaders(): LeaderActivity[] {
     const node = this.#node;
     const leaders: LeaderActivity[] = [];
-    for (const { log, isLeader } of node.replicas) {
+    for (const { log, isLeader, firstOffset } of node.replicas) {
       const topic = isLeader ? node.cluster.view.topicById(log.topicId) : undefined;
       if (topic?.partitions[log.partition] === undefined) continue;
       const { start, highWatermark, sizeBytes } = node.partition(topic.name, log.partition);
-      leaders.push([topic.name, log.partition, start, highWatermark, sizeBytes, recordCountOf(log)]);
+      const remoteOnly = Math.max(0, log.hidden.toDense(log.start) - firstOffset);
+      leaders.push([topic.name, log.partition, start, highWatermark, sizeBytes, remoteOnly + recordCountOf(log)]);
     }
     return leaders;
   }

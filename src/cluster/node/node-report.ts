@@ -1,25 +1,26 @@
 /** Builds a node's full status (`varve status --json`), and the smaller set of figures for metrics. */
 import { NATIVE_PROTOCOL } from '../../controller/position-state.js';
-import type { GroupStore } from '../group-store.js';
 import type { VarveError } from '../../errors.js';
-import type { Store, StoreStats } from '../../store/store.js';
 import type { Listener, Refusals } from '../../rpc/listener.js';
-import type { ControlPlane } from '../control/control-plane.js';
+import type { Store, StoreStats } from '../../store/store.js';
 import type { GroupClock } from '../clock/group-clock.js';
-import type { LogCare } from '../repair/log-care.js';
-import type { MemoryAccount } from './memory-account.js';
-import type { NodeRuntime } from './node-runtime.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import type { GroupStore } from '../group-store.js';
 import type { ResolvedNodeOptions } from '../node-options.js';
-import type { Readiness, ReadinessChecks } from './readiness-checks.js';
+import type { LogCare } from '../repair/log-care.js';
 import type { Partitions } from '../replica/partitions.js';
-import type { PeerLink } from '../wire/peer-link.js';
-import { replicationStatus, replicationWarnings } from './replication-status.js';
+import type { Replica } from '../replica/replica.js';
 import type { Latencies, RequestLatencies } from '../session/request-latencies.js';
 import type { NodeStatus } from '../status.js';
 import { VERSION } from '../version.js';
-import type { Replica } from '../replica/replica.js';
+import type { PeerLink } from '../wire/peer-link.js';
+import type { MemoryAccount } from './memory-account.js';
+import type { NodeRuntime } from './node-runtime.js';
+import type { Readiness, ReadinessChecks } from './readiness-checks.js';
+import { replicationStatus, replicationWarnings } from './replication-status.js';
 
 export interface ReportedNode {
+  tier(): NodeStatus['tier'];
   readonly options: ResolvedNodeOptions;
   readonly store: Store;
   readonly partitions: Partitions;
@@ -45,6 +46,7 @@ export interface ReportedNode {
 export function ownStatus(node: ReportedNode): Omit<NodeStatus, 'partitions'> {
   const { options, plane } = node;
   const { journal, ...store } = node.store.stats();
+  const tier = node.tier();
   return {
     nodeId: options.nodeId,
     clusterId: options.clusterId,
@@ -61,6 +63,7 @@ export function ownStatus(node: ReportedNode): Omit<NodeStatus, 'partitions'> {
     store,
     scrubber: node.care.scrubber,
     repairs: node.care.repairs,
+    ...(tier !== undefined && { tier }),
     missingFounders: node.missingFounders,
     connections: node.listener?.connections.size ?? 0,
     traffic: node.listener?.traffic ?? { bytesIn: 0, bytesOut: 0 },

@@ -4,27 +4,52 @@
  * This file is the node's public API, and serves its clients; replication.ts has its part in Raft. After a broken invariant the node
  * cuts off every connection, and `stopped` resolves with the error.
  */
+
+import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
+import { NodeSecurity } from '../../access/node-security.js';
+import { checkCallback, checkOptionNames } from '../../arguments.js';
 import { shortageText } from '../../disk/disk-errors.js';
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
-import type { DiskRoom } from '../../store/headroom.js';
-import type { Store } from '../../store/store.js';
 import { type MachineOptions, RunningMachine } from '../../machine/running-machine.js';
 import type { AnyStateMachine } from '../../machine/state-machine.js';
+import type { Metric, MetricSource } from '../../metric.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Handshake } from '../../rpc/handshake.js';
-import { FORWARDED_MAX } from '../../rpc/protocol.js';
+import type { InPlaceSocket } from '../../rpc/in-place-socket.js';
 import { Listener, Refusals } from '../../rpc/listener.js';
 import { PeerCertificate } from '../../rpc/peer-certificate.js';
-import type { InPlaceSocket } from '../../rpc/in-place-socket.js';
+import { FORWARDED_MAX } from '../../rpc/protocol.js';
 import type { ByteStream, StreamServer, Transport } from '../../rpc/transport.js';
+import type { DiskRoom } from '../../store/headroom.js';
+import type { Store } from '../../store/store.js';
+import { ACTIVITY_CHANNEL, type ActivitySource } from '../activity.js';
+import { ClusterClock } from '../clock/cluster-clock.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { addGroupStore, type GroupStore } from '../group-store.js';
+import { type Channel, Channels } from '../machine/channels.js';
+import { HostedMachines } from '../machine/hosted-machines.js';
+import type { MachineHandle } from '../machine/machine-handle.js';
+import { MachineHandles } from '../machine/machine-handles.js';
+import { type Address, type NodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from '../node-options.js';
+import { Cluster } from '../partition/cluster.js';
+import type { Partition, PartitionOptions } from '../partition/types.js';
+import { isTiered } from '../partition-settings.js';
+import { handOverAll, handOverFromFullDisk } from '../replica/leadership-handover.js';
+import type { Replica } from '../replica/replica.js';
+import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
 import { BackupCuts, CUT_CHANNEL } from '../session/backup-cut.js';
 import { ClientSession, type SessionHost } from '../session/client-session.js';
 import { RequestLatencies } from '../session/request-latencies.js';
-import type { ControlPlane } from '../control/control-plane.js';
-import { unfinished, UNFINISHED_FILE } from '../wire/founding.js';
-import { ClusterClock } from '../clock/cluster-clock.js';
-import { handOverAll, handOverFromFullDisk } from '../replica/leadership-handover.js';
+import type { NodeStatus } from '../status.js';
+import { Tiering } from '../tier/tiering.js';
+import { checkUnknownOptions } from '../unknown-options.js';
+import { UNFINISHED_FILE, unfinished } from '../wire/founding.js';
+import { ACCESS_CHANNEL, ClusterAccess } from './cluster-access.js';
+import { ClusterQuotas } from './cluster-quotas.js';
+import { MEMORY_CHANNEL, MemoryAccount } from './memory-account.js';
+import { NodeActivity } from './node-activity.js';
+import { NodeEvents } from './node-events.js';
 import {
   type CommittedOffset,
   committedOffsets,
@@ -34,31 +59,9 @@ import {
   type ReportedNode,
 } from './node-report.js';
 import { type NodeRuntime, systemRuntime } from './node-runtime.js';
-import { type Address, type NodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from '../node-options.js';
-import { type BrokerSecurity, brokerSecurity } from '../../access/broker-security.js';
-import { ACTIVITY_CHANNEL, type ActivitySource } from '../activity.js';
-import { NodeActivity } from './node-activity.js';
-import { ACCESS_CHANNEL, ClusterAccess } from './cluster-access.js';
-import { ClusterQuotas } from './cluster-quotas.js';
-import { MEMORY_CHANNEL, MemoryAccount } from './memory-account.js';
-import { NodeEvents } from './node-events.js';
-import { NodeSecurity } from '../../access/node-security.js';
 import { type ReadinessCheck, ReadinessChecks } from './readiness-checks.js';
-import { type Channel, Channels } from '../machine/channels.js';
-import { HostedMachines } from '../machine/hosted-machines.js';
-import type { MachineHandle } from '../machine/machine-handle.js';
-import { MachineHandles } from '../machine/machine-handles.js';
-import { Cluster } from '../partition/cluster.js';
-import type { Partition, PartitionOptions } from '../partition/types.js';
-import { checkCallback, checkOptionNames } from '../../arguments.js';
-import type { Replica } from '../replica/replica.js';
-import { ReplicaMachineLog } from '../replica/replica-machine-log.js';
-import type { Metric, MetricSource } from '../../metric.js';
-import { addGroupStore, type GroupStore } from '../group-store.js';
-import type { NodeStatus } from '../status.js';
-import { inOrder, statusPage } from './status-page.js';
-import { checkUnknownOptions } from '../unknown-options.js';
 import { Replication } from './replication.js';
+import { inOrder, statusPage } from './status-page.js';
 
 // Declared here because the lower layers cannot name this class.
 declare module '../machine-factories.js' {
@@ -99,6 +102,7 @@ export class Node {
   #access: ClusterAccess | undefined;
   #quotas: ClusterQuotas | undefined;
   #machines: HostedMachines | undefined;
+  #tiering: Tiering | undefined;
   #handles!: MachineHandles;
   #channels!: Channels;
   readonly #refusals = new Refusals();
@@ -186,6 +190,7 @@ export class Node {
     security.start();
     node.#plane.start();
     node.#machines!.start();
+    node.#tiering!.look();
     node.#replication.turns.start();
     return node;
   }
@@ -404,6 +409,8 @@ export class Node {
     options?: MachineOptions,
   ): RunningMachine<Machine> {
     const replica = this.replica(topic, partition);
+    if (replica.remote !== undefined || isTiered(this.#plane.topicOf(replica.log.topicId)?.partitionSettings ?? {}))
+      throw new VarveError('INVALID_ARGUMENT', `topic "${topic}" is tiered: a state machine needs its log on disk`);
     const log = new ReplicaMachineLog(replica);
     try {
       const running = new RunningMachine(log, machine, options, this.#runtime.environment);
@@ -425,6 +432,7 @@ export class Node {
       port: () => this.port,
       onNodes: () => {
         this.#cluster?.stateChanged();
+        this.#tiering?.look();
         this.#access?.look();
       },
       onCurrent: () => this.#access?.look(),
@@ -432,7 +440,19 @@ export class Node {
       onOpened: (replica) => this.#machines?.opened(replica),
     });
     const { environment, transport, codecFor } = this.#runtime;
+    const tiering = new Tiering({
+      environment,
+      objectStore: this.options.objectStore,
+      plane: this.#plane,
+      partitions: this.#replication.partitions,
+      memoryLimitBytes: () => this.memory.limitBytes,
+      event: this.#events.emit,
+      onFatal: (error) => this.#onFatal(error),
+    });
+    this.#tiering = tiering;
+    this.addMetrics(() => tiering.metrics());
     this.#cluster = new Cluster({
+      objectCache: tiering.cache,
       environment,
       transport,
       codecFor,
@@ -526,6 +546,7 @@ export class Node {
     this.#wallClock.stop();
     this.#load.stop();
     this.#security.stop();
+    this.#tiering?.stop();
     this.#replication.stop(reason);
     this.#cluster?.close();
     await this.#listener?.close();
@@ -559,6 +580,7 @@ export class Node {
       listener: this.#listener,
       refusals: this.#refusals,
       latencies: this.#latencies,
+      tier: () => this.#tiering?.status(),
       uptimeMs: this.#runtime.environment.monotonic() - this.#startedAt,
       clockSkewMs: this.#wallClock.skewMs,
       accessDigests: this.#security.digests,
@@ -588,6 +610,7 @@ export class Node {
   #sessionHost(forwardingNode: number): SessionHost {
     return {
       forwardingNode,
+      objectCache: this.#tiering!.cache,
       channels: this.#channels,
       machines: this.#handles,
       groupStores: this.#groupStores,

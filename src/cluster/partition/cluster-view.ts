@@ -1,11 +1,15 @@
 /** The cluster's metadata as one node knows it: what a broker needs to answer a metadata request. */
-import { DEFAULT_PARTITION_SETTINGS } from '../partition-settings.js';
+
+import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
 import type { ControlPlane } from '../control/control-plane.js';
 import type { KnownTopic } from '../control/known-topics.js';
 import type { PartitionState } from '../control/metadata.js';
 import type { Address, ResolvedNodeOptions, TopicOptions } from '../node-options.js';
+import { DEFAULT_PARTITION_SETTINGS } from '../partition-settings.js';
 import type { TopicDefaults } from '../topic-commands.js';
-import { DEFAULT_LOG_OPTIONS } from '../../log/resolved-options.js';
+
+/** The settings that have no default. */
+type Unset = 'machine' | 'localRetentionMs' | 'localRetentionBytes';
 
 /** A node of the cluster. */
 export interface NodeView {
@@ -29,7 +33,7 @@ export interface TopicView {
    */
   readonly isInternal: boolean;
   /** The topic's settings, with the defaults filled in. */
-  readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | 'machine'>> & Pick<TopicOptions, 'machine'>;
+  readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | Unset>> & Pick<TopicOptions, Unset>;
   /** Properties that brokers store with the topic; they mean nothing to Varve. */
   readonly properties: Readonly<Record<string, string>>;
   readonly partitions: readonly PartitionState[];

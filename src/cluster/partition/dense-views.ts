@@ -25,6 +25,9 @@ const MAX_UNCOPIED_RUNS = 64;
 
 const memory = new FrameMemory();
 
+/** What a read takes from a log, or from a block of its remote log. */
+export type BatchSource = Pick<Log, 'topic' | 'partition' | 'hidden' | 'epochAt' | 'viewsFrom' | 'suspect'>;
+
 /** view[start, end) is copied, with lower base offsets; view[end, restEnd) follows as it is. */
 interface Run {
   readonly view: Buffer;
@@ -46,7 +49,7 @@ export function isGapAt(view: Buffer, position: number): boolean {
  * @throws VarveError CORRUPT_LOG if their headers do not follow each other
  */
 export function denseViews(
-  log: Log,
+  log: BatchSource,
   stored: readonly Buffer[],
   from: number,
   skipsGaps = false,
@@ -77,7 +80,7 @@ export function denseViews(
   return { views, release };
 }
 
-function runsOf(log: Log, views: readonly Buffer[], from: number, skipsGaps: boolean): Run[] {
+function runsOf(log: BatchSource, views: readonly Buffer[], from: number, skipsGaps: boolean): Run[] {
   const runs: Run[] = [];
   let hidden = log.hidden.below(from);
   let nextHidden = log.hidden.nextFrom(from);
@@ -126,7 +129,7 @@ function copyPatched({ view, start, end, hidden }: Run, copy: Buffer): void {
   }
 }
 
-function corrupt(log: Log, offset: number): VarveError {
+function corrupt(log: BatchSource, offset: number): VarveError {
   log.suspect(offset);
   const name = `${log.topic}-${log.partition}`;
   return new VarveError('CORRUPT_LOG', `${name}: the batch at log offset ${offset} has a corrupted header`);

@@ -11,15 +11,17 @@
  *   - Raw offsets never leave it.
  */
 import { abortable } from '../../abort.js';
+import { checkInteger, checkOptionNames } from '../../arguments.js';
 import type { Environment } from '../../environment.js';
 import { type ErrorCode, VarveError } from '../../errors.js';
 import type { Isolation, Log, ProducerDescription } from '../../log/log.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
 import { MAX_RUN_BYTES } from '../../log/partition/batch-run.js';
 import { hasOtherCodec } from '../../record/recompress.js';
 import { readBatchHeader } from '../../record/record-batch.js';
 import type { Compression } from '../../record/types.js';
 import { CONDITIONAL_APPEND_LEVEL } from '../../rpc/protocol.js';
+import type { ObjectCache } from '../../tier/object-cache.js';
+import { withStart } from '../../tier/remote-log.js';
 import type { PartitionState } from '../control/metadata.js';
 import type { Partitions } from '../replica/partitions.js';
 import { ProduceRequest } from '../replica/produce-request.js';
@@ -37,6 +39,7 @@ import {
 } from './arguments.js';
 import { CompressionQueue, type Compressor } from './compression-queue.js';
 import { FetchSession, type FetchSource } from './fetch-session.js';
+import { isRemote, remoteReaderOf, searchRemote } from './remote-reads.js';
 import { availableBytes, isInRange, limitOf, type ReadRequest, readReplica, warm } from './replica-reads.js';
 import type {
   AppendOptions,
@@ -51,6 +54,7 @@ import type {
 export interface PartitionHost {
   readonly environment: Environment;
   readonly partitions: Pick<Partitions, 'find' | 'watchers'>;
+  readonly objectCache: ObjectCache;
   stateOf(topic: string, topicId: string, partition: number): PartitionState;
   isDeleted(topicId: string): boolean;
   compressionOf(topic: string): 'producer' | Compression;
@@ -115,8 +119,7 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   get start(): number {
-    const replica = this.found;
-    return replica === undefined ? -1 : replica.log.hidden.toDense(replica.start);
+    return this.found?.firstOffset ?? -1;
   }
 
   get highWatermark(): number {
@@ -129,6 +132,18 @@ export class LocalPartition implements Partition, FetchSource {
 
   get sizeBytes(): number {
     return this.found?.log.sizeBytes ?? -1;
+  }
+
+  get tier(): Partition['tier'] {
+    const replica = this.found;
+    if (replica?.remote === undefined) return undefined;
+    const { log, remote } = replica;
+    const offset = log.hidden.toDense(replica.start);
+    const last = remote.objects.at(-1);
+    return {
+      local: { offset, timestamp: -1, epoch: log.epochAt(log.hidden.toRaw(offset)) },
+      uploaded: last && { offset: last.denseEnd - 1, timestamp: -1, epoch: last.lastEpoch },
+    };
   }
 
   /** This node's replica. @throws VarveError CLOSED, UNKNOWN_TOPIC, NOT_LEADER */
@@ -227,8 +242,15 @@ export class LocalPartition implements Partition, FetchSource {
       const message = `cannot delete ${this.name} up to offset ${offset}: it is above the high watermark ${end}`;
       throw new VarveError('OFFSET_OUT_OF_RANGE', message);
     }
-    if (offset > this.start) await replica.deleteBefore(Math.min(log.hidden.toRaw(offset), log.highWatermark));
-    return log.hidden.toDense(replica.start);
+    if (offset > this.start && isRemote(replica, offset)) {
+      const { raw, epoch } = await remoteReaderOf(replica, this.host.objectCache)!.locate(offset);
+      // The leadership may have changed meanwhile, but not the offsets of committed records.
+      if (replica.remote === undefined) throw replica.notLeader();
+      await replica.changeRemote((latest) => withStart(latest!, { start: raw, denseStart: offset, startEpoch: epoch }));
+    } else if (offset > this.start) {
+      await replica.deleteBefore(Math.min(log.hidden.toRaw(offset), log.highWatermark));
+    }
+    return replica.firstOffset;
   }
 
   // ---- reading ----
@@ -244,7 +266,11 @@ export class LocalPartition implements Partition, FetchSource {
       await abortable(session.wait(wait), options.signal, () => session.close());
       session.close();
     }
-    return abortable(Promise.resolve(this.readNow(request)), options.signal);
+    for (;;) {
+      const read = await abortable(Promise.resolve(this.readNow(request)), options.signal);
+      if (read.loading === undefined) return read;
+      await abortable(read.loading, options.signal);
+    }
   }
 
   available(request: ReadRequest, enough: number): number {
@@ -253,7 +279,7 @@ export class LocalPartition implements Partition, FetchSource {
     // A new leader can answer shortly; any other replica has an error to report.
     if (!this.#mayRead(replica, request)) return replica.isLeader ? 0 : Number.POSITIVE_INFINITY;
     try {
-      return availableBytes(replica, request, enough);
+      return availableBytes(replica, request, enough, this.host.objectCache);
     } catch {
       // The read will report this error.
       return Number.POSITIVE_INFINITY;
@@ -263,16 +289,17 @@ export class LocalPartition implements Partition, FetchSource {
   /** Reads without waiting for records. Synchronous unless it needs the disk or a majority. */
   readNow(request: ReadRequest): PartitionRead | Promise<PartitionRead> {
     const replica = this.#readable(request);
+    const { objectCache } = this.host;
     const { hidden, end } = replica.log;
     if (request.offset > hidden.toDense(end) && replica.isLeader) {
       // Confirm leadership before reporting out of range: the consumer may come from a newer leader, and would reset its
       // position.
-      return replica.readIndex().then(() => readReplica(this.#readable(request), request));
+      return replica.readIndex().then(() => readReplica(this.#readable(request), request, objectCache));
     }
     const cold = warm(replica, request);
     return cold === undefined
-      ? readReplica(replica, request)
-      : cold.then(() => readReplica(this.#readable(request), request));
+      ? readReplica(replica, request, objectCache)
+      : cold.then(() => readReplica(this.#readable(request), request, objectCache));
   }
 
   /** True if this node follows, and has records to return for the request. */
@@ -292,16 +319,27 @@ export class LocalPartition implements Partition, FetchSource {
     const isolation = isolationOf(given);
     const replica = this.#leading;
     const { log, term } = replica;
-    if (at === 'start') return { offset: this.start, timestamp: -1, epoch: log.epochAt(log.hidden.toRaw(this.start)) };
+    if (at === 'start') {
+      const { start } = this;
+      const epoch = isRemote(replica, start) ? replica.remote!.startEpoch : log.epochAt(log.hidden.toRaw(start));
+      return { offset: start, timestamp: -1, epoch };
+    }
     if (at === 'end') {
       await replica.readIndex();
       return { offset: log.hidden.toDense(limitOf(replica, isolation)), timestamp: -1, epoch: term };
     }
+    const { objectCache } = this.host;
+    const searched = log.start;
+    const old = replica.remote && (await searchRemote(replica, objectCache, at, 0));
+    if (old !== undefined) return old;
     const found = await log.offsetForTimestamp(at).catch((error: unknown) => {
       throw replica.readFailure(error);
     });
+    // Records that have left the disk meanwhile may have escaped both searches, and offsets below the log cannot be translated.
+    const moved = replica.remote && (await searchRemote(replica, objectCache, at, searched));
+    if (moved !== undefined) return moved;
     if (found === undefined || found.offset >= limitOf(replica, isolation)) return undefined;
-    if (found.offset < replica.start) {
+    if (found.offset < Math.max(log.start, replica.wholeStart.start)) {
       await replica.idle();
       // Retry if the record has been deleted by now. Otherwise the deletion has failed on this disk.
       if (found.offset < log.start) return this.offsetFor(at, isolation);
@@ -325,6 +363,9 @@ export class LocalPartition implements Partition, FetchSource {
     if (epoch >= replica.term) await replica.readIndex();
     const { log } = replica;
     const found = log.endForEpoch(epoch);
+    const reader = remoteReaderOf(replica, this.host.objectCache);
+    if (found.epoch < 0 && reader !== undefined)
+      return (await reader.endOfEpoch(epoch)) ?? { epoch: -1, end: replica.firstOffset };
     return { epoch: found.epoch, end: log.hidden.toDense(Math.min(found.end, log.highWatermark)) };
   }
 

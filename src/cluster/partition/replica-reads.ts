@@ -3,12 +3,14 @@
  * difference. The caller has checked that the replica may be read.
  */
 import { VarveError } from '../../errors.js';
-import type { Isolation, Log, ReadViewsResult } from '../../log/log.js';
+import type { Isolation, ReadViewsResult } from '../../log/log.js';
 import { type AbortedRange, withMarkers } from '../../record/aborted-records.js';
 import { encodeEmptyBatch, MAX_LAST_OFFSET_DELTA } from '../../record/empty-batch.js';
 import { BATCH_HEADER_BYTES, baseOffsetAt, batchSizeAt, recordCountAt } from '../../record/record-batch.js';
+import type { ObjectCache } from '../../tier/object-cache.js';
 import type { Replica } from '../replica/replica.js';
-import { denseViews, isGapAt } from './dense-views.js';
+import { type BatchSource, denseViews, isGapAt } from './dense-views.js';
+import { blockSource, isRemote, type RemotePosition, remotePosition } from './remote-reads.js';
 import type { PartitionRead } from './types.js';
 
 /** One read, with the defaults filled in. */
@@ -32,21 +34,24 @@ export function limitOf({ log, name }: Replica, isolation: Isolation): number {
   throw new VarveError('CORRUPT_LOG', `${name}: transactions cannot be decided until corrupted batches are repaired`);
 }
 
-export function isInRange({ start, log: { hidden, end } }: Replica, offset: number): boolean {
-  return offset >= hidden.toDense(start) && offset <= hidden.toDense(end);
+export function isInRange({ firstOffset, log: { hidden, end } }: Replica, offset: number): boolean {
+  return offset >= firstOffset && offset <= hidden.toDense(end);
 }
 
-function outOfRange({ name, start, log: { hidden, end } }: Replica, offset: number): VarveError {
+function outOfRange({ name, firstOffset, log: { hidden, end } }: Replica, offset: number): VarveError {
   return new VarveError(
     'OFFSET_OUT_OF_RANGE',
-    `${name}: offset ${offset} is out of range: the log holds [${hidden.toDense(start)}, ${hidden.toDense(end)}); continue from its start or end`,
+    `${name}: offset ${offset} is out of range: the log holds [${firstOffset}, ${hidden.toDense(end)}); continue from its start or end`,
   );
 }
 
 /** @returns the bytes that a read would return; Infinity if waiting cannot add any, or there are certainly `enough` */
-export function availableBytes(replica: Replica, { offset, maxBytes, isolation }: ReadRequest, enough: number): number {
+export function availableBytes(replica: Replica, request: ReadRequest, enough: number, cache: ObjectCache): number {
   const { log } = replica;
-  if (!isInRange(replica, offset)) return Number.POSITIVE_INFINITY;
+  const { maxBytes, isolation, skipsGaps = false } = request;
+  if (!isInRange(replica, request.offset)) return Number.POSITIVE_INFINITY;
+  const offset = remotePosition(replica, cache, request.offset, skipsGaps);
+  if (typeof offset !== 'number') return offset instanceof Promise ? 0 : Number.POSITIVE_INFINITY;
   const from = log.hidden.toRaw(offset);
   const limit = limitOf(replica, isolation);
   if (from >= limit) return 0;
@@ -57,72 +62,128 @@ export function availableBytes(replica: Replica, { offset, maxBytes, isolation }
 }
 
 /** Loads what a read will look at, off the event loop. Undefined: it is in memory. A failure shows at the read itself. */
-export function warm({ log }: Replica, { offset, maxBytes }: ReadRequest): Promise<void> | undefined {
+export function warm(replica: Replica, { offset, maxBytes }: ReadRequest): Promise<void> | undefined {
+  const { log } = replica;
+  if (isRemote(replica, offset)) return undefined;
   return log.warm(log.hidden.toRaw(offset), maxBytes)?.catch(() => {});
 }
 
 /**
- * Synchronous unless aborted transactions have to be looked up.
- * @throws VarveError OFFSET_OUT_OF_RANGE; for corruption, what `Replica.readFailure` says
+ * Synchronous unless aborted transactions have to be looked up. It never waits for the object store: see `PartitionRead.loading`.
+ * @throws VarveError OFFSET_OUT_OF_RANGE, OBJECT_STORE_UNAVAILABLE; for corruption, what `Replica.readFailure` says
  */
-export function readReplica(replica: Replica, request: ReadRequest): PartitionRead | Promise<PartitionRead> {
+export function readReplica(
+  replica: Replica,
+  request: ReadRequest,
+  cache: ObjectCache,
+): PartitionRead | Promise<PartitionRead> {
+  const { offset, skipsGaps = false } = request;
+  if (!isInRange(replica, offset)) throw outOfRange(replica, offset);
+  const position = remotePosition(replica, cache, offset, skipsGaps);
+  if (position instanceof Promise) return { ...readOf(replica, offset, offset, { views: [] }), loading: position };
+  if (typeof position !== 'number') return readRemote(replica, request, position);
   try {
-    return readLog(replica, request);
+    return readLog(replica, request, position, cache);
   } catch (error) {
     throw replica.readFailure(error);
   }
 }
 
-function readLog(replica: Replica, request: ReadRequest): PartitionRead | Promise<PartitionRead> {
+/** @param at where the read begins: the request's offset, or the end of a gap there */
+function readLog(
+  replica: Replica,
+  request: ReadRequest,
+  at: number,
+  cache: ObjectCache,
+): PartitionRead | Promise<PartitionRead> {
   const { log } = replica;
-  const { hidden } = log;
-  const { offset, maxBytes, isolation, skipsGaps = false } = request;
-  if (!isInRange(replica, offset)) throw outOfRange(replica, offset);
-  const from = hidden.toRaw(offset);
-  const limit = limitOf(replica, isolation);
-  let { views: added, nextOffset: to } = viewsOf(log, from, maxBytes, isolation);
-  const stored = [...added];
-  // Some consumers (kafkajs) never advance over a response that holds only the empty batches which compaction leaves.
-  for (let count = 0; to < limit && count < MAX_EMPTY_BATCHES && !hasRecords(log, added, skipsGaps); count++) {
-    ({ views: added, nextOffset: to } = viewsOf(log, to, 1, isolation));
-    stored.push(...added);
-  }
-  let batches = hidden.count === 0 && !skipsGaps ? { views: stored } : denseViews(log, stored, from, skipsGaps);
-  if (batches.views.length === 0 && hidden.toDense(to) > offset) {
-    // The range is only a gap. An empty batch moves the consumer past it.
-    const last = Math.min(hidden.toDense(to) - 1, offset + MAX_LAST_OFFSET_DELTA);
-    batches = { views: [encodeEmptyBatch(offset, last, log.epochAt(to - 1))] };
-  }
-  const read: PartitionRead = {
-    offset,
-    bytes: lengthOf(batches.views),
-    nextOffset: hidden.toDense(to),
-    highWatermark: hidden.toDense(log.highWatermark),
-    lastStableOffset: hidden.toDense(log.lastStableOffset),
-    logStart: hidden.toDense(replica.start),
-    abortedTransactions: NO_TRANSACTIONS,
-    ...batches,
-  };
-  if (isolation === 'read_uncommitted' || stored.length === 0 || !log.producerState.hasAborted) return read;
+  const from = log.hidden.toRaw(at);
+  const { stored, to, batches } = readBatches(log, request, from, limitOf(replica, request.isolation));
+  const read = readOf(replica, request.offset, log.hidden.toDense(to), batches);
+  if (request.isolation === 'read_uncommitted' || stored.length === 0 || !log.producerState.hasAborted) return read;
   const base = baseOffsetAt(stored[0]!, 0);
   return log.producerState.abortedBetween(base, to).then((aborted) => {
     // A concurrent deletion would also have dropped the range's aborted transactions.
-    if (from < log.start) throw outOfRange(replica, offset);
-    // Offsets below the start cannot be translated, and a consumer does not need them.
-    const lowest = Math.min(base, log.start);
-    const abortedTransactions = withMarkers(aborted, stored).map(({ producerId, firstOffset }) => {
-      return { producerId, firstOffset: hidden.toDense(Math.max(firstOffset, lowest)) };
-    });
-    return { ...read, abortedTransactions };
+    if (from < log.start) {
+      if (isRemote(replica, at)) return readReplica(replica, request, cache);
+      throw outOfRange(replica, request.offset);
+    }
+    return { ...read, abortedTransactions: shownAborted(log, aborted, stored, Math.min(base, log.start)) };
   });
 }
 
-function viewsOf(log: Log, from: number, maxBytes: number, isolation: Isolation): ReadViewsResult {
-  return log.viewsFrom(from, maxBytes, isolation === 'read_committed' ? 'stable' : 'committed');
+/** Reads within one block. All of its transactions were decided before it was uploaded. */
+function readRemote(replica: Replica, request: ReadRequest, { reader, block, from }: RemotePosition): PartitionRead {
+  const source = blockSource(replica, block);
+  const { stored, to, batches } = readBatches(source, request, from, block.end);
+  reader.noteRead(block, to, replica.log.start);
+  const read = readOf(replica, request.offset, block.hidden.toDense(to), batches);
+  if (request.isolation === 'read_uncommitted') return read;
+  const base = baseOffsetAt(stored[0]!, 0);
+  const aborted = block.aborted.filter(({ firstOffset, lastOffset }) => firstOffset < to && lastOffset >= base);
+  return { ...read, abortedTransactions: shownAborted(source, aborted, stored, Math.min(base, block.object.base)) };
+}
+
+/** The batches from the raw offset `from` up to `to`, as they are stored and as the client gets them. */
+function readBatches(
+  source: BatchSource,
+  { maxBytes, isolation, skipsGaps = false }: ReadRequest,
+  from: number,
+  limit: number,
+): { stored: Buffer[]; to: number; batches: Pick<PartitionRead, 'views' | 'release'> } {
+  const { hidden } = source;
+  let { views: added, nextOffset: to } = viewsOf(source, from, maxBytes, isolation);
+  const stored = [...added];
+  // Some consumers (kafkajs) never advance over a response that holds only the empty batches which compaction leaves.
+  for (let count = 0; to < limit && count < MAX_EMPTY_BATCHES && !hasRecords(source, added, skipsGaps); count++) {
+    ({ views: added, nextOffset: to } = viewsOf(source, to, 1, isolation));
+    stored.push(...added);
+  }
+  const batches = hidden.count === 0 && !skipsGaps ? { views: stored } : denseViews(source, stored, from, skipsGaps);
+  if (batches.views.length > 0) return { stored, to, batches };
+  const offset = hidden.toDense(from);
+  if (hidden.toDense(to) <= offset) return { stored, to, batches };
+  // The range is only a gap. An empty batch moves the consumer past it.
+  const last = Math.min(hidden.toDense(to) - 1, offset + MAX_LAST_OFFSET_DELTA);
+  return { stored, to, batches: { views: [encodeEmptyBatch(offset, last, source.epochAt(to - 1))] } };
+}
+
+function readOf(
+  { log, firstOffset }: Replica,
+  offset: number,
+  nextOffset: number,
+  batches: Pick<PartitionRead, 'views' | 'release'>,
+): PartitionRead {
+  return {
+    offset,
+    bytes: lengthOf(batches.views),
+    nextOffset,
+    highWatermark: log.hidden.toDense(log.highWatermark),
+    lastStableOffset: log.hidden.toDense(log.lastStableOffset),
+    logStart: firstOffset,
+    abortedTransactions: NO_TRANSACTIONS,
+    ...batches,
+  };
+}
+
+/** @param lowest offsets below it cannot be translated, and a consumer does not need them */
+function shownAborted(
+  { hidden }: BatchSource,
+  aborted: readonly (AbortedRange & { readonly lastOffset: number })[],
+  stored: readonly Buffer[],
+  lowest: number,
+): AbortedRange[] {
+  return withMarkers(aborted, stored).map(({ producerId, firstOffset }) => {
+    return { producerId, firstOffset: hidden.toDense(Math.max(firstOffset, lowest)) };
+  });
+}
+
+function viewsOf(source: BatchSource, from: number, maxBytes: number, isolation: Isolation): ReadViewsResult {
+  return source.viewsFrom(from, maxBytes, isolation === 'read_committed' ? 'stable' : 'committed');
 }
 
 /** Also true at a corrupted header, which is for the reader to report. */
-function hasRecords({ hidden }: Log, views: readonly Buffer[], skipsGaps: boolean): boolean {
+function hasRecords({ hidden }: BatchSource, views: readonly Buffer[], skipsGaps: boolean): boolean {
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
       if (at + BATCH_HEADER_BYTES > view.length || batchSizeAt(view, at) < BATCH_HEADER_BYTES) return true;

@@ -97,6 +97,8 @@ export interface PartitionRead {
   readonly logStart: number;
   /** With 'read_committed': the transactions whose records the consumer must skip, by first offset. Otherwise empty. */
   readonly abortedTransactions: readonly AbortedRange[];
+  /** The read is empty because its batches are on their way from the object store. Resolves when to read again. @internal */
+  readonly loading?: Promise<void>;
 }
 
 /** An answer of `Partition.offsetFor`. */
@@ -134,6 +136,8 @@ export interface Partition {
   readonly lastStableOffset: number;
   /** The bytes of record batches in this node's replica; −1 if it has none. */
   readonly sizeBytes: number;
+  /** For a tiered partition with a replica here: the first local offset, and the last uploaded one. @internal */
+  readonly tier?: { readonly local: PartitionOffset; readonly uploaded: PartitionOffset | undefined } | undefined;
 
   /**
    * Appends whole encoded batches (magic 2), all or none. Appends take effect in call order, without the need to await them.
@@ -157,7 +161,7 @@ export interface Partition {
 
   /**
    * Reads committed batches. To wait for many partitions at once, use a `FetchSession`.
-   * @throws VarveError OFFSET_OUT_OF_RANGE; CORRUPT_LOG only if no other replica can take over
+   * @throws VarveError OFFSET_OUT_OF_RANGE, OBJECT_STORE_UNAVAILABLE; CORRUPT_LOG only if no other replica can take over
    */
   read(offset: number, options?: PartitionReadOptions): Promise<PartitionRead>;
   /**

@@ -91,7 +91,7 @@ class PartitionWithoutRaftBatches extends LocalPartition {
     const { replica } = this;
     const { log } = replica;
     const { maxBytes, isolation, fromFollower = false } = request;
-    const start = log.hidden.toDense(replica.start);
+    const start = replica.firstOffset;
     const limit = limitOf(replica, isolation);
     let { offset } = request;
     if (offset < start && offset >= endBelow(log, replica.start)) offset = start;

@@ -7,18 +7,19 @@
 import { invariant, VarveError } from '../../errors.js';
 import type { AppendedRange, Log } from '../../log/log.js';
 import { checkSizes } from '../../log/partition/batch-run.js';
-import { MAX_LEVEL_4_BATCH_BYTES } from '../../record/limits.js';
+import { isJoint, sameMembers } from '../../raft/membership.js';
 import type { ProposedMembership } from '../../raft/membership-change.js';
+import { majority } from '../../raft/quorum.js';
 import type { Raft } from '../../raft/raft.js';
 import type { Membership, NodeId, Ready } from '../../raft/types.js';
+import { MAX_LEVEL_4_BATCH_BYTES } from '../../record/limits.js';
+import type { TransactionMarker } from '../../record/transaction-marker.js';
+import type { RemoteLog } from '../../tier/remote-log.js';
+import { type FollowerProgress, InSyncReplicas } from './in-sync-replicas.js';
 import { handOverFromFullDisk } from './leadership-handover.js';
 import { ProduceRequest, WaitingProduces } from './produce-request.js';
 import type { Replica } from './replica.js';
 import type { ReplicaDeletion } from './replica-deletion.js';
-import { isJoint, sameMembers } from '../../raft/membership.js';
-import { majority } from '../../raft/quorum.js';
-import type { TransactionMarker } from '../../record/transaction-marker.js';
-import { type FollowerProgress, InSyncReplicas } from './in-sync-replicas.js';
 
 /** Interval of retention checks. All leaders of a node check in the same turn. */
 const RETENTION_CHECK_MS = 10_000;
@@ -72,7 +73,7 @@ export class PartitionLeader {
     this.#replica = replica;
     this.#log = replica.log;
     this.#parts = parts;
-    this.#produces = new WaitingProduces(replica.log);
+    this.#produces = new WaitingProduces(replica);
   }
 
   get inSyncReplicas(): readonly NodeId[] {
@@ -163,9 +164,10 @@ export class PartitionLeader {
 
   /**
    * Appends a control batch that moves the log start of every replica; resolves once it is committed and done here.
+   * @param change of a tiered log's remote log; `offset` is then only the local start
    * @throws VarveError NOT_LEADER, OFFSET_OUT_OF_RANGE
    */
-  deleteBefore(offset: number): Promise<void> {
+  deleteBefore(offset: number, change?: (latest: RemoteLog | undefined) => RemoteLog): Promise<void> {
     const { stopped, mayRead, name, term, highWatermark } = this.#replica;
     if (stopped !== undefined) throw stopped;
     if (!mayRead) throw this.#replica.notLeader();
@@ -176,8 +178,11 @@ export class PartitionLeader {
         `cannot delete ${name} up to offset ${offset}: it is above the high watermark ${highWatermark}`,
       );
     }
-    if (offset <= this.#log.start) return Promise.resolve();
-    const done = this.#parts.deletion.append(offset, term, this.#replica.policy.hidesControlBatches());
+    const { deletion } = this.#parts;
+    if (change === undefined && offset <= (deletion.remote?.start ?? this.#log.start)) return Promise.resolve();
+    invariant(change !== undefined || offset >= this.#log.start, `${name}: offset ${offset} is not local`);
+    const hide = this.#replica.policy.hidesControlBatches();
+    const done = deletion.append(offset, term, hide, change?.(deletion.latestRemote));
     this.#parts.appended();
     return done;
   }

@@ -4,8 +4,8 @@
  * scanning the rest.
  */
 import { type ErrorCode, invariant } from '../../errors.js';
-import type { ProduceReplyHeader } from '../../rpc/protocol.js';
 import type { AppendedRange, Log } from '../../log/log.js';
+import type { ProduceReplyHeader } from '../../rpc/protocol.js';
 
 type PartResult = ProduceReplyHeader[0][number];
 
@@ -130,6 +130,7 @@ export class ProduceQueue {
  * have dense offsets.
  */
 export class WaitingProduces {
+  readonly #replica: { readonly log: Log; readonly firstOffset: number };
   readonly #log: Log;
   readonly #forLeader = new ProduceQueue();
   readonly #forAll = new ProduceQueue();
@@ -137,8 +138,9 @@ export class WaitingProduces {
   /** False as long as only `#forAll` has been used. */
   #hasOthers = false;
 
-  constructor(log: Log) {
-    this.#log = log;
+  constructor(replica: { readonly log: Log; readonly firstOffset: number }) {
+    this.#replica = replica;
+    this.#log = replica.log;
   }
 
   get length(): number {
@@ -199,7 +201,7 @@ export class WaitingProduces {
   }
 
   get #logStart(): number {
-    return this.#log.hidden.toDense(this.#log.start);
+    return this.#replica.firstOffset;
   }
 
   /** With acks=1, every record below this offset is acknowledged. */

@@ -2,12 +2,20 @@
  * Deleting the oldest part of a replicated log. The leader appends a control batch that says where the log starts; on every
  * replica it takes effect just before the high watermark passes it, so that in the journal, which is one ordered stream,
  * the one never appears without the other.
+ *
+ * In a tiered log, the same batch carries the remote log. So the record of an upload commits no later than the deletion of its local copy.
  */
-import { VarveError } from '../../errors.js';
+import { invariant, VarveError } from '../../errors.js';
 import { ControlKind, type Log } from '../../log/log.js';
-import { decodeLogStart } from '../../record/control-batch.js';
 import { isControlAt } from '../../record/record-batch.js';
-import { ControlTracker, encodeLogStart, scanControls } from '../wire/control-batches.js';
+import { decodeRemoteLog, encodeRemoteLog, endOf, type RemoteLog, startAt, withStart } from '../../tier/remote-log.js';
+import {
+  ControlTracker,
+  encodeLogStart,
+  logStartControlAt,
+  REMOTE_HEADER,
+  scanControls,
+} from '../wire/control-batches.js';
 import type { ReceivedAppend } from '../wire/raft-codec.js';
 import { gapHeaders } from './trailing-gap.js';
 
@@ -16,6 +24,7 @@ interface WaitingDelete {
   readonly offset: number;
   /** End offset of the control batch. */
   readonly end: number;
+  readonly remote: RemoteLog | undefined;
   readonly done: (error?: VarveError) => void;
 }
 
@@ -32,6 +41,7 @@ export class ReplicaDeletion {
   /** A committed offset that was found to be a control batch's, so that an idle log is read only once. */
   #controlOffset = -1;
   #committedStart = 0;
+  #decoded: { readonly text: string; readonly remote: RemoteLog } | undefined;
 
   /** @param onFailure called if a committed deletion fails locally */
   constructor(log: Log, name: string, onDeleted: () => void, onFailure: (error: unknown) => void) {
@@ -46,6 +56,24 @@ export class ReplicaDeletion {
   /** The committed log start. The log's own start follows an fsync later. */
   get start(): number {
     return Math.max(this.#committedStart, this.#log.start);
+  }
+
+  /** The committed remote log. A replica that has been reset has none until it has copied a version that reaches its local start. */
+  get remote(): RemoteLog | undefined {
+    const remote = this.#storedRemote;
+    return remote !== undefined && endOf(remote) >= this.start ? remote : undefined;
+  }
+
+  /** On the leader: the remote log once everything that it has appended is committed. */
+  get latestRemote(): RemoteLog | undefined {
+    return this.isWaiting ? this.#waiting.at(-1)!.remote : this.remote;
+  }
+
+  get #storedRemote(): RemoteLog | undefined {
+    const text = this.#log.remote;
+    if (text === undefined) return undefined;
+    if (this.#decoded?.text !== text) this.#decoded = { text, remote: decodeRemoteLog(text) };
+    return this.#decoded.remote;
   }
 
   /** Scans for log start batches stored before the restart. In a corrupted log, this is repeated after the repair. */
@@ -70,6 +98,8 @@ export class ReplicaDeletion {
    */
   retentionPoint(): number {
     const { start } = this.#log;
+    // Older records are in the object store, and go first (tier-leader.ts).
+    if ((this.remote?.start ?? start) < start) return start;
     const point = this.#log.retentionPoint();
     return point === start + 1 && this.#isControl(start) ? start : point;
   }
@@ -91,25 +121,42 @@ export class ReplicaDeletion {
     return this.#waiting.length > 0;
   }
 
-  /** Appends the control batch, as the leader. @returns a promise that resolves once it is committed and done here */
-  append(offset: number, term: number, hide: boolean): Promise<void> {
-    const start = this.#log.end;
-    const headers = gapHeaders(this.#log, offset);
+  /**
+   * Appends the control batch, as the leader.
+   * @param remote the next version of the remote log. Default: the latest one, without the records below `offset`
+   * @returns a promise that resolves once it is committed and done here
+   */
+  append(offset: number, term: number, hide: boolean, remote = this.#remoteFrom(offset)): Promise<void> {
+    const log = this.#log;
+    const start = log.end;
+    const movesStart = offset > log.start;
+    const headers = movesStart ? gapHeaders(log, offset) : [];
+    const text = remote && encodeRemoteLog({ ...remote, at: start });
+    if (remote !== undefined) {
+      invariant(offset <= endOf(remote), `${this.#name}: only uploaded records leave the disks`);
+      headers.push({ key: REMOTE_HEADER, value: Buffer.from(text!) });
+      if (movesStart && remote.start < offset) headers.push(...log.producerState.seedHeaders(offset));
+    }
     const { lastOffset } = this.#log.appendControl(ControlKind.LogStart, encodeLogStart(offset), term, hide, headers);
     const end = lastOffset + 1;
-    this.#controls.add({ start, end, logStart: offset });
+    this.#controls.add({ start, end, logStart: offset, remote: text });
     return new Promise((resolve, reject) => {
       const done = (error?: VarveError): void => (error === undefined ? resolve() : reject(error));
-      this.#waiting.push({ offset, end, done });
+      this.#waiting.push({ offset, end, remote, done });
     });
+  }
+
+  #remoteFrom(offset: number): RemoteLog | undefined {
+    const latest = this.latestRemote;
+    return latest && withStart(latest, startAt(this.#log, offset));
   }
 
   /** Tracks the log start batches of an append that was stored from offset `from` on. */
   noteStored({ body, batches }: Pick<ReceivedAppend, 'body' | 'batches'>, from: number): void {
-    for (const { isControl, position, start, end } of batches) {
+    for (const { isControl, position, start } of batches) {
       if (!isControl || start < from) continue;
-      const logStart = decodeLogStart(body, position);
-      if (logStart !== undefined) this.#controls.add({ start, end, logStart });
+      const control = logStartControlAt(body, position);
+      if (control !== undefined) this.#controls.add(control);
     }
   }
 
@@ -123,12 +170,15 @@ export class ReplicaDeletion {
   /** Applies the log start batches below `to`, just before the high watermark moves there. */
   apply(to: number): void {
     const log = this.#log;
-    for (const { start, logStart } of this.#controls.takeTo(to)) {
+    for (const { start, logStart, remote } of this.#controls.takeTo(to)) {
       log.advanceHighWatermark(start);
       const offset = Math.min(logStart, start);
       this.#committedStart = Math.max(this.#committedStart, offset);
+      // After a restart or a repair, older batches are applied again.
+      const isNews = remote !== log.remote && start > (this.#storedRemote?.at ?? -1);
+      const saved = isNews ? log.saveRemote(remote) : undefined;
       const done = log.deleteBefore(offset);
-      this.#running = Promise.all([this.#running, done]).then(this.#onDeleted, this.#onFailure);
+      this.#running = Promise.all([this.#running, saved, done]).then(this.#onDeleted, this.#onFailure);
     }
   }
 

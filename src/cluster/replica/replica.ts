@@ -30,11 +30,12 @@ import type {
   Role,
   Sender,
 } from '../../raft/types.js';
+import type { RemoteLog } from '../../tier/remote-log.js';
+import type { PartitionStatus, UncleanRecovery } from '../status.js';
 import { encodeConfiguration } from '../wire/control-batches.js';
-import { GroupBudget, LearnerThrottle } from './replication-budget.js';
 import { storeWrite } from './log-writes.js';
-import { MissedMarkerError } from './missed-markers.js';
 import { MessageSender } from './message-sender.js';
+import { MissedMarkerError } from './missed-markers.js';
 import { type Marker, PartitionLeader } from './partition-leader.js';
 import { inTurn, turnOf } from './preferred-leaders.js';
 import type { ProduceRequest } from './produce-request.js';
@@ -43,9 +44,9 @@ import { ReadAhead } from './read-ahead.js';
 import { ReplicaAssignment } from './replica-assignment.js';
 import { ReplicaDeletion } from './replica-deletion.js';
 import type { ReplicaHost, ReplicaPolicy } from './replica-host.js';
-import type { Watchers } from './watchers.js';
-import type { PartitionStatus, UncleanRecovery } from '../status.js';
+import { GroupBudget, LearnerThrottle } from './replication-budget.js';
 import { describeLoss, fenced, uncleanRecoveryOf } from './unclean-recovery.js';
+import type { Watchers } from './watchers.js';
 
 /** Ticks after which a leader that could not even store its first batch takes part again. */
 const FULL_DISK_PAUSE_TICKS = 20;
@@ -175,9 +176,25 @@ export class Replica {
     return this.#leader;
   }
 
-  /** The first offset that clients may read. A new leader's log may still hold records whose deletion was acknowledged. */
+  /** The committed start of the local log. A new leader's log may still hold records whose deletion was acknowledged. */
   get start(): number {
     return this.#deletion.start;
+  }
+
+  /** What a tiered partition has uploaded, as committed. */
+  get remote(): RemoteLog | undefined {
+    return this.#deletion.remote;
+  }
+
+  /** The first offset that clients may read, as they see it. It may lie in the remote log. */
+  get firstOffset(): number {
+    return this.remote?.denseStart ?? this.log.hidden.toDense(this.start);
+  }
+
+  /** The same offset as a raw one, and the number of hidden batches below it. */
+  get wholeStart(): { readonly start: number; readonly hiddenBelow: number } {
+    const start = this.remote?.start ?? this.start;
+    return { start, hiddenBelow: start - this.firstOffset };
   }
 
   get highWatermark(): number {
@@ -242,6 +259,7 @@ export class Replica {
       term: this.term,
       lastEpoch: log.lastEpoch,
       logStart: log.start,
+      ...(this.remote !== undefined && { remoteStart: this.remote.start }),
       logEnd: log.end,
       sizeBytes: log.sizeBytes,
       written: log.written,
@@ -376,6 +394,14 @@ export class Replica {
 
   deleteBefore(offset: number): Promise<void> {
     return this.#leading.deleteBefore(offset);
+  }
+
+  /**
+   * Commits the next version of the remote log, and deletes the local records below `localStart` on all replicas.
+   * @throws VarveError NOT_LEADER, OUTCOME_UNKNOWN
+   */
+  changeRemote(change: (latest: RemoteLog | undefined) => RemoteLog, localStart = 0): Promise<void> {
+    return this.#leading.deleteBefore(Math.max(localStart, this.log.start), change);
   }
 
   changeMembership(wanted: ProposedMembership): Promise<void> {

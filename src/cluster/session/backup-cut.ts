@@ -140,8 +140,8 @@ export class BackupCuts {
       ({ replica, term, end }) => replica.mayRead && replica.term === term && replica.highWatermark === end,
     );
     const confirmations = unchanged.map(async ({ replica, end }): Promise<Released[number]> => {
-      const { start, isMachine, log } = replica;
-      const bounds: CutBounds = [start, end, log.hidden.below(start), isMachine];
+      const { wholeStart, isMachine } = replica;
+      const bounds: CutBounds = [wholeStart.start, end, wholeStart.hiddenBelow, isMachine];
       if (isMachine) holdTrimming(replica, this.#host.environment);
       await replica.readIndex();
       return [keyOf(replica), bounds];

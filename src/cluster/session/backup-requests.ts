@@ -1,5 +1,6 @@
 /**
  * Serves backups: lists all logs, and reads their committed batches as they are stored. It needs cluster admin and read access.
+ * A tiered partition is served whole, as if it were all local, so a backup never depends on its objects.
  */
 import type { ControllerState } from '../../controller/controller-state.js';
 import { VarveError } from '../../errors.js';
@@ -15,7 +16,9 @@ import {
 } from '../../rpc/protocol.js';
 import { staticTopicId } from '../control/topic-id.js';
 import { INTERNAL_LOGS } from '../node-options.js';
+import { readRemoteBatches, remoteReaderOf } from '../partition/remote-reads.js';
 import type { Replica } from '../replica/replica.js';
+import { withoutRemote } from '../wire/control-batches.js';
 import { listLogsHeader, readLogHeader } from '../wire/request-headers.js';
 import type { ControllerRequestHost } from './controller-requests.js';
 import type { OperatorRequest, ReplicaRequestHost } from './replica-requests.js';
@@ -61,8 +64,8 @@ async function logBounds(host: Host, header: Buffer): Promise<LogBoundsReplyHead
   const replica = leaderOf(host, topic, partition, topicId);
   await replica.readIndex();
   // Read together, so that whatever justifies the start, such as a state machine's snapshot, lies below the end.
-  const { start, highWatermark, log } = replica;
-  return [start, highWatermark, log.hidden.below(start)];
+  const { wholeStart, highWatermark } = replica;
+  return [wholeStart.start, highWatermark, wholeStart.hiddenBelow];
 }
 
 async function readLog(host: Host, header: Buffer): Promise<{ header: LogPieceHeader; body: readonly Buffer[] }> {
@@ -75,6 +78,11 @@ async function readLog(host: Host, header: Buffer): Promise<{ header: LogPieceHe
     ?.catch(() => {});
   const replica = leaderOf(host, topic, partition, topicId);
   const { log, name, highWatermark } = replica;
+  const reader = remoteReaderOf(replica, host.objectCache);
+  if (reader !== undefined && offset >= reader.remote.start && offset < log.start) {
+    const { views } = await readRemoteBatches(replica, reader, offset, MAX_BATCH_BYTES);
+    return { header: [highWatermark, true], body: withoutRemote(views) };
+  }
   const isInLog = offset >= log.start && offset < highWatermark;
   if (!isInLog || (previousEpoch >= 0 && offset > log.start && log.epochAt(offset - 1) !== previousEpoch)) {
     throw new VarveError('OFFSET_OUT_OF_RANGE', `${name}: offset ${offset} was deleted or truncated during the backup`);
@@ -87,7 +95,7 @@ async function readLog(host: Host, header: Buffer): Promise<{ header: LogPieceHe
       if (nextOffset >= end || host.shortage() !== '') replica.trimHold?.end();
       else replica.trimHold?.renew();
       const isOriginal = views.every((view) => log.isOriginal(Math.max(offset, baseOffsetAt(view, 0))));
-      return { header: [highWatermark, isOriginal], body: views };
+      return { header: [highWatermark, isOriginal], body: withoutRemote(views) };
     }
     log.suspect(corruption.offset);
     throw new VarveError(

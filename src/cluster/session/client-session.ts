@@ -8,15 +8,17 @@
  *
  * A session checks the ACLs and translates frames. What an append or a read means is up to the `Partition`.
  */
-import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';
+
+import type { Operation } from '../../access/access-rules.js';
+import type { SessionAccess } from '../../access/session-access.js';
 import { internalRefusal } from '../../controller/internal-topics.js';
 import type { PositionAnswer, PositionState } from '../../controller/position-state.js';
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
-import { SerialQueue } from '../../serial-queue.js';
 import type { RunningMachine } from '../../machine/running-machine.js';
 import { type Connection, Hold } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
+import type { Refusals } from '../../rpc/listener.js';
 import { pageOf, rowPlace } from '../../rpc/pages.js';
 import {
   type DeleteRecordsReplyHeader,
@@ -30,19 +32,17 @@ import {
   type StatusPlace,
   type StatusReplyHeader,
 } from '../../rpc/protocol.js';
-import type { Refusals } from '../../rpc/listener.js';
 import { Pacer } from '../../scheduler.js';
-import type { Operation } from '../../access/access-rules.js';
-import { BACKUP_REQUESTS } from './backup-requests.js';
-import { CONTROLLER_REQUESTS, type ControllerRequestHost } from './controller-requests.js';
+import { SerialQueue } from '../../serial-queue.js';
+import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';
 import { askMachine } from '../control/controller.js';
-import { ProduceRequest } from '../replica/produce-request.js';
+import type { MetadataPage } from '../control/metadata.js';
 import type { ProducerIds } from '../control/producer-ids.js';
+import type { GroupStore } from '../group-store.js';
 import type { Channels } from '../machine/channels.js';
 import type { MachineHandles } from '../machine/machine-handles.js';
 import type { LocalPartition } from '../partition/local-partition.js';
-import { FetchRequests } from './fetch-requests.js';
-import { REPLICA_REQUESTS, type ReplicaRequestHost } from './replica-requests.js';
+import { ProduceRequest } from '../replica/produce-request.js';
 import {
   commitPositionsHeader,
   consumerNameHeader,
@@ -55,12 +55,13 @@ import {
   produceHeader,
   statusHeader,
 } from '../wire/request-headers.js';
-import type { GroupStore } from '../group-store.js';
+import { BACKUP_REQUESTS } from './backup-requests.js';
+import { CONTROLLER_REQUESTS, type ControllerRequestHost } from './controller-requests.js';
+import { FetchRequests } from './fetch-requests.js';
 import { serveBrokerGroups } from './group-requests.js';
+import { REPLICA_REQUESTS, type ReplicaRequestHost } from './replica-requests.js';
 import type { RequestLatencies } from './request-latencies.js';
 import { REFUSAL_STEPS, RequestQueue } from './request-queue.js';
-import type { MetadataPage } from '../control/metadata.js';
-import type { SessionAccess } from '../../access/session-access.js';
 
 export interface SessionHost extends ReplicaRequestHost, Omit<ControllerRequestHost, 'access'> {
   readonly clientMaxInflightBytes: number;
@@ -126,6 +127,7 @@ export class ClientSession {
     this.#adminHost = {
       access,
       clusterId: host.clusterId,
+      objectCache: host.objectCache,
       controller: host.controller,
       stored: host.stored,
       self: host.self,

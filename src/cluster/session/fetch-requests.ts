@@ -6,10 +6,10 @@
 import type { Environment } from '../../environment.js';
 import { VarveError } from '../../errors.js';
 import type { Isolation } from '../../log/log.js';
-import { SerialQueue } from '../../serial-queue.js';
 import type { Connection } from '../../rpc/connection.js';
 import type { Frame } from '../../rpc/frame.js';
 import { type FetchManyReplyHeader, type FetchReplyHeader, FrameType, MAX_BATCH_BYTES } from '../../rpc/protocol.js';
+import { SerialQueue } from '../../serial-queue.js';
 import { FetchSession } from '../partition/fetch-session.js';
 import type { LocalPartition } from '../partition/local-partition.js';
 import type { PartitionRead } from '../partition/types.js';
@@ -80,15 +80,21 @@ export class FetchRequests {
     try {
       session.set(partition, partition, offset, limits);
       await session.wait({ minBytes, maxWaitMs: Math.min(maxWaitMs, MAX_WAIT_MS) });
-      await this.#whenItIsItsTurn(async () => {
+      let loading: Promise<void> | undefined;
+      const answer = async (): Promise<void> => {
         // The ACLs may have changed while it waited.
         this.#host.authorize(topic);
         const from = (continues === true ? this.#ends.get(partition) : undefined) ?? offset;
         const read = await partition.readNow({ offset: from, ...limits });
+        // A pipelined fetch keeps its place, and is answered empty. Any other waits for the object store, but not in the queue.
+        loading = continues === undefined ? read.loading : undefined;
+        if (loading !== undefined) return;
         if (continues !== undefined) this.#ends.set(partition, read.nextOffset);
         const reply = isolation === undefined ? headerOf(read).slice(0, 3) : headerOf(read);
         this.#connection.reply(FrameType.FetchReply, correlationId, reply, read.views, read.release);
-      });
+      };
+      do await this.#whenItIsItsTurn(answer).then(() => loading);
+      while (loading !== undefined && this.#connection.isOpen);
     } finally {
       this.#single.delete(session);
       session.close();

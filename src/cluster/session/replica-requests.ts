@@ -12,19 +12,21 @@ import {
   FrameType,
   type TransferLeadershipReplyHeader,
 } from '../../rpc/protocol.js';
+import type { ObjectCache } from '../../tier/object-cache.js';
 import type { Controller } from '../control/controller.js';
 import type { ReplicaGrowth } from '../control/replica-growth.js';
-import { unpackMembers } from '../wire/founding.js';
 import type { Replica } from '../replica/replica.js';
+import type { PartitionStatus } from '../status.js';
+import { unpackMembers } from '../wire/founding.js';
 import {
   allowUncleanRecoveryHeader,
   assignReplicasHeader,
   describeReplicaHeader,
   transferLeadershipHeader,
 } from '../wire/request-headers.js';
-import type { PartitionStatus } from '../status.js';
 
 export interface ReplicaRequestHost {
+  readonly objectCache: ObjectCache;
   readonly self: Member;
   /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION */
   replica(topic: string, partition: number): Replica;

@@ -1,7 +1,8 @@
 /**
  * The contents of a partition's Raft control batches.
  *
- *   LogStart        the log start moves here once this is committed: the offset, i64 big-endian
+ *   LogStart        the log start moves here once this is committed: the offset, i64 big-endian. In a tiered log that is the local
+ *                   start, and the header "varve.remote" has the remote log (src/tier/remote-log.ts)
  *   Configuration   the membership from here on, committed or not: UTF-8 JSON, members as [node id, directory id]
  *                   {"version":1,"voters":[[1,"…"],…],"outgoing":[],"learners":[]}
  *
@@ -13,14 +14,54 @@ import { VarveError } from '../../errors.js';
 import type { Log } from '../../log/log.js';
 import { impossible } from '../../raft/membership.js';
 import type { Configuration } from '../../raft/types.js';
-import { ControlKind, decodeControlBatch, decodeLogStart } from '../../record/control-batch.js';
-import { baseOffsetAt, batchSizeAt, isControlAt, lastOffsetAt } from '../../record/record-batch.js';
+import {
+  ControlKind,
+  decodeControlBatch,
+  decodeLogStart,
+  encodeControlBatch,
+  raftHeaderAt,
+} from '../../record/control-batch.js';
+import { baseOffsetAt, batchSizeAt, epochAt, isControlAt, lastOffsetAt } from '../../record/record-batch.js';
+import { decodeRemoteLog } from '../../tier/remote-log.js';
 import { packMembers, unpackMembers } from './founding.js';
 
 export interface LogStartControl {
   readonly start: number;
   readonly end: number;
   readonly logStart: number;
+  /** The encoded remote log. */
+  readonly remote: string | undefined;
+}
+
+export const REMOTE_HEADER = 'varve.remote';
+
+/** The log start batch at `position`; undefined if it is another kind of control batch. */
+export function logStartControlAt(bytes: Buffer, position: number): LogStartControl | undefined {
+  const logStart = decodeLogStart(bytes, position);
+  if (logStart === undefined) return undefined;
+  const remote = raftHeaderAt(bytes, position, REMOTE_HEADER)?.toString();
+  return { start: baseOffsetAt(bytes, position), end: lastOffsetAt(bytes, position) + 1, logStart, remote };
+}
+
+/**
+ * Rewrites the log start batches of a tiered log as a log that is all local would have them. A cluster that is restored from such
+ * batches neither deletes its own copy nor learns of the original's objects.
+ */
+export function withoutRemote(views: readonly Buffer[]): Buffer[] {
+  const parts: Buffer[] = [];
+  for (const view of views) {
+    let from = 0;
+    for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {
+      const remote = raftHeaderAt(view, at, REMOTE_HEADER);
+      if (remote === undefined) continue;
+      const { type, offset, timestamp, stamp } = decodeControlBatch(view, at);
+      const value = encodeLogStart(decodeRemoteLog(remote.toString()).start);
+      parts.push(view.subarray(from, at), encodeControlBatch(type, value, offset, epochAt(view, at), timestamp, stamp));
+      from = at + batchSizeAt(view, at);
+    }
+    parts.push(view.subarray(from));
+  }
+  return parts.filter(({ length }) => length > 0);
 }
 
 export class ControlTracker {
@@ -127,10 +168,8 @@ export function scanControls(log: Log, from: number, to: number): LogStartContro
     for (const view of views) {
       for (let position = 0; position < view.length; position += batchSizeAt(view, position)) {
         if (!isControlAt(view, position)) continue;
-        const logStart = decodeLogStart(view, position);
-        const end = lastOffsetAt(view, position) + 1;
-        if (logStart !== undefined && end > from && end <= to)
-          found.push({ start: baseOffsetAt(view, position), end, logStart });
+        const control = logStartControlAt(view, position);
+        if (control !== undefined && control.end > from && control.end <= to) found.push(control);
       }
     }
     offset = nextOffset;

@@ -4,13 +4,15 @@
  *
  * What can go wrong: DISK_FULL refuses one append and changes nothing; any other failure below fails the whole store.
  */
-import { isDiskFull, shortageOf } from '../../disk/disk-errors.js';
+
 import type { FlushMode } from '../../disk/disk.js';
+import { isDiskFull, shortageOf } from '../../disk/disk-errors.js';
 import { isMapped } from '../../disk/mapped-buffers.js';
 import { invariant, VarveError } from '../../errors.js';
 import { holdsConfiguration } from '../../journal/configuration-history.js';
 import { encodeLogStart, encodeReset, RecordType } from '../../journal/journal-records.js';
 import { type ControlKind, deletesAllBefore, encodeControlBatch } from '../../record/control-batch.js';
+import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import {
   baseOffsetAt,
   batchSizeAt,
@@ -21,12 +23,16 @@ import {
   lastOffsetDeltaAt,
   maxTimestampAt,
 } from '../../record/record-batch.js';
-import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 import { encodeMarker, type TransactionResult } from '../../record/transaction-marker.js';
 import type { Header } from '../../record/types.js';
 import { checkStructure } from '../../record/validate-batch.js';
 import { validateRecords } from '../../record/validate-records.js';
 import type { Segment } from '../../segment/segment.js';
+import { checkExpectedOffset, unexpectedEnd } from '../expected-offset.js';
+import type { AppendedRange } from '../log.js';
+import type { PartitionProducers } from '../producers/partition-producers.js';
+import type { BatchTail } from '../segments/batch-tail.js';
+import type { LogSegments } from '../segments/log-segments.js';
 import {
   checkEpoch,
   checkMarkerArguments,
@@ -38,15 +44,10 @@ import {
   stampProduced,
   validateStored,
 } from './batch-run.js';
-import type { BatchTail } from '../segments/batch-tail.js';
-import { checkExpectedOffset, unexpectedEnd } from '../expected-offset.js';
-import type { AppendedRange } from '../log.js';
 import type { LogCursors } from './log-cursors.js';
 import { type LogGate, type LogHost, withReserve } from './log-host.js';
 import type { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
-import type { LogSegments } from '../segments/log-segments.js';
-import type { PartitionProducers } from '../producers/partition-producers.js';
 
 interface Stored {
   readonly segment: Segment;
@@ -310,7 +311,10 @@ export class LogAppender {
       this.#cursors.noteEpoch(epochAt(bytes, pos), baseOffset);
       this.#tail.push(baseOffset, segment.place + position, segment.lastAppend);
       if (hasProducerAt(bytes, pos)) this.#producers.apply(bytes, pos, hidden.count);
-      else if (isControlAt(bytes, pos)) hidden.noteBatches(bytes, pos, pos + size);
+      else if (isControlAt(bytes, pos)) {
+        hidden.noteBatches(bytes, pos, pos + size);
+        this.#producers.seed(bytes, pos);
+      }
       const lastOffset = baseOffset + lastOffsetDeltaAt(bytes, pos);
       const maxTimestamp = maxTimestampAt(bytes, pos);
       indexes.add(position, lastOffset, maxTimestamp);

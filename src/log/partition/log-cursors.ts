@@ -23,6 +23,8 @@ export class LogCursors {
   readonly hidden: HiddenBatches;
   /** The latest log start submitted to the journal. */
   startSubmitted: number;
+  /** @see LogState.remote */
+  remote: string | undefined;
   /** How often the log was emptied since it was opened. */
   resets = 0;
   /** False: only what is durable counts as written (unsynced-tail.ts). */
@@ -45,6 +47,7 @@ export class LogCursors {
     this.configurations.trimStart(state.logStart);
     this.hidden = new HiddenBatches(state.hidden);
     this.startSubmitted = state.logStart;
+    this.remote = state.remote;
     this.#start = state.logStart;
     this.#end = state.end;
     this.#lastEpoch = this.epochs.lastEpoch;
@@ -132,6 +135,7 @@ export class LogCursors {
     this.epochs.reset(epochs);
     this.configurations.reset(configurations);
     this.hidden.reset([hiddenBelow]);
+    this.remote = undefined;
     this.#lastEpoch = this.epochs.lastEpoch;
     this.#start = logStart;
     this.startSubmitted = logStart;

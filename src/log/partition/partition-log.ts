@@ -35,12 +35,7 @@ import type { LogState } from '../../journal/log-state.js';
 import type { EpochEnd, HardState } from '../../raft/types.js';
 import type { TransactionResult } from '../../record/transaction-marker.js';
 import type { Header, RecordInput } from '../../record/types.js';
-import { BatchLocator } from '../segments/batch-locator.js';
-import { checkHardState } from './batch-run.js';
-import { BatchTail } from '../segments/batch-tail.js';
-import type { CommitTarget } from './commit-queue.js';
 import type { CompactionReport } from '../compaction-report.js';
-import { EmbeddedAppends } from './embedded-appends.js';
 import type {
   AppendedRange,
   BatchSource,
@@ -59,20 +54,25 @@ import type {
   VerifyOptions,
   VerifyReport,
 } from '../log.js';
+import type { LogOptions } from '../options.js';
+import type { PartitionProducers, SnapshotWork } from '../producers/partition-producers.js';
+import { liveOptions } from '../resolved-options.js';
+import { BatchLocator } from '../segments/batch-locator.js';
+import { BatchTail } from '../segments/batch-tail.js';
+import type { LogSegments } from '../segments/log-segments.js';
+import { retentionPoint, type TimedSegment } from '../segments/retention.js';
+import { checkHardState } from './batch-run.js';
+import type { CommitTarget } from './commit-queue.js';
+import { EmbeddedAppends } from './embedded-appends.js';
 import { LogAppender } from './log-appender.js';
 import { LogCompaction } from './log-compaction.js';
 import { LogCursors } from './log-cursors.js';
 import { deleteBefore } from './log-deletion.js';
+import { LogHealth } from './log-health.js';
 import { LogGate, type LogHost, withReserve } from './log-host.js';
 import { LogJournal } from './log-journal.js';
 import type { LogParts } from './log-parts.js';
-import { LogHealth } from './log-health.js';
 import { LogReader } from './log-reader.js';
-import type { LogSegments } from '../segments/log-segments.js';
-import type { LogOptions } from '../options.js';
-import { liveOptions } from '../resolved-options.js';
-import type { PartitionProducers, SnapshotWork } from '../producers/partition-producers.js';
-import { retentionPoint } from '../segments/retention.js';
 import { ReadCheck } from './read-check.js';
 import { UnsyncedTail } from './unsynced-tail.js';
 
@@ -439,6 +439,20 @@ export class PartitionLog implements Log, CommitTarget {
     return deleteBefore(this.#parts, this.#reader, this.#health, offset);
   }
 
+  get timedSegments(): readonly TimedSegment[] {
+    return this.segments.list.all;
+  }
+
+  get remote(): string | undefined {
+    return this.#cursors.remote;
+  }
+
+  async saveRemote(remote: string | undefined): Promise<void> {
+    this.#gate.checkAccepting();
+    this.#cursors.remote = remote;
+    await this.#journal.record(RecordType.Remote, Buffer.from(remote ?? ''));
+  }
+
   reconfigure(wanted: LogOptions): void {
     invariant(this.#parts.replicated, `${this.name}: an embedded log keeps its options`);
     const options = liveOptions(this.options, wanted);
@@ -638,6 +652,7 @@ export class PartitionLog implements Log, CommitTarget {
       epochs: cursors.epochs.entries.map(({ epoch, startOffset }) => [epoch, startOffset] as const),
       configurations: cursors.configurations.rows(),
       ...cursors.hidden.row(),
+      ...(cursors.remote !== undefined && { remote: cursors.remote }),
       producersEmptyBelow: this.producers.emptyBelow,
       ...this.producers.row(cursors.generation),
       topic: this.topic,

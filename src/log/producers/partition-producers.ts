@@ -28,13 +28,15 @@ import type { AbortedTransaction } from '../../index/txn-index.js';
 import { HiddenBatches, type OffsetTranslation } from '../../journal/hidden-batches.js';
 import { type LogState, type ProducersInRow, producersInRow } from '../../journal/log-state.js';
 import { baseOffsetAt, batchSizeAt, hasProducerAt } from '../../record/record-batch.js';
+import type { Header } from '../../record/types.js';
 import { isCompacted, parseTxnIndexFileName } from '../../segment/file-names.js';
 import type { SegmentList } from '../../segment/segment-list.js';
+import type { AppendedRange, LogProducers, ProducerDescription } from '../log.js';
 import { AbortedTransactions, type TxnFilesWork } from './aborted-transactions.js';
 import { type FaultVisitor, replayBatches } from './batch-replay.js';
-import type { AppendedRange, LogProducers, ProducerDescription } from '../log.js';
-import { decodeSnapshot, encodeSnapshot, parseSnapshotFileName, snapshotFileName } from './producer-snapshot.js';
 import type { ProducerMemory } from './producer-memory.js';
+import { seedHeaders, seedsAt } from './producer-seeds.js';
+import { decodeSnapshot, encodeSnapshot, parseSnapshotFileName, snapshotFileName } from './producer-snapshot.js';
 import { ProducerState } from './producer-state.js';
 
 /** The newest snapshot, and the previous one as a fallback. */
@@ -287,6 +289,16 @@ export class PartitionProducers implements LogProducers {
     if (transaction !== undefined) this.#aborted.add(transaction);
   }
 
+  /** One of Raft's control batches was stored at the log end. */
+  seed(bytes: Buffer, position: number): void {
+    if (this.#meanwhile !== undefined) this.#keep(bytes, position);
+    this.#state.seed(seedsAt(bytes, position));
+  }
+
+  seedHeaders(localStart: number): Header[] {
+    return seedHeaders(this.#state.committedEntries(), localStart);
+  }
+
   truncate(offset: number): void {
     this.#cuts++;
     this.#meanwhile = undefined;
@@ -480,7 +492,7 @@ function applyTo(
   hidden: OffsetTranslation,
 ): (bytes: Buffer, position: number) => void {
   return (bytes, position) => {
-    if (!hasProducerAt(bytes, position)) return;
+    if (!hasProducerAt(bytes, position)) return state.seed(seedsAt(bytes, position));
     const offset = baseOffsetAt(bytes, position);
     const transaction = state.apply(bytes, position, hidden.below(offset));
     if (transaction !== undefined) aborted.add(transaction);

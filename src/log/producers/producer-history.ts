@@ -165,6 +165,24 @@ export class ProducerHistory {
     this.#end = at + ROW;
   }
 
+  /** Adds the batches of a committed state that precede all changes here. */
+  prepend({ epoch, batches }: ProducerEntry): void {
+    const rows = this.#rows;
+    if (rows[EPOCH] !== epoch) return;
+    let oldest = NOT_YET;
+    for (let row = 0; row < this.#end; row += ROW)
+      if (rows[row + OFFSET] !== NO_OFFSET) oldest = Math.min(oldest, rows[row + OFFSET]!);
+    const older = new ProducerHistory(this.producerId);
+    for (const batch of batches) if (batch.baseOffset < oldest) older.addBatch(epoch, batch, false);
+    if (older.isEmpty) return;
+    // A marker that came first did not begin the epoch after all.
+    for (let row = 0; row < this.#end && rows[row + EPOCH] === epoch; row += ROW) {
+      if (rows[row + LAST_SEQUENCE] === NO_SEQUENCE) rows[row + LAST_SEQUENCE] = older.lastSequence;
+    }
+    rows.unshift(...older.#rows);
+    this.#end += older.#end;
+  }
+
   /** Drops the changes at `offset` and above. */
   truncate(offset: number): void {
     this.#end = this.#endBelow(offset);

@@ -11,9 +11,10 @@
  *
  * Invariant: transactions are in offset order.
  */
-import { sequenceAfter } from '../../record/batch-producer.js';
+
 import { invariant, VarveError } from '../../errors.js';
 import type { AbortedTransaction } from '../../index/txn-index.js';
+import { sequenceAfter } from '../../record/batch-producer.js';
 import {
   baseOffsetAt,
   baseSequenceAt,
@@ -237,6 +238,22 @@ export class ProducerState {
       this.#account?.enforce();
     }
     return aborted;
+  }
+
+  /** Adds what a log lacks that begins after these producers' batches: producer-seeds.ts. */
+  seed(entries: readonly ProducerEntry[]): void {
+    for (const entry of entries) {
+      const known = this.#find(entry.producerId);
+      // An open transaction lies in the local part, so its producer is known unless those batches are corrupted.
+      if (known === undefined && entry.txnFirstOffset >= 0) continue;
+      const bytesBefore = known?.bytes ?? 0;
+      const history = known ?? ProducerHistory.of(entry);
+      if (known === undefined) this.#histories.set(entry.producerId, history);
+      else known.prepend(entry);
+      this.#resize(history.bytes - bytesBefore);
+      this.#oldestSeenAt = Number.NEGATIVE_INFINITY;
+    }
+    if (entries.length > 0) this.#account?.enforce();
   }
 
   /** `offset` must be at or above the high watermark. */

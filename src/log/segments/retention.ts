@@ -5,13 +5,10 @@
  * A segment's age counts from its largest timestamp, or from its last append if that is earlier, so a record dated in the future
  * cannot keep it forever. Only whole, rolled segments below the high watermark are deleted.
  */
-import type { Segment } from '../../segment/segment.js';
+import type { TimedSegment } from '../log.js';
 import type { LogOptions } from '../options.js';
 
-export type TimedSegment = Pick<
-  Segment,
-  'base' | 'end' | 'length' | 'isActive' | 'maxTimestamp' | 'firstAppend' | 'lastAppend'
->;
+export type { TimedSegment };
 
 /**
  * Time from a segment's first append to its roll: `segmentMs` minus a jitter that is fixed per segment, so that thousands

@@ -21,6 +21,8 @@ import { HiddenBatches } from '../../journal/hidden-batches.js';
 import type { LogState, SegmentState } from '../../journal/log-state.js';
 import type { FoldedSegment, LogFold } from '../../journal/replay.js';
 import type { Tail } from '../../journal/tail-witness.js';
+import { type CutBytes, damageOf, type RecoveryReport } from '../../log/recovery-report.js';
+import { faultText, type ScanStart, type SegmentScan, scanSegment } from '../../log/segments/segment-scan.js';
 import {
   logFileName,
   parseLogFileName,
@@ -32,8 +34,6 @@ import { SealBuilder } from '../../segment/seal.js';
 import { cutDamage, type DamagedRange } from '../../segment/segment.js';
 import { SegmentIndexes, UNMARKED_BYTES } from '../../segment/segment-indexes.js';
 import { DurableBatches } from './durable-batches.js';
-import { type CutBytes, damageOf, type RecoveryReport } from '../../log/recovery-report.js';
-import { faultText, type ScanStart, type SegmentScan, scanSegment } from '../../log/segments/segment-scan.js';
 import { endOfBatches, writeAgain } from './unsure-pages.js';
 
 const DEFAULT_INDEX_INTERVAL_BYTES = 4096;
@@ -252,6 +252,7 @@ class LogRecovery {
       epochs: this.#epochs.entries.map(({ epoch, startOffset }) => [epoch, startOffset] as const),
       configurations: this.#configurations.rows(),
       ...this.#hidden.row(),
+      ...(fold.remote !== undefined && { remote: fold.remote }),
       producersEmptyBelow: Math.min(fold.producersEmptyBelow, end),
       ...(fold.producers !== undefined &&
         fold.producers[0] <= end && { producers: [fold.generation + 1, ...fold.producers] }),
@@ -589,7 +590,13 @@ class LogRecovery {
 }
 
 /** Strips the optional fields, which the caller sets again if they still apply. */
-function withoutOptional({ forgot: _, hidden: __, producers: _producers, ...state }: LogState): LogState {
+function withoutOptional({
+  forgot: _,
+  hidden: __,
+  producers: _producers,
+  remote: _remote,
+  ...state
+}: LogState): LogState {
   return state;
 }
 

@@ -156,6 +156,39 @@ function settingsFor(configs: ConfigValues, maxBatchBytes: number): Record<strin
   return { ...settings, maxBatchBytes: Math.min(Number(settings['maxBatchBytes']), maxBatchBytes) };
 }
 
+/** The local retention config of each setting that makes a topic tiered, the config that bounds it, and its largest value. */
+const LOCAL_RETENTION = [
+  ['localRetentionMs', 'local.retention.ms', 'retention.ms', CENTURY_MS],
+  ['localRetentionBytes', 'local.retention.bytes', 'retention.bytes', Number.MAX_SAFE_INTEGER],
+] as const;
+
+/** As in Kafka, the local retention takes effect only while segments are copied. −2, the whole retention, needs no limit of its own. */
+function tierSettingsFor(configs: ConfigValues): Record<string, number> {
+  const config = lookUp(configs);
+  if (config('remote.storage.enable') !== 'true' || config('remote.log.copy.disable') === 'true') return {};
+  return Object.fromEntries(
+    LOCAL_RETENTION.map(([setting, name, , max]) => {
+      const value = Number(config(name));
+      return [setting, value >= 0 && value <= max ? value : -1];
+    }),
+  );
+}
+
+/** Corrects the configs of a topic whose tiering was changed natively. */
+function showTier(configs: Map<string, string>, settings: TopicView['settings']): void {
+  if (LOCAL_RETENTION.every(([setting]) => settings[setting] === undefined)) {
+    if (configs.get('remote.storage.enable') === 'true') configs.set('remote.log.copy.disable', 'true');
+    return;
+  }
+  configs.set('remote.storage.enable', 'true');
+  if (configs.get('remote.log.copy.disable') === 'true') configs.delete('remote.log.copy.disable');
+  const wanted = tierSettingsFor(configs);
+  for (const [setting, name] of LOCAL_RETENTION) {
+    const actual = settings[setting] ?? -1;
+    if (actual !== wanted[setting]) configs.set(name, String(actual < 0 ? -2 : actual));
+  }
+}
+
 /** The configs that are set on a topic. The others have their defaults. */
 export function configsOf({ properties, settings }: Pick<TopicView, 'properties' | 'settings'>): ConfigValues {
   const configs = new Map<string, string>();
@@ -176,6 +209,7 @@ export function configsOf({ properties, settings }: Pick<TopicView, 'properties'
     const isCapped = name === 'max.message.bytes' && wanted > actual && BATCH_LIMITS.includes(Number(actual));
     if (actual !== wanted && !isCapped) configs.set(name, textOf(mapping, actual));
   }
+  showTier(configs, settings);
   return configs;
 }
 
@@ -234,8 +268,14 @@ export function checkTopicConfigs(given: ConfigValues): ConfigValues {
     throw invalid('min.compaction.lag.ms must not be greater than max.compaction.lag.ms');
   if (config('compression.gzip.level') === '0')
     throw invalid('Invalid value 0 for configuration compression.gzip.level: expected -1, or 1 to 9');
-  if (config('remote.storage.enable') === 'true')
-    throw invalid('remote.storage.enable must be false: Varve has no tiered storage');
+  if (config('remote.storage.enable') !== 'true') return configs;
+  if (config('cleanup.policy').includes('compact'))
+    throw invalid('remote.storage.enable must be false for a compacted topic');
+  for (const [, local, whole] of LOCAL_RETENTION) {
+    // The limit of the whole log may come from the cluster's defaults, which are not known here.
+    if (configs.has(whole) && Number(config(whole)) >= 0 && Number(config(local)) > Number(config(whole)))
+      throw invalid(`${local} must not be greater than ${whole}`);
+  }
   return configs;
 }
 
@@ -257,6 +297,7 @@ export function topicOptionsFor(
   const properties = Array.from(configs, ([name, value]) => [PROPERTY_PREFIX + name, value]);
   return {
     ...settingsFor(new Map([...defaults, ...configs]), maxBatchBytes),
+    ...tierSettingsFor(configs),
     properties: Object.fromEntries(properties),
   };
 }
@@ -278,6 +319,11 @@ export function topicChangesFor(
   const changes = Object.fromEntries(
     Object.entries(wanted).filter(([name, value]) => topic.settings[name as keyof TopicSettings] !== value),
   );
+  if (current.get('remote.storage.enable') === 'true' && configs.get('remote.storage.enable') !== 'true')
+    throw invalid('remote.storage.enable cannot be turned off: to stop uploads, set remote.log.copy.disable to true');
+  const tier = tierSettingsFor(configs);
+  const tierChanges = LOCAL_RETENTION.filter(([setting]) => topic.settings[setting] !== tier[setting]);
+  Object.assign(changes, Object.fromEntries(tierChanges.map(([setting]) => [setting, tier[setting] ?? null])));
   // The engine checks the jitter against the segmentMs of the same change.
   if ('segmentJitterMs' in changes) changes['segmentMs'] = wanted['segmentMs']!;
   const properties: Record<string, string | null> = {};

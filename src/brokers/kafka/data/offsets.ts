@@ -30,14 +30,14 @@ type Lookup = (
 const ISOLATIONS: readonly Isolation[] = ['read_uncommitted', 'read_committed'];
 const SEARCH_STEPS = 100;
 
-/** The negative timestamps, and the version that introduced each. There is no tiered storage. */
+/** The negative timestamps, and the version that introduced each. */
 const SPECIAL_LOOKUPS = new Map<number, readonly [version: number, Lookup]>([
   [-1, [1, (partition, isolation) => partition.offsetFor('end', isolation)]],
   [-2, [1, (partition) => partition.offsetFor('start')]],
   [-3, [7, newestRecord]],
-  [-4, [8, (partition) => partition.offsetFor('start')]],
-  [-5, [9, async () => undefined]],
-  [-6, [11, async () => undefined]],
+  [-4, [8, (partition) => partition.offsetFor('start').then((start) => partition.tier?.local ?? start)]],
+  [-5, [9, async (partition) => partition.tier?.uploaded]],
+  [-6, [11, firstToUpload]],
 ]);
 
 export function serveOffsets(broker: Broker): void {
@@ -118,18 +118,44 @@ class Line {
 
 const newLine = (): Line => new Line();
 
+const newTieredLine = (): Line => new Line();
+/** After this long, a search of a tiered partition is taken to be waiting for the object store, and the next one begins. */
+const TIERED_TURN_MS = 200;
+
 /** A search by time may decompress a batch of 64 MiB. So a listener runs one at a time, and its connections take turns. */
 function search(
   partition: Partition,
   timestamp: number,
   isolation: Isolation,
-  { broker, connection, budget }: RequestContext,
+  { broker, connection, budget, node }: RequestContext,
 ): Promise<PartitionOffset | undefined> {
   return connection.state(newLine).run(async () => {
     await budget.pace(SEARCH_STEPS);
     if (connection.closed.aborted) return undefined;
-    return broker.service(newLine).run(() => partition.offsetFor(timestamp, isolation));
+    if (partition.tier === undefined)
+      return broker.service(newLine).run(() => partition.offsetFor(timestamp, isolation));
+    return new Promise((resolve, reject) => {
+      const turn = (next: () => void): void => {
+        const timer = node.environment.after(TIERED_TURN_MS, next);
+        void partition
+          .offsetFor(timestamp, isolation)
+          .then(resolve, reject)
+          .finally(() => {
+            node.environment.cancel(timer);
+            next();
+          });
+      };
+      void broker.service(newTieredLine).run(() => new Promise<void>(turn));
+    });
   });
+}
+
+/** The first offset that is waiting for its upload (KIP-1023). */
+async function firstToUpload(partition: Partition): Promise<PartitionOffset | undefined> {
+  const { tier } = partition;
+  if (tier === undefined) return undefined;
+  // The epoch of the record before it is a lower bound.
+  return tier.uploaded === undefined ? tier.local : { ...tier.uploaded, offset: tier.uploaded.offset + 1 };
 }
 
 /**

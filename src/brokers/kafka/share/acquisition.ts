@@ -1,5 +1,5 @@
 /** The fetching half of one ShareFetch: waits for records in the session's partitions, and acquires as many as the request allows. */
-import { isTransient, type Partition, sleep } from '../../../main.js';
+import { isTransient, type Node, type Partition, type PartitionRead, type ReadLimits, sleep } from '../../../main.js';
 import type { Delivery, Offer, SharedPartition } from '../../../share/main.js';
 import { MAX_REQUEST_BYTES } from '../../shared/request-budget.js';
 import { checkLeader } from '../data/topics.js';
@@ -19,6 +19,8 @@ const FIRST_READ_BYTES = 256 * 1024;
 const MIN_READ_BYTES = 16 * 1024;
 /** A request that is large enough to be charged must not keep its memory from the others for long. */
 const CHARGED_WAIT_MS = 1000;
+/** How long one partition's read may wait for the object store in each round. */
+const REMOTE_TURN_MS = 50;
 /** Clients repeat a failed fetch at once. */
 const FAILURE_PAUSE_MS = 100;
 const PARTITION_STEPS = 10;
@@ -155,8 +157,9 @@ export class Acquisition {
       const reservedBytes = offer.from < partition.highWatermark ? Math.min(maxBytes, budget.remainingBytes) : 0;
       if (reservedBytes > 0) await budget.reserve(reservedBytes, 'the records that were read');
       if (!connection.transport.writable) return undefined;
-      const read = await node.partition(partition.topic, partition.index).read(offer.from, { maxBytes, isolation });
-      budget.release(Math.max(0, reservedBytes - read.bytes));
+      const read = await readInTurn(node, partition, offer.from, { maxBytes, isolation });
+      budget.release(Math.max(0, reservedBytes - (read?.bytes ?? 0)));
+      if (read === undefined) return undefined;
       const batches = new OfferedBatches(read, offer, this.#request.shareAcquireMode === BATCH_OPTIMIZED);
       if (offer.count === 0) read.release?.();
       else if (read.release !== undefined) connection.afterResponse(read.release);
@@ -185,5 +188,26 @@ export class Acquisition {
           : errorCodeOf(error);
       this.#results.push({ ...entry, errorCode, partition });
     }
+  }
+}
+
+/** Undefined if the records are still on their way from the object store: the other partitions must not wait for them. */
+async function readInTurn(
+  node: Node,
+  { topic, index }: Partition,
+  offset: number,
+  limits: ReadLimits,
+): Promise<PartitionRead | undefined> {
+  const partition = node.partition(topic, index);
+  if (offset >= (partition.tier?.local.offset ?? 0)) return partition.read(offset, limits);
+  const turn = new AbortController();
+  const timer = node.environment.after(REMOTE_TURN_MS, () => turn.abort());
+  try {
+    return await partition.read(offset, { ...limits, signal: turn.signal });
+  } catch (error) {
+    if (error === turn.signal.reason) return undefined;
+    throw error;
+  } finally {
+    node.environment.cancel(timer);
   }
 }

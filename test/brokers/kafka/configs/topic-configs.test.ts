@@ -72,7 +72,8 @@ test.each([
   { 'min.cleanable.dirty.ratio': '1.1' },
   { 'message.timestamp.type': 'logappendtime' },
   { 'min.compaction.lag.ms': '2', 'max.compaction.lag.ms': '1' },
-  { 'remote.storage.enable': 'true' },
+  { 'remote.storage.enable': 'true', 'cleanup.policy': 'compact' },
+  { 'remote.storage.enable': 'true', 'retention.ms': '5', 'local.retention.ms': '6' },
 ])('%j is refused', (configs) => {
   expect(() => checked(configs)).toThrow(expect.objectContaining({ errorCode: Errors.INVALID_CONFIG }));
 });
@@ -83,6 +84,20 @@ test('a setting that was changed natively is reported, and survives a change of 
   expect(Object.fromEntries(configs)).toEqual({ 'retention.ms': '-1', 'cleanup.policy': 'compact' });
   const { properties, ...settings } = topicChangesFor(topic, new Map([...configs, ['segment.ms', '5']]));
   expect(settings).toEqual({ segmentMs: 5 });
+});
+
+test('remote.storage.enable makes a topic tiered, and only then does the local retention apply', () => {
+  const local = { 'local.retention.bytes': '7' };
+  const enabled = { ...local, 'remote.storage.enable': 'true' };
+  expect(topicOptionsFor(checked(local))).not.toHaveProperty('localRetentionBytes');
+  expect(topicOptionsFor(checked(enabled))).toMatchObject({ localRetentionMs: -1, localRetentionBytes: 7 });
+  const topic = topicWith(enabled);
+  expect(Object.fromEntries(configsOf(topic))).toEqual(enabled);
+  const stopped = topicChangesFor(topic, checked({ ...enabled, 'remote.log.copy.disable': 'true' }));
+  expect(stopped).toMatchObject({ localRetentionMs: null, localRetentionBytes: null });
+  expect(() => topicChangesFor(topic, checked(local))).toThrow(/cannot be turned off/);
+  const native = configsOf(topicWith({}, { localRetentionMs: 5 }));
+  expect(Object.fromEntries(native)).toEqual({ 'remote.storage.enable': 'true', 'local.retention.ms': '5' });
 });
 
 test('flush.messages can ask for fsync, and never turns it off', () => {

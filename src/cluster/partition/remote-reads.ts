@@ -1,0 +1,102 @@
+/**
+ * Reads the part of a tiered partition that lies below its replica's log, so that readers see one log. Where the two overlap, the local
+ * copy serves. The caller has checked that the replica may be read.
+ */
+import type { ReadViewsResult } from '../../log/log.js';
+import { type Cached, type ObjectCache, whenCached } from '../../tier/object-cache.js';
+import { type RemoteBlock, type RemoteOffset, RemoteReader, sliceOf } from '../../tier/remote-reader.js';
+import type { Replica } from '../replica/replica.js';
+import type { BatchSource } from './dense-views.js';
+
+/** Where a read begins in the remote log. */
+export interface RemotePosition {
+  readonly reader: RemoteReader;
+  readonly block: RemoteBlock;
+  /** Raw. */
+  readonly from: number;
+}
+
+/** Whether only the object store has the record with this dense offset. */
+export function isRemote({ log, remote }: Replica, offset: number): boolean {
+  return remote !== undefined && offset >= remote.denseStart && offset < log.hidden.toDense(log.start);
+}
+
+/** Undefined if the whole partition is local. */
+export function remoteReaderOf({ log, remote }: Replica, cache: ObjectCache): RemoteReader | undefined {
+  return remote === undefined || remote.start >= log.start ? undefined : new RemoteReader(cache, log, remote);
+}
+
+/** The loads whose end a partition's watchers will be told of. */
+const watched = new WeakSet<Promise<void>>();
+
+/**
+ * Starts to load what is not cached, and notifies the replica's watchers afterwards.
+ * @param skipsGaps passes over the end of a block that has no records for consumers
+ * @returns a number: the read continues at this dense offset of the local log
+ */
+export function remotePosition(
+  replica: Replica,
+  cache: ObjectCache,
+  offset: number,
+  skipsGaps: boolean,
+): Cached<RemotePosition | number> {
+  while (isRemote(replica, offset)) {
+    const reader = remoteReaderOf(replica, cache)!;
+    const block = reader.blockAt(offset, 'dense');
+    if (block instanceof Promise) {
+      if (!watched.has(block)) void block.then(() => replica.watchers.notify());
+      watched.add(block);
+      return block;
+    }
+    const from = block.hidden.toRaw(offset);
+    if (!skipsGaps || from < block.recordsEnd) return { reader, block, from };
+    offset = block.hidden.toDense(block.end);
+  }
+  return offset;
+}
+
+export function blockSource({ log }: Replica, block: RemoteBlock): BatchSource {
+  return {
+    topic: log.topic,
+    partition: log.partition,
+    hidden: block.hidden,
+    epochAt: (offset) => block.epochs.epochAt(offset),
+    // A block has passed its CRC, and has no other copy to be repaired from.
+    suspect: () => {},
+    viewsFrom: (offset, maxBytes = 1) => {
+      const { view, next } = sliceOf(block, offset, maxBytes);
+      return { views: [view], nextOffset: next, highWatermark: log.highWatermark };
+    },
+  };
+}
+
+/** Stored batches from a raw offset of the remote log, for a backup. */
+export async function readRemoteBatches(
+  replica: Replica,
+  reader: RemoteReader,
+  offset: number,
+  maxBytes: number,
+): Promise<ReadViewsResult> {
+  const block = await whenCached(() => reader.blockAt(offset, 'raw'));
+  const read = blockSource(replica, block).viewsFrom(offset, maxBytes);
+  reader.noteRead(block, read.nextOffset, replica.log.start);
+  return read;
+}
+
+/**
+ * The first record at or after a timestamp, among those that only the object store has.
+ * @param from raw; the records below it have been searched
+ */
+export async function searchRemote(
+  replica: Replica,
+  cache: ObjectCache,
+  timestamp: number,
+  from: number,
+): Promise<RemoteOffset | undefined> {
+  const reader = remoteReaderOf(replica, cache);
+  if (reader === undefined || from >= replica.log.start) return undefined;
+  const found = await reader.offsetForTimestamp(timestamp, Math.max(from, reader.remote.start), replica.log.start);
+  if (found === undefined || found.offset >= replica.firstOffset) return found;
+  // It was deleted during the search.
+  return searchRemote(replica, cache, timestamp, from);
+}

@@ -1,0 +1,232 @@
+/**
+ * A node's part in tiered storage: it runs the steps of the tiered partitions that it leads, a few at a time, and as the controller's
+ * leader removes the objects of deleted topics. Without such topics it has no timer.
+ */
+import type { Environment, Timer } from '../../environment.js';
+import { VarveError } from '../../errors.js';
+import type { Metric, Sample } from '../../metric.js';
+import type { NodeEvent } from '../../node-event.js';
+import type { ObjectStore } from '../../objects/object-store.js';
+import { ObjectCache } from '../../tier/object-cache.js';
+import { topicPrefix } from '../../tier/remote-log.js';
+import { TimedStore } from '../../tier/timed-store.js';
+import type { ControlPlane } from '../control/control-plane.js';
+import { isTiered } from '../partition-settings.js';
+import type { Partitions } from '../replica/partitions.js';
+import type { Replica } from '../replica/replica.js';
+import type { NodeStatus } from '../status.js';
+import { isInterruption, SWEEP_PAUSE, TierLeader } from './tier-leader.js';
+
+type TierStatus = NonNullable<NodeStatus['tier']>;
+
+const TICK_MS = 1000;
+const PARALLEL_STEPS = 4;
+const MAX_RETRY_MS = 16_000;
+const MAX_CACHE_BYTES = 256 * 1024 * 1024;
+/** The share of the node's memory limit that the cache may take. */
+const CACHE_SHARE = 1 / 8;
+
+export interface TieringParts {
+  readonly environment: Environment;
+  readonly objectStore: ObjectStore | undefined;
+  readonly plane: ControlPlane;
+  readonly partitions: Partitions;
+  memoryLimitBytes(): number;
+  event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
+  onFatal(error: unknown): void;
+}
+
+/** The work for one partition, or for one deleted topic. */
+class Job {
+  readonly name: string;
+  /** @returns when to run it again, in milliseconds; 0: at once */
+  readonly run: () => Promise<number>;
+  dueAt = 0;
+  isQueued = false;
+  failures = 0;
+  error = '';
+
+  constructor(name: string, run: () => Promise<number>) {
+    this.name = name;
+    this.run = run;
+  }
+}
+
+export class Tiering {
+  readonly cache: ObjectCache;
+  readonly #parts: TieringParts;
+  readonly #store: TimedStore;
+  /** An entry outlives its leadership until its step has ended, so that one replica never runs two. */
+  readonly #led = new Map<Replica, { readonly leader: TierLeader; readonly job: Job }>();
+  /** By topic id. */
+  #sweeps = new Map<string, Job>();
+  readonly #queue: Job[] = [];
+  #running = 0;
+  #failures = 0;
+  #timer: Timer | undefined;
+
+  constructor(parts: TieringParts) {
+    this.#parts = parts;
+    this.#store = new TimedStore(parts.objectStore, parts.environment);
+    this.cache = new ObjectCache(this.#store, () => Math.min(MAX_CACHE_BYTES, CACHE_SHARE * parts.memoryLimitBytes()));
+  }
+
+  /** Called at the start, and whenever the controller's state has changed. */
+  look(): void {
+    if (this.#timer !== undefined || !this.#parts.plane.controller.state.hasTiers) return;
+    if (this.#store.closing.aborted) return;
+    this.#timer = this.#parts.environment.after(TICK_MS, () => this.#tick());
+    this.#timer.unref();
+  }
+
+  stop(): void {
+    this.#parts.environment.cancel(this.#timer);
+    this.#store.close();
+  }
+
+  /** Undefined if this node leads no tiered partition. */
+  status(): TierStatus | undefined {
+    const all = [...this.#byTopic().values()];
+    if (all.length === 0) return undefined;
+    return all.reduce(sum);
+  }
+
+  metrics(): Metric[] {
+    const topics = [...this.#byTopic()];
+    const gauge = (name: string, help: string, of: (status: TierStatus) => number): Metric => {
+      const samples = topics.map(([topic, status]): Sample => [of(status), { topic }]);
+      return { name, type: 'gauge', help: `${help}, in the partitions that this node leads`, samples };
+    };
+    return [
+      gauge('varve_tier_upload_lag_bytes', 'Rolled segments that are not uploaded yet', ({ lagBytes }) => lagBytes),
+      {
+        name: 'varve_tier_upload_lag_seconds',
+        type: 'gauge',
+        help: 'The longest that one of those segments has waited',
+        samples: [[topics.reduce((most, [, { lagMs }]) => Math.max(most, lagMs), 0) / 1000]],
+      },
+      gauge('varve_tier_remote_bytes', 'Record batches in the object store', ({ remoteBytes }) => remoteBytes),
+      {
+        name: 'varve_tier_failures_total',
+        type: 'counter',
+        help: 'Failed attempts to upload or delete objects of tiered topics',
+        samples: [[this.#failures]],
+      },
+    ];
+  }
+
+  #byTopic(): Map<string, TierStatus> {
+    const topics = new Map<string, TierStatus>();
+    for (const [{ log }, { leader, job }] of this.#led) {
+      const settings = this.#parts.plane.topicOf(log.topicId)?.partitionSettings;
+      if (!leader.isLeading || settings === undefined) continue;
+      const backlog = isTiered(settings) ? leader.backlog : [];
+      const status = {
+        lagBytes: backlog.reduce((bytes, { length }) => bytes + length, 0),
+        lagMs: backlog.length === 0 ? 0 : leader.waitedMs,
+        remoteBytes: leader.remoteBytes,
+        error: job.error,
+      };
+      topics.set(log.topic, topics.has(log.topic) ? sum(topics.get(log.topic)!, status) : status);
+    }
+    return topics;
+  }
+
+  #tick(): void {
+    const { plane, partitions, environment } = this.#parts;
+    const { state, replica: controller } = plane.controller;
+    this.#timer = undefined;
+    for (const [replica, { leader, job }] of this.#led)
+      if (!leader.isLeading && !job.isQueued) this.#led.delete(replica);
+    let hasWork = state.deletedTiers.size > 0 || this.#led.size > 0;
+    for (const { topicId, partitionSettings } of plane.topics.values()) {
+      if (!isTiered(partitionSettings) && state.topicOf(topicId)?.tierOwner === undefined) continue;
+      hasWork = true;
+      for (const replica of partitions.ofTopic(topicId)) {
+        if (!replica.mayRead || replica.isMachine || this.#led.has(replica)) continue;
+        const leader = new TierLeader(replica, this.cache);
+        this.#led.set(replica, { leader, job: new Job(replica.name, () => this.#step(replica, leader)) });
+      }
+    }
+    const deleted = controller.isLeader ? [...state.deletedTiers] : [];
+    this.#sweeps = new Map(deleted.map(([id, owner]) => [id, this.#sweeps.get(id) ?? this.#sweepOf(id, owner)]));
+    const now = environment.monotonic();
+    for (const { leader, job } of this.#led.values()) {
+      leader.noteRolls();
+      if (job.dueAt <= now && leader.isLeading) this.#enqueue(job);
+    }
+    // A few in each tick, so that thousands of deleted topics delay no upload.
+    const sweeps = [...this.#sweeps.values()];
+    for (const job of sweeps.filter(({ dueAt }) => dueAt <= now).slice(0, PARALLEL_STEPS)) this.#enqueue(job);
+    if (hasWork) this.look();
+  }
+
+  async #step(replica: Replica, leader: TierLeader): Promise<number> {
+    const { plane, environment } = this.#parts;
+    const { topicId } = replica.log;
+    const { state } = plane.controller;
+    const [topic, record] = [plane.topicOf(topicId), state.topicOf(topicId)];
+    const isReady = leader.isLeading && state.hasBegunLevel6 && plane.hasItsSettings(replica);
+    if (!isReady || topic === undefined || record === undefined) return TICK_MS;
+    if (record.tierOwner) return (await leader.step(topic.partitionSettings, record.tierOwner)) ? 0 : 1;
+    await plane.controller.submit({ type: 'begin-tier', topicId, owner: environment.randomBytes(8).toString('hex') });
+    return 1;
+  }
+
+  /** Repeats for as long as the controller remembers the topic, since an upload may arrive after its deletion. */
+  #sweepOf(topicId: string, owner: string): Job {
+    const prefix = topicPrefix(topicId, owner);
+    let pauseMs = SWEEP_PAUSE.minMs / 2;
+    return new Job(prefix, async () => {
+      await this.#store.delete(await this.#store.list(prefix));
+      pauseMs = Math.min(2 * pauseMs, SWEEP_PAUSE.maxMs);
+      return pauseMs;
+    });
+  }
+
+  #enqueue(job: Job): void {
+    if (job.isQueued) return;
+    job.isQueued = true;
+    this.#queue.push(job);
+    if (this.#running < PARALLEL_STEPS) void this.#work();
+  }
+
+  async #work(): Promise<void> {
+    this.#running++;
+    for (let job = this.#queue.shift(); job !== undefined && !this.#store.closing.aborted; job = this.#queue.shift()) {
+      const pauseMs = await this.#attempt(job);
+      job.dueAt = this.#parts.environment.monotonic() + pauseMs;
+      if (pauseMs === 0) this.#queue.push(job);
+      else job.isQueued = false;
+    }
+    this.#running--;
+  }
+
+  async #attempt(job: Job): Promise<number> {
+    try {
+      const pauseMs = await job.run();
+      job.failures = 0;
+      job.error = '';
+      return pauseMs;
+    } catch (error) {
+      if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#parts.onFatal(error);
+      else if (!isInterruption(error)) {
+        this.#failures++;
+        job.error = error.message;
+        // Reported at failures 1, 2, 4 …, so that a long outage does not fill the log.
+        if ((++job.failures & (job.failures - 1)) === 0)
+          this.#parts.event('warn', 'tier-failed', { partition: job.name, code: error.code, message: error.message });
+      }
+      return Math.min(MAX_RETRY_MS, (TICK_MS / 4) * 2 ** job.failures);
+    }
+  }
+}
+
+function sum(a: TierStatus, b: TierStatus): TierStatus {
+  return {
+    lagBytes: a.lagBytes + b.lagBytes,
+    lagMs: Math.max(a.lagMs, b.lagMs),
+    remoteBytes: a.remoteBytes + b.remoteBytes,
+    error: a.error || b.error,
+  };
+}

@@ -1,0 +1,38 @@
+/**
+ * Decides which of a partition's objects its leader may delete: those below the start, and orphans, which were uploaded but never
+ * recorded. `spec/tier.pml` models the rule.
+ *
+ * Only the leader that uploaded an object ever records it, and only within its term. So a leader that has committed in its term, and
+ * has no upload or proposal of its own under way, knows the fate of every object up to that term. The verdict is final, so it does
+ * no harm if the leader has been deposed by the time its deletion arrives.
+ */
+import { whenCached } from './object-cache.js';
+import { type ObjectName, parseKey } from './remote-log.js';
+import type { RemoteReader } from './remote-reader.js';
+
+/** @param reader of the committed remote log, as the leader of `term` knows it */
+export async function garbageAmong(keys: readonly string[], reader: RemoteReader, term: number): Promise<string[]> {
+  const { since, start, objects: roots } = reader.remote;
+  const garbage: string[] = [];
+  const live: (ObjectName & { readonly key: string })[] = [];
+  for (const key of keys) {
+    const name = parseKey(key);
+    // Objects from before `since` may be the only copy of records that an unclean recovery has lost.
+    if (name === undefined || name.term > term || name.term < since) continue;
+    if (name.end <= start) garbage.push(key);
+    else live.push({ ...name, key });
+  }
+  live.sort((a, b) => a.level - b.level || a.base - b.base);
+  let reached = 0;
+  for (const [i, { level, base, end, nonce, key }] of live.entries()) {
+    if (live[i - 1]?.level !== level) reached = 0;
+    const next = live[i + 1];
+    const overlaps = base < reached || (next?.level === level && next.base < end);
+    reached = Math.max(reached, end);
+    // Recorded objects cover the range of a page without gaps, so an orphan there overlaps one. This saves reading every page.
+    if (!overlaps && roots.some((root) => root.level > level && root.base <= base && root.end >= end)) continue;
+    const recorded = await whenCached(() => reader.find((object) => object.end >= end, level));
+    if (recorded?.nonce !== nonce) garbage.push(key);
+  }
+  return garbage;
+}

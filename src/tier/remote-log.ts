@@ -1,0 +1,169 @@
+/**
+ * The remote log: the replicated record of what a partition has uploaded. Pure. It travels as JSON in a header of the log start batches
+ * (docs/internals/tier.md), so it must stay small however long the log grows. It is therefore the right edge of a tree:
+ *
+ *   objects   [ page of 16 pages ][ page of 16 segments ][ page of 16 segments ][ segment ][ segment ]
+ *   offsets          ^ start                                               ^ local start            ^ end
+ *
+ * Invariants: the objects join end to end, the first one ends above `start`, their levels never rise, and fewer than FANOUT have the
+ * same level. No object is ever rewritten, so each stays valid until `start` passes it.
+ */
+import { invariant } from '../errors.js';
+import type { Log } from '../log/log.js';
+
+/** The objects that a page lists. */
+export const FANOUT = 16;
+const VERSION = 1;
+
+/** What an object's key says of it. */
+export interface ObjectName {
+  /** 0: a segment. Otherwise a page, which lists objects of the level below. */
+  readonly level: number;
+  /** It holds the raw offsets [base, end). */
+  readonly base: number;
+  readonly end: number;
+  /** The term of the leader that uploaded it. */
+  readonly term: number;
+  /** Random for each attempt, so that a late `put` never replaces a recorded object. */
+  readonly nonce: string;
+}
+
+export interface RemoteObject extends ObjectName {
+  /** @see TopicRecord.tierOwner */
+  readonly owner: string;
+  readonly denseBase: number;
+  readonly denseEnd: number;
+  /** The bytes of the batches before it, from an arbitrary origin, and of its own. */
+  readonly place: number;
+  readonly bytes: number;
+  /** The range and CRC of a segment's index, or of a whole page. */
+  readonly indexAt: number;
+  readonly indexBytes: number;
+  readonly indexCrc: number;
+  readonly maxTimestamp: number;
+  /** The time from which retention counts its age. */
+  readonly writtenAt: number;
+  readonly firstEpoch: number;
+  readonly lastEpoch: number;
+}
+
+/** The first offset that readers see: raw, dense, and the leader epoch there. */
+export interface RemoteStart {
+  readonly start: number;
+  readonly denseStart: number;
+  readonly startEpoch: number;
+}
+
+export interface RemoteLog extends RemoteStart {
+  /** The offset of the batch that carries this version. */
+  readonly at: number;
+  /** The term in which the first version was written. Older objects belong to a history that was lost. */
+  readonly since: number;
+  readonly objects: readonly RemoteObject[];
+}
+
+export interface PartitionId {
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+/** The stored order. */
+// biome-ignore format: a list
+const FIELDS = [
+  'level', 'base', 'end', 'term', 'nonce', 'owner', 'denseBase', 'denseEnd', 'place', 'bytes', 'indexAt', 'indexBytes', 'indexCrc',
+  'maxTimestamp', 'writtenAt', 'firstEpoch', 'lastEpoch',
+] as const satisfies readonly (keyof RemoteObject)[];
+
+/** The raw offset from which the next upload continues. */
+export function endOf({ objects, start }: RemoteLog): number {
+  return objects.at(-1)?.end ?? start;
+}
+
+export function endPlaceOf(objects: readonly RemoteObject[]): number {
+  const last = objects.at(-1);
+  return last === undefined ? 0 : last.place + last.bytes;
+}
+
+/** @param start a raw offset of the local log */
+export function startAt(log: Log, start: number): RemoteStart {
+  return { start, denseStart: log.hidden.toDense(start), startEpoch: log.epochAt(start) };
+}
+
+/** Moves the start, never backwards, and drops the objects below it. */
+export function withStart(remote: RemoteLog, { start, denseStart, startEpoch }: RemoteStart): RemoteLog {
+  const moved = start > remote.start ? { ...remote, start, denseStart, startEpoch } : remote;
+  return { ...moved, objects: moved.objects.filter(({ end }) => end > moved.start) };
+}
+
+/** The last objects, if they are to be replaced by a page. */
+export function fullPageOf(objects: readonly RemoteObject[]): readonly RemoteObject[] | undefined {
+  const last = objects.slice(-FANOUT);
+  return last.length === FANOUT && last[0]!.level === last.at(-1)!.level ? last : undefined;
+}
+
+/** The fields of a page that follow from its objects. */
+export function summaryOf(
+  objects: readonly RemoteObject[],
+): Omit<RemoteObject, 'term' | 'nonce' | 'owner' | 'indexAt' | 'indexBytes' | 'indexCrc'> {
+  const { level, base, denseBase, place, firstEpoch } = objects[0]!;
+  const { end, denseEnd, lastEpoch } = objects.at(-1)!;
+  return {
+    ...{ level: level + 1, base, end, denseBase, denseEnd, place, firstEpoch, lastEpoch },
+    bytes: endPlaceOf(objects) - place,
+    maxTimestamp: Math.max(...objects.map(({ maxTimestamp }) => maxTimestamp)),
+    writtenAt: Math.max(...objects.map(({ writtenAt }) => writtenAt)),
+  };
+}
+
+export function encodeRemoteLog(remote: RemoteLog): string {
+  return JSON.stringify({ version: VERSION, ...remote, objects: rowsOf(remote.objects) });
+}
+
+/** @param text has passed a CRC check */
+export function decodeRemoteLog(text: string): RemoteLog {
+  const { version, objects, ...fields } = JSON.parse(text);
+  invariant(version === VERSION, `a remote log has version ${version}, which needs a later feature level`);
+  return { ...fields, objects: objectsOf(objects) };
+}
+
+export function encodePage(objects: readonly RemoteObject[]): Buffer {
+  return Buffer.from(JSON.stringify({ version: VERSION, objects: rowsOf(objects) }));
+}
+
+export function decodePage(bytes: Buffer): RemoteObject[] {
+  return objectsOf(JSON.parse(bytes.toString()).objects);
+}
+
+function rowsOf(objects: readonly RemoteObject[]): unknown[][] {
+  return objects.map((object, i) => {
+    invariant(i === 0 || objects[i - 1]!.end === object.base, 'the objects of a remote log join end to end');
+    return FIELDS.map((field) => object[field]);
+  });
+}
+
+function objectsOf(rows: readonly unknown[][]): RemoteObject[] {
+  return rows.map((row) => Object.fromEntries(FIELDS.map((field, i) => [field, row[i]])) as unknown as RemoteObject);
+}
+
+/** The prefix of all objects that one cluster has uploaded for a topic. */
+export function topicPrefix(topicId: string, owner: string): string {
+  return `tiered/${topicId}.${owner}/`;
+}
+
+export function partitionPrefix({ topicId, partition }: PartitionId, owner: string): string {
+  return `${topicPrefix(topicId, owner)}${partition}/`;
+}
+
+export function keyOf(id: PartitionId, object: ObjectName & { readonly owner: string }): string {
+  const { level, base, end, term, nonce, owner } = object;
+  const name = `${String(base).padStart(20, '0')}-${end}-${term}-${nonce}`;
+  return `${partitionPrefix(id, owner)}${name}.${level === 0 ? 'segment' : `page${level}`}`;
+}
+
+/** Undefined for a key that Varve has not made. */
+export function parseKey(key: string): ObjectName | undefined {
+  const match = /\/(\d{20})-(\d+)-(\d+)-([0-9a-f]+)\.(?:segment|page(\d+))$/.exec(key);
+  if (match === null) return undefined;
+  const [, base, end, term, nonce, level = 0] = match;
+  return { level: Number(level), base: Number(base), end: Number(end), term: Number(term), nonce: nonce! };
+}

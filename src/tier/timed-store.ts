@@ -1,0 +1,99 @@
+/** A node's access to its object store. Every call has a deadline, ends when the node stops, and fails only with a `VarveError`. */
+import { setMaxListeners } from 'node:events';
+import { abortable } from '../abort.js';
+import { type Environment, type Timer, turn } from '../environment.js';
+import { VarveError } from '../errors.js';
+import { type ObjectBody, type ObjectStore, unavailable } from '../objects/object-store.js';
+
+/** Below the 30 s after which clients give up, so that they learn the cause. */
+const READ_TIMEOUT_MS = 15_000;
+/** For an upload or a listing, this counts from its last progress. */
+const WRITE_TIMEOUT_MS = 60_000;
+const KEYS_PER_DELETE = 1000;
+
+export class TimedStore {
+  readonly environment: Environment;
+  readonly #store: ObjectStore | undefined;
+  readonly #closing = new AbortController();
+
+  constructor(store: ObjectStore | undefined, environment: Environment) {
+    this.#store = store;
+    this.environment = environment;
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  get location(): string {
+    return this.#store?.location ?? '(none)';
+  }
+
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  close(): void {
+    this.#closing.abort(new VarveError('CLOSED', 'this node is shutting down'));
+  }
+
+  get(key: string, position: number, length: number): Promise<Buffer> {
+    return this.#call(`read ${key}`, READ_TIMEOUT_MS, (store, signal) => store.get(key, { position, length, signal }));
+  }
+
+  put(key: string, body: ObjectBody): Promise<void> {
+    return this.#call(`write ${key}`, WRITE_TIMEOUT_MS, (store, signal, onProgress) => {
+      const read = (position: number, length: number): Promise<Uint8Array> => {
+        onProgress();
+        return body.read(position, length);
+      };
+      return store.put(key, { size: body.size, read }, { signal });
+    });
+  }
+
+  list(prefix: string): Promise<string[]> {
+    return this.#call(`list ${prefix}`, WRITE_TIMEOUT_MS, async (store, signal, onProgress) => {
+      const keys: string[] = [];
+      for await (const { key } of store.list(prefix, { signal })) {
+        if (keys.push(key) % 100 === 0) onProgress();
+      }
+      return keys;
+    });
+  }
+
+  async delete(keys: readonly string[]): Promise<void> {
+    for (let at = 0; at < keys.length; at += KEYS_PER_DELETE) {
+      const some = keys.slice(at, at + KEYS_PER_DELETE);
+      await this.#call(`delete ${some[0]}`, WRITE_TIMEOUT_MS, (store, signal) => store.delete(some, { signal }));
+    }
+  }
+
+  async #call<T>(
+    action: string,
+    timeoutMs: number,
+    call: (store: ObjectStore, signal: AbortSignal, onProgress: () => void) => Promise<T>,
+  ): Promise<T> {
+    const { environment, closing, location } = this;
+    closing.throwIfAborted();
+    if (this.#store === undefined)
+      throw new VarveError('OBJECT_STORE_UNAVAILABLE', 'this node has no object store: start it with --object-store');
+    const ended = new AbortController();
+    const onClose = (): void => ended.abort(closing.reason);
+    const onTimeout = (): void => ended.abort(unavailable(location, action, `no answer in ${timeoutMs / 1000} s`));
+    let timer: Timer | undefined = environment.after(timeoutMs, onTimeout);
+    const onProgress = (): void => {
+      environment.cancel(timer);
+      timer &&= environment.after(timeoutMs, onTimeout);
+    };
+    closing.addEventListener('abort', onClose);
+    try {
+      // A store of the user's may ignore the signal, or throw errors of its own.
+      return await abortable(call(this.#store, ended.signal, onProgress), ended.signal);
+    } catch (error) {
+      throw error instanceof VarveError ? error : unavailable(location, action, String(error));
+    } finally {
+      environment.cancel(timer);
+      timer = undefined;
+      closing.removeEventListener('abort', onClose);
+      // The caller continues on this node's own event loop, which the simulator may have frozen or ended.
+      await turn(environment);
+    }
+  }
+}

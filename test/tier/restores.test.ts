@@ -1,0 +1,62 @@
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { systemEnvironment } from '../../src/environment.js';
+import { continueFromSurvivor, createBackup, Node, restoreBackup } from '../../src/main.js';
+import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
+import { batchOf, eventually, startCluster, until } from '../cluster/harness.js';
+import { temporaryDirectory } from '../temporary-directory.js';
+import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
+
+it('a cluster that continues from a survivor reads the old objects, and neither adds to them nor deletes them', async () => {
+  const tiered = await TieredCluster.start(1);
+  await tiered.fill(2);
+  const { cluster, keys: original } = tiered;
+  await cluster.stopAll();
+  await continueFromSurvivor({ dataDirectory: cluster.directoryOf(1), acceptDataLoss: true });
+  const node = await cluster.startNode(1);
+  await tiered.fill(1);
+  await tiered.expectWhole();
+  const prefixOf = (key: string): string => key.split('/')[1];
+  expect(tiered.keys.filter((key) => prefixOf(key) === prefixOf(original[0]))).toEqual(original);
+  await node.partition(TOPIC, 0).deleteBefore(6);
+  await eventually(() => expect(tiered.keys).toEqual(original));
+  const { delete: deletions, list: listings } = tiered.store.calls;
+  await node.cluster.deleteTopic(TOPIC);
+  await until('the topic is swept', () => tiered.store.calls.list > listings + 1);
+  expect([tiered.keys, tiered.store.calls.delete]).toEqual([original, deletions]);
+});
+
+it("a backup holds the whole log, and its restored cluster knows nothing of the original's objects", async () => {
+  const objectStore = new TwinObjectStore(systemEnvironment);
+  const topics = [{ name: TOPIC, offsets: 'dense', localRetentionBytes: 0, segmentMs: 1 } as const];
+  const cluster = await startCluster(1, { objectStore, topics });
+  await cluster.leader(TOPIC);
+  const partition = cluster.node(1).partition(TOPIC, 0);
+  const replica = cluster.node(1).replica(TOPIC, 0);
+  const values: string[] = [];
+  while (replica.log.hidden.toDense(replica.log.start) < 4) {
+    await partition.append(batchOf(`${values.push(`${values.length}`) - 1}`));
+    await until('the segment is old', () => Date.now() > replica.log.timedSegments.at(-1)!.firstAppend + 20);
+  }
+  await partition.deleteBefore(1);
+  const folder = temporaryDirectory();
+  const [directory, dataDirectory] = [join(folder, 'backup'), join(folder, 'restored')];
+  await createBackup({ brokers: cluster.brokers, directory });
+  await cluster.stopAll();
+  await restoreBackup({ directory, dataDirectory, clusterId: 'restored' });
+  const node = await Node.start({
+    nodeId: 1,
+    clusterId: 'restored',
+    dataDirectory,
+    listen: { host: '127.0.0.1', port: 0 },
+  });
+  onTestFinished(() => node.close());
+  const restored = node.replica(TOPIC, 0);
+  await until('it leads', () => restored.mayRead);
+  const stored = Buffer.concat(restored.log.viewsFrom(restored.log.start, 2 ** 20).views);
+  expect(stored.includes('varve.remote')).toBe(false);
+  const reader = readAll(node.partition(TOPIC, 0));
+  expect((await reader).map(({ offset, value }) => [offset, value])).toEqual(
+    values.map((value, i) => [i, value]).slice(1),
+  );
+});

@@ -1,0 +1,266 @@
+import { describe, expect, it } from 'vitest';
+import { BatchBuilder } from '../../src/record/batch-builder.js';
+import { eventually, simulateCluster, sleep, until, withNewNode } from '../cluster/harness.js';
+import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
+
+const MIB = 2 ** 20;
+
+describe('uploads', () => {
+  it('deletes nothing local while the store is down, reports the lag, and catches up', async () => {
+    const tiered = await TieredCluster.start(3);
+    await tiered.fill(1);
+    const starts = () => tiered.replicas.map(({ log }) => log.start);
+    const before = starts();
+    tiered.store.outage = 'InvalidAccessKeyId';
+    for (let i = 0; i < 3; i++) await tiered.append().then(() => tiered.roll());
+    await sleep(10_000);
+    const { node } = await tiered.leader();
+    expect(starts()).toEqual(before);
+    expect(node.status().tier).toMatchObject({ error: expect.stringContaining('InvalidAccessKeyId') });
+    expect(node.status().tier!.lagBytes).toBeGreaterThan(0);
+    expect(node.status().tier!.lagMs).toBeGreaterThan(5000);
+    expect(tiered.cluster.events.map(({ event }) => event)).toContain('tier-failed');
+    tiered.store.outage = undefined;
+    await tiered.offload();
+    await tiered.expectWhole();
+    await eventually(() => expect(node.status().tier).toMatchObject({ lagBytes: 0, lagMs: 0, error: '' }));
+  });
+
+  it('keeps on disk what is not uploaded, and what the local retention asks for', async () => {
+    const tiered = await TieredCluster.start(1, { segmentBytes: MIB, localRetentionBytes: MIB });
+    const { replica } = await tiered.leader();
+    let puts = 0;
+    tiered.store.faultOf = (operation) => (operation === 'put' && ++puts > 1 ? 'hang' : undefined);
+    for (let i = 0; i < 5; i++) await tiered.append({ bytes: 0.6 * MIB });
+    await until('the second upload hangs', () => tiered.store.hangingCalls > 0);
+    expect(replica.log.hidden.toDense(replica.log.start)).toBe(2);
+    tiered.store.faultOf = () => undefined;
+    tiered.store.release();
+    await sleep(3000);
+    expect(replica.log.hidden.toDense(replica.log.start)).toBe(6);
+    await tiered.expectWhole();
+  });
+
+  it('leaves no orphan after lost replies and the late upload of a deposed leader', async () => {
+    const tiered = await TieredCluster.start(3);
+    const { store } = tiered;
+    await tiered.transferTo(1);
+    const faults = ['lost-reply', 'hang'] as const;
+    let puts = 0;
+    store.faultOf = (operation) => (operation === 'put' ? faults[puts++] : undefined);
+    await tiered.append();
+    await tiered.roll();
+    await until('an upload hangs', () => store.hangingCalls > 0);
+    await tiered.transferTo(2);
+    await tiered.offload();
+    store.release();
+    await until('the late upload has arrived', () =>
+      tiered.keys.some((key) => key.includes(`-${tiered.written[0].epoch}-`)),
+    );
+    await eventually(() => expect(tiered.keys).toHaveLength(1));
+    await tiered.expectWhole();
+  });
+
+  it("keeps a successor's objects when a deposed leader's listing returns late", async () => {
+    const tiered = await TieredCluster.start(3);
+    const { store } = tiered;
+    await tiered.transferTo(1);
+    let lists = 0;
+    store.faultOf = (operation) => (operation === 'list' && lists++ === 0 ? 'hang' : undefined);
+    await until('a listing hangs', () => store.hangingCalls > 0);
+    await tiered.transferTo(2);
+    await tiered.fill(2);
+    store.release();
+    await sleep(1000);
+    await tiered.expectWhole();
+  });
+
+  it('continues inside a segment when the next leader has rolled elsewhere', async () => {
+    const tiered = await TieredCluster.start(3, { segmentMs: 3000, localRetentionBytes: -1 });
+    await tiered.transferTo(1);
+    await tiered.append();
+    const [first, second] = [1, 2].map((id) => tiered.cluster.node(id).replica(TOPIC, 0));
+    first.log.reconfigure({ ...first.log.options, segmentMs: 1 });
+    first.log.reconfigure({ ...first.log.options, segmentMs: 3000 });
+    await until('it is uploaded', () => second.remote?.objects.length === 1);
+    expect(second.log.timedSegments).toHaveLength(1);
+    await tiered.append();
+    await tiered.transferTo(2);
+    await tiered.cluster.node(2).cluster.alterTopic(TOPIC, { localRetentionBytes: 0, segmentMs: 100 });
+    await tiered.offload();
+    expect(tiered.keys).toHaveLength(2);
+    await tiered.expectWhole();
+  });
+
+  it('uploads nothing more for an idle partition', async () => {
+    const tiered = await TieredCluster.start(1);
+    await tiered.fill(1);
+    await sleep(30_000);
+    expect(tiered.store.calls.put).toBe(1);
+  });
+
+  it('stops if a node has another store than the one with the objects', async () => {
+    const tiered = await TieredCluster.start(1);
+    await tiered.fill(1);
+    tiered.store.objects.clear();
+    await tiered.cluster.stopAll();
+    const node = await tiered.cluster.startNode(1);
+    await tiered.append();
+    await tiered.roll();
+    await eventually(() => expect(node.status().tier?.error).toMatch(/the same --object-store/));
+    expect(tiered.keys).toEqual([]);
+  });
+});
+
+describe('replicas of a tiered partition', () => {
+  it('keep the record of uploads over a restart', async () => {
+    const tiered = await TieredCluster.start(3);
+    await tiered.fill(2);
+    await tiered.cluster.stopAll();
+    for (const id of [1, 2, 3]) await tiered.cluster.startNode(id);
+    await tiered.expectWhole();
+  });
+
+  it('copy only the local part, and still know the producers of the rest', async () => {
+    const tiered = await TieredCluster.start(3);
+    const { cluster } = tiered;
+    const producer = (producerId: number, baseSequence: number, producerEpoch = 0) => ({
+      producerId,
+      producerEpoch,
+      baseSequence,
+    });
+    const idle = await tiered.append({ producer: producer(1, 0), bytes: MIB / 2 });
+    const older = await tiered.append({ producer: producer(2, 0) });
+    await tiered.append({ producer: producer(3, 0, 5) });
+    await tiered.append({ producer: { ...producer(4, 0), transactional: true } });
+    await tiered.roll();
+    // The next two batches stay local, but the local start moves only after them.
+    await cluster.node(1).cluster.alterTopic(TOPIC, { segmentMs: 3_600_000 });
+    await tiered.append({ producer: producer(2, 2) });
+    const { partition: before, replica } = await tiered.leader();
+    await before.endTransaction({ producerId: 4, producerEpoch: 0, coordinatorEpoch: 0, result: 'commit' });
+    await until('the first segment is remote', () => replica.log.start > 0);
+    await withNewNode(cluster, 4);
+    await until('node 4 is registered', () =>
+      cluster.node(1).cluster.view.nodes.some(({ id, isUp }) => id === 4 && isUp),
+    );
+    await sleep(2000);
+    await cluster.node(1).cluster.moveReplicas(TOPIC, 0, [4]);
+    await until('node 4 leads', () => cluster.node(4).replica(TOPIC, 0).mayRead);
+    expect(cluster.node(4).partition(TOPIC, 0).sizeBytes).toBeLessThan(MIB / 8);
+    expect(tiered.store.calls.get).toBe(0);
+    const expectKnown = async (): Promise<void> => {
+      const { partition } = await tiered.leader();
+      expect((await partition.append(idle)).baseOffset).toBe(0);
+      expect((await partition.append(older)).baseOffset).toBe(2);
+      const zombie = new BatchBuilder();
+      zombie.append(0, null, null);
+      await expect(partition.append(zombie.finish(producer(3, 2, 4)))).rejects.toMatchObject({
+        code: 'PRODUCER_FENCED',
+      });
+      expect(partition.producer(4)).toMatchObject({ lastSequence: 1, transactionStart: -1 });
+      await tiered.expectWhole();
+    };
+    await expectKnown();
+    await cluster.stopNode(4);
+    await cluster.startNode(4);
+    await expectKnown();
+  });
+});
+
+describe('deleting tiered records', () => {
+  it('moves the start into an object with deleteBefore, and removes the objects below it', async () => {
+    const tiered = await TieredCluster.start(3);
+    await tiered.fill(3);
+    const { partition } = await tiered.leader();
+    expect(await partition.deleteBefore(3)).toBe(3);
+    await expect(partition.read(2)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
+    expect(await partition.offsetFor('start')).toEqual({ offset: 3, timestamp: -1, epoch: partition.epoch });
+    expect((await partition.offsetFor(0))!.offset).toBe(3);
+    expect(await readAll(partition)).toEqual(tiered.expected(({ offset }) => offset >= 3));
+    await eventually(() => expect(tiered.keys).toHaveLength(2));
+    expect(tiered.replicas.map(({ firstOffset }) => firstOffset)).toEqual([3, 3, 3]);
+    expect(await partition.deleteBefore(6)).toBe(6);
+    await eventually(() => expect(tiered.keys).toEqual([]));
+    await tiered.fill(1);
+    expect(await readAll(partition)).toEqual(tiered.expected(({ offset }) => offset >= 6));
+  });
+
+  it('applies retentionBytes and retentionMs to the whole log', async () => {
+    const tiered = await TieredCluster.start(1);
+    for (let i = 0; i < 4; i++) await tiered.append({ bytes: 100_000 }).then(() => tiered.offload());
+    const { partition, node } = await tiered.leader();
+    await node.cluster.alterTopic(TOPIC, { retentionBytes: 150_000 });
+    await eventually(() => expect([partition.start, tiered.keys.length]).toEqual([4, 2]));
+    expect(await readAll(partition)).toEqual(tiered.expected(({ offset }) => offset >= 4));
+    await node.cluster.alterTopic(TOPIC, { retentionMs: 1000 });
+    await eventually(() => expect([partition.start, tiered.keys.length]).toEqual([8, 0]));
+  });
+
+  it('expires records in log order, also if the local ones have older timestamps', async () => {
+    const tiered = await TieredCluster.start(1);
+    await tiered.fill(1);
+    const { partition, node } = await tiered.leader();
+    tiered.store.outage = 'down';
+    for (let i = 0; i < 3; i++) await tiered.append().then(() => tiered.roll());
+    await node.cluster.alterTopic(TOPIC, { retentionMs: 3_600_000 });
+    const { log } = node.replica(TOPIC, 0);
+    for (const segment of log.timedSegments) Object.assign(segment, { maxTimestamp: 1 });
+    await sleep(11_000);
+    expect(log.retentionPoint()).toBeGreaterThan(log.start);
+    expect(partition.start).toBe(0);
+  });
+
+  it('removes the objects of a deleted topic, late uploads too, but not those of its successor', async () => {
+    const tiered = await TieredCluster.start(1);
+    const { store } = tiered;
+    await tiered.fill(1);
+    const [old] = tiered.keys;
+    store.faultOf = (operation) => (operation === 'put' ? 'hang' : undefined);
+    await tiered.append().then(() => tiered.roll());
+    await until('an upload hangs', () => store.hangingCalls > 0);
+    store.faultOf = () => undefined;
+    const { cluster } = tiered.cluster.node(1);
+    await cluster.deleteTopic(TOPIC);
+    await eventually(() => expect(tiered.keys).toEqual([]));
+    store.release();
+    await until('the upload has arrived', () => tiered.keys.length > 0);
+    await cluster.createTopic(TOPIC, { localRetentionMs: 0, segmentMs: 100 });
+    tiered.written.length = 0;
+    await tiered.fill(1);
+    await eventually(() => expect(tiered.keys.map((key) => key.split('/')[1] === old.split('/')[1])).toEqual([false]));
+    await tiered.expectWhole();
+  });
+});
+
+describe('the settings of a tiered topic', () => {
+  it('exclude compaction and state machines, also after tiering has ended', async () => {
+    const tiered = await TieredCluster.start(1);
+    await tiered.fill(1);
+    const { cluster } = tiered.cluster.node(1);
+    await expect(cluster.createTopic('c', { cleanup: 'compact', localRetentionMs: 1 })).rejects.toThrow(
+      /compacted topic cannot be tiered/,
+    );
+    await expect(cluster.createTopic('m', { machine: 'm', localRetentionMs: 1 })).rejects.toThrow(
+      /machine's topic cannot be tiered/,
+    );
+    await expect(cluster.createTopic('n', { localRetentionMs: -2 })).rejects.toThrow(/localRetentionMs/);
+    await cluster.createTopic('c', { cleanup: 'compact' });
+    await expect(cluster.alterTopic('c', { localRetentionMs: 1 })).rejects.toThrow(/both compacted and tiered/);
+    await cluster.alterTopic(TOPIC, { localRetentionBytes: null });
+    await expect(cluster.alterTopic(TOPIC, { cleanup: 'compact' })).rejects.toThrow(/both compacted and tiered/);
+    await tiered.append().then(() => tiered.roll());
+    await sleep(3000);
+    expect(tiered.keys).toHaveLength(1);
+    await tiered.expectWhole();
+  });
+
+  it('need an object store, and feature level 6', async () => {
+    const tiered = { localRetentionMs: 1 };
+    const plain = await simulateCluster(1);
+    await expect(plain.node(1).cluster.createTopic('t', tiered)).rejects.toThrow(/needs an object store/);
+    await expect(simulateCluster(1, { topics: [{ name: 't', ...tiered }] })).rejects.toThrow(/needs an object store/);
+    const old = await simulateCluster(1, { featureLevel: 5, objectStore: 'file:///unused' });
+    await expect(old.node(1).cluster.createTopic('t', tiered)).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
+  });
+});
