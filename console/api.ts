@@ -1,4 +1,4 @@
-/** Calls the node's JSON API. */
+/** Calls the node's JSON API, and its copy of RabbitMQ's. */
 import type { ApiFailure, RequestOf, ResponseOf, RouteName } from '../src/http/api/contract.js';
 import { withQuery } from './location.js';
 
@@ -20,18 +20,33 @@ export async function call<Name extends RouteName>(
   request: RequestOf<Name>,
   signal?: AbortSignal,
 ): Promise<ResponseOf<Name>> {
-  const isRead = route.startsWith('GET ');
-  const change = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(request) };
-  const response = await fetch(urlOf(route, isRead ? request : {}), {
-    ...(isRead ? {} : change),
+  const [method] = route.split(' ') as [string];
+  const isRead = method === 'GET';
+  return (await send(method, urlOf(route, isRead ? request : {}), isRead ? undefined : request, signal)).json();
+}
+
+/** Calls RabbitMQ's API. @param path its parts under /api @throws Error with a message for a person */
+export async function manage(method: string, path: string[], body?: object): Promise<Response> {
+  // A browser resolves dots, even escaped ones, so the request would go to another route.
+  const lost = path.find((part) => /^\.{0,2}$/.test(part));
+  if (lost !== undefined) throw new Error(`the console cannot use the name "${lost}"`);
+  return send(method, `/api/${path.map(encodeURIComponent).join('/')}`, body);
+}
+
+async function send(method: string, url: string, body?: object, signal?: AbortSignal): Promise<Response> {
+  const response = await fetch(url, {
+    method,
+    headers: { 'x-requested-with': 'console', ...(body && { 'content-type': 'application/json' }) },
+    body: body && JSON.stringify(body),
     signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])]),
   }).catch(() => {
-    const advice = isRead ? 'check that it runs, or open the console of another node' : 'the change may have been made';
+    const advice =
+      method === 'GET' ? 'check that it runs, or open the console of another node' : 'the change may have been made';
     throw new Error(`the node at ${location.host} does not answer: ${advice}`);
   });
-  if (response.ok) return response.json();
-  if (response.status === 401 && route !== 'POST /v1/login' && route !== 'GET /v1/session')
+  if (response.ok) return response;
+  if (response.status === 401 && url !== '/v1/login' && url !== '/v1/session')
     events.dispatchEvent(new Event('session'));
-  const failure: Partial<ApiFailure> = await response.json().catch(() => ({}));
-  throw new Error(failure.message ?? `the node answered with status ${response.status}`);
+  const failure: Partial<ApiFailure> & { reason?: string } = await response.json().catch(() => ({}));
+  throw new Error(failure.message ?? failure.reason ?? `the node answered with status ${response.status}`);
 }

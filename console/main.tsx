@@ -7,6 +7,7 @@ import { Empty, Failure, Loaded, View } from './components/layout.js';
 import { Sidebar } from './components/sidebar.js';
 import { param, useLocation } from './location.js';
 import { usePoll } from './polling.js';
+import { AccessView } from './views/access.js';
 import { Clients } from './views/clients.js';
 import { Cluster } from './views/cluster.js';
 import { Group, Groups } from './views/groups.js';
@@ -15,14 +16,16 @@ import { OverviewView } from './views/overview.js';
 import { Queue } from './views/queue.js';
 import { DeadLetters, Queues } from './views/queues.js';
 import { Routing } from './views/routing.js';
+import { TopicDefaults } from './views/topic-settings.js';
 import { Topic, Topics } from './views/topics.js';
 
 const SESSION_POLL_MS = 30_000;
 
 const VIEWS: Record<string, (props: { session: Session; name: string }) => VNode> = {
-  '/': ({ session }) => (session.isAdmin ? <OverviewView /> : <Topics />),
+  '/': ({ session }) => (session.isAdmin ? <OverviewView /> : <Topics session={session} />),
   '/topics': Topics,
   '/topic': Topic,
+  '/topic-defaults': TopicDefaults,
   '/groups': Groups,
   '/group': Group,
   '/queues': Queues,
@@ -30,6 +33,7 @@ const VIEWS: Record<string, (props: { session: Session; name: string }) => VNode
   '/dead-letters': DeadLetters,
   '/routing': Routing,
   '/clients': Clients,
+  '/access': AccessView,
   '/cluster': Cluster,
 };
 

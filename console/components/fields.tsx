@@ -1,5 +1,5 @@
 /** Form fields, and how their values are read. The browser holds the values, so a poll never disturbs typing. */
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import type { Payload } from '../api.js';
 import { visible } from '../format.js';
 
@@ -24,7 +24,7 @@ const startingAt =
   };
 
 interface FieldProps {
-  label: string;
+  label: ComponentChildren;
   name: string;
   initial?: string;
   placeholder?: string;
@@ -36,7 +36,10 @@ export function Field({
   initial,
   type = 'text',
   ...input
-}: FieldProps & { type?: 'text' | 'search' | 'password' | 'number' | 'datetime-local' }): VNode {
+}: FieldProps & {
+  type?: 'text' | 'search' | 'password' | 'number' | 'datetime-local';
+  autocomplete?: 'off' | 'new-password';
+}): VNode {
   const limits = type === 'number' ? { min: 0 } : type === 'datetime-local' ? { step: 1 } : {};
   return (
     <label class={`field ${type}`}>

@@ -7,7 +7,7 @@ import { Name } from './layout.js';
 /** `icon` is a path on a grid of 24. */
 const SECTIONS: { label: string; paths: string[]; icon: string; needsAdmin?: true }[] = [
   { label: 'Overview', paths: ['/'], icon: 'M3 12h4l3-8 4 16 3-8h4', needsAdmin: true },
-  { label: 'Topics', paths: ['/topics', '/topic'], icon: 'M4 6h16M4 12h11M4 18h14' },
+  { label: 'Topics', paths: ['/topics', '/topic', '/topic-defaults'], icon: 'M4 6h16M4 12h11M4 18h14' },
   {
     label: 'Groups',
     paths: ['/groups', '/group'],
@@ -17,6 +17,7 @@ const SECTIONS: { label: string; paths: string[]; icon: string; needsAdmin?: tru
   { label: 'Dead letters', paths: ['/dead-letters'], icon: 'M3 5h18v14H3zM9.5 9.5l5 5M14.5 9.5l-5 5' },
   { label: 'Routing', paths: ['/routing'], icon: 'M3 12h18M7 12c5 0 4-7 9-7h5M7 12c5 0 4 7 9 7h5' },
   { label: 'Clients', paths: ['/clients'], icon: 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4', needsAdmin: true },
+  { label: 'Access', paths: ['/access'], icon: 'M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3', needsAdmin: true },
   { label: 'Cluster', paths: ['/cluster'], icon: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01', needsAdmin: true },
 ];
 

@@ -8,6 +8,7 @@ import { Card, Empty, Facts, Loaded, Stats, Tabs, View } from '../components/lay
 import { bytes, count, plural, rate, since } from '../format.js';
 import { navigate, param, withQuery } from '../location.js';
 import { usePoll } from '../polling.js';
+import { quantityOf, written } from '../settings.js';
 import { ConsumerList } from './clients.js';
 import { Messages } from './messages.js';
 import { QueueBadges } from './queues.js';
@@ -129,7 +130,12 @@ function Sections({ queue }: { queue: QueueDetails }): VNode {
       {tab === 'settings' && (
         <div class="columns">
           <Card title="Settings">
-            <Facts of={queue.settings} />
+            <Facts
+              of={Object.entries(queue.settings).map(([key, value]): [string, string] => [
+                key,
+                written(value, quantityOf(key)),
+              ])}
+            />
           </Card>
           <Card title="AMQP arguments" aside={<a href={withQuery('/routing', { vhost, queue: name })}>Bindings</a>}>
             <Facts of={queue.arguments} />

@@ -3,11 +3,13 @@ import { Fragment, type VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { call, type ExchangeRow, type HeaderValue, type RouteResult } from '../api.js';
 import { Choice, Field, fieldsOf, headersOf } from '../components/fields.js';
+import { Button } from '../components/form.js';
 import { Badge, Card, Empty, Failure, Loaded, Name, View } from '../components/layout.js';
 import { Table } from '../components/table.js';
 import { count, plural } from '../format.js';
 import { here, navigate, param, queueUrl, setParams, withQuery } from '../location.js';
 import { type Polled, usePoll } from '../polling.js';
+import { createBinding, createExchange, removeBinding, removeExchange } from './routing-forms.js';
 import { RoutingPicture } from './routing-picture.js';
 
 const LIMITS = { bindings: 100, exchanges: 1000 };
@@ -68,6 +70,7 @@ function Exchanges({ vhost, exchanges }: { vhost: string; exchanges: ExchangeRow
     setParams({ exchange: '', key: '', headers: undefined, ...fieldsOf(event.currentTarget) });
     setAttempt(attempt + 1);
   }
+  const listed = bindings.data?.items ?? [];
   const isFiltered = (source ?? queue ?? search) !== undefined;
   return (
     <>
@@ -100,6 +103,12 @@ function Exchanges({ vhost, exchanges }: { vhost: string; exchanges: ExchangeRow
             value={search ?? ''}
             onInput={({ currentTarget }) => setParams({ search: currentTarget.value || undefined })}
           />
+          <div class="actions end">
+            {listed.length > 0 && <Button label="Remove a binding" run={() => removeBinding(listed)} />}
+            {exchanges.some(({ name }) => name !== '') && (
+              <Button label="New binding" run={() => createBinding(vhost, exchanges, source || undefined)} />
+            )}
+          </div>
         </div>
         <Loaded from={bindings} what="bindings">
           {({ items, total }) => (
@@ -121,7 +130,7 @@ function Exchanges({ vhost, exchanges }: { vhost: string; exchanges: ExchangeRow
           )}
         </Loaded>
       </Card>
-      <Card title="Exchanges">
+      <Card title="Exchanges" aside={<Button label="New exchange" run={() => createExchange(vhost)} />}>
         <Table
           label="Exchanges"
           rows={exchanges}
@@ -151,6 +160,12 @@ function Exchanges({ vhost, exchanges }: { vhost: string; exchanges: ExchangeRow
               ),
             },
             { label: 'Bindings', class: 'number', cell: (row) => count(row.bindings) },
+            {
+              label: 'Actions',
+              class: 'control',
+              cell: (row) =>
+                !/^(amq\.|$)/.test(row.name) && <Button label="Remove" tone="danger" run={() => removeExchange(row)} />,
+            },
           ]}
         />
       </Card>

@@ -1,15 +1,17 @@
 /** The list of topics, and one topic. */
 import type { VNode } from 'preact';
-import { call, type TopicDetails, type TopicRow, type TopicSort } from '../api.js';
+import { call, type Session, type TopicDetails, type TopicRow, type TopicSort } from '../api.js';
 import { ask } from '../components/dialog.js';
 import { BodyFields, bodyOf, Field, HeadersField, headersOf, numberOf } from '../components/fields.js';
-import { Badge, Card, Empty, Facts, Loaded, Name, Stats, Tabs, View } from '../components/layout.js';
+import { Button } from '../components/form.js';
+import { Badge, Card, Empty, Loaded, Name, Stats, Tabs, View } from '../components/layout.js';
 import { type Column, List, listRequest, Table, Toggle } from '../components/table.js';
 import { bytes, count, plural, rate } from '../format.js';
 import { navigate, param, topicUrl } from '../location.js';
 import { usePoll } from '../polling.js';
 import { GroupList } from './groups.js';
 import { Records } from './records.js';
+import { addPartitions, TopicSettings } from './topic-settings.js';
 
 function TopicState({ offline, underReplicated }: TopicRow): VNode {
   if (offline > 0) return <Badge tone="critical">{offline} offline</Badge>;
@@ -103,16 +105,21 @@ function remove({ name, records }: TopicDetails): void {
   });
 }
 
-export function Topics(): VNode {
+export function Topics({ session }: { session: Session }): VNode {
   const topics = usePoll('GET /v1/topics', { ...listRequest<TopicSort>(), internal: param('internal') === 'true' });
   return (
     <View
       title="Topics"
       about="Logs of Kafka, RocketMQ and Varve clients."
       actions={
-        <button type="button" class="primary" onClick={create}>
-          New topic
-        </button>
+        <>
+          {session.isAdmin && (
+            <a class="button" href="/topic-defaults">
+              Defaults
+            </a>
+          )}
+          <Button label="New topic" tone="primary" run={create} />
+        </>
       }
     >
       <List
@@ -176,7 +183,13 @@ export function Topic({ name }: { name: string }): VNode {
                 <Empty>Reading records needs the right “consume” on this topic.</Empty>
               ))}
             {tab === 'partitions' && (
-              <Card>
+              <Card
+                title="Partitions"
+                aside={
+                  topic.rights.admin &&
+                  !topic.isInternal && <Button label="Add partitions" run={() => addPartitions(topic)} />
+                }
+              >
                 <Table
                   label="Partitions"
                   rows={topic.ranges}
@@ -187,11 +200,7 @@ export function Topic({ name }: { name: string }): VNode {
               </Card>
             )}
             {tab === 'groups' && <GroupList topic={name} />}
-            {tab === 'settings' && (
-              <Card title="Settings">
-                <Facts of={topic.settings} />
-              </Card>
-            )}
+            {tab === 'settings' && <TopicSettings topic={topic} />}
           </>
         )}
       </Loaded>

@@ -68,8 +68,9 @@ export function createApp(parts: AppParts): Hono<HttpEnv> {
       const details = { listener: 'http', path: c.req.path, stack: error.stack };
       data.node.options.onEvent({ level: 'error', event: 'request-failed', details });
     }
-    // Under /v1 this header would make the browser ask for a password in a dialog of its own.
-    if (status === 401 && !c.req.path.startsWith('/v1/')) c.header('www-authenticate', 'Basic realm="Varve"');
+    // For the console, this header would make the browser ask for a password in a dialog of its own.
+    const isConsole = c.req.path.startsWith('/v1/') || c.req.header('x-requested-with') !== undefined;
+    if (status === 401 && !isConsole) c.header('www-authenticate', 'Basic realm="Varve"');
     if (status === 429) c.header('retry-after', '60');
     return c.json(failure, status);
   });

@@ -1,35 +1,8 @@
 /** User scenarios for each view. They run in order on one page, and real clients confirm each change. */
 import assert from 'node:assert/strict';
+import { ADMINISTRATION } from './administration.mjs';
+import { answer, button, closeDrawer, field, link, row, section, sees, tab } from './steps.mjs';
 import { FIRST_ORDER_AT, HOSTILE, HOSTILE_SHOWN, LOGIN, ORDERS, until } from './workload.mjs';
-
-const button = (scope, name) => scope.getByRole('button', { name, exact: true });
-const link = (scope, name) => scope.getByRole('link', { name, exact: true });
-const sees = (scope, text) => scope.getByText(text).first().waitFor();
-const row = (page, ...texts) =>
-  texts.reduce((rows, hasText) => rows.filter({ hasText }), page.locator('tbody tr')).first();
-const field = (scope, name) => scope.locator(`[name=${name}]`);
-const section = (page, name) => link(page.getByRole('navigation', { name: 'Main' }), name).click();
-const tab = (page, name) => page.getByRole('navigation', { name: 'Sections' }).getByRole('link', { name }).click();
-
-/** Fills in the open dialog and submits it. With `confirm`, checks that it wants that name first. */
-async function answer(page, verb, { confirm, ...fields } = {}) {
-  const dialog = page.getByRole('dialog');
-  const submit = dialog.locator('[type=submit]', { hasText: verb });
-  await submit.waitFor();
-  for (const [name, value] of Object.entries(fields)) await field(dialog, name).fill(value);
-  if (confirm !== undefined) {
-    await dialog.getByLabel('to confirm').fill('another name');
-    assert.ok(await submit.isDisabled());
-    await dialog.getByLabel('to confirm').fill(confirm);
-  }
-  await submit.click();
-  await dialog.waitFor({ state: 'detached' });
-}
-
-async function closeDrawer(page) {
-  await page.keyboard.press('Escape');
-  await page.getByRole('dialog').waitFor({ state: 'detached' });
-}
 
 export const SCENARIOS = {
   async 'login, by keyboard'({ page, audit }) {
@@ -226,6 +199,8 @@ export const SCENARIOS = {
     await answer(page, 'Close connection', { confirm: HOSTILE_SHOWN });
     await until('the client is disconnected', () => isClosed);
   },
+
+  ...ADMINISTRATION,
 
   async 'failures, and a hidden tab'({ page }) {
     await page.goto('/queue?name=missing');

@@ -89,8 +89,8 @@ async function startKafka(port) {
 }
 
 async function startAmqp(port) {
-  async function connect(name) {
-    const url = `amqp://${LOGIN.user}:${LOGIN.password}@127.0.0.1:${port}?heartbeat=0`;
+  async function connect(name, { user, password } = LOGIN) {
+    const url = `amqp://${user}:${encodeURIComponent(password)}@127.0.0.1:${port}?heartbeat=0`;
     const connection = await amqp.connect(url, { clientProperties: { connection_name: name } });
     connection.on('error', () => {});
     return connection.createConfirmChannel();

@@ -81,12 +81,20 @@ afterAll(async () => {
 });
 
 const [topic, queue] = ['events', 'jobs'];
+const rule = { who: 'User:nobody', may: 'all', on: 'all', name: '', isPrefix: false };
 /** Valid requests, for the routes that take fields. */
 const SAMPLES: { [Name in RouteName]?: RequestOf<Name> } = {
   'POST /v1/partition/leader': { topic, partition: 0, node: 1 },
   'POST /v1/node/fault': { node: 1, fault: 'kill' },
   'GET /v1/topic': { topic },
   'POST /v1/topic/create': { topic },
+  'POST /v1/topic/alter': { topic, settings: { retentionMs: 1 } },
+  'POST /v1/topic/partitions': { topic, partitions: 9 },
+  'POST /v1/topic-defaults': { settings: { retentionMs: 1 } },
+  'POST /v1/user/set': { user: 'nobody', tags: ['administrator'] },
+  'POST /v1/quota/set': { user: 'root', maxConnections: 0 },
+  'POST /v1/rule/add': { rule },
+  'POST /v1/rule/remove': { rule },
   'POST /v1/topic/delete': { topic },
   'GET /v1/topic/records': { topic },
   'GET /v1/topic/record': { topic, partition: 0, offset: 0 },
@@ -220,6 +228,45 @@ test('every route refuses an unauthenticated client, and shows a user without ri
         route === 'GET /v1/vhosts' ? { vhosts: ['/'] } : { items: [], total: 0 },
       );
   }
+});
+
+test('settings and partitions are changed, except those of internal topics, which are listed last', async () => {
+  await call('POST /v1/topic-defaults', { settings: { compression: 'lz4' } });
+  await call('POST /v1/topic/create', { topic: 'tuned' });
+  await call('POST /v1/topic-defaults', { settings: { compression: null } });
+  await call('POST /v1/topic/alter', { topic: 'tuned', settings: { retentionMs: 5000 } });
+  await call('POST /v1/topic/partitions', { topic: 'tuned', partitions: 2 });
+  const { settings, ranges } = await call('GET /v1/topic', { topic: 'tuned' });
+  expect([settings['compression'], settings['retentionMs'], ranges.length]).toEqual(['lz4', 5000, 2]);
+  const wrong = [{ retention: null }, { properties: null }, { retentionMs: '1d' }, { flush: {} }, []];
+  for (const fields of [
+    ...wrong.map((settings) => ({ topic, settings })),
+    { topic: '__queue_shards', settings: { targetReplicas: 2 } },
+  ])
+    expect((await send('POST /v1/topic/alter', fields, basic('root'))).status, JSON.stringify(fields)).toBe(400);
+  const { items } = await call('GET /v1/topics', { internal: true });
+  expect(items.map(({ name }) => name)).toEqual(['events', 'tuned', '__queue_shards', '__queue_topology']);
+  await node.cluster.deleteTopic('tuned');
+});
+
+test("a user's tags change without its password, which is never logged or quoted", async () => {
+  await call('POST /v1/user/set', { user: 'stored', password: 'hunter2' });
+  await call('POST /v1/user/set', { user: 'stored', tags: ['administrator'] });
+  const { text } = await send('GET /v1/access', {}, basic('stored', 'hunter2'));
+  expect(JSON.parse(text).users).toContainEqual(expect.objectContaining({ name: 'stored', tags: ['administrator'] }));
+  const refusal = await send('POST /v1/user/set', { user: 'stored', password: 'hunter2\ud800' }, basic('root'));
+  expect(refusal.status).toBe(400);
+  expect(JSON.stringify([events, text, refusal.text])).not.toContain('hunter2');
+  await node.access.change([{ type: 'remove-user', name: 'stored' }]);
+});
+
+test("a refusal of RabbitMQ's API does not make the console's browser ask for a password", async () => {
+  const challenge = async (headers: object) =>
+    (await send('GET /api/users', {}, { ...basic('nobody'), ...headers })).headers['www-authenticate'];
+  expect([await challenge({}), await challenge({ 'x-requested-with': 'console' })]).toEqual([
+    'Basic realm="Varve"',
+    undefined,
+  ]);
 });
 
 test('reading a body needs consume', async () => {

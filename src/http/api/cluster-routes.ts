@@ -11,10 +11,14 @@ import { flag, integer, oneOf, optional, resourceName } from './parsers.js';
 
 const WORST = 5;
 
-const PARTITIONS = new Listing<PartitionReplicas, 'topic' | 'leader'>((row) => row.topic, {
-  topic: (row) => row.topic,
-  leader: (row) => row.leader,
-});
+const PARTITIONS = new Listing<PartitionReplicas, 'topic' | 'leader'>(
+  (row) => row.topic,
+  {
+    topic: (row) => row.topic,
+    leader: (row) => row.leader,
+  },
+  (row) => row.isInternal,
+);
 
 export const clusterRoutes = {
   'GET /v1/overview': {

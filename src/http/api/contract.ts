@@ -22,10 +22,19 @@ export interface Routes {
   /** admin on the cluster, and only if `Session.features.faults`. A node stays killed until 'restart', and frozen until 'resume'. */
   'POST /v1/node/fault': Route<{ node: number; fault: Fault }, None>;
 
+  /** Internal topics come last in every order. */
   'GET /v1/topics': Route<ListRequest<TopicSort> & { internal?: boolean }, Page<TopicRow>>;
   'GET /v1/topic': Route<{ topic: string }, TopicDetails>;
   /** admin on the topic. */
   'POST /v1/topic/create': Route<{ topic: string; partitions?: number; replicas?: number }, None>;
+  /** admin on the topic. */
+  'POST /v1/topic/alter': Route<{ topic: string; settings: SettingChanges }, None>;
+  /** admin on the topic. `partitions` is the new total. */
+  'POST /v1/topic/partitions': Route<{ topic: string; partitions: number }, None>;
+  /** admin on the cluster. The settings that new topics get unless they name their own. */
+  'GET /v1/topic-defaults': Route<None, { settings: Settings }>;
+  /** admin on the cluster. */
+  'POST /v1/topic-defaults': Route<{ settings: SettingChanges }, None>;
   /** admin on the topic. */
   'POST /v1/topic/delete': Route<{ topic: string }, None>;
   /** consume on the topic. One step of a tail, a seek or a search. */
@@ -78,6 +87,16 @@ export interface Routes {
   'POST /v1/connection/close': Route<{ id: string }, None>;
   /** Open transactions of Kafka producers. */
   'GET /v1/transactions': Route<ListRequest<'id' | 'startedAt'>, Page<TransactionRow>>;
+
+  /** admin on the cluster, as for the rest of these. Permissions and policies are changed, and users removed, through RabbitMQ's API. */
+  'GET /v1/access': Route<None, Access>;
+  /** Adds or changes a user; omitted fields are unchanged. `rocketmq` also stores `password` in plain text, for signatures. */
+  'POST /v1/user/set': Route<{ user: string; password?: string; rocketmq?: boolean; tags?: string[] }, None>;
+  /** The first rule makes the cluster enforce ACLs. */
+  'POST /v1/rule/add': Route<{ rule: Rule }, None>;
+  'POST /v1/rule/remove': Route<{ rule: Rule }, None>;
+  /** Sets the limits that it names. Null removes one, and a quota ends with its last limit. */
+  'POST /v1/quota/set': Route<QuotaRow, None>;
 }
 
 export interface Route<Request, Response> {
@@ -264,8 +283,14 @@ export interface TopicRow {
   rate: Rate;
 }
 
+/** Topic settings by name, in milliseconds and bytes. */
+export type Settings = Record<string, string | number | boolean | null>;
+
+/** The settings to change. Null restores Varve's default, or removes a default of the cluster. */
+export type SettingChanges = Record<string, string | number | null>;
+
 export interface TopicDetails extends TopicRow, Sampled {
-  settings: Record<string, string | number | boolean | null>;
+  settings: Settings;
   /** The figures are null without a leader. */
   ranges: { partition: number; leader: number; start: number | null; end: number | null; sizeBytes: number | null }[];
   rights: Rights;
@@ -643,4 +668,55 @@ export interface TransactionRow {
   startedAt: number;
   timeoutMs: number;
   partitions: PartitionName[];
+}
+
+/** Users, rights, policies and quotas: docs/reference/access.md. Entries with the source 'node' come from its files, and cannot be changed here. */
+export interface Access {
+  /** Whether ACLs apply to all clients. They always apply to stored users. */
+  isEnforced: boolean;
+  users: UserRow[];
+  rules: (Rule & { source: 'cluster' | 'node' })[];
+  permissions: PermissionRow[];
+  policies: PolicyRow[];
+  quotas: QuotaRow[];
+  vhosts: string[];
+}
+
+export interface UserRow {
+  name: string;
+  tags: readonly string[];
+  hasPassword: boolean;
+  /** The user can sign RocketMQ requests. */
+  rocketmq: boolean;
+  source: 'cluster' | 'node';
+}
+
+/** The fields of `AclRule`. */
+export interface Rule {
+  who: string;
+  may: string;
+  on: string;
+  name: string;
+  isPrefix: boolean;
+  isDeny?: boolean;
+  host?: string;
+  isExact?: boolean;
+}
+
+/** The fields of `Permission`. */
+export type PermissionRow = Record<'user' | 'vhost' | 'configure' | 'write' | 'read', string>;
+
+/** The fields of `Policy`. */
+export interface PolicyRow extends Record<'vhost' | 'name' | 'pattern' | 'applyTo', string> {
+  priority: number;
+  definition: Record<string, string | number>;
+}
+
+/** A quota: docs/reference/quotas.md. A null user or client id is the default. */
+export interface QuotaRow {
+  user?: string | null;
+  clientId?: string | null;
+  produceBytesPerSecond?: number | null;
+  consumeBytesPerSecond?: number | null;
+  maxConnections?: number | null;
 }

@@ -13,9 +13,19 @@ export class Listing<Item, Sort extends string> {
   readonly fields: Fields<ListRequest<Sort>>;
   readonly #textOf: (item: Item) => string;
   readonly #sorts: Readonly<Record<Sort, (item: Item) => SortKey>>;
+  readonly #isLast: (item: Item) => boolean;
 
-  /** @param textOf what `search` looks at @param sorts the first is the default, and breaks ties */
-  constructor(textOf: (item: Item) => string, sorts: Readonly<Record<Sort, (item: Item) => SortKey>>) {
+  /**
+   * @param textOf what `search` looks at
+   * @param sorts the first is the default, and breaks ties
+   * @param isLast these items follow the others, in every order
+   */
+  constructor(
+    textOf: (item: Item) => string,
+    sorts: Readonly<Record<Sort, (item: Item) => SortKey>>,
+    isLast = (_: Item) => false,
+  ) {
+    this.#isLast = isLast;
     this.#textOf = textOf;
     this.#sorts = sorts;
     this.fields = {
@@ -42,7 +52,10 @@ export class Listing<Item, Sort extends string> {
     const direction = descending ? -1 : 1;
     const sorted = await pacer.sorted(
       matches,
-      (a, b) => compare(keyOf(a), keyOf(b), direction) || compare(byDefault!(a), byDefault!(b)),
+      (a, b) =>
+        Number(this.#isLast(a)) - Number(this.#isLast(b)) ||
+        compare(keyOf(a), keyOf(b), direction) ||
+        compare(byDefault!(a), byDefault!(b)),
     );
     return { items: sorted.slice(offset, offset + limit), total: matches.length, at, unreachable };
   }

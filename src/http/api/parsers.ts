@@ -107,7 +107,7 @@ export const payload: Parser<Payload> = (value, name) => {
 /** The name of a topic, queue, exchange or group. The longest is Kafka's group id. */
 export const resourceName = text(32_767);
 
-function plainObject(value: unknown, name: string): Record<string, unknown> {
+export function plainObject(value: unknown, name: string): Record<string, unknown> {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalid(name, value, 'an object');
   return value as Record<string, unknown>;
 }

@@ -1,5 +1,6 @@
 /** Mounts the routes of contract.ts that need a login. */
 import { Hono } from 'hono';
+import { accessRoutes } from './access-routes.js';
 import { clientRoutes } from './client-routes.js';
 import type { ClusterData } from './cluster-data.js';
 import { clusterRoutes } from './cluster-routes.js';
@@ -18,9 +19,10 @@ const HANDLERS: Omit<Handlers, 'GET /v1/session' | 'POST /v1/login' | 'POST /v1/
   ...queueRoutes,
   ...routingRoutes,
   ...clientRoutes,
+  ...accessRoutes,
 };
-/** The fields that hold a message, which is not for the log. */
-const CONTENT = ['key', 'value', 'body', 'headers'];
+/** The fields that hold a message or a password, which are not for the log. */
+const CONTENT = ['key', 'value', 'body', 'headers', 'password'];
 
 export function apiRoutes(data: ClusterData): Hono<HttpEnv> {
   const app = new Hono<HttpEnv>();

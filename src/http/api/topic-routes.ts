@@ -3,11 +3,14 @@ import { partitionOfKey } from '../../client/producer/partitioner.js';
 import { unknownTopic } from '../../client/admin/topics.js';
 import type { Operation } from '../../access/access-rules.js';
 import type { TopicView } from '../../cluster/partition/cluster-view.js';
+import type { TopicChanges } from '../../cluster/topic-commands.js';
+import { TOPIC_SETTING_NAMES, topicSetting } from '../../declarations/topic-settings.js';
+import { didYouMean } from '../../suggestion.js';
 import { isReservedTopicName } from '../../controller/internal-topics.js';
 import { VarveError } from '../../errors.js';
 import { BatchBuilder } from '../../record/batch-builder.js';
 import { retry } from '../../retry.js';
-import type { RecordSelection, TopicRecord, TopicRow, TopicSort } from './contract.js';
+import type { RecordSelection, SettingChanges, TopicRecord, TopicRow, TopicSort } from './contract.js';
 import type { Call, Handlers } from './handler.js';
 import { Listing } from './lists.js';
 import {
@@ -15,10 +18,12 @@ import {
   flag,
   headersOf,
   integer,
+  invalid,
   nullable,
   oneOf,
   optional,
   payload,
+  plainObject,
   resourceName,
   text,
 } from './parsers.js';
@@ -28,13 +33,17 @@ import { topicRow } from './topic-table.js';
 
 const TIMEOUT = { timeoutMs: 10_000 };
 
-const TOPICS = new Listing<TopicRow, TopicSort>((row) => row.name, {
-  name: (row) => row.name,
-  partitions: (row) => row.partitions,
-  records: (row) => row.records,
-  sizeBytes: (row) => row.sizeBytes,
-  rate: (row) => row.rate,
-});
+const TOPICS = new Listing<TopicRow, TopicSort>(
+  (row) => row.name,
+  {
+    name: (row) => row.name,
+    partitions: (row) => row.partitions,
+    records: (row) => row.records,
+    sizeBytes: (row) => row.sizeBytes,
+    rate: (row) => row.rate,
+  },
+  (row) => row.isInternal,
+);
 
 const SELECTION: Fields<RecordSelection> = {
   ...SEARCH_FIELDS,
@@ -85,6 +94,44 @@ export const topicRoutes = {
     async handle({ topic, ...options }, { caller, data }) {
       caller.require('admin', { type: 'topic', name: topic });
       await data.node.cluster.createTopic(notReserved(topic), options, TIMEOUT);
+      return {};
+    },
+  },
+
+  'POST /v1/topic/alter': {
+    fields: { topic: resourceName, settings: settingChanges },
+    isReadOnly: ({ settings }) => Object.keys(settings).length === 0,
+    async handle({ topic, settings }, call) {
+      const { name } = notInternal(await topicFor(call, 'admin', topic));
+      // Even an empty change would detach a static topic from its configuration.
+      if (Object.keys(settings).length > 0)
+        await call.data.node.cluster.alterTopic(name, settings as TopicChanges, TIMEOUT);
+      return {};
+    },
+  },
+
+  'POST /v1/topic/partitions': {
+    fields: { topic: resourceName, partitions: integer(1) },
+    async handle({ topic, partitions }, call) {
+      const { name } = notInternal(await topicFor(call, 'admin', topic));
+      await call.data.node.cluster.addPartitions(name, partitions, TIMEOUT);
+      return {};
+    },
+  },
+
+  'GET /v1/topic-defaults': {
+    fields: {},
+    handle(_, { caller, data }) {
+      caller.require('admin');
+      return { settings: { ...data.node.cluster.view.topicDefaults } };
+    },
+  },
+
+  'POST /v1/topic-defaults': {
+    fields: { settings: settingChanges },
+    async handle({ settings }, { caller, data }) {
+      caller.require('admin');
+      await data.node.cluster.alterTopicDefaults(settings as TopicChanges, TIMEOUT);
       return {};
     },
   },
@@ -159,6 +206,22 @@ export const topicRoutes = {
     },
   },
 } satisfies Partial<Handlers>;
+
+/** Checks the names and types, and the ranges for the sake of errors with units. The controller checks the rest. */
+function settingChanges(value: unknown, field: string): SettingChanges {
+  const names = TOPIC_SETTING_NAMES.filter((name) => name !== 'partitions');
+  for (const [name, setting] of Object.entries(plainObject(value, field))) {
+    if (!names.includes(name)) throw invalid(`name in ${field}`, name, `a topic setting${didYouMean(name, names)}`);
+    if (setting !== null && typeof setting !== 'string' && typeof setting !== 'number')
+      throw invalid(`${field}.${name}`, setting, 'a string, a number or null');
+    try {
+      if (typeof setting === 'number') topicSetting(name, String(setting));
+    } catch (error) {
+      throw new VarveError('INVALID_ARGUMENT', (error as Error).message);
+    }
+  }
+  return value as SettingChanges;
+}
 
 /** @throws VarveError NOT_AUTHORIZED, UNKNOWN_TOPIC */
 async function topicFor({ caller, data }: Call, operation: Operation | 'any', name: string): Promise<TopicView> {

@@ -1,0 +1,36 @@
+/** Settings as people write them. What is shown can be typed back, and is read by the parsers of the command line. */
+import { parseDuration, parseInteger, parseNumber, parseSize } from '../src/input/quantities.js';
+
+export type Quantity = 'duration' | 'size' | 'rate' | 'count' | 'ratio';
+
+const NO_LIMIT = 'no limit';
+const ANY = [Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER] as const;
+const DURATIONS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1000 };
+const SIZES = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 };
+
+/** By Varve's convention, the unit ends the name. */
+export function quantityOf(name: string): Quantity | undefined {
+  return name.endsWith('Ms') ? 'duration' : name.endsWith('Bytes') ? 'size' : undefined;
+}
+
+/** Uses the largest unit that loses nothing. */
+export function written(value: unknown, quantity?: Quantity): string {
+  if (Array.isArray(value)) return value.map((each) => written(each, quantity)).join(', ');
+  if (typeof value !== 'number') return typeof value === 'string' ? value : (JSON.stringify(value) ?? '');
+  if (quantity === undefined || quantity === 'count' || quantity === 'ratio') return String(value);
+  if (value === -1) return NO_LIMIT;
+  const isTime = quantity === 'duration';
+  const units = Object.entries(isTime ? DURATIONS : SIZES);
+  const [unit, size] = units.find(([, each]) => value > 0 && value % each === 0) ?? [isTime ? 'ms' : 'bytes', 1];
+  const ending = quantity === 'rate' ? '/s' : unit in DURATIONS && value !== size ? 's' : '';
+  return `${value / size} ${unit}${ending}`;
+}
+
+/** The node checks the range. @throws Error with the form that is expected */
+export function parseQuantity(text: string, quantity: Quantity): number {
+  if (quantity === 'count') return parseInteger(text, ANY);
+  if (quantity === 'ratio') return parseNumber(text, [0, 1]);
+  if (quantity === 'rate') return parseSize(text.replace(/\/s\s*$/, ''));
+  if ([NO_LIMIT, 'unlimited', 'forever'].includes(text.trim().toLowerCase())) return -1;
+  return quantity === 'size' ? parseSize(text, ANY) : parseDuration(text, 'ms', ANY);
+}

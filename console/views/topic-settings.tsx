@@ -1,0 +1,119 @@
+/** A topic's settings and partition count, and the cluster's defaults for new topics. */
+import type { VNode } from 'preact';
+import { call, type Settings, type TopicDetails } from '../api.js';
+import { askFor, Button, type Input, shownValue } from '../components/form.js';
+import { Card, Loaded, View } from '../components/layout.js';
+import { type Column, Table } from '../components/table.js';
+import { plural, visible } from '../format.js';
+import { usePoll } from '../polling.js';
+import { quantityOf } from '../settings.js';
+
+// biome-ignore format: a table
+const ROWS: [name: string, label: string, kafkaName?: string, more?: Partial<Input>][] = [
+  ['retentionMs', 'Retention time', 'retention.ms'],
+  ['retentionBytes', 'Retention size', 'retention.bytes'],
+  ['cleanup', 'Cleanup', 'cleanup.policy', { choices: ['delete', 'compact', 'compact,delete'] }],
+  ['compression', 'Compression', 'compression.type', { choices: ['producer', 'none', 'gzip', 'snappy', 'lz4', 'zstd'] }],
+  ['maxBatchBytes', 'Largest batch', 'max.message.bytes'],
+  ['flush', 'Flush', undefined, { choices: ['sync', ['async', 'async (can lose records)'], ['none', 'none (can lose records)']] }],
+  ['minInSyncReplicas', 'Minimum in-sync replicas', 'min.insync.replicas', { kind: 'count' }],
+  ['uncleanRecovery', 'Unclean recovery', 'unclean.leader.election.enable', { choices: ['never', ['longest-log', 'longest-log (can lose records)']] }],
+  ['segmentBytes', 'Segment size', 'segment.bytes'],
+  ['segmentMs', 'Segment age', 'segment.ms'],
+  ['segmentJitterMs', 'Segment age jitter', 'segment.jitter.ms'],
+  ['indexIntervalBytes', 'Index interval', 'index.interval.bytes'],
+  ['minCleanableDirtyRatio', 'Dirty ratio for compaction', 'min.cleanable.dirty.ratio', { kind: 'ratio' }],
+  ['deleteRetentionMs', 'Tombstone retention', 'delete.retention.ms'],
+  ['minCompactionLagMs', 'Minimum compaction lag', 'min.compaction.lag.ms'],
+  ['maxCompactionLagMs', 'Maximum compaction lag', 'max.compaction.lag.ms'],
+  ['producerIdExpirationMs', 'Producer id expiration', 'producer.id.expiration.ms'],
+];
+
+const SHARED = ROWS.map(
+  ([name, label, alias, more]): Input => ({ name, label, alias, kind: quantityOf(name), ...more }),
+);
+const OF_TOPIC: Input[] = [...SHARED, { name: 'targetReplicas', label: 'Replicas to grow to', kind: 'count' }];
+const READ_ONLY: Input[] = [
+  { name: 'offsets', label: 'Offsets' },
+  { name: 'machine', label: 'State machine' },
+];
+
+function SettingsTable({ inputs, values, empty }: { inputs: Input[]; values: Settings; empty: string }): VNode {
+  const columns: Column<Input>[] = [
+    { label: 'Setting', cell: ({ label }) => label },
+    { label: 'Value', cell: (input) => <b>{visible(shownValue(input, values[input.name]))}</b> },
+    { label: 'In Kafka', class: 'muted', cell: ({ alias }) => alias && <code>{alias}</code> },
+    { label: 'In Varve', class: 'muted minor', cell: ({ name }) => <code>{name}</code> },
+  ];
+  const rows = inputs.filter(({ name }) => (values[name] ?? null) !== null);
+  return <Table label="Settings" rows={rows} columns={columns} idOf={({ name }) => name} empty={empty} />;
+}
+
+function edit({ name: topic, settings }: TopicDetails): void {
+  askFor({
+    title: `Settings of ${topic}`,
+    about: 'Write “7 days”, “500 MiB” or “no limit”. Lower retention, and compaction, delete records for good.',
+    inputs: OF_TOPIC.map((input) => (input.choices ? input : { ...input, placeholder: "Varve's default" })),
+    initial: settings,
+    verb: 'Save',
+    async run(_, changes) {
+      await call('POST /v1/topic/alter', { topic, settings: changes });
+      return `Changed ${plural(Object.keys(changes).length, 'setting')}.`;
+    },
+  });
+}
+
+export function addPartitions({ name: topic, partitions: before }: TopicDetails): void {
+  askFor<{ partitions: number }>({
+    title: `Add partitions to ${topic}`,
+    about: `It has ${plural(before, 'partition')}. Some keys will go to another partition from now on, and partitions cannot be removed.`,
+    inputs: [{ name: 'partitions', label: 'New total', kind: 'count', required: true }],
+    verb: 'Add',
+    async run({ partitions }) {
+      await call('POST /v1/topic/partitions', { topic, partitions });
+      return `Topic ${topic} has ${plural(partitions, 'partition')}.`;
+    },
+  });
+}
+
+export function TopicSettings({ topic }: { topic: TopicDetails }): VNode {
+  const mayEdit = topic.rights.admin && !topic.isInternal;
+  return (
+    <Card title="Settings" aside={mayEdit && <Button label="Edit settings" run={() => edit(topic)} />}>
+      <SettingsTable inputs={[...OF_TOPIC, ...READ_ONLY]} values={topic.settings} empty="None." />
+    </Card>
+  );
+}
+
+function editDefaults(settings: Settings): void {
+  askFor({
+    title: 'Defaults for new topics',
+    about: 'Write “7 days”, “500 MiB” or “no limit”.',
+    inputs: SHARED.map((input) => ({ ...input, placeholder: 'Not set' })),
+    initial: settings,
+    verb: 'Save',
+    async run(_, changes) {
+      await call('POST /v1/topic-defaults', { settings: changes });
+      return `Changed ${plural(Object.keys(changes).length, 'default')}.`;
+    },
+  });
+}
+
+export function TopicDefaults(): VNode {
+  const polled = usePoll('GET /v1/topic-defaults', {});
+  const settings = polled.data?.settings;
+  return (
+    <View
+      title="Defaults for new topics"
+      up={['Topics', '/topics']}
+      about="A new topic gets these settings unless it names its own. Existing topics keep theirs."
+      actions={settings && <Button label="Edit defaults" tone="primary" run={() => editDefaults(settings)} />}
+    >
+      <Card>
+        <Loaded from={polled} what="the defaults">
+          {(data) => <SettingsTable inputs={SHARED} values={data.settings} empty="No defaults are set." />}
+        </Loaded>
+      </Card>
+    </View>
+  );
+}
