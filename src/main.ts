@@ -86,11 +86,13 @@ export type {
   ClientAccess,
   ServerCertificates,
   ServerTlsOptions,
+  TokenLogin,
 } from './access/broker-security.js';
 export { deriveCredential, type ScramCredential, type ScramMechanism, type User } from './access/users.js';
 export { type AccessChange, checkAccessChange } from './access/access-changes.js';
 export type { AccessDescription, AccessSource, UserDescription } from './access/access-listing.js';
 export type { PolicyTarget } from './access/grants.js';
+export type { TokenOptions } from './access/token-options.js';
 export type { ChangeAccessOptions, ClusterAccess } from './cluster/node/cluster-access.js';
 export type { ClusterQuotas } from './cluster/node/cluster-quotas.js';
 export type { Quota, QuotaChange, QuotaEntity, QuotaLimits } from './controller/quotas.js';

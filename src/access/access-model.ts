@@ -52,6 +52,8 @@ export interface AclClient {
   readonly subject?: string | undefined;
   /** Its IP address. */
   readonly host?: string | undefined;
+  /** Its names are a token's claims. */
+  readonly hasToken?: boolean;
 }
 
 /** A password as RabbitMQ stores it. It serves logins that send the password itself, so not SCRAM. */

@@ -5,6 +5,7 @@ import { PeerCertificate } from '../rpc/peer-certificate.js';
 import { OPERATIONS, type Operation, type Resource } from './access-rules.js';
 import { namesOf, reachesInto, userOf } from './grants.js';
 import { SessionAccess } from './session-access.js';
+import { isToken } from './tokens.js';
 import type { User } from './users.js';
 import type { NodeSecurity } from './node-security.js';
 
@@ -56,10 +57,29 @@ export interface ServerCertificates {
   readonly ca?: Buffer;
 }
 
+/** The user of a verified token. */
+export interface TokenLogin {
+  /** Known to the ACLs as `User:NAME`. */
+  readonly user: string;
+  /** When the token expires, by the monotonic clock. The rights do not end by themselves. */
+  readonly endsAt: number;
+  /** As `BrokerSecurity.accessOf`. */
+  accessAt(listener: string, host: string): ClientAccess;
+}
+
+export interface TokenLogins {
+  /** Whether a password has the form of a token. */
+  isToken(password: string): boolean;
+  /** @throws VarveError AUTHENTICATION_FAILED; OVERLOADED, CONNECTION_LOST, after which the client should try again */
+  verify(token: string): Promise<TokenLogin>;
+}
+
 /** See `Node.security`. */
 export interface BrokerSecurity {
   /** The users of `usersFile` and those that the cluster stores, by name; undefined without a file or a stored user. */
   readonly users: ReadonlyMap<string, User> | undefined;
+  /** Undefined without a token issuer. @internal */
+  readonly tokens: TokenLogins | undefined;
   /**
    * The rights of a client that the broker has authenticated: by a user name, by a verified certificate, or as anonymous.
    * A node's certificate has no special rights here. Topics of state machines need `admin` on the cluster.
@@ -161,8 +181,33 @@ function clientAccess(
 
 export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: string) => boolean): BrokerSecurity {
   const isKnownUser = (names: readonly string[]): boolean => security.users?.has(userOf(names) ?? '') === true;
+  const accessOfPrincipal = (principal: string, listener = 'other'): ClientAccess => {
+    const [wasKnownUser, ...rest] = JSON.parse(principal) as StoredPrincipal;
+    const names = rest.filter((each) => typeof each === 'string');
+    const client = { ...rest.find((each) => typeof each === 'object'), names };
+    // A token must not get the rights of a user who is added under its name later.
+    const isRevoked = (): boolean => (client.hasToken ? isKnownUser(names) : wasKnownUser && !isKnownUser(names));
+    return clientAccess(security, isMachineTopic, client, { principal, listener, isRevoked });
+  };
+  const { tokens } = security;
 
   return {
+    accessOfPrincipal,
+
+    tokens: tokens && {
+      isToken,
+      async verify(token) {
+        const { user, groups, endsAt } = await tokens.verify(token);
+        const names = [`User:${user}`, ...groups.map((group) => `Group:${group}`)];
+        const principalAt = (host: string): StoredPrincipal => [false, ...names, { host, hasToken: true }];
+        return {
+          user,
+          endsAt,
+          accessAt: (listener, host) => accessOfPrincipal(JSON.stringify(principalAt(host)), listener),
+        };
+      },
+    },
+
     get users() {
       return security.users;
     },
@@ -175,14 +220,6 @@ export function brokerSecurity(security: NodeSecurity, isMachineTopic: (topic: s
       const isRevoked = (): boolean => userId !== undefined && security.storedUserId(given as string) !== userId;
       const principal = JSON.stringify([isKnownUser(names), ...names, details] satisfies StoredPrincipal);
       return clientAccess(security, isMachineTopic, { names, ...details }, { principal, listener, isRevoked });
-    },
-
-    accessOfPrincipal(principal, listener = 'other') {
-      const [wasKnownUser, ...rest] = JSON.parse(principal) as StoredPrincipal;
-      const names = rest.filter((each) => typeof each === 'string');
-      const client = { ...rest.find((each) => typeof each === 'object'), names };
-      const isRevoked = (): boolean => wasKnownUser && !isKnownUser(names);
-      return clientAccess(security, isMachineTopic, client, { principal, listener, isRevoked });
     },
 
     watchCertificates({ certFile, keyFile, caFile }, onRead) {

@@ -17,6 +17,8 @@ import { printable } from '../input/terminal-text.js';
 import { readSettingsFile } from '../input/settings-file.js';
 import { type AccessRules, type Authorizer, parseAccessRules } from './access-rules.js';
 import { Grants, namesOf, userOf } from './grants.js';
+import type { TokenOptions } from './token-options.js';
+import { Tokens } from './tokens.js';
 import { decodeUser, parseUsers, type User } from './users.js';
 import { RenewedFiles } from './renewed-files.js';
 import { AccessDenials } from './access-denials.js';
@@ -33,6 +35,8 @@ interface SecurityOptions extends AclSettings {
   readonly tls: TlsOptions | undefined;
   readonly accessFile: string | undefined;
   readonly usersFile?: string | undefined;
+  readonly tokens?: TokenOptions | undefined;
+  readonly allowPlaintext: boolean;
   readonly authorize: Authorizer | undefined;
   readonly onEvent: (event: NodeEvent) => void;
 }
@@ -41,6 +45,8 @@ const RENEW_MS = 10_000;
 
 export class NodeSecurity {
   readonly transport: Transport;
+  /** Undefined without an issuer. */
+  readonly tokens: Tokens | undefined;
   /** The rules for clients of brokers. */
   readonly brokerRules = this.#sessionRules();
   /** The rules for clients of the node's own port. */
@@ -70,12 +76,13 @@ export class NodeSecurity {
    * @throws VarveError INVALID_CONFIG
    */
   constructor(options: SecurityOptions, transport: Transport, environment: Environment) {
-    const { tls, accessFile, usersFile, authorize, onEvent } = options;
+    const { tls, accessFile, usersFile, tokens, allowPlaintext, authorize, onEvent } = options;
     this.#options = options;
     this.#environment = environment;
     this.#denials = new AccessDenials(environment, onEvent);
     this.nodes = () => options.peers;
     this.transport = transport;
+    this.tokens = tokens && new Tokens({ options: tokens, allowPlaintext, environment, onEvent });
     if (tls !== undefined) {
       this.#certificates = new RenewedFiles<TlsCredentials>({
         name: 'certificates',
@@ -134,7 +141,7 @@ export class NodeSecurity {
     return this.#ownAuthorizer !== undefined;
   }
 
-  /** Whether ACLs apply to every client, and not only stored users. */
+  /** Whether ACLs apply to every client, and not only to stored users and those of tokens. */
   get isEnforced(): boolean {
     return this.followsStoredRules ? this.#stored.isEnforced : this.#options.enforceAcls !== 'off';
   }
@@ -150,8 +157,8 @@ export class NodeSecurity {
   }
 
   /** Whether a client is limited to what rules give it. If not, it may do everything. */
-  binds({ names }: AclClient): boolean {
-    return this.isEnforced || this.#stored.users.has(userOf(names) ?? '');
+  binds({ names, hasToken = false }: AclClient): boolean {
+    return this.isEnforced || hasToken || this.#stored.users.has(userOf(names) ?? '');
   }
 
   /** Undefined unless a login with this name is checked against a stored user. */
@@ -230,6 +237,7 @@ export class NodeSecurity {
 
   start(): void {
     if ((this.#certificates ?? this.#rules ?? this.#users) !== undefined) this.#startTimer();
+    this.tokens?.keys.start();
   }
 
   /** Listeners share files, and a series must appear once. */
@@ -253,6 +261,7 @@ export class NodeSecurity {
 
   stop(): void {
     this.#environment.cancel(this.#timer);
+    this.tokens?.keys.stop();
   }
 
   renew(): void {
@@ -293,7 +302,7 @@ export class NodeSecurity {
     };
     // A stored right may have been removed while the node was down.
     const inForce: Granter = this.#isCurrent ? both : byOwn;
-    const isOpen = !isEnforced && users.size === 0;
+    const isOpen = !isEnforced && users.size === 0 && this.tokens === undefined;
     const denier = this.#grants.hasDenyRules ? this.#denies : undefined;
     const forBrokers = this.#options.virtualTopicAcls ? withVirtualTopics(inForce, denier) : inForce;
     this.brokerRules.authorizer = isOpen ? undefined : forBrokers;

@@ -111,10 +111,11 @@ function entriesOf(map: YAMLMap, wrong: WrongYaml): Entry[] {
 
 function readValue({ key, parse, isName }: Setting, node: YamlNode, wrong: WrongYaml): unknown {
   if (key === 'topics' && isMap(node)) return [readTopic(node, wrong)];
-  if (key === 'advertise' && isMap(node)) {
+  if ((key === 'advertise' || key === 'tokens') && isMap(node)) {
     return entriesOf(node, wrong).flatMap(({ name, at, value }) => {
-      const address = scalarText(name, value, false, wrong);
-      return located(key, at, () => parse(`${name}=${address}`), wrong);
+      const items = key === 'tokens' && isSeq<YamlNode>(value) ? value.items : [value];
+      const text = items.map((item) => scalarText(name, item, isName === true, wrong)).join(' ');
+      return located(key, at, () => parse(`${name}=${text}`), wrong);
     });
   }
   const text = scalarText(key, node, isName === true, wrong);

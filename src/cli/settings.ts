@@ -2,6 +2,7 @@
  * Every setting of `varve node`, once: its key in the YAML file, its flag, its parser and its help text. The file and the
  * flags share the parsers, so both accept and refuse the same values with the same messages.
  */
+import { TOKEN_OPTIONS } from '../access/token-options.js';
 import type { ListenerOptions } from '../brokers/shared/options.js';
 import { NATIVE_LISTENER } from '../rpc/protocol.js';
 import type { Address, NodeOptions, PeerOptions } from '../cluster/node-options.js';
@@ -72,6 +73,16 @@ export function parsePeer(text: string): PeerOptions {
 function parseListener(text: string): [listener: string, address: Address] {
   const at = text.indexOf('=');
   return [at < 0 ? NATIVE_LISTENER : text.slice(0, at).trim(), parseAddress(text.slice(at + 1), 1)];
+}
+
+/** key=value,… The values of a list are separated by spaces. */
+function parseTokenSettings(text: string): [key: string, value: unknown][] {
+  return text.split(/,(?=\s*\w+=)/).map((entry) => {
+    const [, key, value] = /^\s*(\w+)=\s*(.*?)\s*$/s.exec(entry) ?? [];
+    if (key === undefined) throw invalidValue('setting', entry, 'key=value, such as issuer=https://login.example.com');
+    const name = parseChoice(key, TOKEN_OPTIONS);
+    return [name, name === 'audience' || name === 'algorithms' ? value!.split(/[\s,]+/) : value];
+  });
 }
 
 export const KINDS: Readonly<Record<SettingKind, readonly [placeholder: string, ValueKind]>> = {
@@ -164,6 +175,15 @@ export const SETTINGS: readonly Setting[] = [
     flag: '--users-file <path>',
     help: 'YAML file with the users whom brokers authenticate; see varve user (default: none)',
     ...path,
+  },
+  {
+    key: 'tokens',
+    flag: '--tokens <key=value,…>',
+    help: `accept an issuer's tokens as logins, with the keys ${TOKEN_OPTIONS.join(', ')}; the first two are required (default: none)`,
+    parse: parseTokenSettings,
+    isName: true,
+    isList: true,
+    repeats: true,
   },
   {
     key: 'enforceAcls',
@@ -419,6 +439,7 @@ export function nodeSettings(values: ReadonlyMap<string, unknown>, own: readonly
   const rest: Record<string, unknown> = {};
   for (const key of OPTIONAL) if (values.has(key)) rest[key] = values.get(key);
   if (values.has('advertise')) rest['advertise'] = Object.fromEntries(required<[string, Address][]>('advertise'));
+  if (values.has('tokens')) rest['tokens'] = Object.fromEntries(required<[string, unknown][]>('tokens'));
   const tls = section('tls', values);
   const node: NodeOptions = {
     ...rest,

@@ -5,6 +5,7 @@
 
 import type { Authorizer } from '../access/access-rules.js';
 import { check, checkCallback, integer } from '../arguments.js';
+import { checkTokenOptions, type TokenOptions } from '../access/token-options.js';
 import { FEATURE_LEVEL } from '../controller/controller-state.js';
 import { MAX_QUEUE_SHARDS } from '../controller/internal-topics.js';
 import type { FlushMode } from '../disk/disk.js';
@@ -84,6 +85,8 @@ export interface NodeOptions {
   readonly accessFile?: string;
   /** YAML file with the users whom brokers authenticate (docs/guides/security.md). Reloaded like `accessFile`. Default: no users. */
   readonly usersFile?: string;
+  /** The issuer whose tokens log clients in at the brokers and over HTTP (docs/reference/tokens.md). Default: none. */
+  readonly tokens?: TokenOptions;
   /**
    * Whether ACLs apply to every client. They always apply to stored users. Default 'auto': with `accessFile`, or from the first
    * stored rule.
@@ -177,6 +180,7 @@ type Unset =
   | 'tls'
   | 'accessFile'
   | 'usersFile'
+  | 'tokens'
   | 'enforceAcls'
   | 'virtualTopicAcls'
   | 'authorize'
@@ -193,6 +197,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
   readonly tls: TlsOptions | undefined;
   readonly accessFile: string | undefined;
   readonly usersFile?: string | undefined;
+  readonly tokens?: TokenOptions | undefined;
   readonly enforceAcls?: 'auto' | 'on' | 'off';
   readonly virtualTopicAcls?: boolean;
   readonly authorize: Authorizer | undefined;
@@ -275,6 +280,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
   if (enforceAcls === 'off' && (options.accessFile ?? options.authorize) !== undefined)
     throw invalid('enforceAcls is "off", but accessFile or authorize sets ACLs: remove one of the settings');
   if (typeof virtualTopicAcls !== 'boolean') throw invalid('virtualTopicAcls must be true or false');
+  if (options.tokens !== undefined) checkTokenOptions(options.tokens, options.allowPlaintext === true);
 
   const topics = (options.topics ?? []).map(resolveTopic);
   const namesake = firstTwin(topics.map((topic) => topic.name));
@@ -341,6 +347,7 @@ export function resolveNodeOptions(options: NodeOptions): ResolvedNodeOptions {
     tls: options.tls,
     accessFile: options.accessFile,
     usersFile: options.usersFile,
+    tokens: options.tokens,
     enforceAcls,
     virtualTopicAcls,
     authorize: options.authorize,

@@ -1,6 +1,6 @@
 /**
- * Finds out who sends a request: by HTTP Basic, a session cookie or a client certificate, in this order. Sessions are kept in this
- * node's memory, and end when their user is changed or removed.
+ * Finds out who sends a request: by a bearer token or HTTP Basic, a session cookie or a client certificate, in this order. Sessions are
+ * kept in this node's memory, and end when their user is changed or removed, or their token expires.
  */
 import { createHmac, randomBytes } from 'node:crypto';
 import { TLSSocket } from 'node:tls';
@@ -8,6 +8,7 @@ import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { Authenticator, isAdmitted } from '../brokers/shared/authenticator.js';
 import type { Node } from '../cluster/node/node.js';
+import type { TokenLogin } from '../access/broker-security.js';
 import type { User } from '../access/users.js';
 import { VarveError } from '../errors.js';
 import { Caller } from './api/caller.js';
@@ -20,10 +21,13 @@ const SESSIONS_PER_USER = 100;
 const SESSIONS_MAX = 2000;
 const ATTEMPTS = { windowMs: 60_000, perUser: 10, perAddress: 100, remembered: 10_000 };
 
+const LOG_INTERVAL_MS = 1000;
+
 interface Login {
   readonly name: string;
-  /** Compared by identity: any change of the user replaces this object. */
-  readonly user: User;
+  /** Compared by identity: any change of the user replaces this object. Undefined with a token. */
+  readonly user?: User;
+  readonly token?: TokenLogin;
 }
 
 export class Logins {
@@ -42,6 +46,7 @@ export class Logins {
    * out.
    */
   readonly #attempts = new Map<string, { count: number; readonly endsAt: number }>();
+  #tokenLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(node: Node, allowAnonymous: boolean, users: Readonly<Record<string, string>> | undefined) {
     this.#node = node;
@@ -64,9 +69,7 @@ export class Logins {
     const authorization = c.req.header('authorization');
     // Tools for RabbitMQ always send a password. Like the brokers' listeners, one without users ignores it.
     const login =
-      authorization !== undefined && this.hasUsers
-        ? await this.#check(addressOf(c), ...basicCredentials(authorization))
-        : this.#sessionOf(c);
+      authorization !== undefined && this.hasUsers ? await this.#checkHeader(c, authorization) : this.#sessionOf(c);
     if (login !== undefined) return this.#callerFor(c, login);
     if (certificate === undefined && !this.#allowAnonymous) return undefined;
     const access = this.#node.security.accessOf(certificate, 'http', addressOf(c));
@@ -74,16 +77,20 @@ export class Logins {
   }
 
   /** Begins a session. @throws HttpError 401, 429, 503 */
-  async logIn(c: Context<HttpEnv>, name: string, password: string): Promise<Caller> {
+  async logIn(c: Context<HttpEnv>, given: string, password: string): Promise<Caller> {
     this.#checkCurrent();
-    const login = await this.#check(addressOf(c), name, password);
+    const login = await this.#checkSecret(addressOf(c), given, password);
+    const { name } = login;
     const now = this.#node.environment.monotonic();
     const own = [...this.#sessions].filter(([, session]) => session.name === name);
     for (const [token] of own.slice(0, 1 - SESSIONS_PER_USER)) this.#sessions.delete(token);
     dropEnded(this.#sessions, now);
     if (this.#sessions.size >= SESSIONS_MAX) this.#makeRoom();
     const token = randomBytes(32).toString('base64url');
-    this.#sessions.set(token, { ...login, endsAt: now + SESSION_MS });
+    this.#sessions.set(token, {
+      ...login,
+      endsAt: Math.min(now + SESSION_MS, login.token?.endsAt ?? Number.POSITIVE_INFINITY),
+    });
     const secure = c.env.incoming.socket instanceof TLSSocket;
     setCookie(c, this.#cookieName, token, { httpOnly: true, sameSite: 'Strict', secure, path: '/' });
     this.#node.options.onEvent({ level: 'info', event: 'http-login', details: { user: name, client: addressOf(c) } });
@@ -113,15 +120,51 @@ export class Logins {
     throw new HttpError(503, 'NOT_ENOUGH_NODES', message);
   }
 
-  #callerFor(c: Context<HttpEnv>, { name, user }: Login): Caller {
-    return new Caller(name, this.#node.security.accessOf(name, 'http', addressOf(c)), user.tags);
+  #callerFor(c: Context<HttpEnv>, { name, user, token }: Login): Caller {
+    if (token !== undefined) return new Caller(name, token.accessAt('http', addressOf(c)));
+    return new Caller(name, this.#node.security.accessOf(name, 'http', addressOf(c)), user?.tags);
   }
 
   #sessionOf(c: Context<HttpEnv>): Login | undefined {
     const session = this.#sessions.get(getCookie(c, this.#cookieName) ?? '');
     if (session === undefined || session.endsAt <= this.#node.environment.monotonic()) return undefined;
-    const { name, user } = session;
-    return this.#authenticator.user(name) === user && isAdmitted(user, addressOf(c)) ? session : undefined;
+    const { name, user, token } = session;
+    if (this.#authenticator.user(name) !== user) return undefined;
+    return token !== undefined || isAdmitted(user, addressOf(c)) ? session : undefined;
+  }
+
+  /** RFC 6750 §2.1, or else RFC 7617. */
+  #checkHeader(c: Context<HttpEnv>, authorization: string): Promise<Login> {
+    const token = /^bearer +(\S+)$/i.exec(authorization)?.[1];
+    if (token === undefined) return this.#checkSecret(addressOf(c), ...basicCredentials(authorization));
+    return this.#checkToken(addressOf(c), token).catch((error: unknown) => {
+      if (error instanceof HttpError) c.header('www-authenticate', 'Bearer realm="Varve", error="invalid_token"');
+      throw error;
+    });
+  }
+
+  /** A password, or a token in its place. */
+  #checkSecret(address: string, name: string, secret: string): Promise<Login> {
+    const asPassword = (): Promise<Login> => this.#check(address, name, secret);
+    if (!this.#authenticator.isToken(secret)) return asPassword();
+    return this.#checkToken(address, secret).catch((refusal) => asPassword().catch(() => Promise.reject(refusal)));
+  }
+
+  /** Failures are not counted: tokens cannot be guessed, and expired ones must not lock out all clients behind a proxy. */
+  async #checkToken(address: string, text: string): Promise<Login> {
+    try {
+      const token = await this.#authenticator.checkToken(text);
+      return { name: token.user, token };
+    } catch (error) {
+      if (!(error instanceof VarveError && error.code === 'AUTHENTICATION_FAILED')) throw error;
+      const now = this.#node.environment.monotonic();
+      if (now - this.#tokenLoggedAt >= LOG_INTERVAL_MS) {
+        this.#tokenLoggedAt = now;
+        const details = { listener: 'http', client: address, message: error.message };
+        this.#node.options.onEvent({ level: 'warn', event: 'login-failed', details });
+      }
+      throw notLoggedIn(error.message);
+    }
   }
 
   async #check(address: string, name: string, password: string): Promise<Login> {
@@ -189,6 +232,7 @@ function addressOf(c: Context<HttpEnv>): string {
 function basicCredentials(authorization: string): [name: string, password: string] {
   const text = Buffer.from(/^basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString();
   const colon = text.indexOf(':');
-  if (colon < 0) throw notLoggedIn('the Authorization header must be HTTP Basic, with a user and a password');
+  if (colon < 0)
+    throw notLoggedIn('the Authorization header must be HTTP Basic, with a user and a password, or a bearer token');
   return [text.slice(0, colon), text.slice(colon + 1)];
 }

@@ -77,6 +77,9 @@ export const EVENTS = {
   stranger: 'This data directory is not a member of the cluster. After replacing a disk, run `varve node replace`',
   'tier-failed':
     'A tiered partition could not upload or delete objects. Logged at its 1st, 2nd, 4th … failure in a row',
+  'token-keys-renewed':
+    "The token issuer's public `keys` were fetched for the first time, after a failure, or have changed",
+  'token-keys-unavailable': "The token issuer's keys could not be fetched. Those that the node has stay in use",
   'topic-not-opened': "A topic's settings are invalid. Fix them with `varve topic alter`",
   'topics-delayed': 'Opening or removing replicas failed, and will be retried',
   'twin-refused': "A process with a copy of a connected node's directory tried to connect. Stop it",

@@ -32,6 +32,7 @@ export async function listenWith(families: readonly Family[], node: Node, given:
       name: KAFKA_LISTENER,
       maxFrameBytes: LENGTH_BYTES + options.maxRequestBytes,
       idleMs: options.connectionIdleMs,
+      renewsLate: true,
       accept: (transport) => new KafkaConnection(broker, transport),
     },
     needs: { kafkaMachines },

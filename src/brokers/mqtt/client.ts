@@ -58,7 +58,7 @@ export class Client implements Receiver {
     const { transport, vhost } = this;
     const refusal = (): MqttError =>
       new MqttError(Reason.badLogin, 'wrong or missing user name or password', 'AUTHENTICATION_FAILED');
-    if (username !== '' && transport.mechanisms.length > 0) {
+    if ((username !== '' || transport.isToken(password?.toString())) && transport.mechanisms.length > 0) {
       const user = username.startsWith(`${vhost}:`) ? username.slice(vhost.length + 1) : username;
       await transport.login(user, password?.toString() ?? '').catch((error: VarveError) => {
         throw error.code === 'AUTHENTICATION_FAILED' ? refusal() : error;

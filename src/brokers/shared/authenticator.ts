@@ -1,7 +1,15 @@
-/** Checks passwords and runs SASL exchanges against a listener's users. Unknown users get the same answers as a wrong password. */
+/** Checks passwords and tokens, and runs SASL exchanges. Unknown users get the same answers as a wrong password. */
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { type BrokerSecurity, type ScramCredential, type ScramMechanism, type User, VarveError } from '../../main.js';
+import {
+  type BrokerSecurity,
+  type ScramCredential,
+  type ScramMechanism,
+  type TokenLogin,
+  type User,
+  VarveError,
+} from '../../main.js';
+import { INVALID_TOKEN, OAUTHBEARER, parseOauthBearer } from './oauthbearer.js';
 import { isLoopback } from './options.js';
 import {
   deriveCredential,
@@ -22,7 +30,6 @@ export interface SaslExchange {
   step(token: Buffer): Promise<Buffer>;
 }
 
-const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
 /** Passwords that wait to be hashed, for some milliseconds each. */
 const MAX_WAITING = 1024;
 
@@ -46,13 +53,42 @@ export class Authenticator {
     this.#ownUsers = passwords && new Map(Object.entries(passwords).map(([name, password]) => [name, { password }]));
   }
 
-  /** Empty while there are no users to authenticate. */
+  /** Empty while there are no users to authenticate, and no token issuer. */
   get mechanisms(): readonly string[] {
-    return (this.#ownUsers ?? this.#security.users) === undefined ? [] : MECHANISMS;
+    const others = [
+      ...((this.#ownUsers ?? this.#security.users) === undefined ? [] : SCRAM_MECHANISMS),
+      ...(this.#security.tokens === undefined ? [] : [OAUTHBEARER]),
+    ];
+    return others.length === 0 ? [] : ['PLAIN', ...others];
   }
 
   user(name: string): User | undefined {
     return this.#security.users?.get(name) ?? this.#ownUsers?.get(name);
+  }
+
+  /** Whether there is an issuer, and the password has the form of a token. */
+  isToken(password: string): boolean {
+    return this.#security.tokens?.isToken(password) === true;
+  }
+
+  /** @throws VarveError AUTHENTICATION_FAILED, OVERLOADED, CONNECTION_LOST */
+  async checkToken(token: string): Promise<TokenLogin> {
+    const login = await this.#security.tokens?.verify(token);
+    if (login === undefined) throw failed('this node has no token issuer');
+    // Otherwise whoever is called "admin" at the issuer would have the rights of the cluster's.
+    if (this.user(login.user) === undefined) return login;
+    throw failed(`the token is for ${JSON.stringify(login.user)}, which is the name of a user with a password`);
+  }
+
+  /**
+   * Checks a password, which may be a token. The name that comes with a token is ignored, as in RabbitMQ.
+   * @returns undefined if it is the user's own password
+   * @throws VarveError as `checkToken`
+   */
+  async check(name: string, password: string, from = ''): Promise<TokenLogin | undefined> {
+    const asPassword = async (): Promise<undefined> => void (await this.checkPassword(name, password, from));
+    if (!this.isToken(password)) return asPassword();
+    return this.checkToken(password).catch((refusal) => asPassword().catch(() => Promise.reject(refusal)));
   }
 
   /** @param from the client's IP address @throws VarveError AUTHENTICATION_FAILED, OVERLOADED */
@@ -83,17 +119,34 @@ export class Authenticator {
   }
 
   /** @param mechanism one of `mechanisms` @param from the client's IP address */
-  exchange(mechanism: string, onAuthenticated: (user: string) => void, from = ''): SaslExchange {
+  exchange(mechanism: string, onAuthenticated: (user: string, token?: TokenLogin) => void, from = ''): SaslExchange {
     let challenge: ScramChallenge | undefined;
     let challenged: User | undefined;
+    let refusal: VarveError | undefined;
     let acceptsToken = this.mechanisms.includes(mechanism);
-    const complete = (user: string, answer: string): string => {
-      onAuthenticated(user);
+    const complete = (user: string, answer: string, login?: TokenLogin): string => {
+      onAuthenticated(login?.user ?? user, login);
       exchange.isComplete = true;
       return answer;
     };
+    const bearer = async (message: string): Promise<string> => {
+      if (refusal !== undefined) throw refusal;
+      const { token, actAs } = parseOauthBearer(message);
+      const login = await this.checkToken(token).catch((error: VarveError) => {
+        if (error.code !== 'AUTHENTICATION_FAILED') throw error;
+        // RFC 7628 §3.2.3: the exchange fails when the client has acknowledged the error.
+        [refusal, acceptsToken] = [error, true];
+      });
+      if (login === undefined) return INVALID_TOKEN;
+      if ((actAs ?? login.user) !== login.user) throw failed("the authorization id differs from the token's user");
+      return complete(login.user, '', login);
+    };
     const answer = async (token: string): Promise<string> => {
-      if (mechanism === 'PLAIN') return complete(await this.#plain(token, from), '');
+      if (mechanism === OAUTHBEARER) return bearer(token);
+      if (mechanism === 'PLAIN') {
+        const [user, password] = parsePlain(token);
+        return complete(user, '', await this.check(user, password, from));
+      }
       if (challenge !== undefined) {
         const signature = challenge.verify(token);
         this.#confirm(challenge.user, challenged, from);
@@ -118,15 +171,6 @@ export class Authenticator {
     return exchange;
   }
 
-  /** RFC 4616. @returns the user's name */
-  async #plain(token: string, from: string): Promise<string> {
-    const [actAs, user, password, ...rest] = token.split('\0');
-    if (!user || !password || rest.length > 0) throw failed('malformed SASL PLAIN message');
-    if (actAs !== '' && actAs !== user) throw failed('the authorization id differs from the user name');
-    await this.checkPassword(user, password, from);
-    return user;
-  }
-
   /** For an unknown user: a credential that no password matches, with a salt that stays the same, as a real one does. */
   async #credential(name: string, mechanism: ScramMechanism): Promise<ScramCredential> {
     const user = this.user(name);
@@ -146,6 +190,14 @@ export class Authenticator {
     this.#lastDerivation = derived.catch(() => {});
     return derived.finally(() => this.#waiting--);
   }
+}
+
+/** RFC 4616. */
+function parsePlain(message: string): [user: string, password: string] {
+  const [actAs, user, password, ...rest] = message.split('\0');
+  if (!user || !password || rest.length > 0) throw failed('malformed SASL PLAIN message');
+  if (actAs !== '' && actAs !== user) throw failed('the authorization id differs from the user name');
+  return [user, password];
 }
 
 /** @param from the client's IP address */

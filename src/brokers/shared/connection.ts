@@ -13,6 +13,7 @@ import {
   type Environment,
   type InPlaceSocket,
   Pacer,
+  type TokenLogin,
   VarveError,
   type WorkCounters,
 } from '../../main.js';
@@ -66,6 +67,8 @@ export interface Protocol {
   readonly memoryFactor?: number;
   /** Frames carry their own credentials, so a client's first one may be of any size. */
   readonly signsFrames?: boolean;
+  /** The handler refuses requests after `loginMsLeft` itself, so a busy connection gets time to renew its token. @internal */
+  readonly renewsLate?: boolean;
   /** ALPN protocol names, for TLS clients that ask. */
   readonly alpn?: readonly string[];
   /** A connection without traffic or unanswered frames is closed after this time; 0: never. */
@@ -105,6 +108,8 @@ const HALF_OPEN_MS = 5000;
 const STALL_MS = { exhausted: 5000, overdrawn: 1000 };
 /** A client is closed if more is written while this much is unsent, or four times its limit if that is more. */
 const MAX_UNSENT_BYTES = 128 * 1024 * 1024;
+/** With `renewsLate`: how long a connection whose token has expired may be idle. */
+const RENEWAL_MS = 1000;
 const SHOWN_NAME_LENGTH = 255;
 const EMPTY: Buffer = Buffer.alloc(0);
 const isLength = (frameBytes: number): boolean => frameBytes !== 0 && frameBytes !== UNTIL_NUL;
@@ -152,6 +157,9 @@ export class BrokerConnection {
   #retained: RequestBudget | undefined;
   #access = NO_ACCESS;
   #user: string | undefined;
+  #tokenLogin: TokenLogin | undefined;
+  /** The last token of `loginWithToken`, since some protocols repeat it in every request. */
+  #token: string | undefined;
   /** Received bytes that are not yet part of a frame. */
   #unread = EMPTY;
   #partial: PartialFrame | undefined;
@@ -214,6 +222,11 @@ export class BrokerConnection {
     return this.#user;
   }
 
+  /** The time until the client's token expires, and the connection with it. Infinity without a token. @internal */
+  get loginMsLeft(): number {
+    return (this.#tokenLogin?.endsAt ?? Number.POSITIVE_INFINITY) - this.environment.monotonic();
+  }
+
   /** How operators see the client. */
   get identity(): ClientIdentity {
     const commonName = /^CN=(.*)$/m.exec(this.certificate?.subject ?? '')?.[1];
@@ -231,7 +244,7 @@ export class BrokerConnection {
     return this.#access;
   }
 
-  /** The SASL mechanisms on offer; none if the listener has no users. */
+  /** The SASL mechanisms on offer; none if the listener has neither users nor a token issuer. */
   get mechanisms(): readonly string[] {
     return this.#host.authenticator.mechanisms;
   }
@@ -290,7 +303,11 @@ export class BrokerConnection {
 
   /** Begins an exchange that logs the client in. */
   sasl(mechanism: string): SaslExchange {
-    const exchange = this.#host.authenticator.exchange(mechanism, (user) => this.#logIn(user), this.remote.host);
+    const exchange = this.#host.authenticator.exchange(
+      mechanism,
+      (...login) => this.#logIn(...login),
+      this.remote.host,
+    );
     return {
       get isComplete() {
         return exchange.isComplete;
@@ -299,10 +316,30 @@ export class BrokerConnection {
     };
   }
 
-  /** Logs in with a password. @throws VarveError AUTHENTICATION_FAILED */
-  async login(user: string, password: string): Promise<void> {
-    await this.#reportFailure(this.#host.authenticator.checkPassword(user, password, this.remote.host));
-    this.#logIn(user);
+  /** Logs in with a password, or with a token in its place, which then names the `user`. @throws VarveError AUTHENTICATION_FAILED */
+  login(user: string, password: string): Promise<void> {
+    const checked = this.#host.authenticator.check(user, password, this.remote.host);
+    return this.#reportFailure(checked.then((token) => this.#logIn(token?.user ?? user, token)));
+  }
+
+  /** Whether the node has a token issuer, and the text has the form of a token. @internal */
+  isToken(text: string | undefined): text is string {
+    return text !== undefined && this.#host.authenticator.isToken(text);
+  }
+
+  /**
+   * Logs in with a token, or renews such a login.
+   * @returns undefined if the token is the one in use
+   * @throws VarveError AUTHENTICATION_FAILED
+   * @internal
+   */
+  loginWithToken(token: string): Promise<void> | undefined {
+    if (token === this.#token && this.loginMsLeft > 0) return undefined;
+    const logIn = (login: TokenLogin): void => {
+      this.#logIn(login.user, login);
+      this.#token = token;
+    };
+    return this.#reportFailure(this.#host.authenticator.checkToken(token).then(logIn));
   }
 
   /** Logs in with a proof that needs the user's secret itself. @throws VarveError AUTHENTICATION_FAILED */
@@ -434,21 +471,29 @@ export class BrokerConnection {
     }
   }
 
-  /** For the listener: closes the connection if a deadline has passed, or its user has been removed. @internal */
+  /** For the listener: closes the connection if a deadline has passed, its user has been removed, or its token has expired. @internal */
   enforceDeadlines(now: number): void {
     const { options, protocol, authenticator, output } = this.#host;
     const timeOut = (what: string): void => this.close(new VarveError('TIMEOUT', what));
+    const refuse = (why: string): void => this.close(new VarveError('AUTHENTICATION_FAILED', why));
     const idleMs = protocol.idleMs || Number.POSITIVE_INFINITY;
     const patienceMs = (budget: Budget): number =>
       budget.isOverdrawn ? STALL_MS.overdrawn : budget.isExhausted ? STALL_MS.exhausted : idleMs;
     const silentMs = this.#isReading ? now - this.#readAt : 0;
     const frameMs = this.#isReading ? now - this.#frameAt : 0;
     const unsentMs = now - this.#output.progressAt;
+    const isIdle = (ms: number): boolean =>
+      this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs, now - this.quota.waitsUntil) > ms;
+    const hasPassword = this.#user !== undefined && this.#tokenLogin === undefined;
 
     if (!this.isAuthenticated && now - this.#acceptedAt > options.authenticationTimeoutMs) {
       timeOut(`not authenticated within ${options.authenticationTimeoutMs} ms`);
-    } else if (this.#user !== undefined && (this.#access.isRevoked || authenticator.user(this.#user) === undefined)) {
-      this.close(new VarveError('AUTHENTICATION_FAILED', 'the user has been removed'));
+    } else if (this.#tokenLogin !== undefined && this.#access.isRevoked) {
+      refuse("a user with a password has been added under the token's name");
+    } else if (this.loginMsLeft <= 0 && (!protocol.renewsLate || isIdle(RENEWAL_MS))) {
+      refuse('the token has expired');
+    } else if (hasPassword && (this.#access.isRevoked || authenticator.user(this.#user!) === undefined)) {
+      refuse('the user has been removed');
     } else if (
       this.#partial !== undefined &&
       (frameMs > options.frameTimeoutMs || silentMs > patienceMs(this.#input))
@@ -458,7 +503,7 @@ export class BrokerConnection {
       timeOut('the client did not finish a WebSocket message in time');
     } else if (this.#output.bytes > 0 && unsentMs > patienceMs(output)) {
       timeOut('the client stopped reading');
-    } else if (this.#unansweredBytes === 0 && Math.min(silentMs, unsentMs, now - this.quota.waitsUntil) > idleMs) {
+    } else if (isIdle(idleMs)) {
       this.close();
     } else if (this.#hasClientEnded && this.#dueReplies > 0 && Math.min(now - this.#readAt, unsentMs) > HALF_OPEN_MS) {
       this.close();
@@ -469,10 +514,19 @@ export class BrokerConnection {
     return this.isAuthenticated ? this.#host.input : this.#host.preLoginInput;
   }
 
-  #logIn(user: string): void {
+  /** @throws VarveError AUTHENTICATION_FAILED */
+  #logIn(user: string, token?: TokenLogin): void {
+    const { protocol, security } = this.#host;
+    if (this.#tokenLogin !== undefined && token?.user !== this.#user)
+      throw new VarveError(
+        'AUTHENTICATION_FAILED',
+        'a login by token can only be renewed with a token for the same user',
+      );
     this.#host.preLogin.set(this, 0);
     this.#user = user;
-    this.#access = this.#host.security.accessOf(user, this.#host.protocol.name, this.remote.host);
+    this.#tokenLogin = token;
+    this.#access =
+      token?.accessAt(protocol.name, this.remote.host) ?? security.accessOf(user, protocol.name, this.remote.host);
   }
 
   async #reportFailure<T>(authentication: Promise<T>): Promise<T> {

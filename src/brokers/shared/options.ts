@@ -129,7 +129,7 @@ export function resolveListenerOptions(
   const { requireLogin = false } = options;
   if (typeof requireLogin !== 'boolean') throw invalid(`requireLogin is ${requireLogin}; it must be true or false`);
   if (requireLogin && options.allowAnonymous) throw invalid('requireLogin and allowAnonymous are both set: choose one');
-  const canAuthenticate = requireLogin || (users ?? node.usersFile ?? tls?.caFile) !== undefined;
+  const canAuthenticate = requireLogin || (users ?? node.usersFile ?? node.tokens ?? tls?.caFile) !== undefined;
   const isLocal = isLoopback(listen.host);
   if (tls === undefined && allowPlaintext !== true && !isLocal) {
     throw invalid(

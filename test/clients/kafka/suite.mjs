@@ -49,7 +49,7 @@ const PLATFORMATIC = {
     runTool('npm', ['install', '--prefix', '.', '@platformatic/kafka@2.15.0', `${NODE_PACKAGE}@24`], folder),
 };
 
-const CONFLUENT = {
+export const CONFLUENT = {
   folder: 'confluent-kafka-python-2.16.2',
   toolchain: { programs: ['python3'], install: 'install Python 3 with pip' },
   build: (folder) => runTool('python3', ['-m', 'pip', 'install', '--target', '.', 'confluent-kafka==2.16.2'], folder),

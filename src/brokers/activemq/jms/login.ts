@@ -22,8 +22,8 @@ export async function logIn(
   password: string | undefined,
 ): Promise<Router> {
   const refusal = (): JmsError => new JmsError('Security', `User name [${user ?? null}] or password is invalid.`);
-  if (user && transport.mechanisms.length > 0) {
-    await transport.login(user, password ?? '').catch((error: unknown) => {
+  if ((user || transport.isToken(password)) && transport.mechanisms.length > 0) {
+    await transport.login(user ?? '', password ?? '').catch((error: unknown) => {
       throw hasCode(error, 'AUTHENTICATION_FAILED') ? refusal() : error;
     });
   }

@@ -32,7 +32,7 @@ import type { Router } from '../../../exchange/routing/router.js';
 import { Allowance, type MemoryShortage } from './allowance.js';
 import { Channel } from './channel.js';
 import { DirectReplies } from './direct-replies.js';
-import { checkTuning, greeting, logIn, TUNE } from './handshake.js';
+import { checkTuning, greeting, logIn, TUNE, updateSecret } from './handshake.js';
 import { Link } from './link.js';
 import type { ResolvedAmqpSettings } from './options.js';
 import type { Owners } from '../../../exchange/owners.js';
@@ -256,8 +256,10 @@ export class AmqpConnection implements FrameHandler {
     } else if (name === this.#state) {
       this.link.pauseUntil(this.#handshake(method)).catch((error: unknown) => this.fail(error, name));
     } else if (name === 'connection.update-secret' && this.isOpen) {
-      // Only token logins need a new secret. A password login stays as it is, as in RabbitMQ.
-      this.link.send(0, 'connection.update-secret-ok');
+      this.link.pauseUntil(updateSecret(this.#transport, method.secret)).then(
+        () => this.isOpen && this.link.send(0, 'connection.update-secret-ok'),
+        (error: unknown) => this.fail(error, name),
+      );
     } else this.fail(new AmqpError('CHANNEL_ERROR', `unexpected method ${name} on channel 0`), name);
   }
 

@@ -59,12 +59,21 @@ export async function logIn(
   if (transport.mechanisms.length === 0 && transport.isAuthenticated) return certified ?? user;
   try {
     await transport.login(user, password);
-    return user;
+    return transport.user!;
   } catch (cause) {
     if (!(cause instanceof VarveError)) throw cause;
     const detail = `Login was refused using authentication mechanism ${mechanism}. For details see the broker logfile.`;
     throw new AmqpError('ACCESS_REFUSED', detail, { cause });
   }
+}
+
+/** Only a login by token takes a new secret. One by password stays as it is, as in RabbitMQ. @throws AmqpError NOT_ALLOWED */
+export async function updateSecret(transport: BrokerConnection, secret: Buffer): Promise<void> {
+  if (!Number.isFinite(transport.loginMsLeft)) return;
+  await transport.loginWithToken(secret.toString())?.catch((cause: unknown) => {
+    if (!(cause instanceof VarveError)) throw cause;
+    throw new AmqpError('NOT_ALLOWED', `the new secret was refused: ${cause.message}`, { cause });
+  });
 }
 
 /** Reads an AMQPLAIN response, which is a field table without its size. */

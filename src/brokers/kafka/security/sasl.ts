@@ -1,6 +1,9 @@
 /**
  * SaslHandshake and SaslAuthenticate. After SaslHandshake v0, tokens travel as bare frames and a failure only closes the connection;
- * after v1, they travel in SaslAuthenticate, which can say why. Sessions do not expire, so there is no re-authentication (KIP-368).
+ * after v1, they travel in SaslAuthenticate, which can say why.
+ *
+ * A login by token lasts as long as the token, and the client renews it with another exchange (KIP-368). Clients do that before their
+ * next request, which may be after the expiry. Logins by password do not expire.
  */
 import { VarveError } from '../../../main.js';
 import type { SaslExchange } from '../../shared/authenticator.js';
@@ -9,24 +12,31 @@ import { SaslAuthenticate, SaslHandshake } from '../protocol/apis/security.js';
 import { Errors } from '../protocol/errors.js';
 import type { Broker, ClientConnection } from '../server/contract.js';
 
-const saslState = (): { exchange?: SaslExchange } => ({});
+/** Java's client counts the lifetime in nanoseconds, which must not overflow. */
+const LIFETIME_MS_MAX = 2 ** 31;
+
+const saslState = (): { exchange?: SaslExchange; mechanism?: string } => ({});
 
 export function serveSasl(broker: Broker): void {
   broker.hooks.admits = ({ api, connection }) => {
     const { exchange } = connection.state(saslState);
     // A client that has begun to log in must not go on as anonymous.
-    if (exchange !== undefined) return exchange.isComplete || api === SaslAuthenticate;
+    if (exchange?.isComplete === false) return api === SaslAuthenticate;
+    if (connection.transport.loginMsLeft <= 0 && api !== SaslHandshake)
+      throw new VarveError('AUTHENTICATION_FAILED', 'the token has expired');
     return connection.transport.isAuthenticated || api === ApiVersions || api === SaslHandshake;
   };
 
   broker.handle(SaslHandshake, [0, 1], ({ mechanism }, { connection, version }) => {
     const state = connection.state(saslState);
     const mechanisms = [...connection.transport.mechanisms];
-    if (mechanisms.length === 0 || state.exchange !== undefined) return { errorCode: Errors.ILLEGAL_SASL_STATE };
-    if (!mechanisms.includes(mechanism)) {
+    const mayBegin = state.exchange === undefined || Number.isFinite(connection.transport.loginMsLeft);
+    if (mechanisms.length === 0 || !mayBegin) return { errorCode: Errors.ILLEGAL_SASL_STATE };
+    if (!mechanisms.includes(mechanism) || mechanism !== (state.mechanism ?? mechanism)) {
       connection.end();
       return { errorCode: Errors.UNSUPPORTED_SASL_MECHANISM, mechanisms };
     }
+    state.mechanism = mechanism;
     state.exchange = connection.transport.sasl(mechanism);
     if (version === 0) exchangeBareTokens(connection, state.exchange);
     return { mechanisms };
@@ -38,7 +48,12 @@ export function serveSasl(broker: Broker): void {
       return { errorCode: Errors.ILLEGAL_SASL_STATE, errorMessage: 'SaslAuthenticate outside a SASL exchange' };
     }
     try {
-      return { errorMessage: null, authBytes: await exchange.step(authBytes) };
+      const answer = await exchange.step(authBytes);
+      const { loginMsLeft } = connection.transport;
+      const expires = exchange.isComplete && Number.isFinite(loginMsLeft);
+      // 0 would mean that the login never ends.
+      const sessionLifetimeMs = expires ? Math.min(Math.max(1, Math.floor(loginMsLeft)), LIFETIME_MS_MAX) : 0;
+      return { errorMessage: null, authBytes: answer, sessionLifetimeMs };
     } catch (error) {
       if (!(error instanceof VarveError)) throw error;
       connection.end();

@@ -87,6 +87,7 @@ export class Session {
       else reply.write(encode(found.response, response));
     };
     let known: Pick<CallContext, 'caller' | 'clientId'>;
+    let login: Promise<void> | undefined;
     let hasRequest = false;
     let onLost: (() => void) | undefined;
     const ifLost = (undo: () => void): void => {
@@ -98,6 +99,8 @@ export class Session {
       call.cancel();
     };
     const answer = async (message: Buffer, budget: RequestBudget): Promise<void> => {
+      if (login !== undefined) await login;
+      if (!this.#calls.has(call)) return;
       const context = { ...known, budget, deadline, signal: stop.signal, write, ifLost };
       write({ status: OK, ...(await found.run(this, decode(found.request, message, budget), context)) });
       if (!isStream) end();
@@ -129,10 +132,19 @@ export class Session {
     if (transport.closed) return call;
     this.#calls.set(call, isStream ? end : () => stop.abort(null));
     this.service.calls.set(name, (this.service.calls.get(name) ?? 0) + 1);
-    try {
-      known = { caller: this.#authenticate(headers), clientId: clientIdOf(headers) };
+    const admit = (caller: Caller): void => {
+      known = { caller, clientId: clientIdOf(headers) };
       transport.name = known.clientId;
       transport.quota.admit();
+    };
+    try {
+      // Clients never send their secret key, so a token takes the place of the optional session token.
+      const token = headers['x-mq-session-token']?.toString();
+      const hasToken = transport.isToken(token);
+      login = (hasToken ? transport.loginWithToken(token) : undefined)
+        ?.then(() => admit(this.#user))
+        .catch((error: unknown) => (this.#calls.has(call) ? call.fail(error) : undefined));
+      if (login === undefined) admit(hasToken ? this.#user : this.#authenticate(headers));
     } catch (error) {
       call.fail(error);
     }
@@ -197,6 +209,12 @@ export class Session {
       const given = Buffer.from(signature, 'hex');
       return given.length === expected.length && timingSafeEqual(given, expected);
     });
+    return this.#user;
+  }
+
+  /** The caller who has just logged in. */
+  get #user(): Caller {
+    const { transport } = this;
     if (this.#lastUser?.access !== transport.access) this.#lastUser = new Caller(transport, transport.access);
     return this.#lastUser;
   }

@@ -109,7 +109,21 @@ export class RocketmqConnection implements FrameHandler {
 
   onFrame(frame: Buffer, budget: RequestBudget): Promise<void> | undefined {
     const request = decodeCommand(frame);
-    return request.flag & Flag.Response ? void this.#client.onResponse(request) : this.#answer(request, frame, budget);
+    if (request.flag & Flag.Response) return void this.#client.onResponse(request);
+    const { transport } = this.#client;
+    // Clients never send their secret key, so a token takes the place of the optional security token.
+    const token = request.optional('SecurityToken');
+    const hasToken = transport.isToken(token);
+    const login = hasToken ? transport.loginWithToken(token) : undefined;
+    if (login === undefined) return this.#answer(request, frame, budget, hasToken);
+    transport.pause();
+    const answered = login.then(
+      () => (transport.closed ? undefined : this.#answer(request, frame, budget, true)),
+      (error: unknown) => this.#refuse(request, error),
+    );
+    // Later requests start after this one has.
+    void Promise.allSettled([login]).then(() => transport.resume());
+    return answered;
   }
 
   onClose(): void {
@@ -122,11 +136,11 @@ export class RocketmqConnection implements FrameHandler {
     for (const group of client.memberships.keys()) leave(this.#broker, client, group).catch(() => {});
   }
 
-  #answer(request: Command, frame: Buffer, budget: RequestBudget): Promise<void> | undefined {
+  #answer(request: Command, frame: Buffer, budget: RequestBudget, hasToken: boolean): Promise<void> | undefined {
     let response: Content | Promise<Content>;
     try {
       const { transport } = this.#client;
-      authenticate(transport, request);
+      if (!hasToken) authenticate(transport, request);
       admit(transport);
       const handler = HANDLERS.get(request.code);
       if (handler === undefined)

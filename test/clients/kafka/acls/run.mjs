@@ -212,12 +212,13 @@ async function answersOf({ admin, ready, clients }, acls, filters, requests) {
   if (failure !== undefined) throw new Error(`CreateAcls: ${failure.errorMessage}`);
   await whenListed(textsOf(acls));
   const answers = new Map();
-  for (const [i, send] of clients.entries()) {
+  const probe = async (send, i) => {
     for (const [j, [request, version, body, extra]] of requests.entries()) {
       const answer = await send(request, version, body);
       answers.set(`${JSON.stringify(CLIENTS[i])} ${j} ${request.name}`, [refusalsIn(answer), extra?.(answer)]);
     }
-  }
+  };
+  await Promise.all(clients.map(probe));
   for (const filter of filters) answers.set(`DescribeAcls ${JSON.stringify(filter)}`, [[], await describe(filter)]);
   // One filter in each request: of several that match a rule, Varve reports it for the first, and Kafka for all.
   for (const filter of [filters[0], EVERY_ACL]) {
@@ -249,10 +250,10 @@ try {
     counts.compared += expected.size;
     counts.refused += [...expected.values()].filter(([refusals]) => refusals.length > 0).length;
     counts.different += different.length;
+    const done = set - seed + 1;
+    if (done % 10 === 0 || done === sets)
+      console.log(`${done} sets: ${Object.entries(counts).map(([what, count]) => `${count} ${what}`)}`);
   }
-  console.log(
-    `${sets} sets: ${counts.compared} answers, ${counts.refused} with a refusal, ${counts.different} different`,
-  );
   process.exitCode = counts.different === 0 ? 0 : 1;
   cleanup.keepFolders = counts.different > 0;
 } finally {

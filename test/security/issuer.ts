@@ -1,0 +1,54 @@
+/** A token issuer on loopback, with a discovery document and keys that a test can replace. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { exportJWK, generateKeyPair, type JWK, SignJWT } from 'jose';
+
+export interface SigningKey {
+  readonly jwk: JWK;
+  readonly privateKey: Parameters<SignJWT['sign']>[0];
+}
+
+export async function newKey(kid: string | undefined, alg = 'ES256'): Promise<SigningKey> {
+  const { publicKey, privateKey } = await generateKeyPair(alg);
+  return { jwk: { ...(await exportJWK(publicKey)), alg, ...(kid !== undefined && { kid }) }, privateKey };
+}
+
+export class Issuer {
+  url = '';
+  /** The first one signs. */
+  keys: SigningKey[] = [];
+  isDown = false;
+  /** Requests for the keys. */
+  fetches = 0;
+  /** Every token that it has made. */
+  readonly tokens: string[] = [];
+  readonly #server = createServer(({ url }, response) => {
+    if (url === '/keys') this.fetches++;
+    const keys = { keys: this.keys.map(({ jwk }) => jwk) };
+    response.statusCode = this.isDown ? 503 : 200;
+    response.end(JSON.stringify(url === '/keys' ? keys : { issuer: this.url, jwks_uri: `${this.url}/keys` }));
+  });
+
+  static async start(): Promise<Issuer> {
+    const issuer = new Issuer();
+    issuer.keys = [await newKey('first')];
+    await once(issuer.#server.listen(0, '127.0.0.1'), 'listening');
+    issuer.url = `http://127.0.0.1:${(issuer.#server.address() as AddressInfo).port}`;
+    return issuer;
+  }
+
+  /** By default for alice and the audience "varve", for an hour. */
+  async token(claims: Record<string, unknown> = {}, { jwk, privateKey } = this.keys[0]!): Promise<string> {
+    const payload = { iss: this.url, aud: 'varve', sub: 'alice', exp: Date.now() / 1000 + 3600, ...claims };
+    const header = { alg: jwk.alg!, ...(jwk.kid !== undefined && { kid: jwk.kid }) };
+    const token = await new SignJWT(payload).setProtectedHeader(header).sign(privateKey);
+    this.tokens.push(token);
+    return token;
+  }
+
+  close(): void {
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+}

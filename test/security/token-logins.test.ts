@@ -1,0 +1,259 @@
+/** Logins by token on every listener. test/clients/kafka/tokens runs Kafka's own clients against a real issuer. */
+import amqp from 'amqplib';
+import mqtt from 'mqtt';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { Metadata } from '../../src/brokers/kafka/protocol/apis/cluster.js';
+import { SaslAuthenticate, SaslHandshake } from '../../src/brokers/kafka/protocol/apis/security.js';
+import { Errors } from '../../src/brokers/kafka/protocol/errors.js';
+import { Code } from '../../src/brokers/rocketmq/grpc/status.js';
+import { listenOpenWire, listenStomp } from '../../src/exports/activemq.js';
+import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
+import { kafkaMachines, listenKafka } from '../../src/exports/kafka.js';
+import { listenMqtt, mqttMachines } from '../../src/exports/mqtt.js';
+import { listenRocketmq, rocketmqMachines } from '../../src/exports/rocketmq.js';
+import { listenHttp } from '../../src/http/main.js';
+import type { Node } from '../../src/main.js';
+import { OpenWireClient } from '../brokers/activemq/openwire-client.js';
+import { RawClient } from '../brokers/kafka/support/client.js';
+import { TestClient as RocketmqClient } from '../brokers/rocketmq/client.js';
+import { GrpcClient } from '../brokers/rocketmq/grpc-client.js';
+import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
+import { TestCluster, until } from '../cluster/harness.js';
+import { Issuer, newKey } from './issuer.js';
+
+const LISTENERS = {
+  kafka: listenKafka,
+  amqp: listenAmqp,
+  mqtt: listenMqtt,
+  openwire: listenOpenWire,
+  stomp: listenStomp,
+  rocketmq: listenRocketmq,
+  http: listenHttp,
+};
+const ports = {} as Record<keyof typeof LISTENERS, number>;
+const ops = { groups: ['ops'] };
+let issuer: Issuer;
+let cluster: TestCluster;
+let node: Node;
+
+beforeAll(async () => {
+  issuer = await Issuer.start();
+  const machines = { ...amqpMachines, ...kafkaMachines, ...mqttMachines, ...rocketmqMachines };
+  // With enforcement off, only the token limits its user.
+  cluster = await TestCluster.start(1, {
+    machines,
+    enforceAcls: 'off',
+    tokens: { issuer: issuer.url, audience: 'varve' },
+  });
+  node = cluster.node(1);
+  for (const [name, listen] of Object.entries(LISTENERS))
+    ports[name as keyof typeof ports] = (await listen(node, { authenticationTimeoutMs: 120_000 })).port;
+  const rule = { who: 'Group:ops', may: 'all', on: 'all', name: '', isPrefix: false } as const;
+  await node.access.change([
+    { type: 'add-rule', rule },
+    { type: 'add-rule', rule: { ...rule, who: 'Group:suspended', isDeny: true } },
+    { type: 'set-user', name: 'root', password: 'eyJa.looks.like-a-token', tags: ['administrator'] },
+  ]);
+});
+afterAll(async () => {
+  await cluster.close();
+  issuer.close();
+  const log = JSON.stringify(cluster.events);
+  expect(issuer.tokens.flatMap((token) => token.split('.')).filter((part) => log.includes(part))).toEqual([]);
+  expect(log).not.toContain('"stack"');
+});
+
+async function bearer(client: RawClient, token: string, actAs = '') {
+  await client.send(SaslHandshake, 1, { mechanism: 'OAUTHBEARER' });
+  const authBytes = Buffer.from(`n,${actAs},\x01host=h\x01auth=Bearer ${token}\x01\x01`);
+  const answer = await client.send(SaslAuthenticate, 2, { authBytes });
+  if (answer.authBytes.length === 0) return answer;
+  expect(JSON.parse(`${answer.authBytes}`)).toEqual({ status: 'invalid_token' });
+  return client.send(SaslAuthenticate, 2, { authBytes: Buffer.from([1]) });
+}
+
+async function connectKafka(): Promise<RawClient> {
+  const client = await RawClient.connect(ports.kafka);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+async function connectAmqp(password: string, username = 'ignored') {
+  const connection = await amqp.connect({ hostname: '127.0.0.1', port: ports.amqp, username, password });
+  onTestFinished(() => connection.close().catch(() => {}));
+  return connection.on('error', () => {});
+}
+
+const http = (path: string, init: RequestInit) => fetch(`http://127.0.0.1:${ports.http}${path}`, init);
+const withBearer = (token: string) => ({ headers: { authorization: `Bearer ${token}` } });
+const succeeds = (attempt: Promise<unknown>, refusal: RegExp) =>
+  attempt.then(
+    () => true,
+    (error: Error) => (refusal.test(error.message) ? false : Promise.reject(error)),
+  );
+
+/** Each resolves with whether the token was accepted, and leaves its connection open. */
+const LOGINS: Record<string, (token: string) => Promise<boolean>> = {
+  'kafka OAUTHBEARER': async (token) => (await bearer(await connectKafka(), token)).errorCode === Errors.NONE,
+  async 'kafka PLAIN'(token) {
+    const client = await connectKafka();
+    await client.send(SaslHandshake, 1, { mechanism: 'PLAIN' });
+    return (
+      (await client.send(SaslAuthenticate, 2, { authBytes: Buffer.from(`\0x\0${token}`) })).errorCode === Errors.NONE
+    );
+  },
+  amqp: (token) => succeeds(connectAmqp(token), /ACCESS.REFUSED/),
+  mqtt(password) {
+    const connecting = mqtt.connectAsync({
+      host: '127.0.0.1',
+      port: ports.mqtt,
+      username: '',
+      password,
+      reconnectPeriod: 0,
+    });
+    onTestFinished(async () => void (await connecting.catch(() => {}))?.end(true));
+    return succeeds(connecting, /Bad username or password/);
+  },
+  openwire: (password) => succeeds(OpenWireClient.connect(ports.openwire, { password }), /SecurityException/),
+  async stomp(passcode) {
+    const client = await RawStomp.open(`127.0.0.1:${ports.stomp}`, { login: 'x', passcode });
+    onTestFinished(() => void client.socket.destroy());
+    return client.connected.command === 'CONNECTED';
+  },
+  rocketmq: async (token) => (await new RocketmqClient(ports.rocketmq).call(206, { SecurityToken: token })).code === 0,
+  async 'rocketmq gRPC'(token) {
+    const client = new GrpcClient(ports.rocketmq);
+    client.headers = { 'x-mq-session-token': token };
+    return (await client.code('NotifyClientTermination', {})) === Code.Ok;
+  },
+  'http Bearer': async (token) => (await http('/v1/topics', withBearer(token))).ok,
+  'http Basic': async (token) =>
+    (await http('/api/whoami', { headers: { authorization: `Basic ${btoa(`x:${token}`)}` } })).ok,
+};
+const CONNECTIONS = Object.entries(LOGINS).filter(([name]) => !name.startsWith('http'));
+
+/** With the wall clock stopped, a short-lived token is valid whenever it is checked, and its login ends soon after. */
+function shortLived(claims: object = ops): Promise<string> {
+  vi.useFakeTimers({ toFake: ['Date'] });
+  onTestFinished(() => void vi.useRealTimers());
+  return issuer.token({ ...claims, exp: Date.now() / 1000 + 0.1 });
+}
+
+test.each(Object.entries(LOGINS))(
+  '%s accepts a valid token, and no forged, expired or foreign one',
+  async (_, logIn) => {
+    const valid = await issuer.token(ops);
+    const [header, claims, signature] = valid.split('.');
+    const encoded = (value: object) => Buffer.from(JSON.stringify(value)).toString('base64url');
+    const wrong = {
+      otherKey: await issuer.token(ops, await newKey('first')),
+      changed: `${header}.${(await issuer.token({ ...ops, sub: 'bob' })).split('.')[1]}.${signature}`,
+      unsigned: `${encoded({ alg: 'none' })}.${claims}.`,
+      hmac: await issuer.token(ops, {
+        jwk: { alg: 'HS256', kid: 'first' },
+        privateKey: Buffer.from(issuer.keys[0]!.jwk.x!),
+      }),
+      expired: await issuer.token({ ...ops, exp: Date.now() / 1000 - 1 }),
+      otherIssuer: await issuer.token({ ...ops, iss: `${issuer.url}/other` }),
+      otherAudience: await issuer.token({ ...ops, aud: 'other' }),
+      storedUser: await issuer.token({ ...ops, sub: 'root' }),
+    };
+    for (const [kind, token] of Object.entries(wrong)) expect(await logIn(token), kind).toBe(false);
+    expect(await logIn(valid)).toBe(true);
+  },
+);
+
+test('a connection ends when its token does', async () => {
+  const since = cluster.events.length;
+  const token = await shortLived({ ...ops, sub: 'brief' });
+  const dropped = () => {
+    const expiries = cluster.events
+      .slice(since)
+      .filter(({ details }) => details['message'] === 'the token has expired');
+    return [...new Set(expiries.map(({ details }) => details['listener']))];
+  };
+  // The end may come before the client has heard of its login.
+  await Promise.allSettled(CONNECTIONS.map(([, logIn]) => logIn(token)));
+  await until('every listener has closed a connection', () => dropped().length === 6, dropped);
+});
+
+test("a token's user has only what rules give it or its groups", async () => {
+  const status = async (claims: Record<string, unknown>) =>
+    (await http('/metrics', withBearer(await issuer.token(claims)))).status;
+  expect([await status({}), await status(ops), await status({ groups: ['ops', 'suspended'] })]).toEqual([
+    403, 200, 403,
+  ]);
+  const { headers } = await http('/v1/topics', withBearer('nonsense'));
+  expect(headers.get('www-authenticate')).toContain('error="invalid_token"');
+});
+
+test('a password that looks like a token still works', async () => {
+  const headers = { authorization: `Basic ${btoa('root:eyJa.looks.like-a-token')}` };
+  expect(await (await http('/api/whoami', { headers })).json()).toMatchObject({ name: 'root' });
+  const client = await connectKafka();
+  await client.send(SaslHandshake, 1, { mechanism: 'PLAIN' });
+  const authBytes = Buffer.from('\0root\0eyJa.looks.like-a-token');
+  expect(await client.send(SaslAuthenticate, 2, { authBytes })).toMatchObject({ errorCode: 0, sessionLifetimeMs: 0 });
+});
+
+test("a user who is stored under a token's name ends its connections and deferred writes", async () => {
+  const token = await issuer.token({ ...ops, sub: 'carol' });
+  const connection = await connectAmqp(token);
+  const closed = new Promise((resolve) => connection.once('close', resolve));
+  const { principal } = (await node.security.tokens!.verify(token)).accessAt('mqtt', '127.0.0.1');
+  const mayProduce = () => node.security.accessOfPrincipal(principal).allows('produce', { type: 'queue', name: 'q' });
+  expect(mayProduce()).toBe(true);
+  await node.access.change([{ type: 'set-user', name: 'carol', tags: ['administrator'] }]);
+  expect(mayProduce()).toBe(false);
+  await closed;
+});
+
+test('Kafka re-authentication takes the lifetime and groups of the new token, and keeps the user', async () => {
+  const client = await connectKafka();
+  const topics = async () => (await client.send(Metadata, 12, { topics: null })).topics.length;
+  const first = await bearer(client, await issuer.token(), 'a=alice');
+  expect([Math.ceil(first.sessionLifetimeMs / 600_000), await topics()]).toEqual([6, 0]);
+  const second = await bearer(client, await issuer.token({ ...ops, exp: Date.now() / 1000 + 7200 }));
+  expect(Math.ceil(second.sessionLifetimeMs / 600_000)).toBe(12);
+  expect(await topics()).toBeGreaterThan(0);
+  expect((await bearer(client, await issuer.token({ sub: 'bob' }))).errorMessage).toContain('for the same user');
+  await client.closed;
+  expect((await bearer(await connectKafka(), await issuer.token(), 'a=root')).errorMessage).toContain(
+    'authorization id',
+  );
+});
+
+test('a busy Kafka connection is not served beyond its token', async () => {
+  const client = await connectKafka();
+  await bearer(client, await shortLived());
+  await until('it is closed', async () => !(await succeeds(client.send(Metadata, 12, { topics: [] }), /closed/)));
+});
+
+test('update-secret renews an AMQP login, with a token for the same user', async () => {
+  const connection = await connectAmqp(await issuer.token(ops));
+  const closed = new Promise((resolve) => connection.once('close', resolve));
+  void connection.updateSecret(Buffer.from(await issuer.token({ ...ops, sub: 'bob' })), 'other').catch(() => {});
+  expect(`${await closed}`).toContain('for the same user');
+  const renewed = await connectAmqp(await issuer.token(ops));
+  await renewed.updateSecret(Buffer.from(await issuer.token(ops)), 'renewal');
+  await (await renewed.createChannel()).assertQueue('jobs');
+  const ended = new Promise((resolve) => renewed.once('close', resolve));
+  void renewed.updateSecret(Buffer.from(await shortLived()), 'renewal').catch(() => {});
+  await ended;
+});
+
+test("the console's session ends when its token does", async () => {
+  const logIn = async (password: string) => {
+    const headers = { 'content-type': 'application/json' };
+    const response = await http('/v1/login', {
+      method: 'POST',
+      headers,
+      body: JSON.stringify({ user: 'x', password }),
+    });
+    expect(await response.json()).toMatchObject({ user: 'alice', isAdmin: true });
+    return { headers: { cookie: response.headers.get('set-cookie')!.split(';')[0]! } };
+  };
+  const [long, short] = [await logIn(await issuer.token(ops)), await logIn(await shortLived())];
+  await until('the session has ended', async () => (await http('/v1/topics', short)).status === 401);
+  expect((await http('/v1/topics', long)).status).toBe(200);
+});
