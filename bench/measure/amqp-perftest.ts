@@ -12,15 +12,15 @@ import type { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';
 import { cpuMeter } from '../../harness/process-cost.js';
 import { whole } from '../../harness/report/format.js';
+import { plainTable } from '../../harness/report/table.js';
 import { script } from '../../harness/script.js';
 import { untilReady } from '../../harness/server-process.js';
 import { argument, integerArgument } from '../../src/input/argument.js';
+import { inWorkspace } from '../machine/workspace.js';
 import type { Deployment } from '../peers/broker.js';
 import { install, mavenPackage } from '../peers/install.js';
 import { rabbitmq } from '../peers/rabbitmq.js';
 import { varveAmqp } from '../peers/varve-brokers.js';
-import { plainTable } from '../../harness/report/table.js';
-import { inWorkspace } from '../machine/workspace.js';
 
 const PERF_TEST = mavenPackage('perf-test-2.22.1', ['com.rabbitmq:perf-test:2.22.1']);
 const CPU_SHARE_MAX = 1 / 3;

@@ -5,6 +5,7 @@ import { script } from '../../harness/script.js';
 const PROGRAMS = {
   partitions: 'idle cost, CPU per record, producer pauses and restart time with many partitions',
   emulation: 'the emulated disk and link against arithmetic',
+  hardware: 'direct flush against the journal, a limiting volume or link, one slow disk, and CPU at a light load',
   size: 'CPU, memory, checkpoints, restarts and copies of a node that stores a terabyte',
   'queue-size': 'memory and disk of a backlog, of delayed messages, of many queues and of one old message',
   'mqtt-sessions': 'memory of 10,000 idle MQTT sessions',

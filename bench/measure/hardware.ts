@@ -1,0 +1,211 @@
+/** `npm run measure -- hardware [part…]`: how much of a disk and a link three nodes use, with records of 1 KiB and acks=all. */
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { Argument } from 'commander';
+import { ENVIRONMENT_NAMES, ENVIRONMENTS, emulatedMachine, type Limits } from '../../harness/emulation/limits.js';
+import { compiled } from '../../harness/package-root.js';
+import { threadCpuMs } from '../../harness/process-cost.js';
+import { count, milliseconds, ratioSpread } from '../../harness/report/format.js';
+import { script } from '../../harness/script.js';
+import type { Machine, ServerProcess } from '../../harness/server-process.js';
+import { median, spread, sum } from '../../harness/statistics.js';
+import { integerArgument } from '../../src/input/argument.js';
+import { CellProducer } from '../clients/cell-producer.js';
+import { BenchCluster } from '../cluster/cluster.js';
+import { startFloor } from '../floor/floor-cluster.js';
+import { FloorProducer } from '../floor/floor-producer.js';
+import { drained, Load, type Measured } from '../load/load.js';
+import type { TargetProducer } from '../load/target.js';
+import { inWorkspace, type Workspace } from '../machine/workspace.js';
+import { syncDisks } from '../machine/yardstick.js';
+import { RecordSource, runIdentity } from '../payload/record-source.js';
+import { templatesOf } from '../payload/templates.js';
+import { planFrom } from '../plan/options.js';
+import { latencyMs } from '../result/summary.js';
+
+interface Flags {
+  readonly rounds: number;
+  readonly seconds: number;
+}
+
+const RECORD_BYTES = 1024;
+const PARTITIONS = [1, 12, 100];
+const WINDOW = 8192;
+const FIRST_LOAD_MS = 5000;
+const WARM_UP_MS = 700;
+const templates = await templatesOf(planFrom({ preset: 'headline', size: '1k' }), RECORD_BYTES);
+
+const rateOf = ({ records, seconds }: Measured): number => records / seconds;
+const ratios = (values: readonly number[]): string => ratioSpread(spread(values)!);
+
+async function drive<T>(
+  producer: TargetProducer,
+  { perSecond, window = WINDOW }: { perSecond?: number | undefined; window?: number },
+  during: (load: Load) => Promise<T>,
+): Promise<T> {
+  const source = new RecordSource(templates, runIdentity(1, 1));
+  const load = new Load([producer], source, window, perSecond === undefined ? undefined : { perSecond });
+  await load.warmUp(WARM_UP_MS);
+  const result = await during(load);
+  await drained(load);
+  await load.close();
+  if (load.firstError !== undefined) throw load.firstError;
+  return result;
+}
+
+async function producerOf(cluster: BenchCluster, partitions: number): Promise<TargetProducer> {
+  const topic = await cluster.topicFor({ flush: 'sync', partitions });
+  return new CellProducer({ brokers: cluster.brokers, bufferBytes: 64 * 2 ** 20 }, topic, partitions);
+}
+
+/** One measurement, whose records are deleted afterwards. */
+async function measure(cluster: BenchCluster, partitions: number, ms: number, perSecond?: number): Promise<Measured> {
+  await syncDisks();
+  const measured = await drive(await producerOf(cluster, partitions), { perSecond }, (load) => load.measure(ms));
+  const topic = await cluster.topicFor({ flush: 'sync', partitions });
+  const clear = async (_: unknown, i: number) => cluster.deleteRecords(topic, await cluster.endOffset(topic, i), i);
+  await Promise.all(Array.from({ length: partitions }, clear));
+  return measured;
+}
+
+async function warmCluster({ folder, cleanup }: Workspace, name: string, limits: Limits, flags: string[] = []) {
+  const cluster = await BenchCluster.start({ folder: join(folder, name), cleanup, flags }, limits);
+  await measure(cluster, 12, FIRST_LOAD_MS);
+  return cluster;
+}
+
+/** Runs each step once a round, and every second round backward. @returns each step's results */
+async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): Promise<T[][]> {
+  const results = steps.map((): T[] => []);
+  for (let round = 0; round < rounds; round++) {
+    const order = [...steps.keys()];
+    for (const i of round % 2 === 0 ? order : order.reverse()) results[i]!.push(await steps[i]!());
+  }
+  return results;
+}
+
+async function flush(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+  const policies = { default: [], journal: ['--direct-flush-bytes', '0'], direct: ['--direct-flush-bytes', '1'] };
+  for (const environment of ENVIRONMENT_NAMES) {
+    const clusters: BenchCluster[] = [];
+    for (const [name, flags] of Object.entries(policies)) {
+      clusters.push(await warmCluster(workspace, `${environment}-${name}`, ENVIRONMENTS[environment], flags));
+    }
+    for (const partitions of PARTITIONS) {
+      const compare = async (what: string, figure: (one: Measured) => number, perSecond?: number) => {
+        const steps = clusters.map(
+          (one) => async () => figure(await measure(one, partitions, 1000 * seconds, perSecond)),
+        );
+        const results = await paired(rounds, steps);
+        const medians = results.map((values) => median(values));
+        const better = medians[1]! > medians[2]! === (perSecond === undefined) ? 1 : 2;
+        const texts = Object.keys(policies).map(
+          (name, i) => `${name} ${(perSecond ? milliseconds : count)(medians[i]!)}`,
+        );
+        const ratio = ratios(results[0]!.map((value, round) => value / results[better]![round]!));
+        console.log(
+          `${environment}, ${partitions} partitions, ${what}: ${texts.join(', ')}; default ÷ the better ${ratio}`,
+        );
+        return Math.max(...medians);
+      };
+      const full = await compare('records/s', rateOf);
+      await compare('p99 at half of that, ms', ({ latency }) => latencyMs(latency).p99Ms, Math.round(full / 2));
+    }
+    for (const cluster of clusters) await cluster.stop();
+  }
+}
+
+async function volume(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+  const diskMiBps = 50;
+  const cluster = await warmCluster(workspace, 'volume', { fsyncMs: 1.5, iops: 3000, diskMiBps });
+  for (const partitions of PARTITIONS) {
+    const rates = await drive(await producerOf(cluster, partitions), {}, async (load) => {
+      await load.warmUp(2000);
+      return paired(rounds, [async () => rateOf(await load.measure(2000 * seconds))]);
+    });
+    const used = ratios(rates[0]!.map((rate) => (rate * RECORD_BYTES) / (diskMiBps * 2 ** 20)));
+    console.log(`volume of ${diskMiBps} MiB/s, ${partitions} partitions: record bytes ÷ its throughput ${used}`);
+  }
+  await cluster.stop();
+}
+
+/** The leader sends each record to two followers. */
+async function link(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+  const linkMbps = 1000;
+  for (const roundTripMs of [1, 30]) {
+    const cluster = await warmCluster(workspace, `link-${roundTripMs}`, { roundTripMs, linkMbps });
+    const rates = await drive(await producerOf(cluster, 1), { window: 2 * WINDOW }, async (load) => {
+      await load.warmUp(2000);
+      return paired(rounds, [async () => rateOf(await load.measure(1000 * seconds))]);
+    });
+    const used = ratios(rates[0]!.map((rate) => (2 * 8 * rate * RECORD_BYTES) / (1e6 * linkMbps)));
+    console.log(`link of ${linkMbps} Mbit/s, round trip ${roundTripMs} ms: the leader's share of it ${used}`);
+    await cluster.stop();
+  }
+}
+
+async function slowDisk({ folder, cleanup }: Workspace): Promise<void> {
+  const preload = pathToFileURL(compiled('bench/measure/slow-down.js')).href;
+  const emulated = emulatedMachine(ENVIRONMENTS.cloud)!;
+  const machine: Machine = { command: (program, args) => emulated.command(program, ['--import', preload, ...args]) };
+  for (const role of ['leader', 'follower']) {
+    const machines = [[machine], [machine], [machine]];
+    const cluster = await BenchCluster.start({ folder: join(folder, role), cleanup, machines });
+    await cluster.gatherLeaders();
+    const [normal, slow] = await drive(await producerOf(cluster, 1), {}, async (load) => {
+      await load.warmUp(FIRST_LOAD_MS);
+      const before = await load.measure(3000);
+      process.kill(cluster.node(role === 'leader' ? 1 : 2).pid!, 'SIGUSR2');
+      await load.warmUp(10_000);
+      return [before, await load.measure(3000)].map(rateOf) as [number, number];
+    });
+    console.log(`10 s after the ${role}'s disk became 100 times slower: ${count(slow)} of ${count(normal)} records/s`);
+    await Promise.all(cluster.nodes.map((node) => node.kill()));
+  }
+}
+
+async function smallBatches(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+  const perSecond = 5000;
+  const cluster = await warmCluster(workspace, 'small', {});
+  const baseline = await startFloor('disk', join(workspace.folder, 'baseline'), workspace.cleanup);
+  const cpuUs = (servers: readonly ServerProcess[], open: () => Promise<TargetProducer>) => async () =>
+    drive(await open(), { perSecond }, async (load) => {
+      const cpuMs = (): number => sum(servers.map(({ pid }) => threadCpuMs(pid!)));
+      const before = cpuMs();
+      const { records } = await load.measure(2000 * seconds);
+      return (1000 * (cpuMs() - before)) / records;
+    });
+  const steps = [
+    cpuUs(cluster.nodes, () => producerOf(cluster, 1)),
+    cpuUs(baseline.servers, () => FloorProducer.connect(baseline.port, 64 * 2 ** 20)),
+  ];
+  await paired(2, steps);
+  const [own, base] = (await paired(rounds, steps)) as [number[], number[]];
+  const ratio = ratios(own.map((value, round) => value / base[round]!));
+  console.log(
+    `server CPU at ${perSecond} records/s, µs each: ${count(median(own))}, baseline ${count(median(base))}; ${ratio}`,
+  );
+  await cluster.stop();
+}
+
+const PARTS = { flush, volume, link, 'slow-disk': slowDisk, 'small-batches': smallBatches };
+
+await script('measure hardware', 'how much of a disk and a link three nodes use')
+  .addArgument(new Argument('[part...]', 'default: all').choices(Object.keys(PARTS)))
+  .option('--rounds <n>', 'paired rounds', integerArgument(1, 100), 3)
+  .option('--seconds <n>', 'length of a measurement', integerArgument(1, 60), 1)
+  .addHelpText(
+    'after',
+    `
+  flush          the measured choice of direct flush against "always journal" and "always direct", local and cloud (emulated)
+  volume         an emulated volume that is the limit
+  link           an emulated link that is the limit
+  slow-disk      one of three emulated disks becomes a hundred times slower
+  small-batches  server CPU at a light load, against the baseline servers`,
+  )
+  .action(async (parts: string[], flags: Flags) => {
+    for (const [name, part] of Object.entries(PARTS)) {
+      if (parts.length === 0 || parts.includes(name)) await inWorkspace({}, (workspace) => part(workspace, flags));
+    }
+  })
+  .parseAsync();
