@@ -9,7 +9,8 @@ import { count, milliseconds, ratioSpread } from '../../harness/report/format.js
 import { script } from '../../harness/script.js';
 import type { Machine, ServerProcess } from '../../harness/server-process.js';
 import { median, spread, sum } from '../../harness/statistics.js';
-import { integerArgument } from '../../src/input/argument.js';
+import { argument, integerArgument } from '../../src/input/argument.js';
+import { parseChoice, parseList } from '../../src/input/values.js';
 import { CellProducer } from '../clients/cell-producer.js';
 import { BenchCluster } from '../cluster/cluster.js';
 import { startFloor } from '../floor/floor-cluster.js';
@@ -20,16 +21,18 @@ import { inWorkspace, type Workspace } from '../machine/workspace.js';
 import { syncDisks } from '../machine/yardstick.js';
 import { RecordSource, runIdentity } from '../payload/record-source.js';
 import { templatesOf } from '../payload/templates.js';
+import { environmentLabel } from '../plan/environments.js';
 import { planFrom } from '../plan/options.js';
 import { latencyMs } from '../result/summary.js';
 
 interface Flags {
   readonly rounds: number;
   readonly seconds: number;
+  readonly partitions: readonly number[];
+  readonly environment: readonly (typeof ENVIRONMENT_NAMES)[number][];
 }
 
 const RECORD_BYTES = 1024;
-const PARTITIONS = [1, 12, 100];
 const WINDOW = 8192;
 const FIRST_LOAD_MS = 5000;
 const WARM_UP_MS = 700;
@@ -84,44 +87,70 @@ async function paired<T>(rounds: number, steps: readonly (() => Promise<T>)[]): 
   return results;
 }
 
-async function flush(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+/** The part of the appended bytes that the nodes flushed directly during `work`. */
+async function directPart(cluster: BenchCluster, work: () => Promise<unknown>): Promise<number> {
+  const totals = async (): Promise<{ direct: number; all: number }> => {
+    const journals = await Promise.all(cluster.nodeIds.map(async (id) => (await cluster.status(id)).journal));
+    return { direct: sum(journals.map((one) => one.directBytes)), all: sum(journals.map((one) => one.payloadBytes)) };
+  };
+  const before = await totals();
+  await work();
+  const after = await totals();
+  return (after.direct - before.direct) / (after.all - before.all);
+}
+
+/** Compares the first cluster with the better of the other two. @returns the highest median */
+async function comparePolicies(
+  clusters: readonly BenchCluster[],
+  rounds: number,
+  what: 'records/s' | 'p99 at half rate, ms',
+  figure: (cluster: BenchCluster) => Promise<number>,
+): Promise<number> {
+  let results: number[][] = [];
+  const steps = clusters.map((cluster) => () => figure(cluster));
+  const part = await directPart(clusters[0]!, async () => {
+    results = await paired(rounds, steps);
+  });
+  const [own, journal, direct] = results.map((values) => median(values)) as [number, number, number];
+  const isRate = what === 'records/s';
+  const better = results[journal > direct === isRate ? 1 : 2]!;
+  const text = isRate ? count : milliseconds;
+  console.log(
+    `  ${what}: ${text(own)} with ${Math.round(100 * part)} % direct, journal ${text(journal)}, direct ${text(direct)};`,
+    `÷ the better ${ratios(results[0]!.map((value, round) => value / better[round]!))}`,
+  );
+  return Math.max(own, journal, direct);
+}
+
+async function flush(workspace: Workspace, flags: Flags): Promise<void> {
   const policies = { default: [], journal: ['--direct-flush-bytes', '0'], direct: ['--direct-flush-bytes', '1'] };
-  for (const environment of ENVIRONMENT_NAMES) {
+  const ms = 1000 * flags.seconds;
+  for (const environment of flags.environment) {
     const clusters: BenchCluster[] = [];
-    for (const [name, flags] of Object.entries(policies)) {
-      clusters.push(await warmCluster(workspace, `${environment}-${name}`, ENVIRONMENTS[environment], flags));
+    for (const [name, policy] of Object.entries(policies)) {
+      clusters.push(await warmCluster(workspace, `${environment}-${name}`, ENVIRONMENTS[environment], policy));
     }
-    for (const partitions of PARTITIONS) {
-      const compare = async (what: string, figure: (one: Measured) => number, perSecond?: number) => {
-        const steps = clusters.map(
-          (one) => async () => figure(await measure(one, partitions, 1000 * seconds, perSecond)),
-        );
-        const results = await paired(rounds, steps);
-        const medians = results.map((values) => median(values));
-        const better = medians[1]! > medians[2]! === (perSecond === undefined) ? 1 : 2;
-        const texts = Object.keys(policies).map(
-          (name, i) => `${name} ${(perSecond ? milliseconds : count)(medians[i]!)}`,
-        );
-        const ratio = ratios(results[0]!.map((value, round) => value / results[better]![round]!));
-        console.log(
-          `${environment}, ${partitions} partitions, ${what}: ${texts.join(', ')}; default ÷ the better ${ratio}`,
-        );
-        return Math.max(...medians);
-      };
-      const full = await compare('records/s', rateOf);
-      await compare('p99 at half of that, ms', ({ latency }) => latencyMs(latency).p99Ms, Math.round(full / 2));
+    for (const partitions of flags.partitions) {
+      console.log(`${environmentLabel(environment)}, ${partitions} partitions`);
+      const full = await comparePolicies(clusters, flags.rounds, 'records/s', async (cluster) =>
+        rateOf(await measure(cluster, partitions, ms)),
+      );
+      await comparePolicies(clusters, flags.rounds, 'p99 at half rate, ms', async (cluster) => {
+        const { latency } = await measure(cluster, partitions, ms, Math.round(full / 2));
+        return latencyMs(latency).p99Ms;
+      });
     }
     for (const cluster of clusters) await cluster.stop();
   }
 }
 
-async function volume(workspace: Workspace, { rounds, seconds }: Flags): Promise<void> {
+async function volume(workspace: Workspace, { rounds, seconds, partitions: counts }: Flags): Promise<void> {
   const diskMiBps = 50;
   const cluster = await warmCluster(workspace, 'volume', { fsyncMs: 1.5, iops: 3000, diskMiBps });
-  for (const partitions of PARTITIONS) {
+  for (const partitions of counts) {
     const rates = await drive(await producerOf(cluster, partitions), {}, async (load) => {
       await load.warmUp(2000);
-      return paired(rounds, [async () => rateOf(await load.measure(2000 * seconds))]);
+      return paired(rounds, [async () => rateOf(await load.measure(1000 * seconds))]);
     });
     const used = ratios(rates[0]!.map((rate) => (rate * RECORD_BYTES) / (diskMiBps * 2 ** 20)));
     console.log(`volume of ${diskMiBps} MiB/s, ${partitions} partitions: record bytes ÷ its throughput ${used}`);
@@ -172,7 +201,7 @@ async function smallBatches(workspace: Workspace, { rounds, seconds }: Flags): P
     drive(await open(), { perSecond }, async (load) => {
       const cpuMs = (): number => sum(servers.map(({ pid }) => threadCpuMs(pid!)));
       const before = cpuMs();
-      const { records } = await load.measure(2000 * seconds);
+      const { records } = await load.measure(1000 * seconds);
       return (1000 * (cpuMs() - before)) / records;
     });
   const steps = [
@@ -193,7 +222,24 @@ const PARTS = { flush, volume, link, 'slow-disk': slowDisk, 'small-batches': sma
 await script('measure hardware', 'how much of a disk and a link three nodes use')
   .addArgument(new Argument('[part...]', 'default: all').choices(Object.keys(PARTS)))
   .option('--rounds <n>', 'paired rounds', integerArgument(1, 100), 3)
-  .option('--seconds <n>', 'length of a measurement', integerArgument(1, 60), 1)
+  .option(
+    '--seconds <n>',
+    'length of a measurement; a short one hides what checkpoints write',
+    integerArgument(1, 60),
+    5,
+  )
+  .option(
+    '--partitions <list>',
+    'flush, volume: partition counts',
+    argument((text) => parseList(text).map(integerArgument(1, 1000))),
+    [1, 12, 100],
+  )
+  .option(
+    '--environment <list>',
+    'flush: local, cloud',
+    argument((text) => parseList(text).map((name) => parseChoice(name, ENVIRONMENT_NAMES))),
+    ENVIRONMENT_NAMES,
+  )
   .addHelpText(
     'after',
     `
