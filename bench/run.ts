@@ -4,21 +4,31 @@
  */
 import { join } from 'node:path';
 import { limitsText } from '../harness/emulation/limits.js';
+import { findPowerSupply, type PowerSupply } from '../harness/power/power-supply.js';
+import { Prng } from '../harness/prng.js';
+import { bytes, count, milliseconds, ratio, whole } from '../harness/report/format.js';
+import { Progress, type StepKinds } from '../harness/report/progress.js';
+import { mean, median, PAIRS_MIN } from '../harness/statistics.js';
 import { invariant } from '../src/errors.js';
-import { environmentLabel, type EnvironmentName, LOCAL } from './plan/environments.js';
-import { type LightLoad, lightLoadsOf, steadyRate } from './plan/light-loads.js';
-import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
 import { BenchCluster } from './cluster/cluster.js';
-import { captureEnvironment } from './machine/environment.js';
-import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
-import { firstLoadSeconds, runRounds, type Step } from './round/rounds.js';
 import { type FloorCluster, type FloorStorage, startFloor } from './floor/floor-cluster.js';
 import { runSyncLoop } from './floor/sync-loop.js';
-import type { LatencyLogs } from './report/latency-logs.js';
 import { CURVE_LOADS, curveCells, pointPlan, pointSeconds, ratePoint } from './knee/curve.js';
+import { captureEnvironment } from './machine/environment.js';
+import { readTimers, timerDoubt } from './machine/timers.js';
 import type { Workspace } from './machine/workspace.js';
+import {
+  durabilityDoubts,
+  fileSystemOf,
+  readYardstick,
+  syncDisks,
+  type YardstickReading,
+} from './machine/yardstick.js';
 import { RecordSource, runIdentity } from './payload/record-source.js';
 import { type Payload, type PayloadFigures, templatesOf } from './payload/templates.js';
+import { type EnvironmentName, environmentLabel, LOCAL } from './plan/environments.js';
+import { FAULTS, faultKind, faultName } from './plan/fault.js';
+import { type LightLoad, lightLoadsOf, steadyRate } from './plan/light-loads.js';
 import {
   type BenchPlan,
   type CellSettings,
@@ -31,40 +41,30 @@ import {
   roundSteps,
   windowOf,
 } from './plan/plan.js';
-import { Progress, type StepKinds } from '../harness/report/progress.js';
-import type { Measurements } from './report/figures.js';
+import { exposes, type Strike, strikesOf } from './plan/strikes.js';
+import { ByteCapReached, type RemoteCluster } from './remote/remote-cluster.js';
 import { adviceFor } from './report/advice.js';
-import { bytes, count, milliseconds, ratio, whole } from '../harness/report/format.js';
+import type { Measurements } from './report/figures.js';
+import type { LatencyLogs } from './report/latency-logs.js';
+import { comparisonsOf, findSetting, isWide, type SettingComparison } from './result/comparisons.js';
+import { changesSince, Findings, type FoundCell, type UnfinishedRun, unfinishedRun } from './result/findings.js';
+import { summarizeStrikes } from './result/losses.js';
 import {
   type BenchResult,
-  type Environment,
   type CellResult,
   type CellRound,
+  type Environment,
   type FloorResult,
   type RatePoint,
   RESULT_SCHEMA,
   RESULT_SCHEMA_VERSION,
   type SurvivalResult,
 } from './result/result.js';
-import { type MeasuredCell, measureCell, measureFloor, measureRemote } from './round/round.js';
 import { marksOf, notesOnMarks, quotable } from './result/round-marks.js';
-import { mean, median, PAIRS_MIN } from '../harness/statistics.js';
-import { FAULTS, faultKind, faultName } from './plan/fault.js';
-import { exposes, type Strike, strikesOf } from './plan/strikes.js';
-import { summarizeStrikes } from './result/losses.js';
-import { findPowerSupply, type PowerSupply } from '../harness/power/power-supply.js';
-import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 import { latencyMs, summarizeCell, summarizeFloor } from './result/summary.js';
-import { readTimers, timerDoubt } from './machine/timers.js';
-import {
-  durabilityDoubts,
-  fileSystemOf,
-  readYardstick,
-  syncDisks,
-  type YardstickReading,
-} from './machine/yardstick.js';
-import { Prng } from '../harness/prng.js';
-import { comparisonsOf, findSetting, isWide, type SettingComparison } from './result/comparisons.js';
+import { type MeasuredCell, measureCell, measureFloor, measureRemote } from './round/round.js';
+import { firstLoadSeconds, runRounds, type Step } from './round/rounds.js';
+import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 
 /** Write sizes of the disk baseline. 64 KiB is the replicated baseline's frame size. */
 const SYNC_LOOP_BYTES = [0, 64 * 1024];
@@ -228,11 +228,15 @@ class Run {
     // When time runs out, the last in this order are left out. The backlog of acks=0 makes it the slowest to measure.
     const rank = ({ settings, decision }: SettingComparison): number =>
       settings.acks === 0 ? 3 : ['throughput', 'bytes', 'latency'].indexOf(decision!.quantity);
+    // A short run narrows only what its verdicts rest on: more rounds of throughput do not help a decision on latency.
+    const needsMore = (one: SettingComparison): boolean => {
+      if (one.settings.environment === undefined) return !this.#isShort && isWide(one);
+      if (!this.#isShort) return isWide(one, PAIRS_MIN);
+      return one.decision!.quantity !== 'latency' && isWide(one.decision!, PAIRS_MIN);
+    };
     const wide = () =>
       this.#comparisons()
-        .filter((one) =>
-          one.settings.environment === undefined ? !this.#isShort && isWide(one) : isWide(one, PAIRS_MIN),
-        )
+        .filter(needsMore)
         .sort((a, b) => rank(a) - rank(b));
     progress.begin(name);
     let extra = 0;

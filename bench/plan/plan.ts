@@ -131,7 +131,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     simulatePowerCut: true,
     curves: false,
     // With the installation and the build of a fresh clone, 4.5 minutes.
-    budgetSeconds: 195,
+    budgetSeconds: 205,
     about: 'one change at a time at 1 KiB, local and in an emulated cloud, in 3 minutes',
   },
   quick: {
