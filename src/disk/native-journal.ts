@@ -3,6 +3,7 @@
  */
 import { VarveError } from '../errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
+import type { ColdReads } from './cold-reads.js';
 import type {
   FlushMode,
   Journal,
@@ -27,10 +28,12 @@ export class NativeJournal implements Journal {
   readonly #waiters: JournalWaiters;
   readonly #nextTurn: JournalOptions['nextTurn'];
   #lastTicket = 0;
+  /** One awaited record at a time is timed, for `ColdReads`. */
+  #timed: { readonly ticket: number; readonly sinceMs: number } | undefined;
   #hasReplicas = false;
   #isPlugged = false;
 
-  constructor(store: NativeStoreHandle, directory: string, options: JournalOptions) {
+  constructor(store: NativeStoreHandle, directory: string, options: JournalOptions, coldReads: ColdReads) {
     const native = this.#native;
     this.#store = store;
     this.#nextTurn = options.nextTurn;
@@ -56,8 +59,13 @@ export class NativeJournal implements Journal {
       options.relaxedDirectFlushBytes,
       options.directMarkMaxMs,
       options.spareFiles,
-      (durableTicket, error, stopped, directBytes, space, started) =>
-        this.#waiters.progress({ durableTicket, error, stopped, directBytes, space: SPACES[space]!, started }),
+      (durableTicket, error, stopped, directBytes, space, started) => {
+        if (this.#timed !== undefined && this.#timed.ticket <= durableTicket) {
+          coldReads.onWrite(performance.now() - this.#timed.sinceMs);
+          this.#timed = undefined;
+        }
+        this.#waiters.progress({ durableTicket, error, stopped, directBytes, space: SPACES[space]!, started });
+      },
     );
   }
 
@@ -101,6 +109,7 @@ export class NativeJournal implements Journal {
       hwFloor,
       MODES[mode],
     );
+    if (mode === 'sync') this.#timed ??= { ticket: this.#lastTicket, sinceMs: performance.now() };
     return this.#lastTicket;
   }
 

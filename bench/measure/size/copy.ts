@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
-import type { Workspace } from '../../machine/workspace.js';
+import { say, type Workspace } from '../../machine/workspace.js';
 import { BULK_RECORD_BYTES, compare, MIB, SizedCluster, type Sizes, secondsOf, TOPIC } from './setup.js';
 
 const LIGHT_TOPIC = 'light';
@@ -22,7 +22,8 @@ export async function measureCopy({ copyBytes, seconds }: Sizes, { folder, clean
   const source = join(cluster.data, readdirSync(cluster.data).find((name) => name.startsWith(TOPIC))!);
 
   /** The nodes restart, since the kernel does not drop mapped pages. */
-  const cold = async (work: () => Promise<unknown>): Promise<{ rate: number; p99: number }> => {
+  const cold = async (name: string, work: () => Promise<unknown>): Promise<{ rate: number; p99: number }> => {
+    say(`measuring: ${name}`);
     await cluster.stop();
     await run('sync', ['--file-system', folder]);
     for (const name of readdirSync(source)) await run('dd', [`if=${join(source, name)}`, 'iflag=nocache', 'count=0']);
@@ -37,15 +38,15 @@ export async function measureCopy({ copyBytes, seconds }: Sizes, { folder, clean
     return { rate, p99 };
   };
 
-  const alone = await cold(() => delay(1000 * seconds));
+  const alone = await cold('the light producer alone', () => delay(1000 * seconds));
   const target = join(folder, 'copy');
-  const cp = await cold(async () => {
+  const cp = await cold('cp', async () => {
     await run('cp', ['-r', '--reflink=never', source, target]);
     await run('sync', readdirSync(target), { cwd: target });
   });
   rmSync(target, { recursive: true });
-  const read = await cold(() => cluster.read(records));
-  const replica = await cold(() => cluster.moveTo([1, 2]));
+  const read = await cold('a cold read', () => cluster.read(records));
+  const replica = await cold('a new replica', () => cluster.moveTo([1, 2]));
   compare(
     `${(copyBytes / 1e9).toFixed(1)} GB, MiB/s`,
     ['cp and sync', { 'cold read': cp.rate, 'new replica': cp.rate }],
