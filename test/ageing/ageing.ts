@@ -13,6 +13,7 @@ import { ControllerState } from '../../src/controller/controller-state.js';
 import { type Environment, systemEnvironment, type Timer } from '../../src/environment.js';
 import { Snapshotter } from '../../src/machine/snapshotter.js';
 import { Node, type Store } from '../../src/main.js';
+import { HEADROOM_FILE } from '../../src/store/recovery/own-files.js';
 import { LISTENERS, type ListenerName } from '../../src/testing/listeners.js';
 import { ManualClock } from '../../src/testing/manual-clock.js';
 import { fastDirectory, removeDirectory } from '../temporary-directory.js';
@@ -198,12 +199,14 @@ function keptSegments(node: Node, dataDirectory: string): string[] {
 
 /**
  * Measures disk use without the journal and the bytes of each log's active segment, which fill up to a configured size and start
- * over. The empty directory of a deleted log goes with the journal file that names the log, so only its contents count.
+ * over. It also leaves out the headroom, which holds no data and follows the highest size that the logs have had between snapshots.
+ * The empty directory of a deleted log goes with the journal file that names the log, so only its contents count.
  */
 function diskUse(directory: string, kept: string[], use = { diskBytes: 0, files: 0 }): typeof use {
   const names = readdirSync(directory).sort();
   const active = names.findLast((name) => name.endsWith('.log'))?.slice(0, -'log'.length);
-  for (const name of names.filter((each) => each !== 'journal' && !(active && each.startsWith(active)))) {
+  for (const name of names) {
+    if (name === 'journal' || name === HEADROOM_FILE || (active && name.startsWith(active))) continue;
     if (kept.some((stem) => join(directory, name).startsWith(stem))) continue;
     const stats = statSync(join(directory, name), { throwIfNoEntry: false });
     if (!(stats?.isDirectory() && name.endsWith('.deleted'))) use.files++;

@@ -1,11 +1,11 @@
 /** An OpenWire client on the project's codec. Tests with the Java client are in test/clients/activemq. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { onTestFinished } from 'vitest';
 import { AckType, decodeFrame, encodeFrame } from '../../../src/brokers/activemq/openwire/commands.js';
 import { DataWriter } from '../../../src/brokers/activemq/openwire/data.js';
 import { encodeProperties } from '../../../src/brokers/activemq/openwire/properties.js';
 import { until } from '../../cluster/harness.js';
+import { destroyAfterTest } from '../shared/destroy-after-test.js';
 import { onFrames } from '../shared/frames.js';
 
 export const queue = (name: string) => ({ type: 'queue', name });
@@ -16,11 +16,6 @@ export function frameOf(command, version = 12): Buffer {
   const writer = new DataWriter();
   encodeFrame(writer, command, version);
   return writer.take();
-}
-
-/** The reference is weak, so that a closed client leaves nothing in the heap. */
-function destroyAfterTest(socket: WeakRef<Socket>): void {
-  onTestFinished(() => void socket.deref()?.destroy());
 }
 
 let connections = 0;
@@ -39,7 +34,7 @@ export class OpenWireClient {
     this.id = id;
     this.socket = connect({ port, host: '127.0.0.1', noDelay: true }).on('error', () => {});
     this.closed = new Promise((resolve) => this.socket.once('close', resolve));
-    destroyAfterTest(new WeakRef(this.socket));
+    destroyAfterTest(this.socket);
     onFrames(this.socket, (frame) => {
       const command = decodeFrame(frame, 12);
       if (command.type.endsWith('Response')) this.#answers.get(command.correlationId)?.(command.exception);

@@ -2,8 +2,8 @@
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { onTestFinished } from 'vitest';
 import { until } from '../../cluster/harness.js';
+import { destroyAfterTest } from '../shared/destroy-after-test.js';
 import { onFrames } from '../shared/frames.js';
 
 type Fields = Record<string, string | number | boolean>;
@@ -89,11 +89,6 @@ export function messagesIn(bytes: Buffer): Delivered[] {
   return messages;
 }
 
-/** The reference is weak, so that a test with many short connections does not keep them all. */
-export function destroyAfterTest(connection: WeakRef<{ destroy(): unknown }>): void {
-  onTestFinished(() => void connection.deref()?.destroy());
-}
-
 export class TestClient {
   readonly socket: Socket;
   readonly closed: Promise<unknown>;
@@ -114,7 +109,7 @@ export class TestClient {
       if (frame.flag & 1) this.#waiting.get(frame.opaque)?.(frame);
       else this.notices.push(frame);
     });
-    destroyAfterTest(new WeakRef(this.socket));
+    destroyAfterTest(this.socket);
   }
 
   /** A lost connection gives code -1. */

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, type SecureClientSessionOptions } from 'node:http2';
 import { decode, encode, type Name, toTime, type Wire } from '../../../src/brokers/rocketmq/grpc/schema.js';
 import { METHODS } from '../../../src/brokers/rocketmq/grpc/session.js';
-import { destroyAfterTest } from './client.js';
+import { destroyAfterTest } from '../shared/destroy-after-test.js';
 
 type Headers = Record<string, string | undefined>;
 type Response = Wire<'ReceiveResponse'> & Wire<'RouteResponse'> & Wire<'SendResponse'> & Wire<'Command'>;
@@ -29,7 +29,7 @@ export class GrpcClient {
 
   constructor(port: number, tls?: SecureClientSessionOptions) {
     this.http2 = connect(`${tls ? 'https' : 'http'}://127.0.0.1:${port}`, tls).on('error', () => {});
-    destroyAfterTest(new WeakRef(this.http2));
+    destroyAfterTest(this.http2);
   }
 
   open(method: string): ClientHttp2Stream {
