@@ -122,11 +122,13 @@ for (const [name, { flood, count, send }] of Object.entries(PROTOCOLS)) {
   const beside = await p99Ms(send, 1000 * seconds);
   const share = (((await count()) - before) * BODY.length * 1000) / (performance.now() - since) / RATE;
   greedy.kill('SIGKILL');
-  console.log(
-    `${name}: the greedy producer got ${(100 * share).toFixed(1)} % of 1 MiB/s; the light one's p99 is ${alone.toFixed(1)} ms alone and ${beside.toFixed(1)} ms beside it`,
-  );
-  isMet &&= Math.abs(share - 1) <= 0.1 && beside <= 2 * alone;
   // The node still reads what the socket holds, at the quota's rate.
   for (let last = -1; last !== (await count()); await sleep(500)) last = await count();
+  // If this differs much from the first, the machine was not idle.
+  const again = await p99Ms(send, 1000 * seconds);
+  const [first, middle, last] = [alone, beside, again].map((ms) => `${ms.toFixed(1)} ms`);
+  console.log(`${name}: the greedy producer got ${(100 * share).toFixed(1)} % of 1 MiB/s`);
+  console.log(`${name}: the light one's p99 is ${first} alone, ${middle} beside it, and ${last} alone again`);
+  isMet &&= Math.abs(share - 1) <= 0.1 && beside <= 2 * alone;
 }
 process.exit(isMet ? 0 : 1);

@@ -204,6 +204,8 @@ export const DIALECTS = {
 export class RawPeer {
   readonly frames: Buffer[] = [];
   stored = 0;
+  /** When the broker last sent something. */
+  heardAt: number;
   received = 0;
   isClosed = false;
   /** The longest time without a frame from the broker. */
@@ -221,10 +223,10 @@ export class RawPeer {
     this.#stream = transport.connect('127.0.0.1', port, () => this.write(Buffer.concat(dialect.hello(clientId))));
     const timer = environment.every(500, () => dialect.heartbeat && this.write(dialect.heartbeat));
     let unread: Buffer = Buffer.alloc(0);
-    let heardAt = environment.monotonic();
+    this.heardAt = environment.monotonic();
     this.#stream.on('data', (chunk) => {
-      this.silenceMs = Math.max(this.silenceMs, environment.monotonic() - heardAt);
-      heardAt = environment.monotonic();
+      this.silenceMs = Math.max(this.silenceMs, environment.monotonic() - this.heardAt);
+      this.heardAt = environment.monotonic();
       unread = Buffer.concat([unread, chunk]);
       for (let bytes = dialect.frameBytes(unread); bytes > 0 && bytes <= unread.length; ) {
         this.#onFrame(unread.subarray(0, bytes));
