@@ -29,10 +29,30 @@ const ROWS: [name: string, label: string, kafkaName?: string, more?: Partial<Inp
   ['producerIdExpirationMs', 'Producer id expiration', 'producer.id.expiration.ms'],
 ];
 
+const TIERS = 'Set it to use the object store';
+
 const SHARED = ROWS.map(
   ([name, label, alias, more]): Input => ({ name, label, alias, kind: quantityOf(name), ...more }),
 );
-const OF_TOPIC: Input[] = [...SHARED, { name: 'targetReplicas', label: 'Replicas to grow to', kind: 'count' }];
+/** Either of the first two makes the topic tiered. None of these can have a default for the cluster. */
+const OWN: Input[] = [
+  {
+    name: 'localRetentionMs',
+    label: 'Local retention time',
+    alias: 'local.retention.ms',
+    kind: 'duration',
+    placeholder: TIERS,
+  },
+  {
+    name: 'localRetentionBytes',
+    label: 'Local retention size',
+    alias: 'local.retention.bytes',
+    kind: 'size',
+    placeholder: TIERS,
+  },
+  { name: 'targetReplicas', label: 'Replicas to grow to', kind: 'count' },
+];
+const OF_TOPIC = [...SHARED, ...OWN];
 const READ_ONLY: Input[] = [
   { name: 'offsets', label: 'Offsets' },
   { name: 'machine', label: 'State machine' },
@@ -53,7 +73,7 @@ function edit({ name: topic, settings }: TopicDetails): void {
   askFor({
     title: `Settings of ${topic}`,
     about: 'Write “7 days”, “500 MiB” or “no limit”. Lower retention, and compaction, delete records for good.',
-    inputs: OF_TOPIC.map((input) => (input.choices ? input : { ...input, placeholder: "Varve's default" })),
+    inputs: OF_TOPIC.map((input) => (input.choices ? input : { placeholder: "Varve's default", ...input })),
     initial: settings,
     verb: 'Save',
     async run(_, changes) {

@@ -61,6 +61,11 @@ export const ADMINISTRATION = {
       const { topics } = await kafka.admin.fetchTopicMetadata({ topics: ['tuned'] });
       return topics[0].partitions.length === 3;
     });
+    await page.goto('/topic?name=payments&tab=settings');
+    await button(page, 'Edit settings').click();
+    await answer(page, 'Save', { localRetentionMs: '36h' });
+    await row(page, '36 hours', 'local.retention.ms').waitFor();
+    assert.deepEqual(await configsOf(kafka, 'payments', 'remote.storage.enable'), { 'remote.storage.enable': 'true' });
     await page.goto('/topic-defaults');
     await button(page, 'Edit defaults').click();
     await answer(page, 'Save', { retentionMs: '', compression: '' });
