@@ -38,7 +38,7 @@ export class FileStore implements ObjectStore {
     const path = this.#pathOf(key);
     const upload = join(this.#root, UPLOADS, randomUUID());
     await this.#call(`write ${key}`, signal, async () => {
-      const created = await mkdir(dirname(upload), { recursive: true, mode: 0o700 });
+      const created = await makeFolders(dirname(upload));
       await this.#removeAbandonedUploads();
       try {
         await writeUpload(upload, body, signal);
@@ -142,12 +142,22 @@ async function writeUpload(path: string, body: ObjectBody, signal: AbortSignal |
 async function moveInto(upload: string, path: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
-      await mkdir(dirname(path), { recursive: true });
+      await makeFolders(dirname(path));
       return await rename(upload, path);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT' || attempt === 5) throw error;
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT' || attempt === 20) throw error;
     }
   }
+}
+
+/** Node's recursive mkdir never ends where nothing can be created, as in /proc. @returns the outermost folder that was missing */
+async function makeFolders(path: string): Promise<string | undefined> {
+  if (path === dirname(path) || (await unlessMissing(stat(path))) !== undefined) return undefined;
+  const outer = await makeFolders(dirname(path));
+  await mkdir(path).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EEXIST') throw error;
+  });
+  return outer ?? path;
 }
 
 function removeIfEmpty(folder: string): Promise<boolean> {

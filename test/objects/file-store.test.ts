@@ -5,7 +5,7 @@ import { systemEnvironment } from '../../src/environment.js';
 import { FileStore } from '../../src/objects/file-store.js';
 import { TwinObjectStore } from '../../torture/twin/twin-object-store.js';
 import { temporaryDirectory } from '../temporary-directory.js';
-import { testStoreContract, text } from './store-contract.js';
+import { keysOf, testStoreContract, text } from './store-contract.js';
 
 describe('a store in a folder', () => {
   testStoreContract(() => new FileStore(join(temporaryDirectory(), 'new', 'objects')));
@@ -19,6 +19,15 @@ describe('a store in a folder', () => {
     await store.put('a/d', text('2'));
     await store.delete(['a/b/c', 'a/d']);
     expect(readdirSync(root, { recursive: true }).sort()).toEqual(['.uploads', join('.uploads', 'running')]);
+  });
+
+  test('writes and deletions in one folder do not disturb each other', async () => {
+    const store = new FileStore(temporaryDirectory());
+    const churn = async (key: string) => {
+      for (let i = 0; i < 10; i++) await store.put(key, text('1')).then(() => store.delete([key]));
+    };
+    await Promise.all(['a/b/1', 'a/b/2', 'a/c/3'].map(churn));
+    expect(await keysOf(store)).toEqual([]);
   });
 
   test('a system error is retriable, and names its cause', async () => {
