@@ -22,6 +22,7 @@ import {
   SET_CLOCK,
   warning,
 } from './findings.js';
+import { judgeUploads } from './object-store-checks.js';
 
 export interface Target {
   readonly brokers: readonly string[];
@@ -121,6 +122,7 @@ export function judgeCluster(survey: Survey): Finding[] {
     ...judgeCertificates(endpoints),
     ...judgeAccess(statuses),
     ...(statuses.length > 0 ? [...judgeReplicas(statuses), ...judgeClocks(statuses), ...judgeDisks(statuses)] : []),
+    ...judgeUploads(statuses),
   ];
 }
 

@@ -18,6 +18,7 @@ import { checkConfig, type LocalNode } from './config-checks.js';
 import type { Finding } from './findings.js';
 import { checkDisk, checkMachine, judgeLimits, readProc } from './host-checks.js';
 import { CONFIG_DIRECTORY } from './node-config.js';
+import { checkObjectStore } from './object-store-checks.js';
 
 interface DoctorFlags extends BrokerFlags {
   readonly config?: readonly string[];
@@ -83,11 +84,13 @@ async function doctor(flags: DoctorFlags, command: Command): Promise<void> {
     : undefined;
   const host = configs.flatMap(({ findings }) => findings);
   if (hasHost) {
+    const stores = nodes.flatMap(({ options }) => options.objectStore ?? []);
     host.push(
       ...[...nodes.map(({ options }) => options.dataDirectory), ...data].flatMap(checkDisk),
       ...nodes.flatMap((node) => checkLimits(node, cluster?.statuses ?? [])),
       ...(data.length > 0 ? judgeLimits('this shell', readProc('self/limits'), TYPICAL_FILES) : []),
       ...(await checkMachine(nodes.flatMap(({ ports }) => ports))),
+      ...(await Promise.all(stores.map((store) => checkObjectStore(store, flags.timeout)))),
     );
   }
 

@@ -1,0 +1,37 @@
+/** Checks that the object store answers, and that the uploads of tiered topics keep up. */
+import type { NodeStatus } from '../../cluster/status.js';
+import type { ObjectStore } from '../../objects/object-store.js';
+import { type Finding, failure, ok, orOk, warning } from './findings.js';
+
+const CHECK = 'object-store';
+/** As in the alert. */
+const LAG_MS_MAX = 600_000;
+
+const mib = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+
+/** Only a warning, since a service may have other credentials than this shell. */
+export async function checkObjectStore(store: ObjectStore, timeoutMs: number): Promise<Finding> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  try {
+    for await (const _ of store.list('tiered/', { signal })) break;
+    return ok(CHECK, `${store.location} can be listed from this shell`);
+  } catch (error) {
+    const message = signal.aborted ? `${store.location} did not answer in ${timeoutMs} ms` : (error as Error).message;
+    return warning(CHECK, message, "Check the URL and the network, and run this with the node's AWS_* variables.");
+  }
+}
+
+/** No finding without tiered topics. */
+export function judgeUploads(statuses: readonly NodeStatus[]): readonly Finding[] {
+  const tiers = statuses.flatMap(({ nodeId, tier }) => (tier === undefined ? [] : { nodeId, ...tier }));
+  if (tiers.length === 0) return [];
+  const findings = tiers.flatMap(({ nodeId, lagBytes, lagMs, error }) => {
+    const lag = `node ${nodeId} has ${mib(lagBytes)} to upload, for up to ${Math.round(lagMs / 1000)} s`;
+    if (error !== '')
+      return failure(CHECK, `${lag}: ${error}`, 'Fix that before the disks fill. Uploads resume by themselves.');
+    if (lagMs <= LAG_MS_MAX) return [];
+    return warning(CHECK, lag, "Look for an open transaction, and compare the store's speed with the producers'.");
+  });
+  const total = (name: 'lagBytes' | 'remoteBytes'): string => mib(tiers.reduce((sum, tier) => sum + tier[name], 0));
+  return orOk(CHECK, `tiered topics have ${total('remoteBytes')} uploaded, and ${total('lagBytes')} waiting`, findings);
+}
