@@ -110,6 +110,28 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
   });
 });
 
+test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the p90 of a light one', async (name) => {
+  const node = await startNode({ clientId: 'greedy', produceBytesPerSecond: 4 * RATE });
+  const connect = await serve(node, DIALECTS[name]);
+  const [greedy, light] = await Promise.all([connect('greedy'), connect('light')]);
+  // The simulated disk stalls in one of 200 syncs, which would decide the p99.
+  const p90 = async (): Promise<number> => {
+    const latencies: number[] = [];
+    for (let stored = light.stored + 1; latencies.length < 100; stored++) {
+      const sentAt = node.environment.monotonic();
+      light.publish(1);
+      await until('it is stored', () => light.stored === stored);
+      latencies.push(light.heardAt - sentAt);
+    }
+    return latencies.sort((a, b) => a - b)[89]!;
+  };
+  const alone = await p90();
+  greedy.publish(200);
+  await sleep(1000);
+  expect(await p90()).toBeLessThanOrEqual(2 * alone);
+  expect(greedy.stored).toBeLessThan(200);
+});
+
 test("a user's connections share one rate over all protocols, and each client id has a default of its own", async () => {
   const node = await startNode({ user: 'ANONYMOUS', produceBytesPerSecond: RATE });
   const [kafka, amqp] = [await serve(node, DIALECTS.kafka), await serve(node, DIALECTS.amqp)];
