@@ -237,11 +237,12 @@ test('a consumer whose right is withdrawn ends, and its subscription keeps the m
   const transport = {
     environment: node.environment,
     access: { allows: () => isAllowed, denied: () => {} },
-    writable: true,
+    mayDeliver: true,
     pause: () => {},
     resume: () => {},
     pace: () => {},
     retained: { charge: () => {}, release: () => {} },
+    quota: { admit: () => {} },
   };
   const seen = [];
   const client = new Client(await routerOf(node), transport, {
