@@ -38,8 +38,10 @@ process.on('exit', () => {
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(130));
 const env = { ...process.env, KAFKA_JVM_PERFORMANCE_OPTS: '-XX:TieredStopAtLevel=1 -XX:+UseSerialGC' };
 
+/** The Java client warns of every throttled response, so only Node.js programs keep their log. */
 function start(command, words, output = 'ignore') {
-  children.push(spawn(command, words, { cwd: folder, env, stdio: ['ignore', output, 'inherit'] }));
+  const log = command === process.execPath ? 'inherit' : 'ignore';
+  children.push(spawn(command, words, { cwd: folder, env, stdio: ['ignore', output, log] }));
   return children.at(-1);
 }
 
