@@ -59,6 +59,11 @@ const CAMPAIGNS = {
     about: 'three processes with a heap of 256 MiB reach the memory alarm, restart and are drained',
     commands: ['node test/operations/backlogs.mjs'],
   },
+  objects: {
+    about:
+      'pruning beside backups; then on MinIO, a 20 GiB topic on a 2 GiB disk and its backups (needs root and 45 GiB)',
+    commands: [`PRUNE_SEEDS=20000 ${vitest} test/backup/stored`, 'node test/objects/minio/run.mjs'],
+  },
   workloads: {
     about: '2,000 simulated clusters for each broker and for the clients',
     commands: Object.keys(WORKLOADS).map((name) => `${torture} sim --workload ${name} --seeds 1..2000`),
