@@ -135,6 +135,10 @@ const CAMPAIGNS = {
     about: '200 generated sets of ACLs allow the same on Kafka and on Varve',
     commands: ['node test/clients/kafka/acls/run.mjs'],
   },
+  tokens: {
+    about: "Kafka's clients log in with tokens of a real issuer, across expiries and a key rotation",
+    commands: ['node test/clients/kafka/tokens/run.mjs'],
+  },
   amqp: {
     about: 'every AMQP client, against RabbitMQ and against Varve; Celery and NestJS while their node is killed',
     commands: [
