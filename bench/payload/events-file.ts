@@ -14,7 +14,7 @@ export interface Events {
 }
 
 /** @param path default: the events that ship with the package @throws VarveError INVALID_CONFIG */
-export function readEvents(path = join(packageRoot(), 'bench', 'payload', 'earthquakes.ndjson')): Events {
+export function readEvents(path = join(packageRoot(), 'bench', 'payload', 'earthquakes.ndjson.gz')): Events {
   const bytes = readFileBytes(path);
   const isGzip = bytes[0] === 0x1f && bytes[1] === 0x8b;
   const { events, format } = split(decodeText(isGzip ? gunzip(bytes, path) : bytes, path), path);

@@ -1,5 +1,5 @@
-// Makes earthquakes.ndjson from the file data/earthquakes.json of the npm package vega-datasets:
-//   node bench/payload/make.mjs node_modules/vega-datasets/data/earthquakes.json > bench/payload/earthquakes.ndjson
+// Makes earthquakes.ndjson.gz from the file data/earthquakes.json of the npm package vega-datasets:
+//   node bench/payload/make.mjs node_modules/vega-datasets/data/earthquakes.json | gzip -9n > bench/payload/earthquakes.ndjson.gz
 // One event per line, in the order of the source; the GeoJSON wrapping is undone, nothing else is changed.
 import { readFileSync } from 'node:fs';
 
