@@ -117,7 +117,7 @@ export const clusterMutants = [
     name: 'hidden-not-checkpointed',
     says: 'a checkpoint lacks the offset map',
     file: 'src/log/partition/partition-log.ts',
-    changes: [['      ...cursors.hidden.row(),\n      producersEmptyBelow', '      producersEmptyBelow']],
+    changes: [['      ...cursors.hidden.row(),\n      ...(cursors.remote', '      ...(cursors.remote']],
     killer: simulation,
   },
   {
