@@ -4,9 +4,9 @@ import { Command, InvalidArgumentError } from 'commander';
 import { allLevelsJson, allLevelsText, playAllLevels } from './all-levels.js';
 import { attackCommand } from './attack-command.js';
 import { doctorCommand } from './doctor.js';
-import { EXIT_HELP, exitCodeOf } from './outcome/exit.js';
 import { newSeed, seedOf, timeOf } from './flags.js';
 import { imagesCommand } from './images-command.js';
+import { EXIT_HELP, exitCodeOf } from './outcome/exit.js';
 import { BROKERS, type BrokerName } from './processes/brokers.js';
 import { simCommand } from './sim-command.js';
 import { addTargetFlags, runTargetCommand, type TargetFlags } from './target-command.js';
@@ -50,7 +50,10 @@ export function tortureCommand(): Command {
       attackCommand('net', 'real processes under load: partitions, delay, reordering, slow links, resets, floods'),
     )
     .addCommand(attackCommand('power', 'real processes on disks that lose power (as root on Linux)'))
-    .addCommand(attackCommand('disk', 'real processes whose disks are corrupted, lost, full or failing'));
+    .addCommand(attackCommand('disk', 'real processes whose disks are corrupted, lost, full or failing'))
+    .addCommand(
+      attackCommand('tier', 'real processes with a tiered topic: interrupted uploads, outages, corrupted objects'),
+    );
   for (const name of Object.keys(BROKERS) as BrokerName[]) command.addCommand(attackCommand(name, BROKERS[name].about));
   addTargetFlags(command);
   return command

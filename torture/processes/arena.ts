@@ -1,18 +1,19 @@
 /** The interface of a nemesis (a fault injector), and functions that nemeses share. */
-import type { FaultName } from '../checker/operation.js';
-import type { CrashPoint } from '../../src/crash-points.js';
+
 import type { Prng } from '../../harness/prng.js';
+import type { CrashPoint } from '../../src/crash-points.js';
+import type { FaultName } from '../checker/operation.js';
 import type { BrokerName } from './brokers.js';
-import type { HistoryRecorder } from './load/history-recorder.js';
-import type { Strike } from './plan.js';
 import type { ProcessCluster } from './cluster/process-cluster.js';
 import { momentAt } from './injection/trap.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
 import type { Load } from './load/load.js';
 import type { Prober } from './load/prober.js';
+import type { Strike } from './plan.js';
 
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
-/** A broker runs its clients through some faults of the other levels, and through those that all brokers share. */
-export type Level = (typeof LEVELS)[number] | BrokerName;
+/** A broker runs its clients through some faults of the other levels, and through those that all brokers share. So does 'tier'. */
+export type Level = (typeof LEVELS)[number] | 'tier' | BrokerName;
 
 /** Time allowed to reach a crash point. Retention runs every 10 s. */
 const POINT_MS = 20_000;

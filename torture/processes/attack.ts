@@ -9,17 +9,25 @@ import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cleanup } from '../../harness/cleanup.js';
-import { checkHistoryFile } from '../checker/history-file.js';
-import type { Permitted } from '../checker/anomaly.js';
+import { inTime } from '../../harness/failure.js';
 import { Prng } from '../../harness/prng.js';
+import type { Permitted } from '../checker/anomaly.js';
+import { checkHistoryFile } from '../checker/history-file.js';
 import { causedBy, type Failure, failureOf, whyOutOfSpace } from '../outcome/blame.js';
 import { versionLine } from '../outcome/exit.js';
 import { PASSED, RunError } from '../outcome/outcome.js';
-import { writeTimeline } from '../outcome/timeline-page.js';
 import { Timeline } from '../outcome/timeline.js';
+import { writeTimeline } from '../outcome/timeline-page.js';
 import { type Arena, allOf, excused, recordOpenings } from './arena.js';
+import { brokerOf } from './brokers.js';
+import { PATIENCE_MS, ProcessCluster } from './cluster/process-cluster.js';
+import { partitionOf } from './cluster/topics.js';
 import { HistoryRecorder } from './load/history-recorder.js';
+import { type Load, Tally } from './load/load.js';
+import { Prober } from './load/prober.js';
+import type { WaitReport, Waits } from './load/waits.js';
 import { NEMESES, type NemesisName, unhealthyIn } from './nemeses.js';
+import { Observer } from './observer.js';
 import {
   BROKER_DEFAULTS,
   beginningOf,
@@ -30,17 +38,10 @@ import {
   type Step,
   type Strike,
 } from './plan.js';
-import { PATIENCE_MS, ProcessCluster } from './cluster/process-cluster.js';
 import { recordReplicas } from './replica-files.js';
-import { Observer } from './observer.js';
 import { attackFailureText, attackReplayLine } from './report.js';
-import { partitionOf } from './cluster/topics.js';
-import { brokerOf } from './brokers.js';
-import { type Load, Tally } from './load/load.js';
-import { Prober } from './load/prober.js';
-import type { WaitReport, Waits } from './load/waits.js';
+import { untilOrphansAreGone } from './tier-nemeses.js';
 import { Workload } from './workload.js';
-import { inTime } from '../../harness/failure.js';
 
 /** Minimum records acknowledged between steps: faults on an idle cluster prove nothing. */
 const RECORDS_BETWEEN = 50;
@@ -167,7 +168,7 @@ class Attack {
     const { folder, cleanup, program, keep = false, onProgress } = this.#context;
     const { hasDisks, ...needs } = needsOf(steps);
     const cluster = await ProcessCluster.start(
-      { nodes, partitions, broker: brokerOf(options.level) },
+      { nodes, partitions, broker: brokerOf(options.level), isTiered: options.level === 'tier' },
       {
         folder,
         cleanup,
@@ -256,6 +257,7 @@ class Attack {
       await withinPatience(cluster, workload.stop(), 'the last responses');
       await cluster.settled();
       await workload.readAll();
+      if (cluster.shape.isTiered) await untilOrphansAreGone(cluster);
     } finally {
       // Errors are ignored: a hanging client was already awaited above, or the run has already failed.
       prober?.stop().catch(() => {});

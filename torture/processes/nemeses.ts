@@ -3,14 +3,15 @@ import type { Level, Nemesis } from './arena.js';
 import { BROKER_NEMESES } from './broker-nemeses.js';
 import { brokerOf } from './brokers.js';
 import { CLOCK_NEMESES } from './clock-nemeses.js';
+import { DISK_NEMESES } from './disk-nemeses.js';
 import { MEMBERSHIP_NEMESES } from './membership-nemeses.js';
 import { NETWORK_NEMESES } from './network-nemeses.js';
-import { DISK_NEMESES } from './disk-nemeses.js';
 import { OVERLOAD_NEMESES } from './overload-nemeses.js';
 import { POINT_NEMESES } from './point-nemeses.js';
 import { POWER_NEMESES } from './power-nemeses.js';
 import { PROCESS_NEMESES } from './process-nemeses.js';
 import { ROT_NEMESES } from './rot-nemeses.js';
+import { TIER_NEMESES } from './tier-nemeses.js';
 
 const ALL = {
   ...PROCESS_NEMESES,
@@ -23,6 +24,7 @@ const ALL = {
   ...ROT_NEMESES,
   ...DISK_NEMESES,
   ...BROKER_NEMESES,
+  ...TIER_NEMESES,
 };
 export type NemesisName = keyof typeof ALL;
 export const NEMESES: Readonly<Record<NemesisName, Nemesis>> = ALL;
@@ -35,6 +37,13 @@ const FOR_BROKERS: readonly NemesisName[] = [
   ...(Object.keys(NETWORK_NEMESES) as NemesisName[]),
   ...(['power', 'power-all', 'power-after-kill'] as const),
   ...PROBED,
+];
+
+const FOR_TIER: readonly NemesisName[] = [
+  'kill',
+  'kill-all',
+  'kill-leader',
+  ...(Object.keys(TIER_NEMESES) as NemesisName[]),
 ];
 
 /**
@@ -52,5 +61,6 @@ export function unhealthyIn(
 
 export function nemesesOf(level: Level): NemesisName[] {
   if (brokerOf(level) !== undefined) return [...FOR_BROKERS];
+  if (level === 'tier') return [...FOR_TIER];
   return (Object.keys(NEMESES) as NemesisName[]).filter((name) => NEMESES[name].level === level);
 }

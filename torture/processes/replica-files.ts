@@ -1,14 +1,14 @@
 /** The final check reads every node's files: all replicas must be complete and equal. */
 import { crc32c } from '../../src/disk/addon.js';
 import type { Log } from '../../src/log/log.js';
-import { openStore } from '../../src/store/store.js';
 import { baseOffsetAt, batchSizeAt, CRC_START, epochAt, lastOffsetAt } from '../../src/record/record-batch.js';
+import { openStore } from '../../src/store/store.js';
 import type { ReplicaBatch } from '../checker/operation.js';
 import { RunError } from '../outcome/outcome.js';
-import type { HistoryRecorder } from './load/history-recorder.js';
-import { LastRecords } from './last-records.js';
 import { JOURNAL_FILE_BYTES, type ProcessCluster } from './cluster/process-cluster.js';
 import { TOPICS } from './cluster/topics.js';
+import { LastRecords } from './last-records.js';
+import type { HistoryRecorder } from './load/history-recorder.js';
 
 const READ_BYTES = 1024 * 1024;
 
@@ -29,7 +29,9 @@ export async function recordReplicas(cluster: ProcessCluster, history: HistoryRe
         const name = `${topic}-${partition}`;
         const end = ends.get(name)!;
         // Open as replicated: a standalone log would treat everything as committed, and might append.
-        const { flush, compacted = false, retentionBytes = 0 } = TOPICS[topic];
+        const { flush, compacted = false, retentionBytes = 0, isTiered } = TOPICS[topic];
+        // Its records have left the disks, and the last reader has checked them.
+        if (isTiered) continue;
         const cleanup = compacted ? 'compact' : 'delete';
         const log = await store.openLog(topic, partition, { flush, cleanup, replicated: true });
         const batches: ReplicaBatch[] = [];

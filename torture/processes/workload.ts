@@ -2,18 +2,19 @@
  * The load of a torture run: Varve's own clients, over every acks × flush combination and partition. Producers send together
  * every few milliseconds, with a bounded window, so that faults hit batches in flight. All results go into the history.
  */
-import type { ConsumerRecord, ProducerOptions } from '../../src/client/options.js';
+
+import { identifiedValue, identityOf } from '../../harness/identified-value.js';
+import type { Prng } from '../../harness/prng.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
+import type { ConsumerRecord, ProducerOptions } from '../../src/client/options.js';
 import { Producer } from '../../src/client/producer/producer.js';
 import { VarveError } from '../../src/errors.js';
-import type { Prng } from '../../harness/prng.js';
 import { RunError } from '../outcome/outcome.js';
+import type { ProcessCluster } from './cluster/process-cluster.js';
+import { TOPICS, type TopicName } from './cluster/topics.js';
 import type { HistoryRecorder } from './load/history-recorder.js';
-import { identityOf, identifiedValue } from '../../harness/identified-value.js';
 import { acknowledged, type Load, Tally } from './load/load.js';
 import { PositionKeeper } from './position-keeper.js';
-import type { ProcessCluster } from './cluster/process-cluster.js';
-import { TOPIC_NAMES, type TopicName, TOPICS } from './cluster/topics.js';
 
 const PRODUCERS: readonly {
   readonly name: string;
@@ -57,7 +58,9 @@ export class Workload implements Load {
       const perTurn = (recordsPerSecond * share * TURN_MS) / SHARES / 1000;
       return new LoadProducer(name, perTurn, new Producer({ brokers, ...options }), this);
     });
-    this.#readers = TOPIC_NAMES.map((topic) => new Reader(`reader-of-${topic}`, topic, brokers, history, this.tally));
+    this.#readers = cluster.topics.map(
+      (topic) => new Reader(`reader-of-${topic}`, topic, brokers, history, this.tally),
+    );
     this.#timer = setInterval(() => this.#turn(), TURN_MS);
     for (const reader of this.#readers) reader.start((error) => this.onBroken(error));
   }
@@ -108,7 +111,7 @@ export class Workload implements Load {
       await reader.arrives(this.#cluster);
       await reader.stop();
     }
-    for (const topic of TOPIC_NAMES) {
+    for (const topic of this.#cluster.topics) {
       const reader = new Reader('last-reader', topic, this.#cluster.brokers, this.#history, this.tally, true);
       reader.start((error) => this.onBroken(error));
       await reader.arrives(this.#cluster).finally(() => reader.stop());
@@ -321,10 +324,10 @@ class Reader {
     }
   }
 
-  /** Ignores timeouts. After a permitted loss of records, reads again from the start. */
+  /** Ignores timeouts and corrupted objects. After a permitted loss of records, reads again from the start. */
   #recover(error: unknown): void {
     const code = error instanceof VarveError ? error.code : '';
-    if (code === 'TIMEOUT') return;
+    if (code === 'TIMEOUT' || (code === 'CORRUPT_LOG' && TOPICS[this.#topic].isTiered)) return;
     if (!mayBeGone(this.#topic, code)) throw unexplained(this.#name, error as Error);
     this.#consumer.seek('earliest');
     for (const partition of this.#positions.keys()) {

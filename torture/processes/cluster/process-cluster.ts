@@ -26,6 +26,7 @@ import { FakedClock } from '../injection/faked-clock.js';
 import { Trap } from '../injection/trap.js';
 import { KeptEnds } from './kept-ends.js';
 import { NodeConnection } from './node-connection.js';
+import { ObjectFolder } from './object-folder.js';
 import { type Opening, Openings } from './openings.js';
 import { PROBE_TOPIC, TOPIC_NAMES, type TopicName, topicFlag } from './topics.js';
 
@@ -51,6 +52,8 @@ export interface ClusterShape {
   readonly partitions: number;
   /** Default: the nodes serve only Varve's own clients. */
   readonly broker?: BrokerShape | undefined;
+  /** The only topic is a tiered one, and the nodes share an object store. */
+  readonly isTiered?: boolean;
 }
 
 /** A listener on every node, behind the proxy. */
@@ -155,9 +158,10 @@ export class ProcessCluster {
     const names = Array.from({ length: nodes }, (_, i) => `node-${i + 1}`);
     const clocks = place.hasClocks ? names.map((name) => new FakedClock(folder, name)) : [];
     const traps = names.map((name) => new Trap(join(folder, `${name}.trap`)));
-    const topics = (broker?.topics ?? TOPIC_NAMES).flatMap((name) => ['--topic', topicFlag(name, partitions)]);
+    const topics = topicsOf(shape).flatMap((name) => ['--topic', topicFlag(name, partitions)]);
     if (place.hasProbes && broker?.topics.length)
       topics.push('--topic', `${PROBE_TOPIC}:partitions=${nodes},offsets=dense`);
+    if (shape.isTiered) topics.push(...new ObjectFolder(folder).create());
     const launched = await launchCluster({
       ...{ folder, cleanup, program, nodes, disks, clusterId: CLUSTER_ID, listener: broker?.listener },
       flags: [...topics, ...NODE_FLAGS, ...(broker?.flags ?? []), ...(dropsPackets ? ['--allow-plaintext'] : [])],
@@ -169,7 +173,11 @@ export class ProcessCluster {
   }
 
   get topics(): readonly TopicName[] {
-    return this.shape.broker?.topics ?? TOPIC_NAMES;
+    return topicsOf(this.shape);
+  }
+
+  get objects(): ObjectFolder {
+    return new ObjectFolder(this.place.folder);
   }
 
   get partitions(): readonly { readonly topic: TopicName; readonly partition: number }[] {
@@ -360,6 +368,10 @@ export class ProcessCluster {
       await disk.remove();
     }
   }
+}
+
+function topicsOf({ broker, isTiered }: ClusterShape): readonly TopicName[] {
+  return isTiered ? ['tiered'] : (broker?.topics ?? TOPIC_NAMES);
 }
 
 /** A node's last line when its port is taken, the kernel has given up on its file system, or its wrapper command failed. */

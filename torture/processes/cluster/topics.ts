@@ -1,6 +1,7 @@
 /** The topics of a torture run, and their settings for the checker. */
-import type { PartitionSettings } from '../../checker/operation.js';
+
 import type { FlushMode } from '../../../src/disk/disk.js';
+import type { PartitionSettings } from '../../checker/operation.js';
 
 const MIB = 1024 * 1024;
 
@@ -9,6 +10,7 @@ interface Topic {
   readonly compacted?: true;
   readonly retentionBytes?: number;
   readonly hasDenseOffsets?: true;
+  readonly isTiered?: true;
 }
 
 const ALL = {
@@ -24,8 +26,10 @@ const FOR_KAFKA = {
   payments: { flush: 'sync', hasDenseOffsets: true },
 } satisfies Record<string, Topic>;
 
-export type TopicName = keyof typeof ALL | keyof typeof FOR_KAFKA;
-export const TOPICS: Readonly<Record<TopicName, Topic>> = { ...ALL, ...FOR_KAFKA };
+const FOR_TIER = { tiered: { flush: 'sync', isTiered: true } } satisfies Record<string, Topic>;
+
+export type TopicName = keyof typeof ALL | keyof typeof FOR_KAFKA | keyof typeof FOR_TIER;
+export const TOPICS: Readonly<Record<TopicName, Topic>> = { ...ALL, ...FOR_KAFKA, ...FOR_TIER };
 export const KAFKA_TOPIC_NAMES = Object.keys(FOR_KAFKA) as readonly TopicName[];
 export const TOPIC_NAMES = Object.keys(ALL) as readonly TopicName[];
 
@@ -33,9 +37,10 @@ export const TOPIC_NAMES = Object.keys(ALL) as readonly TopicName[];
 export const PROBE_TOPIC = 'probes';
 
 export function topicFlag(name: TopicName, partitions: number): string {
-  const { flush, compacted, retentionBytes, hasDenseOffsets } = TOPICS[name];
+  const { flush, compacted, retentionBytes, hasDenseOffsets, isTiered } = TOPICS[name];
   const settings = [`partitions=${partitions}`, `flush=${flush}`, 'segmentBytes=1MiB'];
   if (hasDenseOffsets) settings.push('offsets=dense');
+  if (isTiered) settings.push('segmentMs=700', 'segmentJitterMs=300', 'localRetentionBytes=0');
   if (compacted) settings.push('cleanup=compact', 'minCleanableDirtyRatio=0.1');
   if (retentionBytes !== undefined) settings.push(`retentionBytes=${retentionBytes}`);
   return `${name}:${settings.join()}`;
@@ -43,6 +48,6 @@ export function topicFlag(name: TopicName, partitions: number): string {
 
 export function partitionOf(name: TopicName, partition: number, replicas: readonly number[]): PartitionSettings {
   // The checker's `dense` is stricter: transaction markers take offsets.
-  const { hasDenseOffsets: _, ...settings } = TOPICS[name];
+  const { hasDenseOffsets: _, isTiered: __, ...settings } = TOPICS[name];
   return { op: 'partition', partition: `${name}-${partition}`, replicas, ...settings };
 }
