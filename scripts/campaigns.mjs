@@ -118,7 +118,7 @@ const CAMPAIGNS = {
   soak: {
     about: 'real processes under faults, with new seeds for three hours (needs root)',
     commands: [
-      ...['kill', 'net', 'net --packets', 'disk', 'power --nodes 1'],
+      ...['kill', 'net', 'net --packets', 'disk', 'tier', 'power --nodes 1'],
       ...['ext4', 'xfs', 'btrfs'].map((name) => `power --fs ${name}`),
     ].map((level) => `${torture} ${level} --strikes 30 --patience 15m --budget 20m`),
   },
