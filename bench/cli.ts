@@ -188,7 +188,7 @@ class KeptRun {
     try {
       rmdirSync(dirname(resolve(this.#file)));
     } catch {
-      // The folder is not empty.
+      // Removing the folder fails if it is not empty, which is harmless.
     }
   }
 }
@@ -267,7 +267,7 @@ async function writeFiles(result: BenchResult, given: OutputPaths): Promise<void
   const defaults = { json: join(folder, 'result.json'), html: join(folder, 'report.html') };
   const paths = given.json === undefined && given.html === undefined ? { ...given, ...defaults } : given;
   await writeResult('JSON', paths.json, () => jsonText(result));
-  // The chart library takes a while to load.
+  // The report is imported lazily, because the chart library is slow to load.
   await writeResult('page', paths.html, async () => (await import('./report/html.js')).resultPage(result));
   await writeResult('CSV', paths.csv, () => resultCsv(result));
   await writeResult('Markdown', paths.markdown, () => resultMarkdown(result));

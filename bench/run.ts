@@ -69,18 +69,18 @@ import { possibleStrikes, SurvivalTest } from './survival/survival-test.js';
 /** Write sizes of the disk baseline. 64 KiB is the replicated baseline's frame size. */
 const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
-/** Estimated duration of a strike, mostly the restart and the election. */
+/** Estimated duration of one fault test, mostly the restart and the election. */
 const STRIKE_SECONDS = 6.5;
 /** The most injections of a fault that is expected to lose records but does not. */
 const STRIKE_ATTEMPTS = 3;
-/** Rounds and curves leave at most this part of a time budget to the strikes. */
+/** Rounds and curves leave at most this fraction of a time budget to the fault tests. */
 const STRIKES_BUDGET_SHARE = 0.5;
-/** Where strikes come first, the optional ones leave this part of it to the rounds. */
+/** When fault tests run first, the optional ones leave this fraction of the time budget to the rounds. */
 const ROUNDS_BUDGET_SHARE = 0.7;
 /** A first guess at the extra rounds after one round, for the progress line. */
 const EXTRA_ROUNDS_SECONDS = 20;
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
-/** Outside the local environment, one writer gets more rounds while an interval is wide. */
+/** The maximum rounds of the single-writer latency test, which outside the local environment repeats while a confidence interval is wide. */
 const LATENCY_ROUNDS_MAX = 5;
 /** A light load's duration beyond its measured time, including its share of the extra rounds. */
 const LIGHT_LOAD_EXTRA_SECONDS = 1;
@@ -179,10 +179,10 @@ class Run {
     const afterRound = async (round: number, readings: readonly YardstickReading[]): Promise<boolean> => {
       const roundSeconds = this.#elapsed - began;
       const left = rounds - round - 1;
-      // An interval needs two rounds. They also get the nodes' code compiled, which latency depends on.
+      // A confidence interval needs two rounds. Those also get the nodes' code JIT-compiled, which latency depends on.
       const roundsMin = this.#isShort ? Math.min(2, rounds) : 1;
       if (round + 1 === roundsMin) await this.#lightLoads(progress);
-      // The time that rounds and strikes leave is spread over the run, so that all settings see the same machine conditions.
+      // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.
       const spare =
         (this.#plan.budgetSeconds ?? Number.POSITIVE_INFINITY) - reserved - left * roundSeconds - this.#elapsed;
       if (this.#plan.extraRounds && !this.#plan.oneChange) {
@@ -219,8 +219,8 @@ class Run {
   }
 
   /**
-   * The reference is measured in the middle, near to all others. Their order is random, so that what one setting leaves behind does
-   * not always fall on the same next one.
+   * In an extra round, the reference setting is measured in the middle, close in time to all other settings. Their order is random, so
+   * that one setting's after-effects do not always hit the same successor.
    */
   async #extraRounds(round: number, untilSeconds: number, progress: Progress): Promise<void> {
     const name = `round ${round + 1}/${this.#plan.rounds}  extra rounds where the interval is wide`;
@@ -273,7 +273,7 @@ class Run {
     await test.close();
   }
 
-  /** Whether the run only has time to narrow the emulated environment's intervals, and not the local one's. */
+  /** Whether the run only has time to narrow the confidence intervals of the emulated environment, and not those of the local one. */
   get #isShort(): boolean {
     return this.#plan.oneChange === true && this.#clusters.size > 1;
   }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-/** 128 + the signal's number, as shells have it. */
+/** The exit code after a signal is 128 + the signal's number, as in shells. */
 const EXIT_CODES = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 const REMOVE_MS = 10_000;
 const REMOVE_AGAIN_MS = 20;
@@ -30,7 +30,7 @@ export class Cleanup {
     process.stderr.write(`\nvarve: ended by ${signal}: the run under way was broken off, and has no result\n`);
     process.exit(EXIT_CODES[signal]);
   };
-  /** Awaited before a signal ends the process. It must not reject, and is called for every signal. */
+  /** A hook that is awaited before a signal ends the process. It must not reject, and is called for every signal. */
   onInterrupt: (() => Promise<void>) | undefined;
   keepFolders = false;
 
@@ -119,7 +119,7 @@ function removeFolder(folder: string): void {
   }
 }
 
-/** The group may outlive the process that led it, or be gone. */
+/** Kills a process group, which may outlive its leader or be gone already. */
 function endGroup(leader: ChildProcess): void {
   try {
     process.kill(-(leader.pid as number), 'SIGKILL');

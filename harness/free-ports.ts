@@ -12,7 +12,7 @@ const FIRST = 10_000;
 const EPHEMERAL = 32_768;
 const BLOCK_PORTS = 100;
 const BLOCKS_MIN = 50;
-/** A process that runs for long gives its oldest block back. */
+/** The maximum number of port blocks that a process holds. Beyond it, the oldest block is released. */
 const CLAIMS_MAX = 16;
 const ATTEMPTS = 1000;
 

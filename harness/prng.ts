@@ -6,7 +6,7 @@ export class Prng {
     this.#state = seed >>> 0;
   }
 
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let t = this.#state;
@@ -15,7 +15,7 @@ export class Prng {
     return ((t ^ (t >>> 14)) >>> 0) / 4294967296;
   }
 
-  /** Uniform in [0, limit). */
+  /** Returns a uniformly distributed random integer in [0, limit). */
   below(limit: number): number {
     return Math.floor(this.next() * limit);
   }

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 /** USER_HZ is 100 on every architecture that Node.js supports. */
 const SECONDS_PER_TICK = 0.01;
 
-/** Empty for a process that has exited. */
+/** Reads a process's file in /proc; empty if the process has exited. */
 function procFile(pid: number | undefined, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'latin1');
@@ -32,15 +32,15 @@ export function threadsOf(pid: number): number[] {
 
 export interface ProcessStat {
   readonly group: number;
-  /** Neither stopped nor dead. */
+  /** The process is neither stopped nor dead. */
   readonly isRunning: boolean;
-  /** A zombie whose other threads have exited too. */
+  /** The process is a zombie whose other threads have exited too. */
   readonly hasExited: boolean;
   /** User and system time, of the process and of the children that it has waited for. */
   readonly cpuTicks: number;
 }
 
-/** Undefined if there is no such process. Fields are numbered as in proc_pid_stat(5). */
+/** Reads a process's state from /proc; undefined if there is no such process. Fields are numbered as in proc_pid_stat(5). */
 export function processStat(pid: number): ProcessStat | undefined {
   const stat = procFile(pid, 'stat');
   if (stat === '') return undefined;
@@ -91,7 +91,10 @@ export function memoryBytes(pid: number, kind: 'VmRSS' | 'RssAnon' = 'RssAnon'):
   return 1024 * Number(new RegExp(`^${kind}:\\s*(\\d+)`, 'm').exec(procFile(pid, 'status'))?.[1] ?? 0);
 }
 
-/** Counted when a page becomes dirty or is written past the page cache. Undefined where that can't be read. */
+/**
+ * Bytes that a process has written to storage, counted when a page becomes dirty or is written directly. Undefined if the counter cannot
+ * be read.
+ */
 export function deviceBytesOf(pid: number): number | undefined {
   const [, bytes] = /^write_bytes: (\d+)$/m.exec(procFile(pid, 'io')) ?? [];
   return bytes === undefined ? undefined : Number(bytes);

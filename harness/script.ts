@@ -3,7 +3,7 @@ import { Command } from 'commander';
 
 const WRONG_FLAG = 2;
 
-/** @param name of the npm script, followed by the words that select this program */
+/** @param name the name of the npm script, followed by the words that select this program */
 export function script(name: string, description: string): Command {
   const [npmScript, ...words] = name.split(' ');
   return new Command(['npm run', npmScript, '--', ...words].join(' '))

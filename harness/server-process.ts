@@ -27,7 +27,7 @@ export interface ServerOptions {
   readonly env?: NodeJS.ProcessEnv;
   /** The folder for the server's output. */
   readonly folder: string;
-  /** Each wraps the command of the one before. */
+  /** Environments in which the server runs; each wraps the command of the one before. */
   readonly machines?: readonly (Machine | undefined)[];
   /** Runs the server in `folder` as a process group, for servers started through a script. */
   readonly isGroup?: boolean | undefined;
@@ -60,7 +60,7 @@ export class ServerProcess {
     return this.#child?.pid;
   }
 
-  /** All its processes that have not exited. */
+  /** The ids of the server's processes that have not exited. */
   get pids(): number[] {
     if (!this.#options.isGroup) return this.isRunning ? [this.pid as number] : [];
     return readdirSync('/proc')
@@ -71,7 +71,7 @@ export class ServerProcess {
       });
   }
 
-  /** The signal that ended its last process, if any. */
+  /** The signal that ended the server's last process, if any. */
   get signal(): NodeJS.Signals | undefined {
     return this.#child?.signalCode ?? undefined;
   }
@@ -112,7 +112,7 @@ export class ServerProcess {
     return readFileSync(this.logFile, 'utf8').split(text).length - 1;
   }
 
-  /** kill -9, or another signal that ends it; resolves when its ports and file locks are free. */
+  /** Kills the server with SIGKILL or another fatal signal, and resolves when its ports and file locks are free. */
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     if (!this.isRunning) return;
     this.#ending = signal;
@@ -158,13 +158,14 @@ export class ServerProcess {
   }
 
   /**
-   * Pauses it, and waits until every thread has stopped. A thread that ran on could see its disk fail, and acknowledge all the same.
+   * Pauses the server, and waits until every thread has stopped. A thread that kept running could see its disk fail, and still
+   * acknowledge.
    * @throws VarveError TIMEOUT
    */
   async freeze(): Promise<void> {
     this.pause();
     const deadline = performance.now() + FREEZE_MS;
-    // Lets the caller signal other servers before /proc is searched.
+    // Wait before the first check, so that the caller can signal other servers before /proc is searched.
     do {
       if (performance.now() > deadline) throw new VarveError('TIMEOUT', `${this.name} did not stop on SIGSTOP`);
       await delay(1);
@@ -218,7 +219,7 @@ export async function untilReady<T>(
     } catch (cause) {
       const failure = servers.map((server) => server.failure).find((found) => found !== undefined);
       if (failure !== undefined) throw failure;
-      // The load driver has exited.
+      // CLOSED means that the load driver has exited, so retrying is pointless.
       if (cause instanceof VarveError && cause.code === 'CLOSED') throw cause;
       if (performance.now() > deadline) {
         throw new VarveError('TIMEOUT', `timed out waiting for ${what}: ${(cause as Error).message}`, { cause });

@@ -14,7 +14,7 @@ export interface Spread {
   readonly count: number;
 }
 
-/** `undefined` for no values. */
+/** The median and extremes of the values; undefined if there are none. */
 export function spread(values: readonly number[]): Spread | undefined {
   if (values.length === 0) return undefined;
   const [min, max] = extent(values);
@@ -46,7 +46,7 @@ export interface Noise {
   readonly degrees: number;
 }
 
-/** @param difference of logarithms @param weight the variance of the difference ÷ that of the noise */
+/** @param difference a difference of logarithms @param weight the variance of the difference ÷ the variance of the noise */
 export function estimate(
   difference: number,
   { variance, degrees }: Noise,
@@ -118,7 +118,7 @@ export function studentTail(t: number, degrees: number): number {
   return Math.min(1, Math.max(0, 1 - within));
 }
 
-/** Uniform in [0, 1), from a 32-bit seed. */
+/** Returns a generator of uniform random numbers in [0, 1), from a 32-bit seed. */
 export function randomFrom(seed: number): () => number {
   const prng = new Prng(seed);
   return () => prng.next();

@@ -10,7 +10,7 @@ export function checkSignal(signal: AbortSignal | undefined): void {
   signal.throwIfAborted();
 }
 
-/** Settles as `wait` does, unless the signal is aborted first: then it calls `cancel`, and rejects with the signal's reason. */
+/** Settles like `wait`, unless the signal is aborted first: then it calls `cancel`, and rejects with the signal's reason. */
 export function abortable<T>(wait: Promise<T>, signal: AbortSignal | undefined, cancel?: () => void): Promise<T> {
   if (signal === undefined) return wait;
   return new Promise((resolve, reject) => {

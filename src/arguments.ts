@@ -44,13 +44,13 @@ export function check<T>(name: string, value: T, rule: Rule, code?: ErrorCode): 
   throw invalid(name, value, rule.expected, code);
 }
 
-/** Allocates nothing for a valid value, so it suits hot paths. */
+/** Checks an integer's range. It allocates nothing for a valid value, so it suits hot paths. */
 export function checkInteger(name: string, value: unknown, min: number, max?: number): number {
   if (isInteger(value, min, max)) return value;
   throw invalid(name, value, integer(min, max).expected);
 }
 
-/** Call it on registration. Otherwise a bad callback throws at some later event, outside its caller's stack. */
+/** Checks a callback when it is registered. Otherwise a bad one would throw at some later event, outside its caller's stack. */
 export function checkCallback(name: string, value: unknown): void {
   check(name, value, FUNCTION);
 }
@@ -64,7 +64,7 @@ export function checkOptionNames(options: unknown, known: readonly string[]): as
     throw new VarveError('INVALID_ARGUMENT', `there is no option "${unknown}"${didYouMean(unknown, known)}`);
 }
 
-/** Fields may be undefined, except the required one. */
+/** Checks an object's fields against rules. Fields may be undefined, except the required one. */
 export function checkFields(what: string, value: unknown, rules: Record<string, Rule>, required?: string): void {
   if (!isObject(value)) throw invalid(what, value, 'an object');
   for (const name in value) {

@@ -28,7 +28,7 @@ export interface TestClock {
 export interface Environment {
   /** Wall clock: milliseconds since 1970. May jump in either direction. */
   readonly now: () => number;
-  /** A log has reached this time. Of clocks that disagree, `now` then prefers one that is not behind it. */
+  /** Reports that a log has reached this time. Among clocks that disagree, `now` then prefers one that is not behind it. */
   readonly observe?: (time: number) => void;
   /** Whether `now` is the time of a majority of the nodes. It is not until a node has heard them. Absent: there is one clock. */
   readonly isTimeAgreed?: () => boolean;
@@ -45,7 +45,7 @@ export interface Environment {
   readonly nextTurn: (task: () => void) => void;
   /** Runs `task` when the promise callbacks that are due have run, before any I/O. Default: `nextTurn`. */
   readonly afterPromises?: (task: () => void) => void;
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly distributed random number in [0, 1). */
   readonly random: () => number;
   /** Cryptographically secure random bytes. */
   readonly randomBytes: (length: number) => Buffer;

@@ -156,7 +156,10 @@ export class VarveError extends Error {
   }
 }
 
-/** Throws `INVARIANT_BROKEN` unless the condition holds. Stays on in production. @param message on a hot path, a function */
+/**
+ * Throws `INVARIANT_BROKEN` unless the condition holds. Stays on in production.
+ * @param message the error's text, or on a hot path a function that builds it
+ */
 export function invariant(condition: unknown, message: string | (() => string)): asserts condition {
   if (condition) return;
   throw new VarveError('INVARIANT_BROKEN', `invariant broken: ${typeof message === 'string' ? message : message()}`);

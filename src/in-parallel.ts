@@ -1,6 +1,6 @@
 /** Runs I/O-bound work with bounded concurrency. */
 
-/** Syncs of this many files at once cost a few times that of one; more gain little. */
+/** How many files are synced at once. That takes only a few times as long as one sync; more concurrency gains little. */
 export const PARALLEL_FILES = 8;
 
 /**

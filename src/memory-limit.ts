@@ -9,8 +9,8 @@ const IDLE_BYTES = 32 * MIB;
 const MIN_BYTES = 4 * MIB;
 
 /**
- * Half of the free heap is left for requests, replicas and the garbage collector. Three quarters of the container are left for those,
- * for the listeners' buffers, for encoded snapshots and for the page cache.
+ * Computes the memory limit. Half of the free heap is left for requests, replicas and the garbage collector. Three quarters of the
+ * container's memory are left for the same, plus the listeners' buffers, encoded snapshots and the page cache.
  */
 export function memoryLimitFor(oldSpaceBytes: number, containerBytes: number): number {
   return Math.floor(Math.max(MIN_BYTES, Math.min((oldSpaceBytes - IDLE_BYTES) / 2, containerBytes / 4)));

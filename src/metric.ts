@@ -5,13 +5,13 @@ export type Sample = readonly [value: number, labels?: Readonly<Record<string, s
 
 /** A metric and its current series. */
 export interface Metric {
-  /** Includes the unit, as in `varve_queue_oldest_age_seconds`. */
+  /** The metric's name, including the unit, as in `varve_queue_oldest_age_seconds`. */
   readonly name: string;
   readonly type: 'gauge' | 'counter' | 'histogram';
-  /** One line. */
+  /** The help text, on one line. */
   readonly help: string;
   readonly samples: readonly Sample[];
 }
 
-/** See `Node.addMetrics`. Several sources may report one name, with different labels. */
+/** A function that reports metrics: see `Node.addMetrics`. Several sources may report one name, with different labels. */
 export type MetricSource = () => readonly Metric[] | Promise<readonly Metric[]>;

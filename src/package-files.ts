@@ -15,7 +15,7 @@ export interface InstalledPackage {
 /** A CommonJS bundle has no `import.meta.url`. */
 const THIS_FILE = import.meta.url === undefined ? __filename : fileURLToPath(import.meta.url);
 
-/** Undefined in a bundle that was deployed without its node_modules. */
+/** Varve's installed package; undefined in a bundle that was deployed without its node_modules. */
 export const VARVE_PACKAGE: InstalledPackage | undefined = findPackage(dirname(THIS_FILE));
 
 function findPackage(folder: string): InstalledPackage | undefined {
@@ -38,7 +38,7 @@ export function requireNative(id: string): unknown {
   return createRequire(from)(id);
 }
 
-/** The addons of the package at `root`, in the order to try them. What was built here comes first: it fits this machine. */
+/** The addon files of the package at `root`, in the order to try them. A local build comes first, since it fits this machine. */
 export function addonFiles(root: string, platform: string): string[] {
   // An addon for the other C library may load, and crash later.
   const prebuilt = join(root, 'prebuilds', platform, usesMusl() ? 'varve.musl.node' : 'varve.node');

@@ -4,7 +4,7 @@ import { type ErrorCode, VarveError } from './errors.js';
 
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;
-/** CLOSED may come from another node. */
+/** Errors that mean a call was interrupted. CLOSED is among them because it may come from another node. */
 const INTERRUPTED: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'TIMEOUT', 'SESSION_EXPIRED', 'CLOSED']);
 
 /** When `retry` goes on, and when it ends. */

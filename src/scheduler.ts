@@ -15,7 +15,7 @@ const SORT_RUN = 1024;
 
 const schedulers = new WeakMap<Environment, Scheduler>();
 
-/** Every node has its own environment, and so one scheduler. @internal */
+/** The scheduler of an environment. Every node has its own environment, and so one scheduler. @internal */
 export function schedulerOf(environment: Environment): Scheduler {
   if (!schedulers.has(environment)) schedulers.set(environment, new Scheduler(environment));
   return schedulers.get(environment)!;
@@ -63,7 +63,7 @@ class Scheduler {
   };
 }
 
-/** Totals of the pacers that share them, for metrics. */
+/** Work totals, for metrics. Several pacers may share one set of counters. */
 export interface WorkCounters {
   steps: number;
   /** The most that one pacer has done without yielding. */
@@ -81,7 +81,7 @@ export class Pacer {
   #isWatchingTurn = false;
   #nextSlice: Promise<void> | undefined;
 
-  /** @param environment the node's */
+  /** @param environment the node's environment */
   constructor(environment: Environment, counters: WorkCounters = { steps: 0, peakTurnSteps: 0 }) {
     this.#scheduler = schedulerOf(environment);
     this.#counters = counters;
@@ -185,7 +185,7 @@ export class Pacer {
     return this.#nextSlice;
   }
 
-  /** A light client never waits, and pays for noticing a turn only now and then. */
+  /** Watches for the next event-loop turn. A light client never waits, so it pays for this only occasionally. */
   #watchTurn(): void {
     if (this.#isWatchingTurn) return;
     this.#isWatchingTurn = true;

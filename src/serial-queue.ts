@@ -1,7 +1,7 @@
 /** Serializes operations: each begins when the previous one has settled. */
 export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
-  /** Shared operations wait for this. The next exclusive operation clears it. */
+  /** The promise that shared operations wait for. The next exclusive operation clears it. */
   #beforeShared: Promise<unknown> | undefined;
 
   run<T>(operation: () => Promise<T>): Promise<T> {
@@ -19,7 +19,7 @@ export class SerialQueue {
     return turn;
   }
 
-  /** Begins at once, whatever runs or waits. Operations that are asked to `run` later wait for it. */
+  /** Starts an operation at once, whatever is running or queued. Operations passed to `run` later wait for it. */
   overtake<T>(operation: () => Promise<T>): Promise<T> {
     const turn = operation();
     this.#last = Promise.allSettled([this.#last, turn]).then(() => undefined);

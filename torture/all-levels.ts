@@ -54,7 +54,7 @@ export interface AllOutcome {
 /** The simulator's share of the budget; the levels on real processes share the rest. */
 const SIM_SHARE = 0.2;
 const IMAGES_SHARE = 0.1;
-/** Images per operation and seed; few, so that every operation runs. */
+/** Crash images per operation and seed; few, so that every operation runs. */
 const IMAGES = 10;
 /** Time for start-up and the final checks of a run on real processes. */
 const AROUND_MS = 20_000;

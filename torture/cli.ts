@@ -11,10 +11,10 @@ import { BROKERS, type BrokerName } from './processes/brokers.js';
 import { simCommand } from './sim-command.js';
 import { addTargetFlags, runTargetCommand, type TargetFlags } from './target-command.js';
 
-/** Keeps a run under five minutes, including the build of a fresh clone and a long last fault. */
+/** The default time budget. It keeps a run under five minutes, including the build of a fresh clone and a long last fault. */
 const BUDGET_MS = 4 * 60_000;
 
-/** Each level needs time to start a cluster and run its final checks. */
+/** The smallest time budget: each level needs time to start a cluster and run its final checks. */
 const LEAST_MS = 2 * 60_000;
 
 function budgetOf(text: string): number {

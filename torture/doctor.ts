@@ -20,14 +20,14 @@ export interface Obstacle {
 }
 
 export interface Findings {
-  /** Blocks all levels on real processes. */
+  /** What prevents all levels on real processes, if anything. */
   readonly network: Obstacle | undefined;
-  /** Blocks faults that need a disk for each node. */
+  /** What prevents faults that need a disk for each node, if anything. */
   readonly disks: Obstacle | undefined;
-  /** Blocks faults at a system call. */
+  /** What prevents faults at a system call, if anything. */
   readonly tracer: Obstacle | undefined;
   readonly clocks: Obstacle | undefined;
-  /** Blocks `--packets`. */
+  /** What prevents `--packets`, if anything. */
   readonly packets: Obstacle | undefined;
 }
 

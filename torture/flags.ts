@@ -46,14 +46,14 @@ export function oneOf<Name extends string>(names: readonly Name[]): (text: strin
 /** A duration in seconds, which is also the unit of a number without one. */
 export const secondsOf = argument((text) => parseDuration(text, 's'));
 
-/** @returns milliseconds */
+/** Parses a positive duration. @returns milliseconds */
 export function positiveTimeOf(text: string): number {
   const time = timeOf(text);
   if (time > 0) return time;
   throw new InvalidArgumentError('give a time above 0: 90s, 10m or 2h.');
 }
 
-/** @returns milliseconds */
+/** Parses a duration. @returns milliseconds */
 export function timeOf(text: string): number {
   return secondsOf(text) * 1000;
 }

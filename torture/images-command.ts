@@ -12,7 +12,7 @@ import { type ImagesPlan, type ImagesPlayed, playImages } from './images/play.js
 import { imageFailureText, imagesFailure, tallyTable } from './images-report.js';
 import { ProgressLine } from '../src/cli/reports/progress-line.js';
 
-/** Images per operation and seed. */
+/** The default number of crash images per operation and seed. */
 const IMAGES = 150;
 const FAILURES_SHOWN = 5;
 /** Space for the recorded store and the images checked concurrently. */
@@ -99,7 +99,7 @@ function asText(played: ImagesPlayed, operations: readonly Operation[]): string 
   ].join('\n');
 }
 
-/** `recovery:truncate` is the recovery from that workload. */
+/** Parses a list of operations. A name such as `recovery:truncate` means the recovery from that workload. */
 function operationsFrom(text: string): Operation[] {
   return listOf(text).map((one) => {
     const [name, workload] = one.split(':');

@@ -43,7 +43,7 @@ export function imagesFailure(
   return { kind, text: `${headline(kind)}: images of ${operation}, seed ${seed}\n${replay}\n\n${message}` };
 }
 
-/** operation × kind of image × count × failures */
+/** A table of image counts and failures, by operation and kind of image. */
 export function tallyTable(tally: Tally): string {
   const table = new Table({
     head: ['operation', ...IMAGE_KINDS, 'images', 'failed'],

@@ -13,7 +13,7 @@ export interface Run {
   readonly options: SimulationOptions;
   /** Run the seed twice and require identical traces. */
   readonly twice: boolean;
-  /** See `simulate`. */
+  /** The folder in which the run leaves its timeline and history: see `simulate`. */
   readonly keepIn?: string;
 }
 
@@ -53,7 +53,7 @@ export class Players {
   /** Replays a failed run to save its timeline under `out`. The original failure stands, whatever the replay does. */
   async recorded(failed: FailedRun, out: string, name = folderOf(failed.seed)): Promise<FailedRun> {
     const { seed, options, step } = failed;
-    // The process died or hung, and would again.
+    // Do not replay a run whose process died or hung: it would do so again.
     if (step === 0) return failed;
     const { failure } = await this.play({ seed, options, twice: false, keepIn: join(out, name) });
     return failure?.folder === undefined ? failed : { ...failed, folder: failure.folder };

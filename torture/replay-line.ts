@@ -13,7 +13,7 @@ const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) 
   ['--only-faults', ({ onlyFaults }) => (onlyFaults === undefined ? undefined : onlyFaults.join(',') || 'none')],
 ];
 
-/** Lists every option, so that the run survives changes of defaults. */
+/** The command that replays a run. It lists every option, so that the run survives changes of defaults. */
 export function replayLine({ seed, options }: { readonly seed: number; readonly options: SimulationOptions }): string {
   const flags = FLAGS.map(([flag, of]) => [flag, of(options)]).filter(([, value]) => value !== undefined);
   return `npx varve torture sim --seed ${seed} ${flags.flat().join(' ')}`;

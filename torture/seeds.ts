@@ -26,7 +26,7 @@ export interface Played {
   readonly twice: number;
   readonly simulatedMs: number;
   readonly tookMs: number;
-  /** Total over all cores. */
+  /** CPU time, summed over all cores. */
   readonly cpuMs: number;
   readonly faults: number;
   readonly acknowledged: number;

@@ -52,7 +52,7 @@ export interface FailedRun {
   readonly struck: SimulationReport['struck'];
   /** The cluster's most recent events, one per line. */
   readonly log: readonly string[];
-  /** Where its timeline and its history are, if they were kept. */
+  /** The folder with the run's timeline and history, if they were kept. */
   readonly folder?: string;
   /** `simulateMachine` only: how often each failpoint had happened (`buggify`), by its name. */
   readonly failpoints?: Readonly<Record<string, number>>;

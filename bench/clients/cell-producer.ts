@@ -12,7 +12,7 @@ export class CellProducer implements TargetProducer {
   readonly #partitions: number;
   #sent = 0;
 
-  /** @param partitions used round-robin */
+  /** @param partitions the number of partitions, which are written round-robin */
   constructor(options: ProducerOptions, topic: string, partitions = 1) {
     this.acks = options.acks;
     this.#producer = new Producer(options);
@@ -44,7 +44,7 @@ export function producerOptions(cell: CellSettings, brokers: readonly string[], 
   };
 }
 
-/** Room for all records in flight with their overhead, and at least the default. */
+/** A producer buffer size that fits all records in flight with their overhead, and is at least the default. */
 export function bufferBytesFor(window: number, recordBytes: number): number {
   return Math.max(32 * 1024 * 1024, 2 * window * (recordBytes + 128));
 }

@@ -9,7 +9,7 @@ import { LocalClients } from './clients.js';
 
 const load = new ProcessLoad();
 let clients: LocalClients;
-/** Incomplete until the load is drained: records due in the measured interval may complete later. */
+/** The latency histogram is incomplete until the load is drained, since records due in the measured interval may complete later. */
 let latency = latencyHistogram();
 
 type Answers = { readonly [Q in keyof Questions]: (argument: never) => Promise<ReturnType<Questions[Q]>> };

@@ -67,14 +67,14 @@ export class ClientProcesses implements Clients {
   readonly #processes: readonly ClientProcess[];
   #parts: readonly DrainedPart[] = [];
   #ledger = new Ledger(0);
-  /** Empty until the load is drained. */
+  /** The latency histogram is empty until the load is drained. */
   readonly #latency = latencyHistogram();
 
   private constructor(processes: readonly ClientProcess[]) {
     this.#processes = processes;
   }
 
-  /** @param count processes, at most one per producer */
+  /** @param count the number of processes, at most one per producer */
   static async open(
     count: number,
     target: Target,

@@ -30,7 +30,7 @@ export function topicOf(flush: FlushMode): string {
 export interface LeaderCounters {
   /** The leader of partition 0. */
   readonly node: number;
-  /** Changes with every election. */
+  /** The Raft term, which changes with every election. */
   readonly term: number;
   readonly uptimeMs: number;
   readonly syncs: number;
@@ -40,9 +40,9 @@ export interface LeaderCounters {
 
 export interface TopicShape {
   readonly flush: FlushMode;
-  /** Default: 1. */
+  /** The number of partitions. Default: 1. */
   readonly partitions?: number;
-  /** Default: one on each node. */
+  /** The replication factor. Default: one replica on each node. */
   readonly replicas?: number;
 }
 
@@ -198,7 +198,7 @@ export class BenchCluster {
     };
   }
 
-  /** End of the committed records. */
+  /** The end offset of the partition's committed records. */
   async endOffset(topic: string, partition = 0): Promise<number> {
     return (await this.#orFail(this.#admin.listOffsets(topic, partition, 'latest'))).offset;
   }

@@ -5,7 +5,7 @@ import type { TopicReader } from './cluster.js';
 const GIVE_UP_MS = 30_000;
 /** After a failure, this long without a new record means that no more are coming. */
 const QUIET_MS = 300;
-/** Longer for acks=0, where the records in flight are unknown. */
+/** The quiet period is longer for acks=0, where the records in flight are unknown. */
 const QUIET_UNACKNOWLEDGED_MS = 600;
 /** Without a failure every record is expected, so a stalled disk must not be taken for a loss. */
 const QUIET_EXACT_MS = 20_000;

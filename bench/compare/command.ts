@@ -43,7 +43,7 @@ Exit code: 0 nothing is slower beyond the tolerance; 1 something is; 2 the files
     });
 }
 
-/** `10` or `10%` as 0.1. */
+/** Parses a tolerance: `10` and `10%` both give 0.1. */
 export function toleranceOf(text: string): number {
   const percent = named('--tolerance', () => parseNumber(text.replace(/%\s*$/, '')));
   if (percent < 100) return percent / 100;

@@ -44,13 +44,13 @@ interface Pair {
   readonly settings: CellSettings;
   readonly base: readonly number[];
   readonly next: readonly number[];
-  /** The same values by round number; some rounds may be missing. */
+  /** The log throughputs of both runs by round number; some rounds may be missing. */
   readonly byRound: readonly [base: ReadonlyMap<number, number>, next: ReadonlyMap<number, number>];
 }
 
 /** @param tolerance 0.1 accepts a slowdown of up to 10% */
 export function compareResults(base: BenchResult, next: BenchResult, tolerance: number): Comparison {
-  // Releases without light loads measured unbatched records without idempotence, which is other work.
+  // Releases without light loads measured unbatched records without idempotence, so those results are not comparable.
   const isComparable = ({ settings: { acks, batch } }: CellResult): boolean =>
     acks !== 'all' || batch !== 'record' || !base.lightLoads === !next.lightLoads;
   const { pairs, unmatched } = paired(base.cells.filter(isComparable), next.cells);
@@ -103,7 +103,7 @@ function reached(cell: CellResult): ReadonlyMap<number, number> {
   return new Map(rounds.map((one) => [one.round, Math.log(isLocal ? one.ratioToFloor! : one.recordsPerSecond)]));
 }
 
-/** Holm's step-down correction, in the order that was given. */
+/** Applies Holm's step-down correction to p-values, and returns them in the input order. */
 function holm(chancesGiven: readonly number[]): readonly number[] {
   const order = chancesGiven.map((_, i) => i).sort((a, b) => (chancesGiven[a] as number) - (chancesGiven[b] as number));
   const corrected = new Array<number>(chancesGiven.length);
@@ -129,9 +129,9 @@ function together(pairs: readonly Pair[]): Comparison['all'] {
   const base = levels(0);
   const next = levels(1);
   const ratio = Math.exp(median(next) - median(base));
-  // With two rounds each, identical builds fail to overlap one time in three.
+  // With two rounds each, the results of identical builds fail to overlap one time in three, so three rounds are required.
   if (base.length < 3 || next.length < 3) return { ratio, verdict: 'not distinguishable' };
-  // With three rounds each it is still one time in ten, so require significance too.
+  // With three rounds each, the results of identical builds still fail to overlap one time in ten, so require significance too.
   if (compareSamples(next, base).chance >= SIGNIFICANT_TOGETHER) return { ratio, verdict: 'not distinguishable' };
   if (Math.max(...next) < Math.min(...base)) return { ratio, verdict: 'slower' };
   return { ratio, verdict: Math.min(...next) > Math.max(...base) ? 'faster' : 'not distinguishable' };

@@ -51,7 +51,7 @@ export function checkSameWork(base: BenchResult, next: BenchResult): void {
   }
 }
 
-/** What may explain a difference besides the engine. */
+/** Lists differences between two runs, other than the engine, that may explain their results. */
 export function otherDifferences(base: BenchResult, next: BenchResult): string[] {
   return Object.entries({ ...MACHINE, ...TIMES }).flatMap(([name, title]) => {
     const [was, is] = [base, next].map(({ environment, plan }) => ({ ...plan, ...environment })[name] ?? 'unknown');

@@ -16,7 +16,7 @@ export interface FloorCluster {
   readonly servers: readonly ServerProcess[];
 }
 
-/** Starts a leader with two followers, or alone. */
+/** Starts the baseline's leader, either with two followers or alone. */
 export async function startFloor(
   storage: FloorStorage,
   folder: string,

@@ -28,7 +28,7 @@ interface SentRequest {
   readonly reject: (error: Error) => void;
 }
 
-/** Frames out, one count of frames back (u32, cumulative, wrapping). */
+/** The baseline's transport: it sends frames, and receives a cumulative count of stored frames (u32, wrapping). */
 class FloorTransport implements ProduceTransport {
   readonly #socket: Socket;
   readonly #requests: SentRequest[] = [];

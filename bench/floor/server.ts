@@ -21,7 +21,7 @@ export interface FloorServerOptions {
   readonly port: number;
   /** File to create and write into; undefined keeps bytes in memory. */
   readonly file?: string;
-  /** Set only for the leader. */
+  /** The followers' ports. Set only for the leader. */
   readonly followers?: readonly number[];
 }
 
@@ -49,7 +49,7 @@ class FloorStore {
     this.#pendingBytes += chunk.length;
   }
 
-  /** Call once per turn. */
+  /** Stores the pending bytes. Call once per event-loop turn. */
   commit(): void {
     if (this.#busy || this.#pendingBytes === 0) return;
     const chunks = this.#pending;
@@ -110,7 +110,7 @@ function follow(socket: Socket, file: string | undefined): void {
 class FloorClient {
   readonly #socket: Socket;
   readonly #ends: { readonly streamEnd: number; readonly frames: number }[] = [];
-  /** Frames that arrived whole. */
+  /** The number of frames received completely. */
   frames = 0;
   /** Pieces of the frame that is arriving. */
   pieces: Buffer[] = [];
@@ -170,7 +170,7 @@ class FloorClient {
   }
 }
 
-/** Majority of three: the second largest. */
+/** The highest value that a majority of three has reached, which is the second largest. */
 function majority(a: number, b: number, c: number): number {
   return Math.max(Math.min(a, b), Math.min(Math.max(a, b), c));
 }

@@ -8,7 +8,7 @@ import type { RecordSource } from '../payload/record-source.js';
 import { RingFile } from './ring-file.js';
 
 const RING_BYTES = 16 * 1024 * 1024;
-/** The loop is synchronous, and yields this often. */
+/** The write loop is synchronous, and yields to the event loop at this interval. */
 const SLICE_MS = 50;
 
 export interface SyncLoopResult {

@@ -58,7 +58,7 @@ async function knee(flags: CellFlags & { readonly p99: string }): Promise<void> 
 interface Found {
   readonly ratePerSecond: number | undefined;
   readonly isOpen: boolean;
-  /** Records per second with every window full. */
+  /** Records per second in a closed loop, with the maximum number of records in flight. */
   readonly fullPerSecond: number;
   readonly points: readonly RatePoint[];
 }

@@ -3,7 +3,7 @@ import { type BenchPlan, type CellSettings, cellsOf, gridOf } from '../plan/plan
 import type { RatePoint } from '../result/result.js';
 import type { MeasuredCell } from '../round/round.js';
 
-/** Fractions of the closed-loop throughput. */
+/** The loads at which a curve is measured, as fractions of the closed-loop throughput. */
 export const CURVE_LOADS = [0.1, 0.3, 0.5, 0.7, 0.85];
 
 /** The default setting, and those that give up the majority or the fsync. */
@@ -24,7 +24,7 @@ export function curveCells(plan: BenchPlan): CellSettings[] {
   return CURVES.flatMap(({ acks, flush }) => cells.find((cell) => cell.acks === acks && cell.flush === flush) ?? []);
 }
 
-/** Points are only plotted, so half of a cell's time is enough. */
+/** The points of a curve are only plotted, so each is measured for half the usual time. */
 export function pointPlan(plan: BenchPlan): BenchPlan {
   return { ...plan, seconds: plan.seconds / 2 };
 }

@@ -10,7 +10,7 @@ export interface KneeSearch<Point> {
 }
 
 export interface Knee {
-  /** Undefined if even the lowest rate misses the limit. */
+  /** The highest rate that meets the limit; undefined if even the lowest rate misses it. */
   readonly ratePerSecond: number | undefined;
   /** No rate failed, so the true maximum may be above `ratePerSecondMax`. */
   readonly isOpen: boolean;

@@ -5,11 +5,11 @@ export const ARRIVALS = ['constant', 'poisson', 'burst'] as const;
 export type Arrivals = (typeof ARRIVALS)[number];
 
 export interface OfferedRate {
-  /** Records, over all producers. */
+  /** Records per second, summed over all producers. */
   readonly perSecond: number;
   /** Records that are overdue by more than this are skipped, so no burst follows an outage. Default: none are. */
   readonly backlogMsMax?: number;
-  /** Default: 'constant'. */
+  /** The arrival pattern. Default: 'constant'. */
   readonly arrivals?: Arrivals;
 }
 

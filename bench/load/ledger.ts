@@ -3,9 +3,9 @@
  * record: the offset it was acknowledged at, or one of the marks below.
  */
 
-/** Sent, and no answer so far. */
+/** Marks a record that was sent and has no response yet. */
 const PENDING = -1;
-/** Answered with an error that says it was not appended, or that the outcome is unknown. */
+/** Marks a record whose send failed: it was not appended, or its outcome is unknown. */
 const FAILED = -2;
 /** Marks a record that was acknowledged without an offset (acks: 0, and the baselines). */
 const ACKNOWLEDGED = -3;
@@ -44,7 +44,7 @@ export class Ledger {
     return this.marks[producer]!.push(PENDING) - 1;
   }
 
-  /** offset −1: acknowledged without one. */
+  /** An offset of −1 means that the record was acknowledged without an offset. */
   acknowledge(producer: number, sequence: number, offset: number): void {
     this.acknowledged += 1;
     if (offset > this.highestOffset) this.highestOffset = offset;

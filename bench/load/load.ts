@@ -23,7 +23,7 @@ export interface Measured {
   readonly seconds: number;
   /** Records acknowledged inside the measured time. */
   readonly records: number;
-  /** Microseconds. Final once the load is drained: records due in the measured time may be answered later. */
+  /** Latencies in microseconds. Final once the load is drained, since records due in the measured interval may be acknowledged later. */
   readonly latency: hdr.Histogram;
   /**
    * Open loop: records that were due and not sent when the measured time ended. The measurement is invalid if they exceed the
@@ -39,7 +39,7 @@ const WARM_UP_TIMES = 3;
 /** Warm-up ends when two consecutive throughput samples differ by at most this fraction. */
 const STEADY = 0.25;
 const LATENCY_US_MAX = 120_000_000;
-/** The most unsent records counted per producer. With more, it has missed its rate whatever the latencies. */
+/** The maximum number of unsent records counted per producer. A producer with more has missed its rate, whatever the latencies. */
 const UNSENT_MAX = 1_000_000;
 
 export function latencyHistogram(): hdr.Histogram {
@@ -61,7 +61,7 @@ class LoadState {
   readonly latency = latencyHistogram();
   readonly ledger: Ledger;
   readonly timeline = new Timeline(performance.now());
-  /** False: send nothing new. */
+  /** Producers send no new records once this is false. */
   running = true;
   measuring = false;
   /** End of the measured interval. The latency of records due earlier counts, however late they complete. */
@@ -109,7 +109,7 @@ interface Slot {
   readonly done: (error: Error | null, offset: number) => void;
   sequence: number;
   dueMs: number;
-  /** Set only if the load has an observer. */
+  /** When the record was sent. Set only if the load has an observer. */
   sentMs: number;
 }
 

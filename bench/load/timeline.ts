@@ -24,7 +24,7 @@ export class Timeline {
     this.#counts[step] = (this.#counts[step] ?? 0) + 1;
   }
 
-  /** The whole steps within [fromMs, toMs); the figures count from `eventMs`. */
+  /** Returns the counts of the complete steps within [fromMs, toMs), with times relative to `eventMs`. */
   between(fromMs: number, toMs: number, eventMs: number = fromMs): TimelineFigures {
     const first = Math.max(0, Math.ceil((fromMs - this.#startMs) / TIMELINE_STEP_MS));
     const end = Math.max(first, Math.floor((toMs - this.#startMs) / TIMELINE_STEP_MS));

@@ -16,7 +16,7 @@ export interface Verification {
   readonly verified: number;
   /** Records that were acknowledged but are missing. */
   readonly lost: number;
-  /** Stored but never acknowledged, which is legal after a failure. */
+  /** Records that were stored but never acknowledged, which is legal after a failure. */
   readonly unacknowledged: number;
   readonly duplicates: number;
   /** Records stored after a later record of the same producer. */
@@ -29,7 +29,7 @@ export interface Verification {
   readonly misplaced: number;
   /** Offsets between the first and the last that no batch covers. */
   readonly holes: number;
-  /** The first few findings in words. */
+  /** Descriptions of the first few violations. */
   readonly findings: readonly string[];
 }
 
@@ -66,7 +66,7 @@ class RunTally {
     this.#highest.fill(-1);
   }
 
-  /** False when this run never sent such a record. */
+  /** Tallies a record that was read back. Returns false if this run never sent it. */
   add(offset: number, bytes: Buffer, start: number, { producer, sequence }: RecordIdentity): boolean {
     const seen = this.#seen[producer];
     if (seen === undefined || sequence >= seen.length) return false;
@@ -147,7 +147,7 @@ export class Verifier {
     for (const run of this.#runs) run.beginLog();
   }
 
-  /** Whole batches, in the order of the log. Checks their CRCs, then every record. */
+  /** Verifies the CRCs and then every record of whole batches, which must be given in log order. */
   addBatches(batches: readonly Buffer[]): void {
     for (const batch of batches) {
       try {
@@ -160,7 +160,7 @@ export class Verifier {
     }
   }
 
-  /** A record of the log. `addBatches` calls this for each record of each batch. */
+  /** Verifies one record of the log. `addBatches` calls this for each record of each batch. */
   addRecord(offset: number, bytes: Buffer, start: number, length: number): void {
     const count = this.#runs.length;
     for (let i = 0; i < count; i += 1) {

@@ -60,7 +60,7 @@ function mountOf(folder: string): Mount | undefined {
   return best;
 }
 
-/** `vda, 252 GiB, write back`: what the kernel says of the device. */
+/** The kernel's description of a block device, such as `vda, 252 GiB, write back`. */
 function diskOf(device: string): string | undefined {
   const name = device.replace('/dev/', '');
   const read = (file: string) => readLines(`/sys/class/block/${name}/${file}`)[0];

@@ -3,9 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { quantile } from '../../harness/statistics.js';
 
 const TIMERS = 41;
-/**
- * A late timer sends the records due meanwhile as a burst. Below this, the error is about a tenth of a typical open-loop latency.
- */
+/** A late timer sends the records due meanwhile as a burst. Below this delay, the error is about a tenth of a typical open-loop latency. */
 const LATE_MS = 2;
 
 /** How late a 1 ms timer fires. */
@@ -24,7 +22,7 @@ export async function readTimers(): Promise<TimerReading> {
   return { medianMs: quantile(late, 0.5), p90Ms: quantile(late, 0.9) };
 }
 
-/** Why latencies at a given rate are not to be trusted here; undefined when there is no reason. */
+/** A warning if late timers make fixed-rate latencies unreliable on this machine; otherwise undefined. */
 export function timerDoubt({ p90Ms }: TimerReading): string | undefined {
   if (p90Ms <= LATE_MS) return undefined;
   return `Timers fire up to ${p90Ms.toFixed(1)} ms late, so latencies at a fixed rate are too high by that much`;

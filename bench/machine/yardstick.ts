@@ -10,7 +10,7 @@ import { quantile, sum } from '../../harness/statistics.js';
 
 const BLOCK_BYTES = 4096;
 const SYNCS = 31;
-/** On a slow disk, a reading has fewer fsyncs. */
+/** The minimum number of fsyncs in a latency measurement, which takes fewer samples on a slow disk. */
 const SYNCS_MIN = 3;
 const READING_MS = 20;
 
@@ -20,7 +20,10 @@ export interface YardstickReading {
   readonly maxMs: number;
 }
 
-/** Blocks the event loop: some milliseconds on a good disk. Its file stays in `folder` for the next reading. */
+/**
+ * Measures fsync latency, blocking the event loop for some milliseconds on a good disk. The test file stays in `folder` for the next
+ * measurement.
+ */
 export function readYardstick(folder: string): YardstickReading {
   const path = join(folder, 'yardstick');
   if (!existsSync(path)) writeFileSync(path, Buffer.alloc(BLOCK_BYTES * SYNCS), { flush: true });
@@ -62,7 +65,7 @@ export function fileSystemOf(folder: string): string {
 /** No real fsync is faster than this: a good NVMe drive with a capacitor takes about 0.02 ms. */
 const FAKE_SYNC_MS = 0.008;
 
-/** Why nothing durable can be claimed here; empty when there is no reason. */
+/** Reasons to doubt that fsync is durable on this file system; empty if there are none. */
 export function durabilityDoubts(fileSystem: string, reading: YardstickReading): string[] {
   const doubts: string[] = [];
   if (fileSystem === 'tmpfs' || fileSystem === 'ramfs') {

@@ -28,7 +28,7 @@ type Open = (address: string) => Promise<ChannelModel>;
 interface Load {
   readonly name: string;
   readonly atOnce: number;
-  /** @returns one operation */
+  /** @returns a function that performs one operation of the load */
   prepare(deployment: Deployment, open: Open): Promise<() => Promise<unknown>>;
 }
 

@@ -25,10 +25,10 @@ import { varveAmqp } from '../peers/varve-brokers.js';
 const PERF_TEST = mavenPackage('perf-test-2.22.1', ['com.rabbitmq:perf-test:2.22.1']);
 const CPU_SHARE_MAX = 1 / 3;
 const INTERVAL = /received: (\d+) msg\/s.*?consumer latency:? ([\d/]+) µs/;
-/** Index in min/median/75th/95th/99th/max. */
+/** The position of p99 in PerfTest's latency output: min/median/75th/95th/99th/max. */
 const P99_AT = 4;
 
-/** Each queue has one producer and one consumer. `speedUp` is the target. */
+/** Each queue has one producer and one consumer. `speedUp` is the speed-up over RabbitMQ that Varve aims for. */
 const LOADS = [
   { queues: 1, speedUp: 3, flags: '--confirm 1000 --qos 1000 --multi-ack-every 100' },
   { queues: 100, speedUp: 2, flags: '--confirm 20 --qos 50 --multi-ack-every 10' },
@@ -42,7 +42,7 @@ interface Sample {
   /** CPU time per message. */
   readonly serverUs: number;
   readonly clientUs: number;
-  /** From publishing to delivery. */
+  /** The p99 latency from publish to delivery. */
   readonly p99Ms: number;
 }
 
@@ -73,7 +73,7 @@ async function deleteQueues(address: string, count: number): Promise<void> {
   await connection.close();
 }
 
-/** @param rate of all producers together; default: no limit */
+/** @param rate messages per second of all producers together; default: no limit */
 async function perfTest(
   { address, servers }: Deployment,
   load: Load,

@@ -71,13 +71,13 @@ async function link(workspace: Workspace): Promise<void> {
   report('link, Mbit/s', 8 * 50 * (await repeat(() => echo(Buffer.alloc(50e6)))).perSecond, cloud.linkMbps);
 }
 
-/** Client to leader, leader to follower, the follower's fsync, and back. The leader's own fsync overlaps. */
+/** Measures one writer's latency: client to leader, leader to follower, the follower's fsync, and back. The leader's own fsync overlaps. */
 async function oneWriter({ folder, cleanup }: Workspace): Promise<void> {
   const cluster = await BenchCluster.start({ folder: join(folder, 'cluster'), cleanup }, cloud);
   const producers = Array.from({ length: 8 }, () => new Producer({ brokers: cluster.brokers }));
   const write = (producer: Producer, ms?: number) =>
     repeat(() => producer.send({ topic: topicOf('sync'), value: 'x' }), ms);
-  // One writer alone would take minutes to get the nodes' code compiled.
+  // Warm up with many producers: one writer alone would take minutes to get the nodes' code JIT-compiled.
   await Promise.all(producers.map((producer) => write(producer, 12_000)));
   report('acks=all, flush=sync, ms', (await write(producers[0]!)).p50Ms, 2 * cloud.roundTripMs + cloud.fsyncMs, 0.3);
   await Promise.all(producers.map((producer) => producer.close()));

@@ -10,9 +10,9 @@ import type { Workspace } from '../machine/workspace.js';
 
 export const TOPIC = 'groups';
 const POLL_MS = 100;
-/** Short, so that leadership is balanced quickly. */
+/** The leader balancing delay is short, so that leadership is balanced quickly. */
 const BALANCE_AFTER_MS = 2000;
-/** Longer than the time between two checkpoints. */
+/** Nodes count as settled after this long without a log line. It exceeds the checkpoint interval. */
 const SETTLED_MS = 7000;
 const READY = '"msg":"ready"';
 

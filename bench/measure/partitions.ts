@@ -19,7 +19,7 @@ const IDLE_MS = 10_000;
 const RECORDS = 100_000;
 /** Time between two records of one partition in `pauses`. */
 const INTERVAL_MS = 20;
-/** After a fault: long enough for a restarted node to get its leaderships back. */
+/** The wait after a fault, long enough for a restarted node to get its leaderships back. */
 const CALM_MS = 3000;
 const STOP_MS = 30_000;
 
@@ -27,7 +27,7 @@ interface Measurement {
   readonly partitions: number;
   readonly rounds: number;
   warmUp?(cluster: GroupCluster, producer: Producer): Promise<unknown>;
-  /** @param node this round's victim @returns figures by name */
+  /** @param node the node that this round stops or kills @returns the measured values by name */
   round(cluster: GroupCluster, producer: Producer, node: ServerProcess): Promise<Record<string, number>>;
 }
 

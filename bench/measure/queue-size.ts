@@ -22,11 +22,11 @@ const BURST = 2000;
 const SAMPLE_MS = 100;
 
 interface SizeScenario {
-  /** Messages or queues. */
+  /** The number of messages or queues. */
   readonly count: number;
   readonly limit: readonly ['memory' | 'disk', bytes: number];
   fill(engine: QueueEngine, count: number): Promise<unknown>;
-  /** Runs after the restart. */
+  /** Verifies the stored data after the restart. */
   check(engine: QueueEngine, count: number): Promise<void>;
 }
 
@@ -68,7 +68,7 @@ const SCENARIOS: Readonly<Record<string, SizeScenario>> = {
     },
   },
   'old-message': {
-    /** 5 GB. */
+    /** This many messages make 5 GB. */
     count: 305_176,
     limit: ['disk', 1024 * MIB],
     async fill(engine, count) {

@@ -60,7 +60,7 @@ function jsonError(text: string): string | undefined {
   }
 }
 
-/** The values at one depth, as written but for whitespace. Parsing and printing them would round 64-bit ids. */
+/** Extracts the JSON values at one nesting depth verbatim, except for whitespace. Parsing and printing them would round 64-bit ids. */
 function jsonValues(text: string, depth: 0 | 1): string[] {
   const values: string[] = [];
   const tokens: string[] = [];
@@ -74,7 +74,7 @@ function jsonValues(text: string, depth: 0 | 1): string[] {
   return tokens.length === 0 ? values : [...values, tokens.join('')];
 }
 
-/** Rows as they are written. A quote opens a field only at its start (RFC 4180), after a comma, semicolon or tab. */
+/** Splits CSV text into verbatim rows. A quote opens a field only at its start (RFC 4180), after a comma, semicolon or tab. */
 function csvRows(text: string, path: string): string[] {
   const rows: string[] = [];
   let start = 0;

@@ -37,7 +37,7 @@ export interface RecordIdentity {
 
 /** The bodies of all records: that of record `n` is `bodyBytes(n)` bytes of `bytes` from `start(n)` on. */
 export interface RecordTemplates {
-  /** Header included; the mean where sizes vary. */
+  /** The record size including the header; the mean if sizes vary. */
   readonly recordBytes: number;
   readonly maxRecordBytes: number;
   /** Records in one pass over `bytes`. */
@@ -51,7 +51,7 @@ export function loadEvents(file?: string): string[] {
   return readEvents(file).events;
 }
 
-/** Eight hex digits that differ for each number of one seed. */
+/** A run's id: eight hex digits that differ for each run number of one seed. */
 export function runIdentity(seed: number, run: number): string {
   return ((new Prng(seed).below(2 ** 32) + run) >>> 0).toString(16).padStart(8, '0');
 }
@@ -123,7 +123,7 @@ export function makeTemplates(
     recordBytes,
     maxRecordBytes: recordBytes,
     count: stream.length / body,
-    // The last slice continues at the beginning.
+    // The last slice wraps around to the start of the payload.
     bytes: Buffer.concat([stream, stream.subarray(0, body)]),
     start: (n) => (n * body) % stream.length,
     bodyBytes: () => body,

@@ -9,11 +9,11 @@ import { readEvents } from './events-file.js';
 import { makeTemplates, RecordSource, type RecordTemplates, wholeEventTemplates } from './record-source.js';
 
 export interface RecordsPlan {
-  /** Default: the events that ship with the package. */
+  /** The file of events from which records are built. Default: the events that ship with the package. */
   readonly payloadFile?: string;
   /** One record per event of the file, instead of slices of one size. */
   readonly wholeEvents?: boolean;
-  /** Instead of events: generated text with this zstd compression ratio. */
+  /** If set, records are generated text with this zstd compression ratio instead of events. */
   readonly compressible?: number;
   /** Batch sizes: no part of the payload repeats within the largest. */
   readonly batch?: readonly ('record' | number)[];
@@ -100,7 +100,7 @@ async function generated(ratio: number, recordBytes: number, batchBytes: number)
   return { ...templates, figures: { recordBytes, sourceRatio: ratio, recordsRatio, isExtended: false } };
 }
 
-/** @param make records whose compression ratio falls as the argument grows from 0 to 1 */
+/** @param make builds records whose compression ratio falls as its argument grows from 0 to 1 */
 async function bisect(ratio: number, make: (part: number) => RecordTemplates): Promise<RecordTemplates> {
   let [low, high] = [0, 1];
   for (let step = 0; step < BISECTION_STEPS; step += 1) {
@@ -121,7 +121,7 @@ function recordsRatioOf(templates: RecordTemplates): Promise<number> {
   });
 }
 
-/** @param sampleAt a sample from this part (0 to 1) of the data */
+/** @param sampleAt returns a sample at a relative position (0 to 1) in the data */
 async function ratioOf(sampleAt: (at: number) => Buffer): Promise<number> {
   let [plain, compressed] = [0, 0];
   for (let i = 0; i < SAMPLES; i += 1) {

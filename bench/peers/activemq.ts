@@ -33,7 +33,7 @@ export const jmsRow = (name: string): Row => ({
 });
 const rows = (): Row[] => [{ ...jmsRow('ActiveMQ, KahaDB'), isDefault: true }];
 
-/** @param home the folder of its package @returns the `host:port` of its connectors, once they listen */
+/** @param home the folder in which ActiveMQ is installed @returns the `host:port` of ActiveMQ's connectors, once they listen */
 export async function startActiveMq(
   home: string,
   { folder, cleanup, disks }: Pick<PeerContext, 'folder' | 'cleanup' | 'disks'>,

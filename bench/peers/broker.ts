@@ -25,9 +25,9 @@ export interface Deployment {
   readonly address: string;
   /** The other nodes' addresses, for a client that does not discover them. */
   readonly otherAddresses?: readonly string[];
-  /** One per node. Empty if the user runs them. */
+  /** The server processes, one per node. Empty if the user runs the servers. */
   readonly servers: readonly ServerProcess[];
-  /** Goes before the driver's command, for servers that can only be reached from their network namespace. */
+  /** A command prefix for the load driver, for servers that can only be reached from their network namespace. */
   readonly launcher?: readonly string[];
   /** The server's version, for systems whose protocol does not report it. */
   readonly version?: string | undefined;
@@ -39,7 +39,7 @@ export interface Deployment {
 
 export interface Broker {
   readonly name: string;
-  /** Default 'peer'. */
+  /** The system's role in the comparison. Default: 'peer'. */
   readonly role?: Contender['role'];
   readonly addressHelp?: string;
   /** What `--install` installs. Varve's own listeners have none. */
@@ -53,19 +53,19 @@ export interface Broker {
   find(): string | undefined;
   /** Starts the servers. They need not be ready when it resolves. */
   start(path: string, context: PeerContext): Promise<readonly Deployment[]>;
-  /** Servers that the user runs. */
+  /** Describes a deployment of servers that the user runs. */
   external(address: string): Deployment;
 }
 
 /** A topic of a system with a load driver. */
 export interface DriverLog extends EmptyLog {
-  /** @param shape fields of the driver's `start` */
+  /** @param shape the fields of the load driver's `start` request */
   start(shape: Fields, source: RecordSource): Promise<RunningLoad>;
-  /** Reads the whole topic repeatedly. @param fields of the driver's `consume` */
+  /** Reads the whole topic repeatedly. @param fields the fields of the load driver's `consume` request */
   consume(fields: Fields): Promise<RunningLoad>;
-  /** Starts a load that lives through faults. @param rate records per second */
+  /** Starts a load that keeps running during faults. @param rate records per second */
   track(rate: number, source: RecordSource): Promise<void>;
-  /** Any other request about this topic. */
+  /** Sends any other request about this topic to the load driver. */
   request(name: string, fields?: Fields): Promise<Reply>;
 }
 

@@ -41,7 +41,7 @@ interface PeersFlags {
   readonly keep?: boolean;
   readonly json?: string;
   readonly markdown?: string;
-  /** Addresses, by the names of peers. */
+  /** Server addresses, by peer name. */
   readonly [peer: string]: unknown;
 }
 
@@ -129,7 +129,7 @@ Exit code: 0 done; 1 a system broke its guarantee, or the run or an installation
     });
 }
 
-/** One failure does not stop the others. */
+/** Installs each peer, continuing after a failed installation. */
 function installPeers(names: readonly string[]): void {
   const failures: string[] = [];
   const installed: string[] = [];

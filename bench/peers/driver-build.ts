@@ -6,7 +6,7 @@ import { packageRoot } from '../../harness/package-root.js';
 import { fetchJars, GO, JAVA, type Package, runTool } from './install.js';
 
 const HISTOGRAM = 'org.hdrhistogram:HdrHistogram:2.2.2';
-/** The throughput collector, with a heap that does not have to grow during a measurement. */
+/** JVM flags: the throughput collector, and a heap that does not have to grow during a measurement. */
 const JVM_FLAGS = ['-XX:+UseParallelGC', '-Xms512m'];
 
 export interface DriverPackage extends Package {

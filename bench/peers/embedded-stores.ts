@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { packageRoot } from '../../harness/package-root.js';
 
 export interface OpenStore {
-  /** One durable transaction of these values. Synchronous inside where that is the store's fastest way. */
+  /** Writes the values in one durable transaction, synchronously if that is the store's fastest way. */
   commit(values: readonly Buffer[]): Promise<unknown>;
   close(): unknown;
 }
@@ -78,7 +78,7 @@ export const EMBEDDED_STORES: readonly EmbeddedStore[] = [
   },
 ];
 
-/** The stores that are there, installing them if need be. `say` gets one line per thing that takes time or fails. */
+/** Returns the available embedded stores, installing them if necessary. `say` gets a line for each step that is slow or fails. */
 export function findStores(say: (line: string) => void): EmbeddedStore[] {
   if (!existsSync(join(FOLDER, 'node_modules', 'lmdb'))) {
     say(

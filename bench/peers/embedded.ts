@@ -35,7 +35,7 @@ function peerContender(store: EmbeddedStore, folder: string): Contender {
   return { ...SHARED, name: store.name, settings: store.settings, role: 'peer', open };
 }
 
-/** Varve's row of this class: the store in this process, without a node or a network. */
+/** Varve's entry among the embedded stores: its store in this process, without a node or a network. */
 async function varveContender(folder: string): Promise<{ contender: Contender; close: () => Promise<void> }> {
   const store = await openStore(join(folder, 'varve'), { create: true });
   const log = await store.openLog('records', 0);

@@ -8,7 +8,7 @@ import { findInstalled, goPackage } from './install.js';
 
 const NODES = 3;
 const SERVER = goPackage('etcd', '3.7.5', 'go.etcd.io/etcd/server/v3', 'etcd');
-/** A long run writes more than the default of 2 GiB. */
+/** etcd's storage quota is raised, because a long run writes more than the default of 2 GiB. */
 const QUOTA_BYTES = 8 * 2 ** 30;
 
 function rows(info: Reply): Row[] {

@@ -2,7 +2,7 @@
 import type { SendCallback } from '../../src/client/options.js';
 import type { TargetProducer } from '../load/target.js';
 
-/** Resolves when the records have the durability of the row. */
+/** Writes records, and resolves when they are as durable as the benchmarked setting promises. */
 export type Commit = (values: readonly Buffer[]) => Promise<unknown>;
 
 export class GroupingProducer implements TargetProducer {

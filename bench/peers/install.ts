@@ -28,10 +28,10 @@ const CONDA: Toolchain = { programs: ['micromamba'], install: 'install micromamb
 
 /** Something that is downloaded or compiled into one folder of the cache. */
 export interface Package {
-  /** Relative to the cache. It changes with the version. */
+  /** The package's folder, relative to the cache. The name changes with the version. */
   readonly folder: string;
   readonly toolchain: Toolchain;
-  /** Fills an empty folder. */
+  /** Downloads or compiles the package into an empty folder. */
   build(folder: string): void;
 }
 

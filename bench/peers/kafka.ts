@@ -15,7 +15,7 @@ import { placeData, startServer } from './server.js';
 
 const VERSION = '4.4.0';
 const NODES = 3;
-/** Any base64-encoded UUID will do. */
+/** Kafka accepts any base64-encoded UUID as its cluster id. */
 const CLUSTER_ID = 'dmFydmUtYmVuY2gtcGVlcg';
 /** The heap and collector settings of Kafka's own start script. */
 const JVM_FLAGS = [
@@ -104,7 +104,7 @@ export const kafka: Broker = {
   server: SERVER,
   alternative: 'unpack a Kafka release and set KAFKA_HOME',
   driver: () => javaDriver(['Kafka'], [`org.apache.kafka:kafka-clients:${VERSION}`]),
-  // Four JVMs on two cores keep compiling for about four minutes. The three rows share that time.
+  // Four JVMs on two cores keep JIT-compiling for about four minutes. Kafka's three configurations share that warm-up.
   warmUpFactor: 9,
   find: findJars,
 

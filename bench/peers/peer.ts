@@ -1,8 +1,9 @@
 /**
- * What the benchmark needs of another system: where its servers are, and the ways of writing to it that are worth a row.
+ * What the benchmark needs to know of another system: where its servers are, and which write configurations get a row in the result
+ * table.
  *
- * Rows are compared only where an acknowledgement means the same. What it means is stated here for each row, from the
- * system's documentation, and checked while it runs (sync-check.ts).
+ * Rows are compared only if their acknowledgements give the same guarantee. Each row states its guarantee, from the system's
+ * documentation, and the benchmark checks it at run time (sync-check.ts).
  */
 import type { Cleanup } from '../../harness/cleanup.js';
 import type { Disk } from '../../harness/cluster/launcher.js';
@@ -28,11 +29,11 @@ export interface Subject {
   processes(): readonly (readonly number[])[];
   /** The load driver's process. Default: the benchmark's own. */
   readonly clientPid?: number;
-  /** An empty log, queue or stream. */
+  /** Creates an empty log, queue or stream. */
   open(): Promise<EmptyLog>;
 }
 
-/** A row of the table. */
+/** One configuration of a system, which is a row of the result table. */
 export interface Contender extends Subject {
   readonly ack: AckClass;
   /** The configuration, in the system's own terms. */
@@ -45,7 +46,7 @@ export interface Contender extends Subject {
   readonly warmUpFactor?: number;
 }
 
-/** Milliseconds since 1970, with their fraction. */
+/** A time interval, in fractional milliseconds since 1970. */
 export interface Span {
   readonly start: number;
   readonly end: number;
@@ -85,7 +86,7 @@ export interface PeerContext {
   readonly cleanup: Cleanup;
   /** The address of external servers; if undefined, servers are started. */
   readonly address?: string | undefined;
-  /** One for each node, if their power is to be cut. */
+  /** One disk per node, if power cuts are to be simulated. */
   readonly disks?: readonly Disk[] | undefined;
   /** Prints a progress message. */
   readonly say: (line: string) => void;
@@ -105,9 +106,9 @@ export interface Peer {
   readonly name: string;
   /** Help for the peer's address flag; undefined if it has no servers. */
   readonly addressHelp?: string;
-  /** Undefined when the peer can be measured here. With `isExternal` the user runs the servers, so only the client is needed. */
+  /** Why the peer cannot be measured here; undefined if it can. With `isExternal` the user runs the servers, so only the client is needed. */
   missing(isExternal: boolean): MissingPeer | undefined;
-  /** Downloads or builds its server and client. */
+  /** Downloads or builds the peer's server and client. */
   install?(say: (line: string) => void): void;
   start(context: PeerContext): Promise<StartedPeer>;
 }

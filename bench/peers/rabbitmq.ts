@@ -143,7 +143,7 @@ export const rabbitmq: Broker = {
       await untilReady(name, servers, () => reach(ports.amqp));
     }
     const [address, ...otherAddresses] = nodes.map(({ amqp }) => `amqp://guest:guest@127.0.0.1:${amqp}`);
-    // By default a queue starts out on the node of the connection that declares it.
+    // By default a queue's first leader is on the node of the connection that declares it.
     const leader = async (): Promise<number> => 0;
     return [{ address: address!, otherAddresses, servers, leader, rows: (info) => rows(info, nodes[0]!.stream) }];
   },

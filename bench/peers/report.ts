@@ -141,7 +141,7 @@ function loadName(load: LoadShape): string {
   return isOneAtATime(load) ? 'one record at a time' : `${bytes(load.recordBytes)} records`;
 }
 
-/** Each of Varve's listeners beside the replicated rows of the system whose client it was measured with. */
+/** Compares each of Varve's protocol listeners with the replicated configurations of the system whose client it was measured with. */
 export function listenerSentences(result: PeersResult): string[] {
   const { contenders, plan } = result;
   return contenders
@@ -175,7 +175,7 @@ export function peersSentences(result: PeersResult): string[] {
       compared += 1;
       const { median, min, max } = beside.times;
       const what = loadName(load);
-      // Five rounds are few for the test: a system that won every round must not be listed as a tie.
+      // Five rounds give the significance test little power, so a system that won every round is not listed as a tie.
       if (beside.verdict === 'the other' || max < 1) {
         const doubt = beside.verdict === 'the other' ? '' : ', in every round but not statistically significant';
         sentences.push(

@@ -33,13 +33,13 @@ export interface Figures extends LatencyMs, Partial<TailFigures> {
   readonly deviceBytesPerByte?: number;
   /** Sustained loads only: records deleted by retention so far. */
   readonly deletedRecords?: number;
-  /** Set for sustained loads at a fixed rate. */
+  /** The offered rate in records per second. Set only for sustained loads at a fixed rate. */
   readonly offeredPerSecond?: number;
   /** CPU time per record, summed over all nodes. Absent for libraries and for servers that the user runs. */
   readonly serverCpuUs?: number;
   /** CPU time per record of the process that sends the records. */
   readonly clientCpuUs?: number;
-  /** Resident memory of the largest server process, without mapped files. Absent where `serverCpuUs` is. */
+  /** Resident memory of the largest server process, without mapped files. Absent whenever `serverCpuUs` is absent. */
   readonly nodeBytes?: number;
 }
 
@@ -53,7 +53,7 @@ export interface ContenderResult extends Pick<Contender, 'name' | 'ack' | 'setti
   readonly version: string;
   /** The client library and its version, for peers with a load driver. */
   readonly client?: string;
-  /** Absent if strace could not attach. */
+  /** The result of the fsync check. Absent if strace could not attach. */
   readonly syncs?: SyncCheck;
   /** The rounds of each load, in the order of the plan's loads. */
   readonly rounds: readonly (readonly PeerRound[])[];
@@ -79,7 +79,7 @@ export function isOneAtATime(load: LoadShape): boolean {
   return load.producers * load.window === 1;
 }
 
-/** Varve's row with the same meaning of an acknowledgement. */
+/** The result of Varve's configuration with the same acknowledgement guarantee as `contender`. */
 export function varveBeside(result: PeersResult, contender: ContenderResult): ContenderResult | undefined {
   return result.contenders.find((other) => other.role === 'varve' && other.ack === contender.ack);
 }
@@ -90,7 +90,7 @@ export interface Beside {
   readonly verdict: 'Varve' | 'the other' | 'not distinguishable';
 }
 
-/** Undefined where one of the two was not measured, or the contender is Varve. */
+/** Compares a contender with Varve. Undefined if either was not measured, or the contender is Varve. */
 export function besideVarve(
   result: PeersResult,
   contender: ContenderResult,

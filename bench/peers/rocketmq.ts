@@ -76,7 +76,7 @@ export const rocketmq = {
   alternative: 'give the address of a running one',
   driver() {
     const driver = javaDriver(['Rocketmq'], [CLIENT]);
-    // The client would log into the user's home.
+    // By default the RocketMQ client would write its logs into the user's home directory.
     return {
       ...driver,
       command: (folder) => ['env', `JDK_JAVA_OPTIONS=-Duser.home=${folder}`, ...driver.command(folder)],

@@ -1,4 +1,4 @@
-/** The same load on one system after another, Varve among them, after a check of what their acknowledgements mean. */
+/** Runs the same load on one system after another, including Varve, after checking what their acknowledgements guarantee. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { VarveError } from '../../src/errors.js';
@@ -29,14 +29,14 @@ const ATTEMPT_MS = 180_000;
 /** An fsync slower than this means that the disk is in a slow phase. */
 const SLOW_SYNC_MS = 0.3;
 
-/** A row and its results so far. */
+/** A benchmarked configuration and its results so far. */
 interface Entrant {
   readonly peer: string;
   readonly started: StartedPeer;
   readonly contender: Contender;
   syncs?: SyncCheck;
   readonly rounds: PeerRound[][];
-  /** A failed row is not measured again. */
+  /** A configuration that failed is not measured again. */
   failed: boolean;
 }
 
@@ -106,7 +106,7 @@ export class PeersRun {
       say(`starting ${peer.name}…`);
       await this.#start(peer);
     }
-    // Rows that are compared run next to each other.
+    // Configurations that are compared with each other run consecutively.
     const classes = Object.keys(ACK_CLASSES) as AckClass[];
     this.#entrants.sort((a, b) => classes.indexOf(a.contender.ack) - classes.indexOf(b.contender.ack));
   }
@@ -171,7 +171,7 @@ export class PeersRun {
     }
   }
 
-  /** @param index into the plan's loads */
+  /** @param index an index into the plan's loads */
   #step(entrant: Entrant, index: number): Step {
     const load = this.#plan.loads[index]!;
     const name = `${entrant.contender.name}, ${load.recordBytes} B`;

@@ -1,6 +1,6 @@
 /**
- * Measures and strikes one system. strike-run.ts starts this program in namespaces of its own, so that the firewall is its own, and its
- * servers and mounts end with it. It sends its rows to its parent after every step.
+ * Measures one system and injects faults into it. strike-run.ts starts this program in its own namespaces, so that it has a private
+ * firewall, and its servers and mounts end with it. It sends its results to its parent after every step.
  */
 import { join } from 'node:path';
 import { loopDevices } from '../../harness/power/power-supply.js';
@@ -63,12 +63,12 @@ function withServers(
   }).catch((error: Error) => send({ failure: `${step} failed: ${error.message}` }));
 }
 
-/** Each row alone, in a closed loop on a new topic. */
+/** Measures each configuration on its own, in a closed loop on a new topic. */
 async function measureSpeed({ session }: Target, workspace: Workspace): Promise<void> {
   const { options, ...shape } = load ?? { producers: 1, window: 1000, options: {} };
   const measure = async (row: StrikeRow, timing: Timing): Promise<number> => {
     const subject = session.subject({ name: row.settings, options: { ...row.options, ...options } });
-    // Stored records are not checked, since some rows guarantee nothing.
+    // Stored records are not checked, since some configurations guarantee nothing.
     const log = await subject.open();
     const { figures } = await measureLoad(subject, await log.start(shape, source), timing);
     await log.remove();
@@ -113,7 +113,7 @@ async function strikeAll(target: Target, due: Fault[], repeated: Set<Fault>): Pr
 
 await send({ rows: results });
 if (job.seconds > 0) await withServers('the speed measurement', false, measureSpeed);
-// JVMs restart sooner without their optimizing compiler, which the load of a strike does not need.
+// JVMs restart sooner without their optimizing compiler, which the light load of a fault test does not need.
 process.env['JAVA_TOOL_OPTIONS'] = `${process.env['JAVA_TOOL_OPTIONS'] ?? ''} -XX:TieredStopAtLevel=1`;
 const due = [...job.faults];
 const repeated = new Set<Fault>();

@@ -13,7 +13,7 @@ const nameOf = ({ title, settings }: RowResult): string => `${title}, ${settings
 const counted = (strikes: readonly Strike[]) =>
   strikes.filter((one) => one.outcome === 'counted') as (Strike & Counts)[];
 const worstOf = (strikes: readonly Strike[]) => counted(strikes).sort((a, b) => b.lost - a.lost)[0];
-/** The fault was applied, but its loss is not known. */
+/** Finds a fault that was injected, but whose record loss could not be counted. */
 const unfinished = (strikes: readonly Strike[]): Strike | undefined =>
   strikes.find(({ outcome }) => outcome !== 'counted' && outcome !== 'not applied');
 
@@ -112,7 +112,7 @@ export function brokenPromises({ rows }: StrikesResult): string[] {
   );
 }
 
-/** False if the benchmark failed, the loss of a fault is not known, or a promise was broken for no known reason. */
+/** False if the benchmark failed, the record loss of a fault is unknown, or a documented guarantee was violated for no known reason. */
 export function isClean(result: StrikesResult): boolean {
   const isExpected = ({ promise, strikes }: RowResult): boolean =>
     counted(strikes).every(

@@ -1,4 +1,4 @@
-/** The result of `varve bench peers --faults`, as its JSON file has it, and how a strike is judged. */
+/** The JSON result of `varve bench peers --faults`, and how the outcome of an injected fault is judged. */
 import type { Fault } from '../plan/fault.js';
 import type { Environment } from '../result/result.js';
 
@@ -20,9 +20,9 @@ export interface Counts {
   /** Records that were acknowledged and not read back intact. */
   readonly lost: number;
   readonly duplicates: number;
-  /** Read back with bytes that were never sent. */
+  /** Records that were read back with bytes that were never sent. */
   readonly corrupt: number;
-  /** From the fault until the first acknowledgement of a record that was sent after it, and kept. */
+  /** Time from the fault until the first acknowledgement of a record that was sent after it and not lost. */
   readonly resumeMs: number;
 }
 
@@ -71,7 +71,7 @@ export interface StrikeTimes {
   /** When the disks were synced. Later records are at risk. */
   readonly loadedFrom: number;
   readonly struckAt: number;
-  /** When the victims had exited. */
+  /** When the killed servers had exited. */
   readonly deadAt: number;
 }
 
@@ -81,7 +81,7 @@ export function judge({ times, found }: Audit, { loadedFrom, struckAt, deadAt }:
     .map(([sentAt, at], sequence) => ({ sentAt, at, isKept: kept.has(sequence) }))
     .filter(({ at }) => at > 0);
   const lost = acknowledged.filter(({ isKept }) => !isKept).length;
-  // A loss is a fact in any case, but its absence means something only if records were at risk.
+  // Lost records always count, but finding no loss is meaningful only if some records were at risk.
   if (lost === 0 && !acknowledged.some(({ at }) => at >= loadedFrom && at <= struckAt)) {
     return { outcome: 'not applied', why: 'no record was acknowledged in the load before the fault' };
   }
@@ -103,7 +103,7 @@ export function judge({ times, found }: Audit, { loadedFrom, struckAt, deadAt }:
   };
 }
 
-/** A fault that missed only some rows has done no harm. */
+/** Whether the servers can be reused for the next fault. A fault that merely missed some configurations has not damaged them. */
 export function leavesServersWhole(verdicts: readonly Verdict[]): boolean {
   const outcomes = verdicts.map(({ outcome }) => outcome).filter((outcome) => outcome !== 'not applied');
   return outcomes.length > 0 && outcomes.every((outcome) => outcome === 'counted');

@@ -26,7 +26,7 @@ export interface StrikesOptions extends Pick<StrikeJob, 'folder' | 'faults' | 's
   /** An earlier result, whose rows are kept for systems that do not run now. */
   readonly earlier: StrikesResult | undefined;
   readonly cleanup: Cleanup;
-  /** Called after every measurement and strike. */
+  /** Called after every measurement and every injected fault. */
   readonly save: (result: StrikesResult) => void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The systems that `varve bench peers --faults` strikes: their settings, and what their own documentation promises for each.
- * The rows of a system run side by side on the same servers, each on a topic of its own.
+ * The systems into which `varve bench peers --faults` injects faults: their settings, and what their own documentation guarantees for
+ * each. The configurations of a system run side by side on the same servers, each on its own topic.
  */
 import { FAULT_NAMES, type Fault } from '../plan/fault.js';
 import { activemq } from './activemq.js';
@@ -22,7 +22,7 @@ export interface StrikeRow {
 }
 
 export interface StrikeSystem {
-  /** Systems with one title differ in their servers' settings. */
+  /** Systems that share a title differ in their servers' settings. */
   readonly title: string;
   readonly broker: Broker;
   readonly nodes: 1 | 3;
@@ -57,7 +57,7 @@ const QUORUM_QUEUE = { settings: 'quorum queue', options: { type: 'quorum' } };
 const PERSISTENT = { settings: 'persistent', options: { consumers: 0 } };
 /** ActiveMQ handles the sends of one connection one after the other. */
 const JMS_LOAD = { producers: 32, window: 1, options: { consumers: 4 } };
-/** Strikes have the client's default linger, which keeps a paced load from sending a request per record. */
+/** Fault tests use the client's default linger, which keeps a fixed-rate load from sending a request per record. */
 const KAFKA_LOAD = { producers: 1, window: 1000, options: { 'linger.ms': 0 } };
 
 export const STRIKE_SYSTEMS: readonly StrikeSystem[] = [
@@ -80,7 +80,8 @@ export const STRIKE_SYSTEMS: readonly StrikeSystem[] = [
     broker: varveKafka,
     nodes: 3,
     load: KAFKA_LOAD,
-    // Only flush=sync: a node has one journal, so the fsyncs of these rows would hide the loss of a relaxed one.
+    // Only flush=sync is tested: a node has one journal, so the fsyncs for these topics would hide the loss on a topic with a relaxed
+    // flush mode.
     rows: [kafkaRow('0', none(VARVE)), kafkaRow('1', none(VARVE)), kafkaRow('all', noLoss(VARVE))].map((row) => ({
       ...row,
       settings: `${row.settings}, flush=sync`,

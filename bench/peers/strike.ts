@@ -24,19 +24,19 @@ import type { BrokerSession, DriverLog } from './broker.js';
 import { type Audit, judge, type StrikeTimes, type Uncounted, type Verdict } from './strike-result.js';
 import type { StrikeRow } from './strike-systems.js';
 
-/** Records per second of each row. */
+/** Records per second that are sent to each configuration under test. */
 const RATE = 1000;
 const LOAD_MS = 2000;
 /** Records that must be acknowledged before the load counts as running, and again after the fault. */
 const RECORDS_MIN = 200;
 const RESUME_MS = 90_000;
 const IN_SYNC_MS = 30_000;
-/** Written before the load and never synced: a power cut that leaves it has not cut the power. */
+/** A file that is written before the load and never synced. If it survives, the simulated power cut did not work. */
 const CANARY = 'unsynced';
 
 export interface Target {
   readonly session: BrokerSession;
-  /** Undefined if no power is to be cut. */
+  /** The disks whose power can be cut; undefined if no power cut is planned. */
   readonly power: PoweredDisks<PoweredDisk> | undefined;
   readonly source: RecordSource;
 }
@@ -46,7 +46,7 @@ const uncounted = (outcome: Uncounted['outcome'], error: unknown): Uncounted => 
   why: error instanceof Error ? error.message : `${error}`,
 });
 
-/** @returns a verdict for each row; `leavesServersWhole` tells from them whether the servers can be struck again */
+/** @returns a verdict for each configuration, from which `leavesServersWhole` tells whether the servers can take another fault */
 export async function strike(target: Target, rows: readonly StrikeRow[], fault: Fault): Promise<Verdict[]> {
   const { session, source } = target;
   const { servers } = session.deployment;
@@ -105,7 +105,7 @@ export async function strike(target: Target, rows: readonly StrikeRow[], fault: 
 }
 
 interface AppliedFault extends Blow, StrikeTimes {
-  /** Rows whose leader was not struck. */
+  /** The configurations whose leader the fault did not hit. */
   readonly spared: readonly number[];
 }
 

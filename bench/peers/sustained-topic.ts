@@ -10,7 +10,7 @@ import { type Entry, optionsOf, type Work } from './table-rows.js';
 const MIB = 2 ** 20;
 const REPLICAS = 3;
 const WARM_UP_SECONDS = 1;
-/** Longer than either system puts off writing a segment, so that nothing is deleted before it has reached the device. */
+/** The retention time is longer than either system delays writing a segment, so that nothing is deleted before it has reached the device. */
 const RETAINED_SECONDS = 10;
 /** Records per second for which the retention of a closed loop is sized. */
 const FULL_RATE = 64_000;
@@ -37,7 +37,10 @@ export class SustainedTopic {
     this.#shape = { producers: 1, window, tail: 1, ...(rate && { rate }) };
   }
 
-  /** Device bytes count from a clean page cache to a clean page cache. @param folder on the servers' disk */
+  /**
+   * The page cache is flushed before and after, so that the bytes written to the device are counted exactly.
+   * @param folder a folder on the servers' disk
+   */
   async measure(source: RecordSource, seconds: number, folder: string): Promise<Figures> {
     const written = (): number => deviceWrittenBytes(folder, this.#subject.processes().flat()) ?? Number.NaN;
     this.#log ??= await this.#subject.open();

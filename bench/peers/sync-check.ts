@@ -20,7 +20,7 @@ export interface SyncCheck {
   readonly nodes: number;
   /** The number of traced nodes. */
   readonly of: number;
-  /** The minimum that the guarantee requires. */
+  /** The minimum number of synced nodes that the guarantee requires. */
   readonly expected: number;
 }
 
@@ -32,7 +32,7 @@ export function canCheck(): boolean {
   return findProgram('strace') !== undefined;
 }
 
-/** Undefined if the servers are external or cannot be traced. */
+/** Checks how many nodes fsync before an acknowledgement. Undefined if the servers are external or cannot be traced. */
 export async function checkSyncs(
   contender: Contender,
   log: EmptyLog,

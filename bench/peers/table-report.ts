@@ -68,7 +68,7 @@ function detailCells({ works }: TableResult, rows: readonly TableRow[]): Cells {
   return [head, ...lines];
 }
 
-/** How long each kind of load ran, and where a sustained one was not what it should be. */
+/** Notes on how long each kind of load ran, and where a sustained load missed its targets. */
 function loadNotes({ works, burstSeconds }: TableResult, rows: readonly TableRow[]): string[] {
   const { rounds, seconds } = rows.find(({ work }) => work.sustained)?.work.sustained ?? {};
   const bursts = rows.some(({ work }) => !work.sustained)

@@ -28,7 +28,8 @@ const LISTENER: Setup = {
   name: 'Varve, fsync, Java client',
   system: 'listener',
   options: KAFKA_TOPIC,
-  // The client's default. Kafka serves one request per connection at a time, and is no faster with five in flight than with one.
+  // Five is the Java client's default. Kafka serves one request per connection at a time, and is no faster with five in flight than with
+  // one.
   forOnePartition: { 'max.in.flight.requests.per.connection': 5 },
 };
 
@@ -63,7 +64,7 @@ export interface TableRow {
   /** The name used in `--table`. */
   readonly id: string;
   readonly title: string;
-  /** Rows with the same work share their measurements of Kafka. */
+  /** The workload. Rows with the same workload share their measurements of Kafka. */
   readonly work: Work;
   /** The call that Varve's client uses instead of `enqueue` or `poll`. */
   readonly call?: 'send' | 'iterate';
@@ -104,7 +105,7 @@ const BURSTS: readonly TableRow[] = [
   row('steady', 'produce 1 KiB, 20,000 a second: p99', { rate: 20_000, figure: 'p99Ms' }),
 ];
 
-/** A shorter load may end before deferred writes and deletions catch up with it. */
+/** The duration of a sustained load. A shorter one may end before deferred writes and deletions catch up with it. */
 export const SUSTAINED_SECONDS = 60;
 export const SUSTAINED_DEFAULTS = { partitions: [12], rates: [10_000], rounds: 3, seconds: SUSTAINED_SECONDS };
 export type SustainedOptions = typeof SUSTAINED_DEFAULTS;
@@ -132,7 +133,7 @@ export const ROW_NAMES = [
   'sustained',
 ];
 
-/** @param names of ROW_NAMES @throws VarveError INVALID_CONFIG */
+/** @param names row names from ROW_NAMES @throws VarveError INVALID_CONFIG */
 export function rowsNamed(names: readonly string[], options = SUSTAINED_DEFAULTS): TableRow[] {
   const unknown = names.find((name) => !ROW_NAMES.includes(name));
   if (unknown !== undefined) {
@@ -143,8 +144,8 @@ export function rowsNamed(names: readonly string[], options = SUSTAINED_DEFAULTS
 }
 
 /**
- * The columns in which a row has a figure. An fsync does not concern consumers, the calls are those of Varve's client, and at a
- * sustained fixed rate the harder rival is enough.
+ * The table columns that apply to a row. Consumer rows and sustained fixed-rate rows omit Kafka with fsync. Rows about one client call
+ * use only Varve's client, and sustained rows only the Java client.
  */
 export function columnsOf({ work, call }: TableRow): Column[] {
   const hasKafkaSync = !work.consumes && !(work.sustained && work.rate);
@@ -175,7 +176,7 @@ export interface Entry {
   readonly call?: TableRow['call'];
 }
 
-/** The two sides of a cell. */
+/** The two measurements that a table cell compares: Varve's and Kafka's. */
 export function entriesOf({ call }: TableRow, { varve, kafka }: Column): [varve: Entry, kafka: Entry] {
   const name = call === undefined ? varve.name : `${varve.name}, ${call === 'send' ? 'await send()' : 'for await'}`;
   return [

@@ -1,6 +1,6 @@
 /**
- * Measures the rows of the Kafka table. Three clusters run all the time: Kafka, Varve for its own client, and Varve for the Java
- * client. Each work has rounds of its own over all its entries.
+ * Measures the rows of the Kafka comparison table. Three clusters run throughout: Kafka, Varve for its own client, and Varve for the Java
+ * client. Each workload has its own rounds, which cover all of its measurements.
  */
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -52,11 +52,14 @@ export interface TableResult {
   readonly seconds: number;
   /** Duration of one measurement that is not sustained. */
   readonly burstSeconds: number;
-  /** Rounds, by the names of work and entry. */
+  /** The measured rounds, keyed by workload name and then by entry name. */
   readonly works: Readonly<Record<string, Readonly<Record<string, readonly Figures[]>>>>;
 }
 
-/** Kafka has two setups, each of which needs a row's warm-up. The listener gets as long, since its Java client compiles as slowly. */
+/**
+ * Kafka has two setups, each of which needs a full warm-up. Varve's Kafka listener gets as long, since its Java client is as slow to
+ * JIT-compile.
+ */
 const SYSTEMS: Readonly<Record<SystemName, Broker>> = {
   kafka: { ...kafka, warmUpFactor: 2 * kafka.warmUpFactor },
   varve: varveClient,
@@ -123,7 +126,7 @@ export class TableRun {
     await Promise.all(Array.from(this.#sessions.values(), (session) => session.connect()));
   }
 
-  /** Writes with one setup and record size after the other. */
+  /** Warms a system up by writing with each setup and record size in turn. */
   async #warmUp(system: SystemName): Promise<void> {
     const { name, warmUpFactor } = SYSTEMS[system];
     const seconds = firstLoadSeconds(this.#plan) * warmUpFactor;
@@ -178,7 +181,7 @@ export class TableRun {
     return found;
   }
 
-  /** Servers go on deleting a topic after they have answered, which must not fall on the next entry. */
+  /** Waits for the servers to go idle: they keep deleting a topic after they have answered, which would slow the next measurement. */
   async #settle(): Promise<void> {
     const { folder } = this.#workspace;
     const servers = [...this.#sessions.values()].flatMap(({ deployment }) => deployment.servers);
@@ -230,7 +233,7 @@ export class TableRun {
     const subject = this.#subject(work, entry);
     const log = await subject.open();
     const load = await log.start({ producers: 1, window: work.window }, this.#source(work.recordBytes));
-    // Short measurements are for trying the command out.
+    // Short measurements, which serve only to try the command out, use a smaller topic.
     const wanted = (CONSUMED_BYTES * Math.min(1, this.#plan.seconds)) / work.recordBytes;
     for (let records = 0; records < wanted; ) records += (await load.measure(FILL_STEP_MS)).records;
     await untilStored(subject, log, (await load.stop()).acknowledged);

@@ -33,7 +33,7 @@ function varveBroker({ launch, row, reach, ...broker }: VarveBroker): Broker {
     role: 'listener',
     find: () => compiled('src/cli/main.js'),
     async start(program, context) {
-      // A process group each, as the other systems' servers have: the scheduler may share the CPU out by groups.
+      // Each node gets its own process group, like the other systems' servers, because the scheduler may divide CPU time by group.
       const { nodes, listeners, brokers } = await launchCluster({ ...context, ...launch, program, isGroup: true });
       return [{ ...reach(listeners, brokers), servers: nodes, version: VERSION, rows }];
     },
@@ -100,7 +100,7 @@ export const varveClient = varveBroker({
     build: () => {},
     command: () => [process.execPath, ...YOUNG_GENERATION, compiled('bench/peers/varve-driver.js')],
   }),
-  // A third of Kafka's. With large batches, a node's code runs so seldom that V8 takes half a minute to optimize it.
+  // The warm-up is a third of Kafka's. With large batches, a node's code runs so seldom that V8 takes half a minute to optimize it.
   warmUpFactor: 6,
   launch: {},
   row: { name: 'Varve', ack: 'majority-disk', settings: '' },

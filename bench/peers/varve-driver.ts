@@ -17,7 +17,7 @@ interface Topic {
   readonly partitions: number;
 }
 
-/** Counts records from its start until `stop`. */
+/** A running load, which counts records from its start until `stop`. */
 class Load {
   running = true;
   records = 0;
@@ -34,7 +34,7 @@ class Load {
     return this;
   }
 
-  /** @returns the time */
+  /** Counts an acknowledged record and records its latency. @returns the current time */
   acknowledge(dueMs: number): number {
     const nowMs = performance.now();
     this.records++;
@@ -68,7 +68,7 @@ async function produce({ brokers, topic, partitions }: Topic, fields: Reply): Pr
   const next = () => ({ topic, partition: sent % partitions, value: values[sent++ % values.length]! });
   await Promise.all(Array.from({ length: partitions }, () => producer.send(next())));
 
-  /** When each slot of the window became free. In variables, these numbers would be objects on the heap. */
+  /** When each slot of the window became free. A typed array avoids boxing these numbers on the heap. */
   const freeMs = new Float64Array(window);
   const sending = async (_: unknown, slot: number): Promise<void> => {
     freeMs[slot] = performance.now();

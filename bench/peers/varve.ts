@@ -1,4 +1,4 @@
-/** Varve's rows, one per acknowledgement guarantee, and the baseline servers. */
+/** Varve's benchmark configurations, one per acknowledgement guarantee, and the baseline servers. */
 import { join } from 'node:path';
 import type { FlushMode } from '../../src/disk/disk.js';
 import { VERSION } from '../../src/cluster/version.js';
@@ -46,7 +46,7 @@ function varveContender(cluster: BenchCluster, { ack, nodes, flush }: (typeof KI
   };
 }
 
-/** A cluster of three, and a node by itself. */
+/** Varve as a benchmarked system: a three-node cluster and a single node. */
 export const varve: Peer = {
   name: 'varve',
   missing: () => undefined,

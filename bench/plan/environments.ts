@@ -13,7 +13,7 @@ export interface BenchEnvironment {
 export const LIMIT_FLAGS = ['fsyncLatency', 'diskIops', 'diskThroughput', 'roundTrip', 'bandwidth'] as const;
 type LimitFlags = { readonly [Name in (typeof LIMIT_FLAGS)[number]]?: string };
 
-/** Longer delays would need a longer election timeout. */
+/** The limit on emulated delays. Longer ones would need a longer election timeout. */
 const MAX_DELAY_MS = 200;
 
 export const LOCAL: BenchEnvironment = { name: 'local' };
@@ -44,7 +44,7 @@ export function withLimits(environments: readonly BenchEnvironment[], flags: Lim
   return environments.map((one) => (one.name === changed.name ? custom : one));
 }
 
-/** Unlike other durations in milliseconds, these have fractions. */
+/** Parses a delay in milliseconds, which unlike other durations may be fractional. */
 function parseDelay(text: string): number {
   const withUnit = Number.isNaN(Number(text.replaceAll('_', ''))) ? text : `${parseNumber(text)}ms`;
   return Math.round(1e6 * parseDuration(withUnit, 's', [0, MAX_DELAY_MS / 1000])) / 1000;

@@ -7,7 +7,7 @@ interface FaultKind {
   readonly nodes: 'leader' | 'all';
   /** A power cut, which also loses the page cache. */
   readonly power: boolean;
-  /** The leader is cut off from its followers, not from its clients, for this long before it is struck. */
+  /** Before the fault, the leader is partitioned from its followers, but not from its clients, for this long. */
   readonly cutOffMs?: number;
 }
 

@@ -8,7 +8,7 @@ import type { CellSettings } from './plan.js';
 /** Which acknowledged records may be lost. */
 export interface LossPromise {
   readonly mayLose: 'nothing' | 'unsynced' | 'unreplicated' | 'anything';
-  /** The longest time span of lost records; null: unbounded. */
+  /** The longest time span that lost records may cover; null means unbounded. */
   readonly windowMs: number | null;
   /** A majority may lose acknowledged data, leaving the partition offline until an unclean recovery. */
   readonly mayNeedOperator: boolean;

@@ -79,7 +79,7 @@ export function planFrom(flags: BenchFlags, remote?: RemoteKind): BenchPlan {
   const events = flags.size === undefined && flags.compressible === undefined ? eventSizesOf(flags.payload) : undefined;
   const recordBytes = listOf('--size', flags.size, recordBytesOf) ?? (events ? [events.recordBytes] : base.recordBytes);
   const largest = Math.max(...recordBytes, events?.maxRecordBytes ?? 0);
-  // A preset's window beyond the usual one is meant for records of about 1 KiB.
+  // A preset's larger-than-default window assumes records of about 1 KiB, so it shrinks for larger records.
   const window = Math.min(base.window, Math.max(PRESETS.default.window, Math.floor(WINDOW_BYTES / largest)));
   const plan: BenchPlan = {
     ...base,
@@ -202,7 +202,7 @@ function arrivalsOf({ rate, arrivals }: BenchFlags): Pick<BenchPlan, 'arrivals'>
   return { arrivals: kind };
 }
 
-/** A batch of 1 is one record; any other number is bytes. */
+/** Parses a batch size: 1 means one record per batch, and any other number is bytes. */
 function batchOf(text: string): BatchSetting {
   const bytes = named('--batch', () => parseSize(text));
   if (bytes === 1) return 'record';

@@ -21,7 +21,7 @@ import {
 import { type Fault, FAULT_NAMES } from './fault.js';
 import { type Variant, variantText } from './variants.js';
 
-/** 'record': each record is a batch of its own. Else the bytes at which a batch is closed. */
+/** The batch size in bytes, or 'record' for one record per batch. */
 export type BatchSetting = 'record' | number;
 
 export interface CellSettings extends Variant {
@@ -30,7 +30,7 @@ export interface CellSettings extends Variant {
   readonly batch: BatchSetting;
   readonly compression: Compression;
   readonly recordBytes: number;
-  /** Absent for 'local'. */
+  /** The environment in which the cell is measured; absent for 'local'. */
   readonly environment?: EnvironmentName;
 }
 
@@ -40,9 +40,9 @@ export interface MatrixSettings {
   readonly batch: readonly BatchSetting[];
   readonly compression: readonly Compression[];
   readonly recordBytes: readonly number[];
-  /** Each cell is measured in all of these ways. */
+  /** Each cell is measured once per variant in this list. */
   readonly variants?: readonly Variant[];
-  /** Default: 'local' alone. */
+  /** The environments to measure in. Default: only 'local'. */
   readonly environments?: readonly BenchEnvironment[];
   /** Measures only the reference and the settings that differ from it in one thing. */
   readonly oneChange?: boolean;
@@ -62,20 +62,20 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
   readonly firstLoadSeconds?: number;
   readonly producers: number;
   readonly window: number;
-  /** Open loop, records per second over all producers. */
+  /** The open-loop rate, in records per second over all producers. */
   readonly ratePerSecond?: number;
   /** Open loop: when records are due. Default: 'constant'. */
   readonly arrivals?: Arrivals;
   /** Which cells get fault tests: all, one per acks × flush, or none. */
   readonly survival: SurvivalScope;
   readonly faults: readonly Fault[];
-  /** How often each fault strikes each setting, at a high and a low rate in turn. Default: 2. */
+  /** How many times each fault is injected for each setting, alternating between a high and a low rate. Default: 2. */
   readonly strikes?: number;
   /** Simulate power cuts even where loop devices are available. */
   readonly simulatePowerCut?: boolean;
-  /** Latency over throughput, for some cells of the grid. */
+  /** Whether to measure latency-throughput curves for some cells of the grid. */
   readonly curves?: boolean;
-  /** See light-loads.ts. */
+  /** Whether to measure latency under light loads (light-loads.ts). */
   readonly lightLoads?: boolean;
   readonly seed: number;
   /** Client processes that share the producers. Default: 1, the benchmark's own. */
@@ -130,7 +130,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     // A loop device keeps direct writes that no fsync covered, which can hide what flush=async has at risk.
     simulatePowerCut: true,
     curves: false,
-    // With the installation and the build of a fresh clone, 4.5 minutes.
+    // With this time budget, installing, building and running a fresh clone takes 4.5 minutes.
     budgetSeconds: 205,
     about: 'one change at a time at 1 KiB, local and in an emulated cloud, in 3 minutes',
   },
@@ -176,7 +176,7 @@ export function windowOf({ window }: BenchPlan, { acks, batch, partitions = 1 }:
   return acks === 'all' && batch === 'record' ? Math.min(window, BASE.window * partitions) : window;
 }
 
-/** One thing to measure in a round. */
+/** One step of a round: a cell or a baseline to measure. */
 export type PlanStep =
   | { readonly kind: 'cell'; readonly cell: CellSettings }
   | { readonly kind: 'floor'; readonly storage: FloorStorage; readonly recordBytes: number }
@@ -195,7 +195,7 @@ export function gridOf({ batch, compression }: MatrixSettings): { batch: BatchSe
   };
 }
 
-/** The safest setting at the largest record size. Every comparison changes one thing in it. */
+/** The reference setting: the safest one, at the largest record size. Every comparison changes one of its parameters. */
 export function referenceOf(matrix: MatrixSettings): CellSettings {
   return {
     acks: (['all', 1] as const).find((acks) => matrix.acks.includes(acks)) ?? 0,
@@ -210,7 +210,7 @@ export function remoteOf({ environments }: MatrixSettings): RemoteKind | undefin
   return name === 'broker' || name === 'kafka' ? name : undefined;
 }
 
-/** The reference of each environment, as it is measured. */
+/** The reference setting of each environment, as it is measured. */
 export function referencesOf(matrix: MatrixSettings): CellSettings[] {
   return inEnvironments(matrix, [{ ...referenceOf(matrix), ...matrix.variants?.[0] }]);
 }
@@ -296,7 +296,7 @@ export function cellName(cell: CellSettings): string {
   return `${where}acks=${cell.acks} ${cell.environment === 'kafka' ? '' : `${cell.flush} `}${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;
 }
 
-/** A row's batch size, and what else its cell differs in. */
+/** The label of a table row: the batch size, and any other settings in which the cell differs. */
 export function batchText(cell: CellSettings): string {
   return batchName(cell.batch) + variantText(cell);
 }
@@ -305,7 +305,7 @@ export function batchName(batch: BatchSetting): string {
   return batch === 'record' ? '1' : sizeName(batch);
 }
 
-/** `100`, `1k`, `256k`, `1m`: as flags take it. */
+/** Formats a size as flags accept it: `100`, `1k`, `256k`, `1m`. */
 export function sizeName(bytes: number): string {
   if (bytes % (1024 * 1024) === 0) return `${bytes / (1024 * 1024)}m`;
   return bytes % 1024 === 0 ? `${bytes / 1024}k` : `${bytes}`;

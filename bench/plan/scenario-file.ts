@@ -45,13 +45,13 @@ export function parseScenario(text: string, path: string, remote?: RemoteKind): 
     ]);
     return planFrom({ ...flags, ...Object.fromEntries(switches) } as BenchFlags, remote);
   } catch (cause) {
-    // Messages begin with the flag that they are about.
+    // Error messages begin with the name of the flag that they are about.
     const message = (cause as Error).message.replace(/(?<=^--[a-z-]+)-([a-z])/g, (_, letter) => letter.toUpperCase());
     throw wrong(positions.get(/^--([a-zA-Z]+)/.exec(message)?.[1] ?? ''), message.replace(/(?<=^| )--(?=[a-z])/g, ''));
   }
 }
 
-/** The text that the flag would have. */
+/** Converts a scenario value to the text of the equivalent flag. */
 function flagOf(name: string, value: unknown): string | undefined {
   const items = isSeq(value) ? value.items : [value];
   if (!items.every(isScalar) || items.some(isEmpty)) return undefined;

@@ -5,7 +5,7 @@
 import { type Fault, faultKind } from './fault.js';
 import { type BenchPlan, type CellSettings, cellsOf, gridOf } from './plan.js';
 
-/** 'low' and 'high' are the same for every setting, so that their losses can be compared. 'max' is a closed loop. */
+/** The load during a fault. 'low' and 'high' are the same rates for every setting, so that losses can be compared. 'max' is a closed loop. */
 export type StrikeRate = 'low' | 'high' | 'max';
 
 export interface Strike {
@@ -13,7 +13,7 @@ export interface Strike {
   readonly rate: StrikeRate;
   /** The settings that run side by side during the fault; they differ only in acks. */
   readonly cells: readonly CellSettings[];
-  /** Runs even when the time budget is spent. */
+  /** Whether the fault test runs even when the time budget is spent. */
   readonly isRequired: boolean;
 }
 
@@ -65,7 +65,7 @@ export function strikesOf(plan: BenchPlan): Strike[] {
   return ranked.sort((a, b) => a.rank - b.rank).map(({ strike }) => strike);
 }
 
-/** Flush modes cannot share a strike: one fsync of a node's journal covers all its topics. */
+/** Flush modes cannot share a fault test, because one fsync of a node's journal covers all its topics. */
 function groupsOf(plan: BenchPlan): CellSettings[][] {
   const groups = new Map<string, CellSettings[]>();
   const { variants: _, environments: __, ...base } = plan;
@@ -79,8 +79,9 @@ function groupsOf(plan: BenchPlan): CellSettings[][] {
 }
 
 /**
- * The plan's weakest flush mode as it is, then with another batch size, a linger time and another codec, one at a time.
- * Empty when the plan varies none of them. acks=0 is left out: it has no acknowledgements to pace a closed loop.
+ * The cells that show how batching affects loss: the plan's weakest flush mode, and then the same with another batch size, a linger time
+ * and another codec, one at a time. Empty if the plan varies none of these. acks=0 is left out, since it has no acknowledgements to pace
+ * a closed loop.
  */
 function batchingCells(plan: BenchPlan): CellSettings[] {
   const acks = (['all', 1] as const).find((one) => plan.acks.includes(one));

@@ -21,7 +21,7 @@ export function variantsOf(
   );
 }
 
-/** `, 8 partitions, 1 replica`: what follows the name of a cell, or its batch size. */
+/** The suffix that describes a variant after a cell's name or batch size, such as `, 8 partitions, 1 replica`. */
 export function variantText({ partitions, replicas, producers, lingerMs }: Variant): string {
   const counted = Object.entries({ partition: partitions, replica: replicas, producer: producers }).flatMap(
     ([what, count]) => (count === undefined ? [] : [`, ${count} ${what}${count === 1 ? '' : 's'}`]),

@@ -90,7 +90,7 @@ export class KafkaClient implements RemoteClient {
     }
   }
 
-  /** This only frees space early, and not every broker supports it, so errors are ignored. */
+  /** Deleting records only frees space early, and not every broker supports it, so errors are ignored. */
   deleteRecords(name: string, offset: number, partitionIndex = 0): Promise<void> {
     const body = { topics: [{ name, partitions: [{ partitionIndex, offset }] }], timeoutMs: 0 };
     return this.#atLeader(name, partitionIndex, async (leader) => {
@@ -151,7 +151,7 @@ export class KafkaClient implements RemoteClient {
   }
 }
 
-/** A fetch may end in the middle of a batch. */
+/** Splits fetched bytes into complete batches, since a fetch may end in the middle of one. */
 function wholeBatches(records: Buffer): Buffer[] {
   const batches: Buffer[] = [];
   for (let at = 0; at + BATCH_HEADER_BYTES <= records.length; ) {

@@ -86,7 +86,7 @@ export class KafkaConnection {
     return decodeResponse(api, version, await frame);
   }
 
-  /** Expects no response. @param written called once the kernel has the request */
+  /** Sends a request that has no response. @param written called once the kernel has the request */
   write<A extends Api>(
     api: A,
     version: number,
@@ -122,7 +122,7 @@ export class KafkaConnection {
     }
   }
 
-  /** RFC 4616 and RFC 5802. */
+  /** Authenticates with SASL PLAIN (RFC 4616) or SCRAM (RFC 5802). */
   async #logIn({ mechanism, username, password }: NonNullable<KafkaSecurity['sasl']>): Promise<void> {
     const { errorCode, mechanisms } = await this.request(SaslHandshake, 1, { mechanism });
     checked(`log in with ${mechanism}`, {

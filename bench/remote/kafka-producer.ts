@@ -24,7 +24,7 @@ interface Batch {
 
 interface Broker {
   readonly connection: KafkaConnection;
-  /** Unsent batches of each partthis brokerion that it leads. */
+  /** Unsent batches of each partition that this broker leads. */
   readonly queues: Batch[][];
   inFlight: number;
   /** Keeps requests in order while they are compressed. */
@@ -41,7 +41,7 @@ export class KafkaProducer implements TargetProducer {
   #lingering: NodeJS.Timeout | undefined;
   #soon: NodeJS.Immediate | undefined;
 
-  /** @param leaders by partition; the producer closes them */
+  /** @param leaders the connection to each partition's leader; the producer closes them */
   constructor(cell: CellSettings, topic: string, leaders: readonly KafkaConnection[]) {
     this.#cell = cell;
     this.#topic = topic;

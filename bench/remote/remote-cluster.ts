@@ -18,7 +18,7 @@ const DELETE_MS = 20_000;
 export interface RemoteClient extends TopicReader {
   readonly nodes: number;
   createTopic(topic: string, shape: Required<TopicShape>): Promise<void>;
-  /** Succeeds if there is no such topic. */
+  /** Deletes a topic. Also succeeds if there is no such topic. */
   deleteTopic(topic: string): Promise<void>;
   producer(cell: CellSettings, topic: string, bufferBytes: number): Promise<TargetProducer>;
   close(): Promise<void>;
@@ -33,7 +33,7 @@ export class ByteCapReached extends VarveError {
 export class RemoteCluster {
   readonly client: RemoteClient;
   readonly prefix = `varve-bench-${randomBytes(6).toString('hex')}`;
-  /** Fails when nothing more may be sent. */
+  /** Signals a failure once nothing more may be sent to the cluster. */
   readonly stopped = new Failure();
   readonly #maxBytes: number;
   readonly #topics = new Map<string, Promise<void>>();
@@ -68,7 +68,7 @@ export class RemoteCluster {
     };
   }
 
-  /** Deletes the topics, and names those that it could not. */
+  /** Deletes the benchmark's topics, and reports any that could not be deleted. */
   close(): Promise<void> {
     this.#closed ??= Promise.all([...this.#topics.keys()].map((topic) => this.#delete(topic))).then(() =>
       this.client.close(),
@@ -77,7 +77,7 @@ export class RemoteCluster {
   }
 
   async #delete(topic: string): Promise<void> {
-    // A creation that failed or is still under way may take effect.
+    // A topic creation that failed or is still in flight may yet take effect, so that topic is deleted too.
     const deleted = Promise.allSettled([this.#topics.get(topic)]).then(() => this.client.deleteTopic(topic));
     await inTime(deleted, DELETE_MS, 'the cluster').catch(({ message }: Error) =>
       say(`warning: if topic ${topic} exists, delete it yourself: ${printable(message)}`),

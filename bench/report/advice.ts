@@ -12,7 +12,7 @@ import { type Figures, figuresOf, type Measurements } from './figures.js';
 
 export const CHANGES = ['flush', 'acks', 'batch', 'lingerMs', 'compression'] as const;
 
-/** The reference of one environment, and each change to it. */
+/** The figures of one environment's reference setting, and of each change to that setting. */
 export type Candidates = { readonly reference: Figures } & Readonly<Record<Change, readonly Figures[]>>;
 type Choice = Omit<Verdict, 'environment'>;
 

@@ -10,7 +10,7 @@ import { count } from '../../harness/report/format.js';
 
 const WIDTH = 400;
 const ROW_HEIGHT = 24;
-/** A generous estimate of the average. */
+/** A generous estimate of the average character width. */
 const CHARACTER_WIDTH = 6.6;
 
 function render(name: string, options: Plot.PlotOptions): string {
@@ -35,7 +35,10 @@ export interface SystemRow {
   readonly isVarve: boolean;
 }
 
-/** Throughput and loss side by side, as an SVG file with colours and a background of its own. A rule follows each group of Varve's rows. */
+/**
+ * Draws throughput and loss side by side, as a standalone SVG file with its own colours and background. A horizontal line follows each
+ * group of Varve's rows.
+ */
 export function systemsChart(rows: readonly SystemRow[]): string {
   const fastest = Math.max(1, ...rows.map((row) => row.recordsPerSecond));
   const worst = Math.max(1, ...rows.map((row) => row.lost));
@@ -86,7 +89,7 @@ export function barChart(name: string, rows: readonly { label: string; value: nu
   });
 }
 
-/** Points of one tone make one line. */
+/** Draws latency over throughput. Points of the same colour form one line. */
 export function curveChart(
   name: string,
   points: readonly { ratePerSecond: number; p99Ms: number; tone: Tone }[],

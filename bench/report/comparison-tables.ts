@@ -14,7 +14,7 @@ const SETTING_HEAD = ['acks', 'flush', 'batch', 'codec'];
 
 const QUANTITIES = { latency: "one writer's p50", bytes: 'bytes stored', throughput: 'records/s' };
 
-/** One table for each environment that has comparisons. */
+/** Builds one comparison table for each environment that has comparisons. */
 export function decisionTables(result: BenchResult): TextTable[] {
   return candidatesOf(result).flatMap((candidates) => {
     const rows = CHANGES.flatMap((change) =>
@@ -41,7 +41,7 @@ function intervalText({ low, high }: Interval): string {
   return `${ratio(low)}–${ratio(high)}`;
 }
 
-/** Two tables for each environment and record size. */
+/** Builds two speed tables for each environment and record size. */
 export function speedTables(result: BenchResult): TextTable[] {
   return groupBy(result.cells, ({ settings }) => `${settings.environment} ${settings.recordBytes}`).flatMap((cells) => {
     const { environment, recordBytes } = cells[0]!.settings;

@@ -21,10 +21,10 @@ const FIGURES = [
   'othersCpuPercent',
 ] as const satisfies readonly (keyof CellRound)[];
 
-/** Empty where the run has one value for all its cells. */
+/** CSV columns for variant settings. They are empty where the run uses one value for all its cells. */
 const VARIED = ['partitions', 'replicas', 'producers', 'lingerMs'] as const satisfies readonly (keyof Variant)[];
 
-/** CPU time of all processes ÷ records, in microseconds; what a sync took; bytes written by the journal ÷ bytes taken. */
+/** CSV columns for costs: CPU time of all processes per record in microseconds, sync latency, and journal bytes written per byte accepted. */
 const COSTS = ['cpuUsPerRecord', 'syncP50Ms', 'syncP99Ms', 'journalBytesPerByte'];
 
 const PER_RECORD = ['clientCpuUs', 'nodesCpuUs', 'deviceBytes', 'networkBytes', 'fsyncs'] as const;

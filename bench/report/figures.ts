@@ -7,10 +7,10 @@ import type { BenchResult, CellSummary, LightLoadResult, SurvivalResult } from '
 
 export type Measurements = Omit<BenchResult, 'advice' | 'recommendation' | 'answers'>;
 
-/** Unmeasured figures are undefined. */
+/** One setting's throughput, latency and loss. Unmeasured values are undefined. */
 export interface Figures {
   readonly settings: CellSettings;
-  /** The reference's median × the paired ratio. A median of its own would disagree with that ratio. */
+  /** Throughput, computed as the reference's median × the paired ratio. The setting's own median would disagree with that ratio. */
   readonly recordsPerSecond: number | undefined;
   readonly comparison: SettingComparison | undefined;
   readonly summary: CellSummary | undefined;
@@ -47,7 +47,7 @@ export function figuresOf(
   };
 }
 
-/** Every fault that hit this acks and flush, at any rate, batch size and codec. */
+/** The results of all faults injected with this acks and flush setting, at any rate, batch size and codec. */
 export function faultsOf({ survival, lossByBatching }: Measurements, { acks, flush }: CellSettings): SurvivalResult[] {
   return [...survival, ...lossByBatching].filter(({ settings }) => settings.acks === acks && settings.flush === flush);
 }

@@ -81,7 +81,7 @@ function answerHtml(result: BenchResult, answer: Answer): string {
   return `<section><h2>${escapeHtml(answer.question)}</h2>${verdicts.join('')}<dl>${snippets.join('')}</dl></section>`;
 }
 
-/** A table with a bar behind each figure, so that it can also be copied and read aloud. */
+/** The overview chart is an HTML table with a bar behind each figure, so that it can also be copied and read aloud. */
 function picture(result: BenchResult): string {
   const { rows, columns, note } = overviewOf(result);
   const bar = ({ unit, entries }: OverviewColumn, row: number): string => {

@@ -12,7 +12,7 @@ const US_PER_MS = 1000;
 export class LatencyLogs {
   readonly #cells = new Map<string, hdr.Histogram>();
 
-  /** @param latency in microseconds; it may change afterwards */
+  /** @param latency a histogram in microseconds, which the caller may change afterwards */
   add(cell: CellSettings, latency: hdr.Histogram): void {
     const name = cellName(cell).replace(/[ =,()]+/g, '-');
     const all = this.#cells.get(name) ?? latencyHistogram();
@@ -33,7 +33,7 @@ export class LatencyLogs {
     }
   }
 
-  /** A file per cell, `acks-all-sync-256k-none-1k.hgrm`. Returns how many. */
+  /** Writes one file per cell, such as `acks-all-sync-256k-none-1k.hgrm`, and returns the number of files. */
   write(folder: string): number {
     mkdirSync(folder, { recursive: true });
     for (const [name, latency] of this.#cells) {

@@ -11,7 +11,10 @@ import { overviewTable } from './overview.js';
 
 const COLUMNS = 100;
 
-/** Ends with the answers. Details come first, and only if the run has more settings than the overview shows. */
+/**
+ * Formats a result for the terminal, ending with the recommendations. Details come first, and only if the run has more settings than the
+ * overview shows.
+ */
 export function resultText(result: BenchResult): string {
   const { oneChange, variants, recordBytes } = result.plan;
   const isBrief = oneChange && variants === undefined && recordBytes.length === 1;
@@ -35,7 +38,7 @@ export function resultText(result: BenchResult): string {
   return printableLines(`\n${parts.flatMap((part) => part.replace(/^\n|\n$/g, '') || []).join('\n\n')}\n`);
 }
 
-/** The settings to paste: once, or for each environment if their verdicts differ. */
+/** The recommended configuration snippets: one in all, or one per environment if their verdicts differ. */
 export function snippetsOf(
   { plan }: BenchResult,
   { verdicts }: Answer,
@@ -57,7 +60,7 @@ export function bulletList(title: string, items: readonly string[]): string {
   return items.length === 0 ? '' : `\n${title}\n${lines.join('')}`;
 }
 
-/** Breaks at spaces; a word longer than a line stays whole. */
+/** Wraps text at spaces; a word longer than a line stays whole. */
 function wrap(text: string, indent: string): string {
   const line = new RegExp(`[^ \\n].{0,${COLUMNS - indent.length - 1}}(?= |$)|[^ \\n]+`, 'gm');
   return (text.match(line) ?? []).map((part) => indent + part).join('\n');

@@ -17,23 +17,26 @@ import {
 import { type BenchPlan, type CellSettings, cellName, changesOf, referencesOf } from '../plan/plan.js';
 import type { CellRound, LightLoadResult } from './result.js';
 
-/** With eight comparisons in a run, one of the usual 95 % intervals would be wrong in every third run. */
+/** The confidence level. With eight comparisons in a run, one of the usual 95 % intervals would be wrong in every third run. */
 export const CONFIDENCE = 0.99;
 /** Ratios between this and its inverse are called the same. */
 export const SAME_WITHIN = 1.1;
-/** Fewer pairs may lie close together by luck. */
+/** The minimum number of paired measurements before a comparison may stop. Fewer may lie close together by luck. */
 const PAIRS_TO_STOP = 10;
 
 export interface PairedRatio {
   readonly ratio: number;
-  /** Absent with too few pairs. */
+  /** The confidence interval; absent with too few paired measurements. */
   readonly interval?: Interval;
   readonly pairs: number;
   /** 'same': within 10 %, even if a smaller difference is certain. */
   readonly verdict: 'faster' | 'slower' | 'same' | 'undecided';
 }
 
-/** acks=1 and flush modes are chosen for one writer's latency, codecs for the bytes sent and stored, and the rest for throughput. */
+/**
+ * The comparison that decides on a setting: acks=1 and flush modes are judged by one writer's latency, codecs by the bytes sent and
+ * stored, and other settings by throughput.
+ */
 export interface Decision extends Omit<PairedRatio, 'verdict'> {
   readonly quantity: 'latency' | 'bytes' | 'throughput';
   readonly verdict: 'higher' | 'lower' | 'same' | 'undecided';
@@ -41,7 +44,7 @@ export interface Decision extends Omit<PairedRatio, 'verdict'> {
 
 /** The inherited ratio and verdict refer to throughput. */
 export interface SettingComparison extends PairedRatio {
-  /** Absent in the results of earlier releases. */
+  /** The comparison that decides on this setting. Absent in the results of earlier releases. */
   readonly decision?: Decision;
   readonly settings: CellSettings;
   readonly reference: CellSettings;
@@ -55,7 +58,7 @@ interface MeasuredSetting {
   readonly rounds: readonly MeasuredRound[];
 }
 
-/** @param noise of one ratio's logarithm. Default: what the ratios themselves show */
+/** @param noise the noise in the logarithm of one ratio. Default: estimated from the ratios */
 export function pairedRatio(ratios: readonly number[], noise?: Noise): PairedRatio {
   const typical = typicalRatio(ratios, CONFIDENCE);
   const { ratio, interval } = noise ? estimate(Math.log(typical.ratio), noise, 1 / ratios.length, CONFIDENCE) : typical;
@@ -69,15 +72,15 @@ function verdictOf({ low, high }: Interval): PairedRatio['verdict'] {
 }
 
 /**
- * An interval is narrow enough if it gives a verdict wherever it lies, or spans less than the difference itself. The latter
- * depends on the ratio, but only far beyond the point where the verdict is made.
+ * Whether a confidence interval is still too wide. It is narrow enough if it would give a verdict wherever it lay, or spans less than the
+ * measured difference. The latter depends on the ratio, but only far beyond the threshold of the verdict.
  */
 export function isWide({ ratio, interval, pairs }: Omit<PairedRatio, 'verdict'>, pairsToStop = PAIRS_TO_STOP): boolean {
   if (interval === undefined || pairs < pairsToStop) return true;
   return interval.high / interval.low > Math.max(SAME_WITHIN, ratio, 1 / ratio);
 }
 
-/** Empty at a fixed rate, where all settings have the same throughput. */
+/** Compares the settings with the reference. Empty at a fixed rate, where all settings have the same throughput. */
 export function comparisonsOf(
   plan: BenchPlan,
   cells: readonly MeasuredSetting[],
@@ -116,7 +119,7 @@ function compareRounds(
   return { ratio, ...(interval.low > 0 && { interval }), pairs: values.length, verdict: verdictOf(interval) };
 }
 
-/** Undefined for a setting that one writer did not measure repeatedly. */
+/** Compares two settings by one writer's latency. Undefined for a setting that was not measured repeatedly with one writer. */
 function latencyDecision(
   lightLoads: readonly OneWriter[],
   ...pair: [CellSettings, CellSettings]
@@ -141,8 +144,8 @@ function bytesDecision(cells: readonly MeasuredSetting[], ...pair: [CellSettings
 }
 
 /**
- * Two or three rounds say little about their own scatter, so the settings of an environment pool theirs. Those that fill an emulated
- * link are much steadier than the rest, and form a pool of their own.
+ * Two or three rounds estimate their own variance poorly, so the settings of an environment pool their variances. Settings that saturate
+ * an emulated link are much steadier than the rest, and form their own pool.
  */
 function sharedNoise(cells: readonly MeasuredSetting[], ...pair: [CellSettings, CellSettings]): Noise {
   const poolOf = ({ settings, rounds }: MeasuredSetting): string =>
@@ -156,7 +159,7 @@ function sharedNoise(cells: readonly MeasuredSetting[], ...pair: [CellSettings, 
     ),
   ) as [Noise, Noise];
   const variance = a.variance + b.variance;
-  // Welch–Satterthwaite.
+  // Degrees of freedom by the Welch–Satterthwaite equation.
   const degrees = Math.floor(variance ** 2 / (a.variance ** 2 / a.degrees + b.variance ** 2 / b.degrees));
   return { variance, degrees: Number.isNaN(degrees) ? 0 : pools[0] === pools[1] ? a.degrees : degrees };
 }

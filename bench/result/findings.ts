@@ -24,14 +24,14 @@ export class Findings {
   yardstick: (YardstickReading & { readonly round: number })[] = [];
   curves: CurveResult[] = [];
   lightLoads: LightLoadResult[] = [];
-  /** One per strike and setting. */
+  /** One result per injected fault and setting. */
   strikeResults: SurvivalResult[] = [];
   failures: string[] = [];
   problems: string[] = [];
   warnings: string[] = [];
   /** Completed rounds. */
   rounds = 0;
-  /** How many of the planned strikes are done, in their order. */
+  /** How many of the planned fault tests are done; they run in order. */
   strikesDone = 0;
   /** Loads started so far; each gets distinct records. */
   loads = 0;
@@ -73,7 +73,7 @@ export interface UnfinishedRun {
   /** Time spent so far. */
   readonly seconds: number;
   readonly command: string;
-  /** Absolute path of `--dir`: another disk would make other figures. */
+  /** Absolute path of `--dir`, kept because another disk would give different results. */
   readonly dir?: string;
   readonly plan: BenchPlan;
   readonly environment: Environment;

@@ -1,4 +1,4 @@
-/** Reduces single strikes to the worst of each fault and setting. */
+/** Reduces the results of single fault injections to the worst one for each fault and setting. */
 import { cellName } from '../plan/plan.js';
 import type { BenchResult, KillResult, SurvivalResult } from './result.js';
 
@@ -12,7 +12,7 @@ export function summarizeStrikes(
   return { survival, lossByBatching: merged(strikes.filter(isAtMax)), kills: survival.flatMap(killOf) };
 }
 
-/** The worst of some results, with the strikes of all. A violated guarantee is worst; of equals the first is taken. */
+/** Returns the worst result, with the fault injections of all results attached. A violated guarantee is worst; among equals the first wins. */
 export function worstOf(results: readonly SurvivalResult[]): SurvivalResult {
   const lost = ({ verified }: SurvivalResult): number => verified?.lost ?? Number.MAX_SAFE_INTEGER;
   const isBroken = ({ broken }: SurvivalResult): number => Number(broken !== undefined);

@@ -67,21 +67,21 @@ export interface SyncFigures {
 
 /** Bytes written by the leader ÷ bytes of record values that it took. */
 export interface WriteFigures {
-  /** The log: batches as they are stored. */
+  /** Bytes written to the log, which holds the batches as stored. */
   readonly log: number;
-  /** The journal, headers and padding included. */
+  /** Bytes written to the journal, including headers and padding. */
   readonly journal: number;
   /** What the kernel counts as sent to the device for this process, log and journal included. Linux only. */
   readonly device?: number;
 }
 
-/** Sums over all processes. The nodes' costs count from before the first record until every replica has the last. */
+/** Costs per record, summed over all processes. The nodes' costs count from before the first record until every replica has the last. */
 export interface RecordCosts {
   readonly clientCpuUs: number;
   readonly nodesCpuUs: number;
-  /** Linux only. */
+  /** Bytes written to the block device per record. Linux only. */
   readonly deviceBytes?: number;
-  /** Between clients and nodes and among the nodes, without TCP's headers. */
+  /** Network bytes per record, between clients and nodes and among the nodes, without TCP headers. */
   readonly networkBytes?: number;
   readonly fsyncs: number;
 }
@@ -90,7 +90,7 @@ export interface RecordCosts {
 export type Limit = 'client' | 'node' | 'disk' | 'network' | 'cluster';
 
 export interface CellRound extends RoundFigures {
-  /** Counts the extra rounds after `round`, from 1. They have no baseline of their own. */
+  /** For an extra round, its number after `round`, counted from 1. Extra rounds have no baseline of their own. */
   readonly extra?: number;
   readonly errors: number;
   readonly firstError?: string;
@@ -98,24 +98,27 @@ export interface CellRound extends RoundFigures {
   readonly syncsPerSecond: number;
   /** Records accepted by the leader ÷ its syncs; absent when it made none. */
   readonly recordsPerSync?: number;
-  /** Bytes of the batches as they would be without a codec ÷ as they are stored. */
+  /** Uncompressed size of the batches ÷ their stored size. */
   readonly compressionRatio: number;
   readonly verified: Verification;
   /** records/s ÷ the baseline's in the same round, which is never emulated. Absent in a run without 'local'. */
   readonly ratioToFloor?: number;
-  /** Open loop: the generator fell behind its schedule. */
+  /** In an open loop, the number of records by which the load generator fell behind its schedule. */
   readonly behindRecords?: number;
-  /** Why the round is left out of the summary, as long as there are others. */
+  /** Reasons to leave the round out of the summary, which apply only if there are unmarked rounds. */
   readonly marks?: readonly RoundMark[];
   /** CPU used by unrelated programs, as a percentage of all cores. */
   readonly othersCpuPercent?: number;
-  /** These four are absent when the leader changed meanwhile, and where the target is no cluster of varve nodes. */
+  /**
+   * `syncs`, `writtenPerByte`, `processes` and `timeline` are absent if the leader changed during the round, or the target is not a
+   * cluster of Varve nodes.
+   */
   readonly syncs?: SyncFigures;
   readonly writtenPerByte?: WriteFigures;
   readonly processes?: readonly ProcessFigures[];
   readonly timeline?: TimelineFigures;
   readonly perRecord?: RecordCosts;
-  /** Absent at a fixed rate. */
+  /** The bottleneck. Absent at a fixed rate. */
   readonly limitedBy?: Limit;
 }
 
@@ -130,7 +133,7 @@ export interface CellSummary {
   readonly compressionRatio: Spread;
   readonly verifiedRecords: number;
   readonly ratioToFloor?: Spread & { readonly interval: Interval };
-  /** Medians. */
+  /** The median costs per record. */
   readonly perRecord?: Partial<RecordCosts>;
   /** The bottleneck in most rounds. */
   readonly limitedBy?: Limit;
@@ -148,7 +151,7 @@ export interface FloorResult {
   readonly kind: 'sync-loop' | 'server';
   readonly storage: FloorStorage;
   readonly recordBytes: number;
-  /** 'sync-loop' only. */
+  /** Records per fsync. Set only for the 'sync-loop' baseline. */
   readonly recordsPerSync?: number;
   readonly rounds: readonly (RoundFigures | Omit<RoundFigures, keyof LatencyMs>)[];
   readonly summary: { readonly recordsPerSecond: Spread; readonly p50Ms?: Spread; readonly p99Ms?: Spread };
@@ -164,7 +167,7 @@ export interface RatePoint extends LatencyMs {
   readonly behindMs: number;
 }
 
-/** Latency over throughput, each point measured once, by rising rate. */
+/** A latency-throughput curve. Each point is measured once, in order of rising rate. */
 export interface CurveResult {
   readonly settings: CellSettings;
   readonly points: readonly RatePoint[];
@@ -184,7 +187,7 @@ export interface KillResult {
   readonly unavailableMs: number;
   /** Time from the restart until the killed node caught up. Absent after a violated guarantee, when it stays down. */
   readonly catchUpMs?: number;
-  /** Acknowledgements from a second before the kill on. */
+  /** The timeline of acknowledgements, starting one second before the kill. */
   readonly timeline?: TimelineFigures;
   /** True when the setting promises to lose nothing here. */
   readonly mustLoseNothing: boolean;
@@ -195,12 +198,15 @@ export interface StrikeFigures {
   readonly rate: StrikeRate;
   /** The acknowledged rate before the fault. */
   readonly recordsPerSecond: number;
-  /** This count and the next are null when the log could not be read back. */
+  /** `lost` and `windowMs` are null if the log could not be read back. */
   readonly lost: number | null;
   readonly windowMs: number | null;
 }
 
-/** What one kind of fault did to one setting. All fields but `strikes` and `offlineUntilOperator` describe the worst strike. */
+/**
+ * What one kind of fault did to one setting. All fields but `strikes` and `offlineUntilOperator` describe the injection with the worst
+ * outcome.
+ */
 export interface SurvivalResult {
   readonly fault: Fault;
   readonly settings: CellSettings;
@@ -208,7 +214,7 @@ export interface SurvivalResult {
   readonly acknowledgedBeforeKill: number;
   readonly acknowledged: number;
   readonly inFlightAtKill: number;
-  /** Absent if the log could not be read back. */
+  /** The result of verifying the log; absent if it could not be read back. */
   readonly verified?: Verification;
   readonly promise: LossPromise;
   /** Time between the acknowledgements of the first and last lost record; 0 without loss. */
@@ -221,11 +227,11 @@ export interface SurvivalResult {
   readonly unavailableMs?: number;
   /** Time from the old leader's restart until it caught up. */
   readonly catchUpMs?: number;
-  /** Acknowledgements from a second before the fault on. */
+  /** The timeline of acknowledgements, starting one second before the fault. */
   readonly timeline: TimelineFigures;
   /** Describes the violated guarantee, if any. */
   readonly broken?: string;
-  /** Every strike, the worst included. */
+  /** The figures of every injection of the fault, including the worst. */
   readonly strikes: readonly StrikeFigures[];
 }
 
@@ -261,7 +267,7 @@ export interface BenchResult {
   readonly plan: BenchPlan;
   readonly environment: Environment;
   readonly yardstick: readonly (YardstickReading & { readonly round: number })[];
-  /** False: the figures must not be quoted; `problems` says why. */
+  /** If false, the figures must not be quoted; `problems` says why. */
   readonly valid: boolean;
   readonly problems: readonly string[];
   /** True when a promise was broken: the process exits with 1. */
@@ -275,16 +281,16 @@ export interface BenchResult {
   readonly lightLoads?: readonly LightLoadResult[];
   readonly kills: readonly KillResult[];
   readonly survival: readonly SurvivalResult[];
-  /** One setting at its maximum rate, then the same with another batch size, linger time and codec. */
+  /** Fault results of one setting at its maximum rate, and of the same with another batch size, linger time and codec. */
   readonly lossByBatching: readonly SurvivalResult[];
   /** How power was cut; both absent when no power cut was requested. */
   readonly powerCut?: string;
   readonly powerCutSimulated?: boolean;
   /** Payload figures for each record size. */
   readonly payload: readonly PayloadFigures[];
-  /** Absent when a guarantee was violated. */
+  /** The recommendation as text. Absent if a guarantee was violated. */
   readonly recommendation?: string;
-  /** Empty when a guarantee was violated. `recommendation` and `advice` are the same as text. */
+  /** The report's recommendations; empty if a guarantee was violated. `recommendation` and `advice` hold the same as text. */
   readonly answers: readonly Answer[];
   readonly advice: readonly string[];
 }

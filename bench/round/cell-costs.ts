@@ -11,9 +11,9 @@ import { type BenchCluster, type LeaderCounters, NODES } from '../cluster/cluste
 import type { BenchPlan, CellSettings } from '../plan/plan.js';
 import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures, WriteFigures } from '../result/result.js';
 
-/** The journal counts syncs below 2^i × this in bucket i. */
+/** Bucket i of the journal's histogram counts syncs faster than 2^i times this duration. */
 const SYNC_BUCKET_MS = 0.016;
-/** Percent of one core for a process, and of all cores for the machine. */
+/** The CPU usage that counts as saturated: a percentage of one core for a process, and of all cores for the machine. */
 const SATURATED_PERCENT = 80;
 /** The share of time in fsync from which the disk can be the bottleneck. */
 const SYNCING_SHARE = 0.25;
@@ -24,7 +24,7 @@ const REPLICATED_BYTES_MIN = 32 * 2 ** 20;
 export interface Moment {
   readonly atMs: number;
   readonly leader: LeaderCounters;
-  /** This process first. */
+  /** Resource usage of the client processes, with this process first. */
   readonly clients: readonly LoadFigures[];
   /** Busy time of all cores since boot. */
   readonly busyMs: number;
@@ -39,10 +39,7 @@ export class CostMeter {
     this.#client.start();
   }
 
-  /**
-   * Event-loop figures cover the time since the previous call.
-   * @param others the other client processes
-   */
+  /** Takes a snapshot of all processes. Event-loop figures cover the time since the previous call. @param others the other client processes */
   async moment(cluster: BenchCluster, topic: string, others: readonly LoadFigures[]): Promise<Moment> {
     const leader = await cluster.counters(topic);
     const deviceBytes = deviceBytesOf((leader.nodes.find(({ nodeId }) => nodeId === leader.node) as NodeStatus).pid);
@@ -137,8 +134,9 @@ export function isLinkFull({ environments }: BenchPlan, cell: CellSettings, rate
 }
 
 /**
- * Both snapshots must be taken without load, so that no follower's work is left out.
- * @param processes under that load @param deviceBytes written between them; NaN: not known
+ * Computes costs per record from two snapshots, which must be taken without load so that no follower's work is left out.
+ * @param processes the processes' resource usage under the load
+ * @param deviceBytes bytes written between the snapshots; NaN if unknown
  */
 export function costsPerRecord(
   before: LeaderCounters,
@@ -149,7 +147,7 @@ export function costsPerRecord(
   const records = after.logEnd - before.logEnd;
   const ofNodes = (pick: (node: NodeStatus) => number): number =>
     (sum(after.nodes.map(pick)) - sum(before.nodes.map(pick))) / records;
-  // Every connection is accepted by one node. Those of an older build, in `bench ab`, do not report their traffic.
+  // Every connection is accepted by exactly one node. Nodes of an older build, in `bench ab`, do not report their traffic.
   const networkBytes = ofNodes(({ traffic }) => traffic?.bytesIn + traffic?.bytesOut);
   return {
     clientCpuUs: sum(processes.map(({ role, cpuUsPerRecord }) => (role === 'client' ? cpuUsPerRecord : 0))),
@@ -204,8 +202,8 @@ function syncFigures({ journal: was }: NodeStatus, { journal: is }: NodeStatus):
 }
 
 /**
- * In milliseconds, from a histogram whose buckets double. Within a bucket the syncs are taken to lie evenly on the
- * logarithmic scale, so the value is off by a factor of 2 at the very most. Of the last bucket only its lower end is known.
+ * Estimates a quantile of sync latency, in milliseconds, from a histogram whose buckets double. Syncs are assumed to be log-uniform
+ * within a bucket, so the error is at most a factor of 2. The last bucket has only a lower bound.
  */
 export function syncQuantile(counts: readonly number[], q: number): number {
   const wanted = q * counts.reduce((sum, count) => sum + count, 0);

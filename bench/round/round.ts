@@ -54,7 +54,7 @@ export async function measureCell(
     const recordsPerSecond =
       (cell.environment && replicationRate(before, after, topic, cell)) ?? rateOf(cell, measured, beganMs, settled);
     const ended = await cluster.counters(topic);
-    // The disk catches up while the processors verify.
+    // The disk is synced while the CPU verifies the records.
     const [{ verification, compressionRatio }] = await Promise.all([logs.readBack(source, load), syncDisks()]);
     const { limitedBy, ...costs } = costsBetween(momentBefore, momentAfter, cell.recordBytes);
     const perRecord =
@@ -91,7 +91,7 @@ export async function measureCell(
   }
 }
 
-/** As `measureCell`, with what a client alone can see. @throws ByteCapReached */
+/** Like `measureCell`, for a remote cluster, with only the figures that a client can observe. @throws ByteCapReached */
 export async function measureRemote(
   cluster: RemoteCluster,
   plan: BenchPlan,

@@ -19,9 +19,9 @@ export interface Timing {
 
 export interface Step {
   readonly name: string;
-  /** The step's kind in the progress display. Default: that of `progressOf`. */
+  /** The step's kind in the progress display. Default: the kind that `progressOf` uses. */
   readonly kind?: string;
-  /** @param yardstickMs the fsync latency right before @returns a short summary */
+  /** @param yardstickMs the fsync latency measured just before the step @returns a short summary */
   measure(round: number, yardstickMs: number): Promise<string>;
 }
 
@@ -33,7 +33,7 @@ export interface Rounds {
   readonly progress: Progress;
   /** Waits for the previous step's background work. */
   settle?(): Promise<void>;
-  /** @returns whether to go on */
+  /** Called after each round. @returns whether to run further rounds */
   afterRound?(round: number, readings: readonly YardstickReading[]): boolean | Promise<boolean>;
 }
 

@@ -19,7 +19,7 @@ export interface SingleCell {
   readonly cell: CellSettings;
   /** The checked path of `--json`. */
   readonly json: string | undefined;
-  /** @param changes to the plan @throws VarveError INVARIANT_BROKEN if a guarantee was violated */
+  /** @param changes overrides for fields of the plan @throws VarveError INVARIANT_BROKEN if a guarantee was violated */
   measure(cluster: BenchCluster, changes?: Partial<BenchPlan>): Promise<MeasuredCell>;
 }
 

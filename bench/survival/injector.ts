@@ -21,7 +21,7 @@ export interface FaultTarget {
 export interface StruckLoad {
   /** Resolves when the load has run for long enough. */
   readonly loaded: Promise<unknown>;
-  /** The index of the server that leads. */
+  /** The index of the server that is the leader. */
   leader(): Promise<number>;
   /** Called right before the servers stop. */
   onStrike(): void;
@@ -30,11 +30,11 @@ export interface StruckLoad {
 export interface Blow {
   readonly struck: readonly ServerProcess[];
   readonly survivors: readonly ServerProcess[];
-  /** Ends the cut, if there was one, and starts the struck servers. */
+  /** Heals the network partition, if there was one, and restarts the killed servers. */
   restart(): void;
 }
 
-/** Resolves when the struck servers are dead. @throws Error if the fault was not applied as it is described */
+/** Injects a fault, and resolves when the affected servers are dead. @throws Error if the fault was not applied as it is described */
 export async function inject(target: FaultTarget, fault: Fault, load: StruckLoad): Promise<Blow> {
   const { servers, power } = target;
   const kind = faultKind(fault);

@@ -12,7 +12,7 @@ import { SendTimes } from './send-times.js';
 const WAIT_MS = 60_000;
 const PRODUCERS = 2;
 const BACKLOG_MS = 100;
-/** In flight per producer: enough to fill a batch, and little enough that an overloaded cluster still answers in time. */
+/** Records in flight per producer: enough to fill a batch, and few enough that an overloaded cluster still answers in time. */
 const WINDOW_RECORDS = 512;
 const WINDOW_BYTES = 4 * 2 ** 20;
 

@@ -5,7 +5,7 @@ import type { RecordIdentity } from '../payload/record-source.js';
 export interface LossWindow {
   /** Time between the acknowledgements of the first and last lost record. */
   readonly ms: number;
-  /** A lower bound that excludes client delay: from the first lost record's acknowledgement to the last one's send. */
+  /** A lower bound on the loss window that excludes client delay: from the first lost record's acknowledgement to the last one's send. */
   readonly provenMs: number;
 }
 

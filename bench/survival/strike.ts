@@ -33,8 +33,9 @@ export interface StruckCluster extends FaultTarget {
 }
 
 /**
- * All cells have the same flush mode. A cluster on which a guarantee was violated must not be used again.
- * @returns in the order of the cells, whose records come from `sources`
+ * Injects one fault under the load of all cells, which have the same flush mode. A cluster on which a guarantee was violated must not be
+ * used again.
+ * @returns a result for each cell, in order; the cells' records come from `sources`
  */
 export async function strike(
   target: StruckCluster,
@@ -64,9 +65,9 @@ interface Outcome {
   /** When the load stopped. */
   readonly stoppedAt: number;
   readonly offlineUntilOperator: boolean;
-  /** Set only for faults of the leader alone. */
+  /** How long the restarted leader took to catch up. Set only for faults that hit the leader alone. */
   readonly catchUpMs?: number;
-  /** Absent when the cluster did not come back. */
+  /** The verifier that read the log back; absent if the cluster did not recover. */
   readonly found?: Verifier;
   readonly verified?: readonly Verification[];
   /** Why the cluster did not recover. */
@@ -92,7 +93,8 @@ async function liveThrough(
       for (const one of running) one.before();
     },
   });
-  // The next strike then begins with an almost empty journal file. Filling one causes an fsync, which would hide its loss.
+  // Lower the rate, so that the next fault test begins with an almost empty journal file. Filling a file causes an fsync, which would
+  // hide that test's loss.
   if (nodes === 'all')
     for (const { load, cell } of running) load.changeRate(offeredRate('low', cell.recordBytes) as number);
   let outcome: Outcome = { struckAt, ledAgainAt: struckAt, stoppedAt: struckAt, offlineUntilOperator: false };
@@ -106,7 +108,7 @@ async function liveThrough(
     await allInTime(running, (one) => one.after(RECORDS_MIN), 'records to be acknowledged again');
     outcome = { ...outcome, stoppedAt: performance.now() };
     for (const one of running) await drained(one.load);
-    // The struck leader catches up while the log is read back.
+    // The killed leader catches up while the log is read back.
     const restartedAt = performance.now();
     if (nodes === 'leader') blow.restart();
     const caughtUp = cluster.healthy(topic).then(() => performance.now() - restartedAt);

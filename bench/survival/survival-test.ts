@@ -1,4 +1,4 @@
-/** Runs strikes one after the other on clusters of their own, and replaces them when a guarantee was violated. */
+/** Runs fault tests one after the other on dedicated clusters, and replaces a cluster on which a guarantee was violated. */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -15,10 +15,10 @@ import { type StruckCluster, strike } from './strike.js';
 import { addonLoads } from '../../src/disk/addon.js';
 
 /**
- * Faults of the leader strike nodes with default settings, so that failover times are the real ones. Faults of all nodes strike a
- * second cluster. It has no periodic checkpoint, which would flush what flush=none has at risk if it came just before the cut. It
- * also has a short election timeout, because most of such a strike is spent waiting for elections. Only a third one, whose leader is
- * cut off, is behind a proxy: that costs CPU, and hides that a dead node's port refuses connections.
+ * Leader faults are injected into a cluster with default settings, so that failover times are realistic. Faults of all nodes use a second
+ * cluster. It has no periodic checkpoint, which just before the power cut would flush what flush=none has at risk. It also has a short
+ * election timeout, because such a test mostly waits for elections. Only a third cluster, whose leader gets partitioned, is behind a
+ * proxy: that costs CPU, and hides that a dead node's port refuses connections.
  */
 const NODE_FLAGS = {
   leader: [],
@@ -28,7 +28,7 @@ const NODE_FLAGS = {
 
 type Kind = keyof typeof NODE_FLAGS;
 
-/** The strikes that this system allows. Adds a sentence on each fault that it does not to `warnings`. */
+/** The fault tests that this machine supports. Adds a sentence to `warnings` for each unsupported fault. */
 export async function possibleStrikes(planned: readonly Strike[], warnings: string[]): Promise<Strike[]> {
   const probe = createServer().listen(0, PROXY_HOST);
   const hasProxy = await once(probe, 'listening').then(Boolean, () => false);
@@ -52,13 +52,13 @@ export class SurvivalTest {
   readonly #targets = new Map<Kind, StruckCluster>();
   #started = 0;
 
-  /** @param supply undefined when no strike cuts the power */
+  /** @param supply the means of cutting power; undefined if no fault test needs it */
   constructor(supply: PowerSupply | undefined, workspace: Workspace) {
     this.#supply = supply;
     this.#workspace = workspace;
   }
 
-  /** @returns in the order of the strike's cells, whose records come from `sources` */
+  /** @returns a result for each cell of the fault test, in order; the cells' records come from `sources` */
   async run(planned: Strike, sources: readonly RecordSource[]): Promise<SurvivalResult[]> {
     const { nodes, cutOffMs } = faultKind(planned.fault);
     const kind = cutOffMs === undefined ? nodes : 'proxied';

@@ -9,7 +9,7 @@ import { VarveError } from '../../src/errors.js';
 import { inWorkspace, say } from '../machine/workspace.js';
 
 export const TARGET_FAULTS = ['kill-all', 'power-all'] as const;
-/** Records per second while a fault strikes. */
+/** Records per second of the load during a fault. */
 export const FAULT_RATE = 1000;
 
 export interface TargetBenchPlan extends LoadShape {
@@ -91,7 +91,7 @@ function measureSpeed(plan: TargetBenchPlan, setting: string): Promise<Speed> {
 
 function measureLoss(plan: TargetBenchPlan, setting: string, fault: Loss['fault']): Promise<Loss> {
   return onCluster(plan, { setting, hasDisks: fault === 'power-all' }, async (cluster, load) => {
-    // At a fixed moment, every strike would meet a periodic fsync in the same phase.
+    // The delay is random: at a fixed moment, every fault would meet a periodic fsync in the same phase.
     await delay(plan.measureMs * (1 + Math.random() / 2));
     await (fault === 'power-all' ? cluster.cutPower(cluster.nodeIds) : cluster.kill(cluster.nodeIds));
     const acknowledged = load.acknowledged.size;

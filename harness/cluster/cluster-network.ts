@@ -26,12 +26,12 @@ export type Direction = readonly [from: number, to: number];
 
 /** A node's addresses in a network. */
 export interface NodePlace {
-  /** The address that the node listens on, which bypasses all faults. */
+  /** The address that the node listens on. Connecting to it directly bypasses all injected faults. */
   readonly host: string;
   readonly port: number;
   /** The address advertised to peers and clients. */
   readonly broker: string;
-  /** Wraps a command to run it at this place. Default: unchanged. */
+  /** Wraps a command so that it runs at this node's place in the network. Default: the command is unchanged. */
   readonly command?: (program: string, args: readonly string[]) => [program: string, args: string[]];
 }
 
@@ -40,14 +40,14 @@ export interface ClusterNetwork {
   readonly places: readonly NodePlace[];
   /** Applies conditions to these directions, on top of existing ones. @returns a function that removes them */
   impose(directions: readonly Direction[], conditions: Conditions): () => void;
-  /** Ends all connections between the two. */
+  /** Resets all connections between nodes `a` and `b`. */
   reset(a: number, b: number): void;
   close(): void;
 }
 
 /** A server that is cut off from the other servers, but not from its clients, until it is killed. */
 export interface Isolation {
-  /** Call when the server is dead. Its connections are reset, because what it had written to them would still be delivered. */
+  /** Resets the server's connections, since data that it had written to them would still be delivered. Call it once the server is dead. */
   reset(): void;
   heal(): void;
 }

@@ -47,7 +47,10 @@ export class FaultyNetwork implements ClusterNetwork {
     this.random = random;
   }
 
-  /** @param ports of the nodes, by id from 1 on @param brokerPorts likewise, of a listener that only clients dial */
+  /**
+   * @param ports the nodes' ports, in the order of node ids from 1
+   * @param brokerPorts the ports of a client-only listener, in the same order
+   */
   static async open(
     ports: readonly number[],
     random: Prng,
@@ -155,7 +158,7 @@ export class FaultyNetwork implements ClusterNetwork {
   }
 }
 
-/** One connection: two sockets, and a lane in each direction. */
+/** One proxied connection: two sockets, and a `Lane` for each direction. */
 class Pair {
   readonly #from: number;
   readonly #to: number;
@@ -186,7 +189,7 @@ class Pair {
 
   reset(): void {
     for (const socket of this.#sockets) {
-      // An RST, where a FIN would be an orderly end. Node cannot send one while a socket connects or shuts down.
+      // Send an RST, since a FIN would be an orderly close. Node.js cannot send one while a socket connects or shuts down.
       if (socket.readyState === 'open') socket.resetAndDestroy();
       else socket.destroy();
     }
@@ -206,7 +209,7 @@ class Lane {
   readonly #conditions: () => Conditions;
   readonly #random: Prng;
   readonly #waiting: { readonly cargo: Cargo; readonly dueMs: number }[] = [];
-  /** This lane's fraction of `lagMs`. */
+  /** The fraction of `lagMs` that applies to this direction of the connection. */
   readonly #lag: number;
   #waitingBytes = 0;
   /** When the last chunk finished its transfer. */
@@ -244,7 +247,7 @@ class Lane {
     this.pump();
   }
 
-  /** Hands over what is due. */
+  /** Forwards the buffered chunks whose delay has elapsed. */
   pump(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;

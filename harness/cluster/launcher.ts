@@ -15,22 +15,22 @@ export interface Disk extends Machine {
 }
 
 export interface LaunchOptions {
-  /** Holds logs, and the data of nodes without a disk (`node-1`, …). Created if missing; existing data is opened. */
+  /** The folder for logs, and for the data of nodes without a disk (`node-1`, …). Created if missing; existing data is opened. */
   readonly folder: string;
   readonly cleanup: Cleanup;
-  /** Default: 3. */
+  /** The number of nodes. Default: 3. */
   readonly nodes?: number;
-  /** Default: `varve-bench`. */
+  /** The cluster id. Default: `varve-bench`. */
   readonly clusterId?: string;
   /** The path of the `varve` program. Default: this package's. */
   readonly program?: string | undefined;
   /** Further flags of every node. */
   readonly flags?: readonly string[] | undefined;
-  /** A broker's listener on every node, as the flags name it. */
+  /** A protocol listener to start on every node, named as in the node's flags. */
   readonly listener?: string | undefined;
-  /** One per node, like `machines`. */
+  /** One disk per node, indexed like `machines`. */
   readonly disks?: readonly Disk[] | undefined;
-  /** Innermost first: a preloaded module before a faked clock. */
+  /** Each node's command wrappers, innermost first: a preloaded module comes before a faked clock. */
   readonly machines?: readonly (readonly (Machine | undefined)[])[];
   /** Opens a network in front of the nodes and their listeners. Default: direct connections. */
   readonly network?: ((ports: number[], listenerPorts: number[]) => Promise<ClusterNetwork>) | undefined;
@@ -49,7 +49,7 @@ export interface LaunchedCluster {
   readonly network: ClusterNetwork | undefined;
 }
 
-/** The nodes need not be ready when this resolves. */
+/** Starts the nodes of a cluster. They may not be ready yet when the promise resolves. */
 export async function launchCluster(options: LaunchOptions): Promise<LaunchedCluster> {
   const { folder, cleanup, nodes: count = 3, clusterId = 'varve-bench', listener, disks = [], isGroup } = options;
   mkdirSync(folder, { recursive: true });

@@ -16,7 +16,7 @@ import { VarveError } from '../../src/errors.js';
 import { CLIENTS, type ClusterNetwork, type Conditions, type Direction, type NodePlace } from './cluster-network.js';
 
 const NET = (198 << 24) | (18 << 16);
-/** Sixteen links of four addresses each. */
+/** The size of a network's address block: sixteen links of four addresses each. */
 const BLOCK = 64;
 const BLOCKS = 2048;
 const LINK = 4;
@@ -39,10 +39,10 @@ export class PacketNetwork implements ClusterNetwork {
   readonly #name: string;
   readonly #first: number;
   readonly #nodes: number;
-  /** By direction, "from>to": how many faults cut it at present. */
+  /** The number of active faults that cut each direction, keyed by "from>to". */
   readonly #cuts = new Map<string, number>();
 
-  /** @param ports of the nodes, by id from 1 on. @throws Error when one of the programs fails */
+  /** @param ports the nodes' ports, in the order of node ids from 1 @throws Error if a command that sets up the network fails */
   constructor(ports: readonly number[]) {
     const run = (process.pid + 499 * runs++) % BLOCKS;
     this.#name = `varve-${process.pid}-${runs}`;

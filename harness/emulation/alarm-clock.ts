@@ -3,7 +3,7 @@ import { addon } from '../../src/disk/addon.js';
 
 export interface Clock {
   now(): number;
-  /** Calls back later, never at once. Equal times keep their order. */
+  /** Schedules a callback, which never runs synchronously. Callbacks for the same time keep their order. */
   at(timeMs: number, callback: () => void): void;
 }
 

@@ -6,7 +6,7 @@ import type { Machine } from '../server-process.js';
 
 const LIMIT_NAMES = ['fsyncMs', 'iops', 'diskMiBps', 'roundTripMs', 'linkMbps'] as const;
 
-/** Absent or 0: whatever the real machine does. */
+/** The limits of an emulated machine. A limit that is absent or 0 leaves the real machine's behaviour unchanged. */
 export type Limits = { readonly [Name in (typeof LIMIT_NAMES)[number]]?: number };
 
 export const ENVIRONMENTS: Readonly<Record<'local' | 'cloud', Limits>> = {

@@ -14,7 +14,7 @@ const PACKET_BYTES = 1500;
 /** One direction of a connection. */
 export interface Flow {
   readonly delayMs: number;
-  /** Gets the bytes in order; null is the end of the stream. */
+  /** Receives the connection's bytes in order; null is the end of the stream. */
   deliver(piece: Buffer | null): void;
 }
 
@@ -26,7 +26,7 @@ export class Link {
   #freeAtMs = Number.NEGATIVE_INFINITY;
   #isBusy = false;
 
-  /** @param megabitsPerSecond 0: unlimited */
+  /** @param megabitsPerSecond the link's bandwidth; 0 means unlimited */
   constructor(megabitsPerSecond: number, clock: Clock) {
     this.#clock = clock;
     this.#msPerByte = megabitsPerSecond === 0 ? 0 : 8 / (1000 * megabitsPerSecond);

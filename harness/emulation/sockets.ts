@@ -19,7 +19,7 @@ type Chunks = { chunk: Buffer | string; encoding: BufferEncoding }[];
 
 const { connect, push, _write, _writev, _final, _destroy } = Socket.prototype;
 
-/** Fresh memory for every write would cost more CPU than the rest of the emulation. */
+/** Buffers are pooled, since fresh memory for every write would cost more CPU than the rest of the emulation. */
 const pool = new BatchBuffers(4 * BUFFER_BYTES);
 
 class Outbound implements Flow {
@@ -39,7 +39,7 @@ class Outbound implements Flow {
   }
 
   write(chunks: Chunks, done: Done): void {
-    // A copy, like the kernel's: the writer may reuse its buffers after `done`.
+    // Copy the data, as the kernel would: the writer may reuse its buffers after `done`.
     const parts = chunks.map(({ chunk, encoding }) =>
       typeof chunk === 'string' ? Buffer.from(chunk, encoding) : chunk,
     );

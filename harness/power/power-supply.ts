@@ -8,7 +8,7 @@ import { compiled } from '../package-root.js';
 import type { Machine, ServerProcess } from '../server-process.js';
 import { cutPower, PoweredDisk, whyNoPowerCut } from './powered-disk.js';
 
-/** The file system's size; its image is sparse. */
+/** The size of each disk's file system; its image is sparse. */
 const DISK_BYTES = 4 * 1024 ** 3;
 
 const SIMULATED_CUT_MS = 60_000;
@@ -23,8 +23,9 @@ export interface PowerSupply {
 export interface PoweredDisks<D extends Disk = Disk> {
   readonly disks: readonly D[];
   /**
-   * Cuts the power of some servers at one moment, and lets it come back: they have to be started again.
-   * @param struck by the index of their disks @param onCut awaited right before that moment
+   * Cuts the power of some servers at the same moment, and restores it; the caller must restart the servers.
+   * @param struck the servers, keyed by the index of their disk
+   * @param onCut awaited right before the cut
    */
   cut(struck: ReadonlyMap<number, ServerProcess>, onCut: () => Promise<void>): Promise<void>;
 }
@@ -62,7 +63,7 @@ export function whyNoLoopDevices(folder: string, cleanup: Cleanup): Promise<stri
   return cleanup.uninterrupted(whyNoPowerCut('ext4', folder, (undo) => cleanup.atEnd(undo)));
 }
 
-/** See simulated-machine.ts. */
+/** Disks whose power cuts are simulated in the node's process (simulated-machine.ts). */
 async function simulation(path: string, nodes: number): Promise<PoweredDisks> {
   const preload = pathToFileURL(compiled('harness/power/simulated-machine.js')).href;
   const command: Machine['command'] = (program, args) => [program, ['--import', preload, ...args]];

@@ -27,7 +27,7 @@ const run = promisify(execFile);
 
 /** What a `PoweredDisk` can be formatted with; each needs its mkfs. */
 export const FILE_SYSTEMS = ['ext4', 'xfs', 'btrfs'] as const;
-/** One of `FILE_SYSTEMS`. */
+/** A file system that a `PoweredDisk` can be formatted with: one of `FILE_SYSTEMS`. */
 export type FileSystem = (typeof FILE_SYSTEMS)[number];
 
 interface Traits {
@@ -43,7 +43,7 @@ const TRAITS: Readonly<Record<FileSystem, Traits>> = {
   xfs: { mkfs: ['mkfs.xfs', '-q', '-f'], mount: 'loop', leastBytes: 304 * MIB },
   btrfs: { mkfs: ['mkfs.btrfs', '-q', '-f'], mount: 'loop,commit=300', leastBytes: 512 * MIB },
 };
-/** The outer ext4's size relative to the image. */
+/** The size of the outer ext4 file system, relative to the disk image that it holds. */
 const DEVICE_SHARE = 1.2;
 
 const DEFAULT_BYTES = 512 * MIB;
@@ -83,9 +83,9 @@ for disk in disks: fcntl.ioctl(disk, 0x8004587d, struct.pack("I", 2))
 
 /** A process, or several, that lose power together with their disk. */
 export interface PoweredMachine {
-  /** SIGSTOP, so that the process cannot notice or report the disk's failure. */
+  /** Stops the process with SIGSTOP, so that it cannot notice or report the disk's failure. */
   pause(): void;
-  /** SIGKILL; resolves when it has ended. */
+  /** Kills the process with SIGKILL, and resolves when it has exited. */
   kill(): Promise<void>;
 }
 
@@ -140,7 +140,7 @@ export class PoweredDisk {
     }
   }
 
-  /** An ext4 whose device can run out of room (thin-device.ts). In memory. */
+  /** Creates an in-memory ext4 disk whose underlying device can run out of space (thin-device.ts). */
   static async createThin(folder: string, bytes: number): Promise<PoweredDisk> {
     const device = await ThinDevice.create(join(folder, 'device'), Math.ceil(bytes * DEVICE_SHARE));
     const disk = new PoweredDisk(folder, 'ext4', device);
@@ -261,11 +261,11 @@ export async function cutPower(
   for (const { disk } of machines) await disk.restart();
 }
 
-/** @param onReady called just before the shutdown */
+/** @param onReady called just before the file systems are shut down */
 async function shutDown(paths: readonly string[], onReady: () => unknown): Promise<void> {
   // Start the program in advance: during any delay after `onReady`, the kernel could write back data that should be lost.
   const program = spawn('python3', ['-c', SHUT_DOWN, ...paths], { stdio: ['pipe', 'pipe', 'inherit'] });
-  // The exit code reports failures.
+  // Write errors are ignored, since the program's exit code reports failures.
   program.stdin.on('error', () => {});
   const ended = once(program, 'exit');
   await Promise.race([once(program.stdout, 'data'), ended]);

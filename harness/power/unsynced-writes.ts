@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import type { TraceEvent } from '../../src/disk/trace.js';
 
 interface Write {
-  /** Position in the trace. */
+  /** The write's position in the trace. */
   readonly order: number;
   readonly position: number;
   readonly length: number;
@@ -66,7 +66,7 @@ export class UnsyncedWrites {
   }
 }
 
-/** A deletion may have happened and not be in the trace yet. */
+/** Opens a file if it exists: its deletion may have happened and not be in the trace yet. */
 function openIfPresent(path: string): number | undefined {
   try {
     return openSync(path, 'r+');

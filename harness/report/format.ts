@@ -1,20 +1,20 @@
 /** Numbers as people read them, the same in the terminal and on the page. */
 import type { Spread } from '../statistics.js';
 
-/** 987, 12.3k, 1.23M */
+/** Formats a count compactly: 987, 12.3k, 1.23M. */
 export function count(value: number): string {
   if (value < 1000) return value < 10 ? trim(value.toFixed(1)) : `${Math.round(value)}`;
   if (value < 1e6) return `${significant(value / 1e3)}k`;
   return `${significant(value / 1e6)}M`;
 }
 
-/** Milliseconds: 0.42, 3.1, 120 */
+/** Formats milliseconds: 0.42, 3.1, 120. */
 export function milliseconds(value: number): string {
   if (value < 1) return value.toFixed(2);
   return value < 10 ? value.toFixed(1) : `${Math.round(value)}`;
 }
 
-/** 0.63, 12.4 */
+/** Formats a ratio: 0.63, 12.4. */
 export function ratio(value: number): string {
   if (value < 10) return value.toFixed(2);
   return value < 100 ? value.toFixed(1) : `${Math.round(value)}`;
@@ -25,7 +25,7 @@ export function ratioSpread({ median, min, max }: Spread): string {
   return `${ratio(median)} (${ratio(min)}–${ratio(max)})`;
 }
 
-/** `2 m 05 s` or `48 s` */
+/** Formats a duration: `2 m 05 s` or `48 s`. */
 export function duration(seconds: number): string {
   const whole = Math.max(0, Math.round(seconds));
   if (whole < 60) return `${whole} s`;

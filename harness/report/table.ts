@@ -1,7 +1,7 @@
 /** Tables for the terminal and for Markdown. */
 import Table from 'cli-table3';
 
-/** Columns two spaces apart and nothing else: what a terminal of 120 characters has room for. */
+/** A borderless table style with columns two spaces apart, to fit a terminal of 120 characters. */
 export const PLAIN: Pick<Table.TableConstructorOptions, 'style' | 'chars'> = {
   style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
   chars: {
@@ -11,7 +11,7 @@ export const PLAIN: Pick<Table.TableConstructorOptions, 'style' | 'chars'> = {
   },
 };
 
-/** The head, and then the rows. */
+/** A table's cells: the header row, and then the other rows. */
 export type Cells = readonly (readonly string[])[];
 
 /** @param leftColumns the number of left-aligned columns; the rest are right-aligned */

@@ -62,7 +62,7 @@ const calls = {
     return records.map(({ offset, value }) => [offset, identityOf(Buffer.from(value))]);
   },
 
-  /** Also closes a client whose `connect` resolves after it was given up. */
+  /** Closes a client, even one whose `connect` resolves after the caller has given up. */
   async close(client: number): Promise<void> {
     const connected = clients.get(client)!;
     clients.delete(client);
@@ -95,7 +95,7 @@ const calls = {
   },
 };
 
-/** The message, and the module's line if the stack has one. */
+/** Describes an error: its message, and the target module's line if the stack has one. */
 function describe(error: unknown): string {
   if (!(error instanceof Error)) return inspect(error);
   const line = error.stack?.split(`${url}:`)[1]?.match(/^\d+/);

@@ -13,11 +13,11 @@ const PORTS_PER_NODE = 4;
 export interface NodesPlace {
   readonly folder: string;
   readonly cleanup: Cleanup;
-  /** The start of each node's name. Default: the setting. */
+  /** The prefix of each node's name. Default: the name of the setting. */
   readonly name?: string;
   readonly cwd?: string;
   readonly disks?: readonly Disk[] | undefined;
-  /** Default: the loopback interface. */
+  /** The nodes' network addresses. Default: the loopback interface. */
   readonly places?: readonly NodePlace[] | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface StartedNodes {
   readonly address: string;
 }
 
-/** The nodes need not be ready when this resolves. */
+/** Starts the broker's nodes. They may not be ready yet when the promise resolves. */
 export async function startNodes(
   target: Pick<Target, 'nodes' | 'command'>,
   setting: string,

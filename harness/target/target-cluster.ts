@@ -62,7 +62,7 @@ export class TargetCluster {
     }
   }
 
-  /** The nodes need not be ready when this resolves. @throws VarveError INVALID_CONFIG */
+  /** Starts the target's nodes. They may not be ready yet when the promise resolves. @throws VarveError INVALID_CONFIG */
   static async start(options: TargetClusterOptions): Promise<TargetCluster> {
     const { file, setting, folder, cleanup, patienceMs, hasDisks, hasNetwork } = options;
     const module = new TargetModule(file, folder, cleanup);
@@ -98,7 +98,10 @@ export class TargetCluster {
     await Promise.all(ids.map((id) => this.node(id).kill()));
   }
 
-  /** The nodes stay down, and their disks are back. @param onCut called right before the cut */
+  /**
+   * Cuts the power of these nodes. Afterwards their disks are mounted again, but the nodes stay down.
+   * @param onCut called right before the cut
+   */
   cutPower(ids: readonly number[], onCut?: () => void): Promise<void> {
     return this.#power.cut(new Map(ids.map((id) => [id - 1, this.node(id)])), async () => onCut?.());
   }

@@ -56,7 +56,7 @@ export class TargetModule {
       if (error !== undefined) throw new VarveError('CLOSED', error);
       return result as Result<Name>;
     } finally {
-      // Releases what `failure` holds for a call that timed out.
+      // Settle the timed-out call, so that `failure` releases its reference to it.
       this.#pending.get(id)!({ id });
       this.#pending.delete(id);
     }
@@ -66,7 +66,10 @@ export class TargetModule {
     return new VarveError('INVALID_CONFIG', `target ${this.#file}: ${message}`);
   }
 
-  /** For work before the first fault, whose failure is a mistake in the module. @throws VarveError INVALID_CONFIG */
+  /**
+   * Awaits work that precedes the first fault, and reports its failure as a mistake in the target module.
+   * @throws VarveError INVALID_CONFIG
+   */
   async setUp<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
@@ -79,7 +82,7 @@ export class TargetModule {
 /** @throws VarveError INVALID_CONFIG if the file is not a valid target module; UNSUPPORTED_PLATFORM */
 export async function describeTarget(file: string, patienceMs: number): Promise<TargetDescription> {
   if (process.platform !== 'linux') throw new VarveError('UNSUPPORTED_PLATFORM', 'targets run on Linux only');
-  // Names the cause for a missing file or a directory more clearly than `import` does.
+  // Read the file first: that reports a missing file or a directory more clearly than `import` does.
   readFileBytes(file);
   const cleanup = new Cleanup();
   try {

@@ -28,7 +28,7 @@ export interface TargetContext {
 
 /** What an acknowledgement means. The defaults are the strongest promises. */
 export interface TargetPromises {
-  /** With 1, any fault may lose records that only the leader had. Default `all`. */
+  /** Which replicas an acknowledgement waits for. With 1, any fault may lose records that only the leader had. Default `all`. */
   readonly acks?: 'all' | 1;
   /** What a power cut of a majority may lose: nothing (`sync`, the default), the last `flushMs` (`async`), or everything (`none`). */
   readonly flush?: 'sync' | 'async' | 'none';

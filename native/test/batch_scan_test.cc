@@ -130,7 +130,7 @@ TEST_CASE("garbage never makes a scan read outside its bytes") {
     const std::unique_ptr<uint8_t[]> bytes(new uint8_t[length]);
     for (size_t i = 0; i < length; i++) bytes[i] = static_cast<uint8_t>(random());
     if (length > 16 && random() % 2 == 0) {
-      // Past the first checks: a plausible magic and length.
+      // A plausible magic byte and length get the input past the first checks.
       bytes[16] = 2;
       store_be(bytes.get() + 8, random() % 400, 4);
     }

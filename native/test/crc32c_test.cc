@@ -12,7 +12,7 @@ using varve::crc32c_implementations;
 
 namespace {
 
-// The definition, bit by bit.
+// Computes CRC-32C bit by bit, straight from its definition.
 uint32_t reference(const uint8_t* bytes, size_t length, uint32_t seed) {
   uint32_t crc = ~seed;
   for (size_t i = 0; i < length; i++) {

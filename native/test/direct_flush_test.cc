@@ -85,7 +85,7 @@ std::vector<Part> parts_of(const Stream& stream, uint64_t awaited, uint64_t min_
   return parts;
 }
 
-// All records have a waiting caller.
+// Splits the stream into runs, with a caller waiting for every record.
 std::vector<Part> parts_of(const Stream& stream) { return parts_of(stream, stream.records.size()); }
 
 using Parts = std::vector<Part>;

@@ -57,5 +57,5 @@ TEST_CASE("a spare file that could not be extended is reused by the next attempt
   CHECK(std::filesystem::file_size(file.path) == kFileBytes);
   CHECK_FALSE(std::filesystem::exists(directory.file(journal_file_name(1))));
   CHECK(std::filesystem::exists(directory.file(journal_file_name(2))));
-  background.stop();  // as the store does: a job that is just ending still uses the files' condition variable
+  background.stop();  // stop the thread first, as the store does: a job that is just ending still uses the files' condition variable
 }

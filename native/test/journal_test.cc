@@ -173,7 +173,7 @@ class Fixture {
   Background background{"test"};
   std::shared_ptr<Health> health = std::make_shared<Health>();
   std::unique_ptr<Journal> journal;
-  std::vector<uint64_t> durable_tickets;  // in reported order; read only after the journal has stopped
+  std::vector<uint64_t> durable_tickets;  // durable tickets in the order reported; read only after the journal has stopped
 
  private:
   std::mutex mutex_;
@@ -227,7 +227,7 @@ TEST_CASE("records submitted during a sync share the next sync") {
 TEST_CASE("records submitted to a plugged journal share one sync, which unplugging starts") {
   Fixture fixture(8 << 20);
   const uint32_t log = fixture.journal->register_log({});
-  // The plug holds only a thread that sleeps, so rounds repeat until it has.
+  // Plugging holds back only a sleeping journal thread, so repeat until a round finds the thread asleep.
   bool is_shared = false;
   for (int round = 0; round < 200 && !is_shared; round++) {
     const uint64_t syncs = fixture.journal->counters().syncs;
@@ -255,13 +255,13 @@ TEST_CASE("adjacent stored records merge, but not across logs, generations or ot
   REQUIRE(!b->append(bytes.data(), bytes.size(), position));
   const uint32_t log_a = fixture.journal->register_log({{1}, 0});
   const uint32_t log_b = fixture.journal->register_log({{2}, 0});
-  // None of these asks for a sync, so that all are in one group.
+  // None of these appends asks for a sync, so that all are in one group.
   fixture.append_stored(log_a, a, 0, 100, FlushMode::none);
   fixture.append_stored(log_b, b, 0, 5000, FlushMode::none);
-  fixture.append_stored(log_a, a, 100, 5000, FlushMode::none);     // joins, across the other log
-  fixture.append_stored(log_b, b, 5000, 1, FlushMode::none, 1);    // another generation
-  fixture.append_stored(log_a, a, 6000, 10, FlushMode::none);      // a gap
-  fixture.append(log_a, bytes_of("truncation"), FlushMode::none);  // a barrier
+  fixture.append_stored(log_a, a, 100, 5000, FlushMode::none);     // merges with the first append, despite the other log's record between them
+  fixture.append_stored(log_b, b, 5000, 1, FlushMode::none, 1);    // not merged: the generation differs
+  fixture.append_stored(log_a, a, 6000, 10, FlushMode::none);      // not merged: there is a gap before it
+  fixture.append(log_a, bytes_of("truncation"), FlushMode::none);  // a non-batch record, across which nothing merges
   fixture.append_stored(log_a, a, 6010, 10, FlushMode::none);
   fixture.append_stored(log_b, b, 5001, 10, FlushMode::none, 1);
   fixture.await_durable(fixture.journal->request_flush());
@@ -381,7 +381,7 @@ TEST_CASE("async batches that are due are synced in their segment; those that so
   fixture.append_stored(log, a, 60100, 60000, FlushMode::none);
   fixture.await_durable(fixture.append_stored(log, a, 120100, 60000, FlushMode::sync));
   CHECK(fixture.journal->counters().direct_bytes == 60000);
-  // No caller waits for these, so they are journalled without a sync of their segment.
+  // No caller waits for these records, so they are journalled without a sync of their segment.
   const uint64_t written = fixture.journal->counters().written_bytes;
   for (int i = 0; i < 30; i++) fixture.append_stored(log, a, 180100, 200000, FlushMode::none);
   while (fixture.journal->counters().written_bytes < written + 21 * 200000) std::this_thread::yield();

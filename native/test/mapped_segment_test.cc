@@ -119,7 +119,7 @@ TEST_CASE("a segment grows by doubling chunks, and what was appended is in the f
       if (segment->allocated_bytes() != allocated) chunks++;
       allocated = segment->allocated_bytes();
     }
-    CHECK(chunks == 6);  // 64 + 128 + … + 2048 KiB ≥ 2.5 MiB
+    CHECK(chunks == 6);  // six doubling chunks: 64 + 128 + … + 2048 KiB ≥ 2.5 MiB
     CHECK(segment->size() == expected.size());
     CHECK(std::memcmp(segment->base(), expected.data(), expected.size()) == 0);
   }
@@ -262,7 +262,7 @@ TEST_CASE("the view is read-only, follows the file as it grows, and has zeros be
   CHECK(std::memcmp(view, expected.data(), expected.size()) == 0);
   CHECK(view[segment->allocated_bytes()] == 0);
   CHECK(view[8 * kMiB - 1] == 0);
-  // However often it grew: one writable area, one read-only one (and one for what lies beyond the file).
+  // However often the segment grew, it has one writable and one read-only memory area (and one for what lies beyond the file).
   CHECK(areas_of(path) == std::vector<std::string>{"r--s", "rw-s"});
   CHECK_FALSE(segment->poisoned());
 }

@@ -28,7 +28,7 @@ export type AccessChange =
   | {
       readonly type: 'set-user';
       readonly name: string;
-      /** Null: the user cannot log in. */
+      /** The user's password. With null, the user cannot log in. */
       readonly password?: string | null;
       readonly passwordHash?: PasswordHash;
       /** Also stores `password` in plain text, which RocketMQ's signatures need. */
@@ -63,12 +63,12 @@ export const KAFKA_RIGHTS: readonly AclRight[] = [
 export const POLICY_TARGETS = ['all', 'queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges'] as const;
 const RIGHTS: readonly AclRight[] = [...OPERATIONS, 'all', ...KAFKA_RIGHTS];
 
-/** A command must fit the header of a frame. */
+/** The size limit of a list of changes, since a controller command must fit the header of a frame. */
 const CHANGES_BYTES_MAX = 768 * 1024;
 const PATTERN_MAX = 4096;
 const TTL_MS_MAX = 315_360_000_000;
 
-/** @param where the field, for errors @throws VarveError INVALID_ARGUMENT */
+/** @param where the name of the field, for error messages @throws VarveError INVALID_ARGUMENT */
 type Check = (value: unknown, where: string) => void;
 
 const expect =
@@ -104,7 +104,7 @@ const list =
     for (const item of value as unknown[]) check(item, where);
   };
 const isObject = (value: unknown): boolean => Object.prototype.toString.call(value) === '[object Object]';
-/** @param also checks the fields together */
+/** @param also an additional check across the fields */
 const fields =
   (checks: Readonly<Record<string, Check>>, also?: (value: never) => void): Check =>
   (value, where) => {
@@ -167,7 +167,10 @@ const RULE = fields(
   },
 );
 
-/** The last seven concern RabbitMQ's storage and placement. Like the queue arguments of those names, they have no effect. */
+/**
+ * The supported policy keys. The last seven concern RabbitMQ's storage and placement, and like the queue arguments of those names have no
+ * effect.
+ */
 const POLICY_KEYS: Readonly<Record<string, Check>> = {
   'alternate-exchange': text(0, 255),
   'dead-letter-exchange': text(0, 255),
@@ -276,7 +279,7 @@ export async function checkPatterns(changes: readonly StoredChange[]): Promise<v
 export async function toStoredChanges(changes: readonly AccessChange[]): Promise<StoredChange[]> {
   expect('a list', Array.isArray, hidden)(changes, 'changes');
   const stored: unknown[] = [];
-  // One at a time: the threads that hash passwords also do the store's file operations.
+  // Hash one password at a time, since the threads that hash also do the store's file operations.
   for (const change of changes) stored.push(await withCredentials(change));
   checkStoredChanges(stored);
   // A copy without fields that are undefined.

@@ -12,10 +12,10 @@ export interface AclSettings {
   readonly virtualTopicAcls?: boolean;
 }
 
-/** Few enough that a digest cannot single out a plain-text password among many guesses. */
+/** The digest is so short that it cannot single out a plain-text password among many guesses. */
 const HEX_DIGITS = 4;
 
-/** Comments and the order of entries do not count. */
+/** Computes digests of the node's users and ACLs, ignoring comments and the order of entries. */
 export function accessDigestsOf(
   { clusterId, enforceAcls, virtualTopicAcls }: AclSettings,
   users: ReadonlyMap<string, User> | undefined,

@@ -7,19 +7,19 @@ export type AccessSource = 'cluster' | 'node';
 
 /** A user, without secrets. */
 export interface UserDescription {
-  /** Known to the ACLs as `User:NAME`. */
+  /** The user's name. ACLs refer to the user as `User:NAME`. */
   readonly name: string;
-  /** RabbitMQ's tags. */
+  /** The user's RabbitMQ tags. */
   readonly tags: readonly string[];
   /** The iterations of each SCRAM credential. */
   readonly scram: Readonly<Partial<Record<ScramMechanism, number>>>;
   /** The algorithm of the password hash, if the user was imported with one. */
   readonly hashAlgorithm?: 'sha256' | 'sha512';
-  /** There is a password of any kind. */
+  /** Whether the user has a password of any kind. */
   readonly hasPassword: boolean;
   /** The user can sign RocketMQ requests. */
   readonly rocketmq: boolean;
-  /** A user of the file hides a stored one of the same name. */
+  /** Where the user is defined. A user in the node's file hides a stored one of the same name. */
   readonly source: AccessSource;
 }
 
@@ -33,7 +33,7 @@ export interface AccessDescription {
   readonly rules: readonly (AclRule & { readonly source: AccessSource })[];
   /** The permissions, in the order in which they were added. */
   readonly permissions: readonly Permission[];
-  /** Sorted by name. A virtual host that is both stored and configured has the source 'node', since it cannot be removed. */
+  /** The virtual hosts, sorted by name. One that is both stored and configured has the source 'node', since it cannot be removed. */
   readonly vhosts: readonly (VirtualHostSettings & { readonly source: AccessSource })[];
   /** The policies, in the order in which they were added. */
   readonly policies: readonly Policy[];

@@ -31,9 +31,9 @@ export interface AclRule {
   readonly on: 'topic' | 'group' | 'transactionalId' | 'queue' | 'exchange' | 'cluster' | 'all';
   /** The resource's name; empty for 'cluster' and 'all'. A queue or exchange outside the virtual host `/` is `@VHOST/NAME`. */
   readonly name: string;
-  /** The rule covers every name that begins with `name`, which may be empty. */
+  /** Whether the rule covers every name that begins with `name`, which may be empty. */
   readonly isPrefix: boolean;
-  /** The rule takes the right away, whatever else gives it. Needs feature level 6. Default false. */
+  /** Whether the rule denies the right, overriding any rule that allows it. Needs feature level 6. Default false. */
   readonly isDeny?: boolean;
   /** The rule covers only clients at this IP address or in this CIDR block. Needs feature level 6. Default: all. */
   readonly host?: string;
@@ -44,13 +44,13 @@ export interface AclRule {
   readonly isExact?: boolean;
 }
 
-/** A client, as rules tell it apart. */
+/** A client's identity, as ACL rules match it. */
 export interface AclClient {
-  /** As in `AccessRequest`. */
+  /** The client's principal names, as in `AccessRequest`. */
   readonly names: readonly string[];
-  /** The distinguished name of its certificate. */
+  /** The distinguished name of the client's certificate. */
   readonly subject?: string | undefined;
-  /** Its IP address. */
+  /** The client's IP address. */
   readonly host?: string | undefined;
   /** Its names are a token's claims. */
   readonly hasToken?: boolean;
@@ -73,23 +73,23 @@ export interface Permission {
   readonly user: string;
   /** The virtual host, which the user may then open. */
   readonly vhost: string;
-  /** Names on which the user has `admin`. */
+  /** A pattern for the names on which the user has `admin`. */
   readonly configure: string;
-  /** Names on which the user has `produce`. */
+  /** A pattern for the names on which the user has `produce`. */
   readonly write: string;
-  /** Names on which the user has `consume`. */
+  /** A pattern for the names on which the user has `consume`. */
   readonly read: string;
 }
 
 /** A namespace for queues and exchanges. */
 export interface VirtualHostSettings {
-  /** 1 to 255 bytes. */
+  /** The virtual host's name, of 1 to 255 bytes. */
   readonly name: string;
-  /** Informational only. */
+  /** A description of the virtual host, which is informational only. */
   readonly description?: string;
-  /** Informational only. */
+  /** The virtual host's tags, which are informational only. */
   readonly tags?: readonly string[];
-  /** For durable queues that are declared without `x-queue-type`. Default 'classic'. */
+  /** The type of durable queues that are declared without `x-queue-type`. Default 'classic'. */
   readonly defaultQueueType?: 'classic' | 'quorum';
 }
 
@@ -97,13 +97,13 @@ export interface VirtualHostSettings {
 export interface Policy {
   /** The virtual host that the policy applies to. */
   readonly vhost: string;
-  /** Unique in the virtual host. */
+  /** The policy's name, unique in the virtual host. */
   readonly name: string;
   /** A regular expression in RE2's syntax that is searched for in the name. */
   readonly pattern: string;
-  /** The kinds of queue or exchange that it applies to. */
+  /** The kinds of queue or exchange that the policy applies to. */
   readonly applyTo: 'all' | 'queues' | 'classic_queues' | 'quorum_queues' | 'streams' | 'exchanges';
-  /** An integer. Among equals, the first name wins. */
+  /** The policy's priority, an integer. Among equal priorities, the first name wins. */
   readonly priority: number;
   /** Settings under RabbitMQ's keys, such as `message-ttl` and `dead-letter-exchange`. */
   readonly definition: Readonly<Record<string, string | number>>;
@@ -111,16 +111,16 @@ export interface Policy {
 
 /** The changes that hold no secret. Each can be repeated, and removing what does not exist succeeds. */
 export type PlainAccessChange =
-  /** Also removes the user's permissions. Rules that name the user stay. */
+  /** Removes a user and the user's permissions. Rules that name the user stay. */
   | { readonly type: 'remove-user'; readonly name: string }
-  /** The first rule makes the cluster enforce ACLs. */
+  /** Adds or removes an ACL rule. The first rule makes the cluster enforce ACLs. */
   | { readonly type: 'add-rule' | 'remove-rule'; readonly rule: AclRule }
   /** Stops enforcing ACLs, once no rule is left. */
   | { readonly type: 'stop-enforcing' }
   | { readonly type: 'set-permission'; readonly permission: Permission }
   | { readonly type: 'remove-permission'; readonly user: string; readonly vhost: string }
   | { readonly type: 'set-vhost'; readonly vhost: VirtualHostSettings }
-  /** Also removes its permissions and policies. Its queues and exchanges stay. */
+  /** Removes a virtual host with its permissions and policies. Its queues and exchanges stay. */
   | { readonly type: 'remove-vhost'; readonly name: string }
   | { readonly type: 'set-policy'; readonly policy: Policy }
   | { readonly type: 'remove-policy'; readonly vhost: string; readonly name: string };
@@ -134,7 +134,7 @@ export interface Secrets {
 
 export interface StoredUser {
   readonly name: string;
-  /** A user who is removed and added again gets a new id. */
+  /** The user's id. A user who is removed and added again gets a new one. */
   readonly id: number;
   readonly tags: readonly string[];
   readonly secrets: Secrets;

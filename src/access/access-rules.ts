@@ -19,8 +19,8 @@ import { isMap, isScalar, isSeq, nameOf, parseYaml, type WrongYaml as Wrong } fr
 
 export const OPERATIONS = ['produce', 'consume', 'admin'] as const;
 /**
- * 'produce': append records. 'consume': read them, look up offsets and commit positions. 'admin': everything else, such as
- * deleting records and moving replicas, and without a topic looking at the whole cluster.
+ * An operation that ACLs control. 'produce': append records. 'consume': read them, look up offsets and commit offsets. 'admin':
+ * everything else, such as deleting records and moving replicas, and without a topic inspecting the whole cluster.
  */
 export type Operation = (typeof OPERATIONS)[number];
 
@@ -49,7 +49,7 @@ export interface AccessRequest {
   readonly operation: Operation;
   /** The topic of the request; undefined if it is about `resource` or the cluster as a whole. */
   readonly topic: string | undefined;
-  /** Set by brokers, for resources other than topics. An authorizer that ignores it treats them like the cluster. */
+  /** A resource other than a topic; set by brokers. An authorizer that ignores this field treats the request as one about the cluster. */
   readonly resource?: Resource;
 }
 
@@ -65,7 +65,7 @@ interface Rule {
 
 /** An authorizer with the rules of an ACL file. */
 export interface AccessRules extends Authorizer {
-  /** The same rules, in the form of stored ones. */
+  /** The ACL file's rules, in the form of stored rules. */
   readonly list: readonly AclRule[];
 }
 

@@ -25,7 +25,7 @@ export interface AccessSnapshot {
 }
 
 export class AccessState {
-  /** A rule has been stored. Removing the last one does not open the cluster again. */
+  /** Whether ACLs are enforced. The first stored rule sets this, and removing the last one does not clear it. */
   isEnforced: boolean;
   readonly users: Map<string, StoredUser>;
   /** The stored ACL rules, keyed by `ruleKey`. */
@@ -142,7 +142,7 @@ export class AccessState {
 }
 
 export function ruleKey({ who, may, on, name, isPrefix, isDeny = false, host }: AclRule): string {
-  // Nodes of all releases must get the same digest of the same ACL file.
+  // Nodes of all releases must compute the same digest for the same ACL file.
   return JSON.stringify([who, may, on, name, isPrefix, ...(isDeny || host !== undefined ? [isDeny, host] : [])]);
 }
 

@@ -11,27 +11,27 @@ import type { NodeSecurity } from './node-security.js';
 
 /** What one client may do. Answers are cached, and follow changes of the ACLs. */
 export interface ClientAccess {
-  /** How the ACLs know the client, as in `AccessRequest`. */
+  /** The client's principal names, as in `AccessRequest`. */
   readonly names: readonly string[];
-  /** The distinguished name of its certificate, unless it has logged in. @internal */
+  /** The distinguished name of the client's certificate, unless the client has logged in. @internal */
   readonly subject?: string | undefined;
   /** Identifies the client to `accessOfPrincipal`. Store it with what will be written later on the client's behalf. */
   readonly principal: string;
   /** The client logged in as a stored user who has since been removed. Nothing is allowed any more: close its connection. */
   readonly isRevoked: boolean;
-  /** Whether the client may do this. Without a resource: with the cluster as a whole. */
+  /** Whether the client may perform the operation on the resource, or without a resource on the cluster as a whole. */
   allows(operation: Operation, resource?: Resource): boolean;
   /** Whether the client has any right on the resource, or on the cluster. If not, it must not learn whether the resource exists. */
   mayKnow(resource?: Resource): boolean;
-  /** Whether the client may do this with some resource of the type. Always true under an `authorize` hook, which cannot tell. */
+  /** Whether the client may perform the operation on some resource of the type. Always true under an `authorize` hook, which cannot tell. */
   allowsSome(operation: Operation, type: Resource['type']): boolean;
   /** Whether the client has a permission in the virtual host, or a right on any of its queues or exchanges. True under a hook. */
   mayOpen(vhost: string): boolean;
   /** Whether a stored rule gives the client this right, for protocols with finer rights than `allows` knows. */
   holds(right: AclRight, resource?: Resource): boolean;
-  /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this very right takes it. */
+  /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this exact right overrides that. */
   allowsExactly(right: Exclude<AclRight, 'admin' | 'all'>, resource?: Resource): boolean;
-  /** Whether a deny rule takes this from the client. `allows` has taken that into account. */
+  /** Whether a deny rule forbids the client this operation. `allows` already takes that into account. */
   isDenied(operation: Operation, resource?: Resource): boolean;
   /**
    * Logs and counts a denial. Call it when a request is refused, and not when a listing is filtered.
@@ -44,7 +44,7 @@ export interface ClientAccess {
 export interface ServerTlsOptions {
   /** The certificate, followed by any intermediate ones. */
   readonly certFile: string;
-  /** Its private key, without a passphrase; other users must not be able to read the file. */
+  /** The certificate's private key, without a passphrase; other users must not be able to read the file. */
   readonly keyFile: string;
   /** The CAs that sign client certificates. Default: client certificates are not asked for. */
   readonly caFile?: string;
@@ -74,7 +74,7 @@ export interface TokenLogins {
   verify(token: string): Promise<TokenLogin>;
 }
 
-/** See `Node.security`. */
+/** The node's users, ACLs and certificate handling, for brokers. See `Node.security`. */
 export interface BrokerSecurity {
   /** The users of `usersFile` and those that the cluster stores, by name; undefined without a file or a stored user. */
   readonly users: ReadonlyMap<string, User> | undefined;
@@ -100,12 +100,15 @@ export interface BrokerSecurity {
   watchCertificates(files: ServerTlsOptions, onRead: (certificates: ServerCertificates) => void): () => void;
 }
 
-/** Brokers store its JSON, so it must stay readable. The users in a listener's own options are not known to the node. */
+/**
+ * A serialized client identity. Brokers store its JSON, so the format must stay readable. `isKnownUser` is false for users from a
+ * listener's own options.
+ */
 type StoredPrincipal = [isKnownUser: boolean, ...names: string[], details: Omit<AclClient, 'names'>];
 
 const EVERYTHING: AclRule = { who: '*', may: 'all', on: 'all', name: '', isPrefix: false };
 
-/** The finer rights that imply one, besides itself. */
+/** For each right, the other fine-grained rights that imply it. */
 const IMPLIED_BY: Partial<Record<AclRight, readonly AclRight[]>> = {
   describe: ['delete', 'alter'],
   describeConfigs: ['alterConfigs'],
@@ -119,7 +122,7 @@ function clientAccess(
 ): ClientAccess {
   const { brokerRules } = security;
   const session = new SessionAccess(brokerRules, client, () => false);
-  /** A machine's log holds the state of resources that have ACLs of their own. */
+  /** A state machine's log holds the state of resources that have their own ACLs. */
   const isShut = (resource: Resource | undefined): boolean =>
     isRevoked() ||
     (brokerRules.authorizer !== undefined &&

@@ -10,7 +10,7 @@ import { placeOf, qualifyName } from './queue-names.js';
 /** What a policy can apply to: an exchange, or a queue of any type. */
 export type PolicyTarget = 'exchange' | 'classic' | 'quorum' | 'stream';
 
-/** What a client can be denied. 'any': to learn that the resource exists, and its settings. */
+/** A right that a client can be denied. 'any' is the right to see that the resource exists, and its settings. */
 export type Deniable = AclRight | 'any';
 
 const CHANGING: readonly AclRight[] = ['create', 'delete', 'alter', 'alterConfigs'];
@@ -58,9 +58,9 @@ export class Grants {
   }
 
   /**
-   * Whether anything gives the right, regardless of deny rules.
-   * @param resource undefined: the cluster
-   * @param withConfigs only what includes `describeConfigs` counts
+   * Whether any rule, permission or tag grants the right, regardless of deny rules.
+   * @param resource undefined for the cluster
+   * @param withConfigs count only grants that include `describeConfigs`
    */
   allows(client: AclClient, right: AclRight, resource: Resource | undefined, withConfigs = false): boolean {
     const fits = (rule: AclRule): boolean =>
@@ -96,7 +96,7 @@ export class Grants {
     return this.#denyRules.size > 0;
   }
 
-  /** Whether a deny rule takes the right. @param resource undefined: the cluster */
+  /** Whether a deny rule revokes the right. @param resource undefined for the cluster */
   denies(client: AclClient, right: Deniable, resource: Resource | undefined): boolean {
     const isHit = (rule: AclRule): boolean =>
       covers(rule, resource) || (right === 'consume' && resource !== undefined && meetsWildcard(rule, resource));
@@ -153,7 +153,7 @@ export class Grants {
   }
 }
 
-/** @returns undefined if there is nothing to wait for */
+/** Loads the regular expression engine if the state's patterns need it. @returns undefined if there is nothing to wait for */
 export function loadPatternsOf({ permissions, policies }: AccessState): Promise<void> | undefined {
   return loadPatterns([
     ...[...permissions.values()].flatMap(({ configure, write, read }) => [configure, write, read]),
@@ -161,7 +161,7 @@ export function loadPatternsOf({ permissions, policies }: AccessState): Promise<
   ]);
 }
 
-/** The names by which a rule can mean the client. */
+/** The principal names by which a rule can match the client. */
 export function namesOf({ names, subject }: AclClient): readonly string[] {
   return subject === undefined ? names : [...names, `User:${subject}`];
 }
@@ -186,9 +186,9 @@ function gives({ may }: AclRule, right: AclRight): boolean {
 }
 
 /**
- * As in Kafka, a deny rule implies no other: who is denied `consume` may still describe. Listeners that do not tell the parts of
- * `admin` apart refuse all of it if one is denied.
- * @param resource undefined: the cluster, where `admin` is every right
+ * Whether a deny rule revokes a right. As in Kafka, one denial implies no other: a client that is denied `consume` may still describe.
+ * Listeners that do not tell the parts of `admin` apart refuse all of it if one is denied.
+ * @param resource undefined for the cluster, where `admin` is every right
  */
 function takes({ may }: AclRule, right: Deniable, resource?: Resource): boolean {
   if (may === right || may === 'all') return true;

@@ -120,7 +120,7 @@ export class NodeSecurity {
     this.#combine();
   }
 
-  /** @param isCurrent the state has caught up since this node started */
+  /** @param isCurrent whether the stored ACL state has caught up since this node started */
   follow(stored: AccessState, isCurrent: boolean): void {
     this.#stored = stored;
     this.#grants = new Grants(stored);
@@ -161,7 +161,7 @@ export class NodeSecurity {
     return this.isEnforced || hasToken || this.#stored.users.has(userOf(names) ?? '');
   }
 
-  /** Undefined unless a login with this name is checked against a stored user. */
+  /** The id of the stored user against whom a login with this name is checked, if there is one. */
   storedUserId(name: string): number | undefined {
     return this.fileUsers?.has(name) ? undefined : this.#stored.users.get(name)?.id;
   }
@@ -187,7 +187,7 @@ export class NodeSecurity {
     return this.#allUsers;
   }
 
-  /** Reads a broker's certificates now, and again with the node's. @returns a function that ends this */
+  /** Reads a broker's certificates now, and again whenever the node rereads its own. @returns a function that ends the watch */
   watchCertificates(files: TlsOptions, onRead: (credentials: TlsCredentials) => void): () => void {
     const watched = new RenewedFiles<TlsCredentials>({
       name: 'certificates',
@@ -208,7 +208,7 @@ export class NodeSecurity {
     return [{ name, type: 'gauge', help, samples: this.#expiries() }, this.#denials.metric];
   }
 
-  /** The rights of a client with this certificate. @param remote its IP address and port */
+  /** The rights of a client with this certificate. @param remote the client's IP address and port */
   accessOf(certificate: PeerCertificate | undefined, remote = ''): SessionAccess {
     const { clusterId } = this.#options;
     const isNode = (): boolean =>
@@ -222,7 +222,7 @@ export class NodeSecurity {
     return new SessionAccess(this.#nativeRules, client, isNode() ? isNode : () => false, certificate);
   }
 
-  /** For calls that a peer forwards, whose handshake has passed the checks for nodes. */
+  /** The rights for calls that a peer forwards, whose handshake has passed the checks for nodes. */
   accessOfNode(nodeId: number): SessionAccess {
     return new SessionAccess(this.#nativeRules, { names: [] }, () => this.nodes().some(({ id }) => id === nodeId));
   }
@@ -240,7 +240,7 @@ export class NodeSecurity {
     this.tokens?.keys.start();
   }
 
-  /** Listeners share files, and a series must appear once. */
+  /** The certificate expiry metrics, deduplicated because listeners share files and a series must appear only once. */
   #expiries(): Sample[] {
     const own = this.#certificates?.value;
     const inUse = [own ?? [], Array.from(this.#listenerCertificates, ({ value }) => value)].flat();

@@ -4,7 +4,7 @@
  */
 import type { RE2JS } from 're2js';
 
-/** Bounds the time of one match. */
+/** The size limit of a compiled pattern, which bounds the time of one match. */
 const PROGRAM_MAX = 20_000;
 const EVERYTHING = ['', '.*', '^.*', '^'];
 

@@ -6,7 +6,7 @@ import { VarveError } from '../errors.js';
 import type { NodeEvent } from '../node-event.js';
 
 export interface RenewedFilesOptions<T> {
-  /** Begins the names of the events: `<name>-renewed`, `<name>-refused`. */
+  /** The prefix of the event names `<name>-renewed` and `<name>-refused`. */
   readonly name: string;
   /** @param known the value in use @throws VarveError if the files are invalid */
   readonly read: (known?: T) => T;

@@ -11,16 +11,16 @@ import { NATIVE_LISTENER } from '../rpc/protocol.js';
 const REMEMBERED_MAX = 10_000;
 const REMEMBERED_NAME_LENGTH = 255;
 
-/** Whether anything gives the right, regardless of deny rules. @param withConfigs as in `Grants.allows` */
+/** Whether anything grants the right, regardless of deny rules. @param withConfigs as in `Grants.allows` */
 export type Granter = (request: AccessRequest, client: AclClient, withConfigs?: boolean) => boolean;
-/** Whether a deny rule takes the right. @param resource undefined: the cluster */
+/** Whether a deny rule revokes the right. @param resource undefined for the cluster */
 export type Denier = (client: AclClient, right: Deniable, resource: Resource | undefined) => boolean;
 
 /** A request that the ACLs have refused. */
 export interface Denial {
   readonly listener: string;
   readonly who: string;
-  /** 'any': every operation on the resource would have sufficed. */
+  /** The denied operation; 'any' if every operation on the resource would have sufficed. */
   readonly operation: Operation | 'any';
   /** The resource that was denied; undefined for the cluster itself. */
   readonly resource: Resource | undefined;
@@ -28,7 +28,7 @@ export interface Denial {
 
 export interface SessionRules {
   readonly authorizer: Granter | undefined;
-  /** Undefined without deny rules. It changes only together with `authorizer`. */
+  /** Evaluates deny rules; undefined if there are none. It changes only together with `authorizer`. */
   readonly denier: Denier | undefined;
   /** Until the node has caught up after its start: the rules as it last knew them. `authorizer` allows less meanwhile. */
   readonly lastKnown: Granter | undefined;
@@ -47,8 +47,8 @@ export class SessionAccess {
   readonly #answers = new Map<string, boolean>();
 
   /**
-   * @param isNode whether the certificate is that of a node of this cluster at present, which may do everything
-   * @param certificate of a client of the node's own port
+   * @param isNode whether the certificate currently belongs to a node of this cluster, which may do everything
+   * @param certificate the certificate of a client on the node's own port
    */
   constructor(rules: SessionRules, client: AclClient, isNode: () => boolean, certificate?: PeerCertificate) {
     this.#rules = rules;
@@ -62,12 +62,12 @@ export class SessionAccess {
     return this.#isNode() ? undefined : this.#certificate?.names;
   }
 
-  /** @param topic undefined: the cluster as a whole, or `resource` */
+  /** @param topic undefined if the request is about `resource` or the cluster as a whole */
   allows(operation: Operation, topic: string | undefined, resource?: Resource): boolean {
     return this.isGranted(operation, topic, resource) && !this.isDenied(operation, topic, resource);
   }
 
-  /** As `allows`, regardless of deny rules. @param withConfigs as in `Grants.allows` */
+  /** Like `allows`, but ignores deny rules. @param withConfigs as in `Grants.allows` */
   isGranted(operation: Operation, topic: string | undefined, resource?: Resource, withConfigs = false): boolean {
     const { authorizer } = this.#rules;
     if (authorizer === undefined || this.#isNode()) return true;
@@ -79,7 +79,7 @@ export class SessionAccess {
     return this.#remember(question, this.#ask(authorizer, operation, topic, resource, withConfigs));
   }
 
-  /** Whether a deny rule takes the right. */
+  /** Whether a deny rule revokes the right. */
   isDenied(right: Deniable, topic: string | undefined, resource?: Resource): boolean {
     const { denier } = this.#rules;
     if (denier === undefined || this.#isNode()) return false;
@@ -94,7 +94,7 @@ export class SessionAccess {
     return hasRight && !this.isDenied('any', topic, resource);
   }
 
-  /** The key of an answer, after dropping those that are out of date. Empty if the name is too long to remember. */
+  /** Returns the cache key of a decision, after dropping outdated decisions. Empty if the name is too long to cache. */
   #question(right: string, topic: string | undefined, resource: Resource | undefined): string {
     const { authorizer } = this.#rules;
     if (authorizer !== this.#asked || this.#answers.size >= REMEMBERED_MAX) {
@@ -119,7 +119,7 @@ export class SessionAccess {
       throw this.refusal(operation, topic, `internal topic "${topic}" needs admin on the cluster, which`);
   }
 
-  /** `admin`, for requests that an operator needs while the cluster has no quorum. @throws VarveError NOT_AUTHORIZED */
+  /** Requires `admin`, for requests that an operator needs while the cluster has no quorum. @throws VarveError NOT_AUTHORIZED */
   requireForRepair(topic: string | undefined): void {
     const { lastKnown } = this.#rules;
     const isOfCluster = topic === undefined || isInternalTopic(topic) || this.#rules.isInternal(topic);

@@ -35,9 +35,9 @@ export interface ScramCredential {
 
 /** An entry of the users file, or a user that the cluster stores. */
 export interface User {
-  /** In plain text; undefined if the user has SCRAM credentials instead. */
+  /** The password in plain text; undefined if the user has SCRAM credentials instead. */
   readonly password?: string;
-  /** In plain text, beside SCRAM credentials: what the user's RocketMQ clients sign their requests with. */
+  /** The secret with which the user's RocketMQ clients sign their requests, kept in plain text beside the SCRAM credentials. */
   readonly signingSecret?: string;
   /** Credentials by mechanism. A plain-text login is checked against the first. */
   readonly scram?: Readonly<Partial<Record<ScramMechanism, ScramCredential>>>;
@@ -51,7 +51,7 @@ export interface User {
 
 export const SCRAM_MECHANISMS: readonly ScramMechanism[] = ['SCRAM-SHA-256', 'SCRAM-SHA-512'];
 
-/** Kafka's limits: its clients refuse fewer, and more would let a login occupy a thread for long. */
+/** Kafka's limits on SCRAM iterations: its clients refuse fewer, and more would let a login occupy a thread for long. */
 const ITERATIONS = { min: 4096, max: 16_384 };
 const CREDENTIAL = /^(SCRAM-SHA-(256|512))\$(\d{1,9}):([\w+/=]+)\$([\w+/=]+):([\w+/=]+)$/;
 
@@ -85,7 +85,7 @@ export function credentialOf(
 
 const decoded = new WeakMap<StoredUser, User>();
 
-/** Returns the same object until the user changes. */
+/** Decodes a stored user, and returns the same object until the user changes. */
 export function decodeUser(stored: StoredUser): User {
   if (!decoded.has(stored)) {
     const { name, tags, secrets } = stored;

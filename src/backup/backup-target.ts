@@ -17,11 +17,11 @@ export interface BackupTarget {
 
 /** Takes the batches of one log. A result of false means that the part from an earlier backup does not fit: call `remove`. */
 export interface LogSink {
-  /** Valid after `sync`. */
+  /** The size and checksum of the log's copy. Valid after `sync`. */
   readonly summary: Pick<BackupLog, 'bytes' | 'sha256'>;
-  /** @returns the offset from which it needs the batches: `start`, or later if an earlier backup has the first ones */
+  /** @returns the offset from which the sink needs batches: `start`, or later if an earlier backup has the first ones */
   begin(start: number, end: number): number;
-  /** @param isOriginal compaction has left the batches as they were written */
+  /** @param isOriginal whether compaction has left the batches as they were written */
   append(batches: Buffer, isOriginal: boolean): Promise<boolean>;
   /** Makes what was appended durable. */
   sync(): Promise<boolean>;

@@ -19,7 +19,7 @@ const SMALL_CHUNKS_MAX = 16;
 const PARALLEL_UPLOADS = 2;
 
 export interface ChunkStore {
-  /** That of the backup being created. */
+  /** The id of the backup being created. */
   readonly id: string;
   exists(chunk: Chunk): boolean;
   upload(chunk: Chunk, bytes: Buffer): Promise<void>;
@@ -28,10 +28,10 @@ export interface ChunkStore {
 export class ChunkSink implements LogSink {
   chunks: Chunk[] = [];
   readonly #store: ChunkStore;
-  /** The earlier backup's chunks in order, by their ends. */
+  /** The earlier backup's chunks in order, keyed by their end offsets. */
   readonly #earlier: ReadonlyMap<number, Chunk>;
   #mayInherit: boolean;
-  /** Every chunk below this offset must equal the earlier one. 0: nothing is inherited. */
+  /** Every chunk below this offset must equal that of the earlier backup. 0 if nothing is inherited. */
   #comparedEnd = 0;
   #pending = { pieces: [] as Buffer[], bytes: 0, start: 0, end: 0 };
   readonly #uploads: Promise<void>[] = [];
@@ -99,7 +99,7 @@ export class ChunkSink implements LogSink {
     return this.#awaitUploads(0);
   }
 
-  /** What was uploaded stays until the next pruning. */
+  /** Chunks that were already uploaded stay until the next pruning. */
   async remove(): Promise<void> {
     this.chunks = [];
     await this.pause();
@@ -128,7 +128,7 @@ export class ChunkSink implements LogSink {
     if (this.#store.exists(chunk)) return true;
     await this.#awaitUploads(PARALLEL_UPLOADS - 1);
     const upload = this.#store.upload(chunk, content);
-    // It is awaited later.
+    // The upload is awaited later, which reports its error.
     upload.catch(() => {});
     this.#uploads.push(upload);
     return true;

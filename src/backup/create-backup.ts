@@ -27,11 +27,11 @@ import { storeTarget } from './store-target.js';
 export interface BackupOptions extends ClientOptions {
   /** A missing or empty directory, or the URL of an object store, where only what the last backup lacks is uploaded. */
   readonly directory: string;
-  /** Called when a partition has been copied. A later cut may still extend the copy. */
+  /** Called when a partition has been copied. The copy may still be extended to a later consistent cut. */
   readonly onProgress?: (log: BackupLog) => void;
   /** Called for a partition whose oldest records were deleted before they could be copied. */
   readonly onOvertaken?: (log: BackupLog) => void;
-  /** Aborting leaves an incomplete backup. */
+  /** Cancels the backup, leaving it incomplete. */
   readonly signal?: AbortSignal;
 }
 
@@ -94,7 +94,7 @@ async function copyCut(cluster: ClusterClient, target: BackupTarget, options: Ba
     }
     for (const copy of copies.values()) if (!cut.has(copy)) await copy.remove();
     let changed: Source | undefined;
-    // State machines first: their logs are kept only for a while.
+    // Copy the logs of state machines first, since they are kept only for a while.
     const ordered = [...cut].sort(([, a], [, b]) => Number(b.isMachine) - Number(a.isMachine));
     await inParallel(ordered, PARALLEL_COPIES, async ([copy, bounds]) => {
       if (!(await unlessDeleted(cluster, copy, () => copy.extend(bounds, signal)))) changed = copy.source;
@@ -134,7 +134,7 @@ async function copyInOrder(cluster: ClusterClient, target: BackupTarget, options
     });
     await inParallel(firstBounds, PARALLEL_COPIES, ([copy, first]) =>
       unlessDeleted(cluster, copy, async () => {
-        // These nodes do not say which logs are those of state machines.
+        // Nodes without support for consistent cuts do not say which logs belong to state machines.
         for (let pass = 1, bounds = first; !(await copy.extend({ ...bounds, isMachine: true }, signal)); pass++) {
           const name = `${copy.source.topic}-${copy.source.partition}`;
           if (pass === MAX_PASSES) throw new VarveError('TIMEOUT', `${name} changes faster than it can be copied`);
@@ -150,8 +150,8 @@ async function copyInOrder(cluster: ClusterClient, target: BackupTarget, options
 }
 
 /**
- * True also if the node is unreachable. A node that is older still closes the connection on a request that it does not know, which
- * would be retried until the timeout.
+ * Whether a node supports consistent cuts; also true if it is unreachable. A very old node closes the connection on an unknown request,
+ * which would be retried until the timeout.
  */
 async function supportsCuts(cluster: ClusterClient, node: number): Promise<boolean> {
   let link: NodeLink | undefined;

@@ -20,7 +20,7 @@ export function syncDirectory(directory: string): Promise<void> {
   return onFiles(directory, () => syncEntries(directory));
 }
 
-/** Atomic and durable, and ordered after the creation of the directory's other files. */
+/** Replaces a file atomically and durably, ordered after the creation of the directory's other files. */
 export function replaceFile(directory: string, name: string, text: string): Promise<void> {
   const path = join(directory, name);
   return onFiles(path, async () => {

@@ -12,7 +12,7 @@ import type { BackupLog } from './manifest.js';
 import { patiently } from './stored-backups.js';
 
 export interface Source extends Pick<BackupLog, 'topic' | 'topicId' | 'partition'> {
-  /** Needed only for older nodes, which do not report whether a batch was compacted. */
+  /** Whether the topic is compacted. Needed only for older nodes, which do not report whether a batch was compacted. */
   readonly isCompacted?: boolean;
 }
 
@@ -47,7 +47,7 @@ export class LogCopy {
     this.#sink = target.sinkOf(source);
   }
 
-  /** Valid once `extend` has returned true. */
+  /** The copy's manifest entry. Valid once `extend` has returned true. */
   get log(): BackupLog {
     const { topic, topicId, partition } = this.source;
     const { start, end, hiddenBelow } = this.#copied!;
@@ -115,7 +115,7 @@ export class LogCopy {
       const batches = offset === copied.start ? body : joinedAt(offset, body);
       let length = 0;
       for (; length < batches.length && copied.end < end; length += batchSizeAt(batches, length)) {
-        // Compaction has removed the marker of records that were copied before.
+        // Start over if compaction has removed the transaction marker of records that were copied before.
         if (!copied.open.add(batches, length)) return this.#discard();
         copied.end = lastOffsetAt(batches, length) + 1;
         copied.epoch = epochAt(batches, length);

@@ -23,9 +23,9 @@ export interface BackupLog {
   /** The log start offset. The first batch may begin below it. */
   readonly start: number;
   readonly end: number;
-  /** For dense offsets: hidden batches below `start`. */
+  /** The number of hidden control batches below `start`, which topics with dense offsets need. */
   readonly hiddenBelow: number;
-  /** Size and checksum of its file. In an object store: the size of its chunks, and a checksum of theirs. */
+  /** The size and checksum of the partition's file. In an object store: the total size of its chunks, and a checksum of their checksums. */
   readonly bytes: number;
   readonly sha256: string;
 }
@@ -33,16 +33,16 @@ export interface BackupLog {
 /** What a complete backup holds. */
 export interface BackupManifest {
   readonly clusterId: string;
-  /** ISO 8601. The backup has everything that was committed before this time. */
+  /** When the backup began, in ISO 8601. The backup has everything that was committed before this time. */
   readonly startedAt: string;
   readonly finishedAt: string;
   /** All logs end at one instant. False or missing: the cluster had nodes of an older release, or such a release made the backup. */
   readonly isConsistent?: boolean;
-  /** Includes the internal logs. */
+  /** The partitions in the backup, including the internal logs. */
   readonly logs: readonly BackupLog[];
-  /** Only in an object store: its name there. */
+  /** The backup's name in an object store; absent for a directory. */
   readonly id?: string;
-  /** Only in an object store: the bytes that it did not share with an earlier backup. */
+  /** The bytes that this backup does not share with an earlier one. Set only in an object store. */
   readonly uploadedBytes?: number;
 }
 
@@ -90,12 +90,12 @@ export function decodeManifest(text: string, path: string): BackupManifest {
   return manifest;
 }
 
-/** JSON with a checksum. */
+/** Encodes an object as JSON with a checksum. */
 export function encodeSealed(backup: object, indent = 0): string {
   return `${JSON.stringify({ sha256: checksum(backup), backup }, null, indent)}\n`;
 }
 
-/** Undefined if the checksum does not match. */
+/** Decodes JSON with a checksum; undefined if the checksum does not match. */
 export function decodeSealed<T>(text: string): T | undefined {
   try {
     const { sha256, backup } = JSON.parse(text.replace(/^\uFEFF/, ''));

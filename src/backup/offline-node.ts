@@ -35,7 +35,7 @@ const EPOCH_GAP = 100_000;
 /** The feature level that introduced target replication factors and retired directories. */
 const REWRITE_LEVEL = 4;
 
-/** Needs little space, whatever the node's own settings are, and fails on a full disk instead of waiting. */
+/** Opens a store offline. It needs little space, whatever the node's own settings are, and fails on a full disk instead of waiting. */
 export async function openOffline(directory: string, format?: { clusterId: string; nodeId: number }): Promise<Store> {
   const sizes = {
     journalFileBytes: 8 * 2 ** 20,
@@ -98,7 +98,7 @@ export class OfflineNode {
     log.advanceHighWatermark(log.end);
   }
 
-  /** Replaces the history of a claimed internal log by a snapshot of its changed state. */
+  /** Replaces the history of an internal log, after `claim`, with a snapshot of its changed state. */
   async rewrite<Machine extends StateMachine>(
     internal: ResolvedTopic,
     machine: Machine,
@@ -115,7 +115,7 @@ export class OfflineNode {
     const log = await this.#store.openLog(topic, 0, { ...internal.log, topicId });
     const running = runMachine(log, machine);
     await running.whenLeading();
-    // The new state needs REWRITE_LEVEL. Later levels begin when the node runs, unless an operator holds them back.
+    // The new state needs feature level REWRITE_LEVEL. Later levels are enabled when the node runs, unless an operator holds them back.
     await running.upgrade(Math.max(running.version, Math.min(machine.version ?? 1, REWRITE_LEVEL)));
     change(machine);
     const start = running.next;

@@ -26,11 +26,11 @@ export interface RestoreOptions {
   readonly directory: string;
   /** The id of a backup in the object store. Default: the newest. */
   readonly backup?: string;
-  /** Must be missing or empty. */
+  /** The new node's data directory, which must be missing or empty. */
   readonly dataDirectory: string;
   /** The new cluster's id. It must differ from that of the backup. */
   readonly clusterId: string;
-  /** Default 1. */
+  /** The id of the new cluster's first node. Default 1. */
   readonly nodeId?: number;
   /** Removes `retentionMs` and `retentionBytes` from all topics, so that the records of an old backup do not expire. Default false. */
   readonly clearRetention?: boolean;
@@ -141,13 +141,16 @@ async function copyInto(log: Log, backup: OpenBackup, source: BackupLog): Promis
   );
 }
 
-/** The states of machines cannot be rewritten here, and may refer to the topic by its id: docs/reference/broker-api.md. */
+/**
+ * Keeps a topic's former id, because the states of state machines cannot be rewritten here and may refer to it:
+ * docs/reference/broker-api.md.
+ */
 function withFormerId({ topicId, properties = {} }: TopicRecord): Pick<TopicRecord, 'properties'> {
   const formerIds = [properties['formerIds'], topicId].filter((ids) => ids !== undefined).join(' ');
   return { properties: { ...properties, formerIds } };
 }
 
-/** Marked as altered, or the node configuration would set the retention again. */
+/** Removes a topic's retention, and marks the topic as altered so that the node configuration does not set it again. */
 function withoutRetention(topic: TopicRecord): TopicRecord {
   const { retentionMs, retentionBytes, ...settings } = topic.settings;
   return retentionMs === undefined && retentionBytes === undefined ? topic : { ...topic, settings, isAltered: true };

@@ -54,7 +54,7 @@ export async function storeTarget(
     },
   };
   const sinks = new Map<string, ChunkSink>();
-  // If this fails, the record expires.
+  // If the deletion fails, the `running` record expires by itself.
   const release = (): Promise<void> => store.delete([running]).catch(() => {});
   return {
     sinkOf(log) {

@@ -22,10 +22,10 @@ export const RUNNING_MS_MAX: number = 7 * 24 * 3600 * 1000;
 const OUTAGE_MS_MAX = 60_000;
 
 export interface Chunk {
-  /** The id of the backup that uploaded it. */
+  /** The id of the backup that uploaded the chunk. */
   readonly backup: string;
   readonly sha256: string;
-  /** The offsets that it covers. The first chunk of a log may begin below the log start. */
+  /** The offset range that the chunk covers. The first chunk of a log may begin below the log start. */
   readonly start: number;
   readonly end: number;
   readonly bytes: number;
@@ -33,20 +33,20 @@ export interface Chunk {
 
 export interface StoredBackup extends BackupManifest {
   readonly id: string;
-  /** By `fileOf`. */
+  /** Each log's chunks, keyed by `fileOf(log)`. */
   readonly chunks: Readonly<Record<string, readonly Chunk[]>>;
 }
 
 /** A backup in a listing. */
 export interface BackupEntry {
   readonly id: string;
-  /** `unfinished`: it is running, or was killed. */
+  /** The backup's state. An `unfinished` backup is still running, or was killed. */
   readonly state: 'complete' | 'unfinished' | 'unreadable';
-  /** Only of a complete backup. */
+  /** The id of the backed-up cluster. Set only for a complete backup. */
   readonly clusterId?: string;
   readonly bytes?: number;
   readonly uploadedBytes?: number;
-  /** Why it is unreadable. */
+  /** Why the backup is unreadable. */
   readonly problem?: string;
 }
 
@@ -80,7 +80,7 @@ export function writeRecord(store: ObjectStore, key: string, record: object): Pr
   return store.put(key, bodyOf(Buffer.from(encodeSealed(record))));
 }
 
-/** Undefined if there is no such object. */
+/** Reads an object from the store; undefined if it does not exist. */
 export function readObject(store: ObjectStore, key: string): Promise<Buffer | undefined> {
   return patiently(() => store.get(key)).catch((error: unknown) => {
     if (error instanceof VarveError && error.code === 'OBJECT_NOT_FOUND') return undefined;
@@ -88,7 +88,7 @@ export function readObject(store: ObjectStore, key: string): Promise<Buffer | un
   });
 }
 
-/** Undefined if there is no such backup. @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
+/** Reads a backup's manifest; undefined if there is no such backup. @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION */
 export async function readStored(store: ObjectStore, id: string): Promise<StoredBackup | undefined> {
   const key = recordKey(MANIFESTS, id);
   const bytes = await readObject(store, key);
@@ -99,7 +99,7 @@ export function isUnreadable(error: unknown): error is VarveError {
   return error instanceof VarveError && ['INVALID_BACKUP', 'UNSUPPORTED_VERSION'].includes(error.code);
 }
 
-/** Oldest first. */
+/** Lists the backups in the store, oldest first. */
 export async function listBackups(store: ObjectStore): Promise<BackupEntry[]> {
   const entries = new Map<string, BackupEntry>();
   for (const id of (await listRecords(store, RUNNING)).keys()) entries.set(id, { id, state: 'unfinished' });
@@ -118,7 +118,7 @@ export async function listBackups(store: ObjectStore): Promise<BackupEntry[]> {
   return [...entries.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** @param id default: the newest, unless it may be that of the wrong cluster @throws VarveError INVALID_BACKUP */
+/** @param id the backup's id. Default: the newest backup, unless that could belong to the wrong cluster @throws VarveError INVALID_BACKUP */
 export async function findBackup(store: ObjectStore, id: string | undefined): Promise<StoredBackup> {
   const choose = 'see "varve backup list", and choose one with --backup';
   if (id === undefined) {

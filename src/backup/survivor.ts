@@ -23,7 +23,7 @@ import { OfflineNode, openOffline, replay } from './offline-node.js';
 export interface SurvivorOptions {
   /** The surviving node's directory. The node must be stopped. */
   readonly dataDirectory: string;
-  /** Default false: only reports what may be lost. */
+  /** Must be true to change the directory. Default false, which only reports what may be lost. */
   readonly acceptDataLoss?: boolean;
 }
 
@@ -32,13 +32,13 @@ export interface SurvivingPartition {
   readonly topic: string;
   readonly partition: number;
   /**
-   * 'complete': it was the only voter. 'replica': it may have lagged behind the leader. 'outdated': the partition had been moved
-   * away from it. 'missing': it has no records, and the partition restarts empty.
+   * The state of the survivor's replica. 'complete': it was the only voter. 'replica': it may have lagged behind the leader. 'outdated':
+   * the partition had been moved away from it. 'missing': it has no records, and the partition restarts empty.
    */
   readonly state: 'complete' | 'replica' | 'outdated' | 'missing';
-  /** Unless it is complete, acknowledged records from this offset on are lost, if there were any. */
+  /** The log end offset. Unless the state is 'complete', any acknowledged records from this offset on are lost. */
   readonly endOffset: number;
-  /** Timestamp of its last batch; -1 if unknown. */
+  /** The timestamp of the partition's last batch; -1 if unknown. */
   readonly lastTimestamp: number;
   /** Part of the log is known to be corrupted, and can no longer be repaired. */
   readonly isCorrupted: boolean;
@@ -48,14 +48,17 @@ export interface SurvivingPartition {
 export interface SurvivorReport {
   readonly clusterId: string;
   readonly nodeId: number;
-  /** False after a dry run. */
+  /** Whether the data directory was changed; false after a dry run. */
   readonly isApplied: boolean;
   readonly removedNodes: readonly number[];
   /** The survivor's partitions, with the internal logs first. */
   readonly partitions: readonly SurvivingPartition[];
 }
 
-/** The survivor may have missed allocations, and an id that is given out twice makes new records look like duplicates. */
+/**
+ * Producer ids skip ahead by this much: the survivor may have missed allocations, and an id that is given out twice makes new records
+ * look like duplicates.
+ */
 const PRODUCER_ID_GAP = 1_000_000_000;
 
 /**
@@ -137,7 +140,10 @@ async function continueFrom(store: Store, { dataDirectory, acceptDataLoss }: Sur
   return report;
 }
 
-/** Claiming commits the log's tail, and a tiered log's latest record of uploads may be there. New replicas will apply it too. */
+/**
+ * Making this node the only voter commits the log's tail, which may hold a tiered log's latest record of uploads. New replicas will apply
+ * that record too.
+ */
 async function adoptRemote(log: Log): Promise<void> {
   if (log.remote === undefined || log.health !== 'sound') return;
   const last = scanControls(log, Math.max(log.highWatermark, log.start), log.end).at(-1);

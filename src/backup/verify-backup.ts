@@ -34,7 +34,7 @@ export interface OpenBackup {
  * @throws VarveError INVALID_BACKUP, UNSUPPORTED_VERSION, OBJECT_STORE_UNAVAILABLE
  */
 export async function verifyBackup(directory: string, options?: { readonly backup?: string }): Promise<BackupManifest> {
-  // `directories.map(verifyBackup)` passes an index.
+  // `options` may be a number, since `directories.map(verifyBackup)` passes an index.
   if (typeof options === 'object') checkOptionNames(options, ['backup']);
   const { manifest, readBatches } = await openBackup(directory, options?.backup);
   for (const log of manifest.logs) await readBatches(log, async () => {});
@@ -80,7 +80,7 @@ async function readChunks(store: ObjectStore, chunks: readonly Chunk[], log: Bac
   for (const [i, chunk] of chunks.entries()) {
     for (const next of chunks.slice(i + ahead.length, i + 1 + CHUNKS_AHEAD)) {
       ahead.push(readObject(store, keyOf(next)));
-      // It is awaited later.
+      // The read-ahead is awaited later, which reports its error.
       ahead.at(-1)!.catch(() => {});
     }
     const name = `${keyOf(chunk)} in ${store.location} (${log.topic}-${log.partition})`;
@@ -113,7 +113,7 @@ async function readChecked(
     const read = async (bytes: number): Promise<Buffer> =>
       (await body.read(position, Math.min(size - position, bytes))) as Buffer;
     let piece = await read(MAX_BATCH_BYTES);
-    // A larger batch is taken alone.
+    // A batch larger than the read size is read on its own.
     const first = piece.length === MAX_BATCH_BYTES ? batchSizeAt(piece, 0) : 0;
     if (first > piece.length && first <= MAX_STORED_BATCH_BYTES) piece = await read(first);
     const batches = wholeBatches(piece);

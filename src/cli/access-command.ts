@@ -10,7 +10,7 @@ export function describeAccess(flags: BrokerFlags): Promise<AccessDescription> {
   return ask(flags, (admin) => admin.describeAccess());
 }
 
-/** @param plan decides on the changes, given what exists, and says what to print afterwards */
+/** @param plan computes the changes from the current state, and the text to print afterwards */
 export async function changeAccess(
   flags: BrokerFlags,
   plan: (current: AccessDescription) => { readonly changes: readonly AccessChange[]; readonly done: string },

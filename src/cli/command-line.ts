@@ -20,7 +20,7 @@ export async function runCommandLine(build: () => Command | Promise<Command>, ar
 /** Flags and arguments with these placeholders are paths. */
 const PATH_PLACEHOLDER = /<(file|folder|directory|path|history|scenario|base|new)>/;
 
-/** What holds for every command: the form of usage errors, repeated flags, and `~` in paths. */
+/** Applies the rules common to all commands: the form of usage errors, repeated flags, and `~` in paths. */
 function configure(command: Command): void {
   command.exitOverride();
   command.configureOutput({ outputError: (text, write) => write(`${usageLineOf(text)}\n`) });
@@ -34,7 +34,10 @@ function configure(command: Command): void {
   command.commands.forEach(configure);
 }
 
-/** The last value wins, which scripts use to override their defaults. The warning shows no value, since that may be a secret. */
+/**
+ * Warns of a repeated flag. The last value wins, which scripts use to override their defaults. The warning shows no value, since that may
+ * be a secret.
+ */
 function warnOfRepeats(command: Command, option: Option): void {
   let previous: unknown;
   command.on(`option:${option.name()}`, () => {
@@ -72,7 +75,10 @@ export async function runAsProcess(run: (args: readonly string[]) => Promise<voi
   process.exit();
 }
 
-/** A pipe takes 64 KiB at once; what its reader has not taken yet is still in this process. */
+/**
+ * Resolves when a stream's output is written. A pipe takes 64 KiB at once, and whatever its reader has not taken yet is still in this
+ * process.
+ */
 function written(stream: NodeJS.WriteStream): Promise<void> {
   return new Promise((resolve) => {
     if (stream.destroyed) resolve();

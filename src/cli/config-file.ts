@@ -51,13 +51,14 @@ function readMapping(
       continue;
     }
     if (hasListeners(key, settings)) {
-      // A list whose items are all commented out.
+      // An empty value is a list whose items are all commented out.
       if (!isEmpty(value)) values.set(key, readListeners(key, value, wrong, settings));
       continue;
     }
     const setting = settings.find((known) => known.key === key);
     if (setting === undefined) throw wrong(at, `unknown setting ${quoted(key)}${suggest(section, name, settings)}`);
-    // A list whose items are all commented out. Not for peers: without them the node would form a cluster of its own.
+    // An empty `topics` is a list whose items are all commented out. Empty `peers` are not accepted, since the node would then form its
+    // own cluster.
     if (key === 'topics' && isEmpty(value)) continue;
     const items = setting.isList && isSeq<YamlNode>(value) ? value.items : undefined;
     const read = (item: YamlNode): unknown => readValue(setting, item, wrong);

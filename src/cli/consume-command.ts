@@ -183,7 +183,7 @@ function isBehind(consumer: Consumer, ends: ReadonlyMap<number, number>): boolea
   return [...ends].every(([partition, end]) => (positions.get(partition) ?? -1) >= end);
 }
 
-/** @returns false when nobody reads any more */
+/** @returns false if the reader has closed the pipe */
 function write(bytes: Buffer): Promise<boolean> {
   return new Promise((resolve, reject) => {
     // For a file, process.stdout ignores short writes.

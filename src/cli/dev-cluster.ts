@@ -22,7 +22,7 @@ import { choosePorts, type Ports } from './dev-ports.js';
 import { type DevSettings, listenerFlags, NATIVE } from './dev-settings.js';
 
 export interface DevEvents {
-  /** A node has come or gone. */
+  /** Called when a node has started or stopped. */
   onChange(sentence: string): void;
   onWarning(sentence: string): void;
 }
@@ -75,7 +75,7 @@ export class DevCluster {
 
   /**
    * Resolves when every node serves its clients, and the declarations are applied.
-   * @throws VarveError INVALID_CONFIG if the folder cannot be used or a port is taken; as `failed`
+   * @throws VarveError INVALID_CONFIG if the folder cannot be used or a port is taken; the errors of `failed`
    */
   async start(): Promise<void> {
     const isNew = this.#checkFolder();
@@ -95,7 +95,7 @@ export class DevCluster {
     }
   }
 
-  /** Clean shutdowns, all at once. */
+  /** Shuts all nodes down cleanly and concurrently. */
   async stop(): Promise<void> {
     this.#phase = 'stopping';
     const nodes = [...this.#nodes.values()];
@@ -182,7 +182,7 @@ export class DevCluster {
       ready: (ports, warnings) => {
         if (node.state !== 'starting') return;
         node.state = 'running';
-        // A free port that the node has chosen stays its own after a restart.
+        // A node keeps the free port that it has chosen across restarts.
         for (const [name, port] of Object.entries(ports)) this.#ports[name]![id - 1] = port;
         for (const warning of warnings) this.#events.onWarning(warning);
         if (this.#phase === 'running') this.#events.onChange(`node ${id} is back, pid ${node.child.pid}`);

@@ -10,7 +10,7 @@ import type { Plan } from '../declarations/declarations.js';
 import { type ErrorCode, VarveError } from '../errors.js';
 import type { NodeSettings } from './settings.js';
 
-/** A killed node stays down until it is restarted. */
+/** A fault or repair that `varve dev` applies to a node. A killed node stays down until it is restarted. */
 export type DevAction = 'kill' | 'freeze' | 'resume' | 'restart';
 
 export interface DevNode {
@@ -32,9 +32,9 @@ export interface Failure {
 /** What a node asks of `varve dev`. */
 export interface DevService {
   setup(): DevSetup;
-  /** @param ports by listener name */
+  /** @param ports the node's ports, by listener name */
   ready(ports: Readonly<Record<string, number>>, warnings: readonly string[]): void;
-  /** The declarations cannot be applied. */
+  /** Reports that the declared topics, users and other definitions cannot be applied. */
   refused(failure: Failure): void;
   control(action: DevAction, nodeId: number): Promise<void>;
   nodes(): DevNode[];
@@ -48,14 +48,14 @@ export interface DevRequest {
 
 export type DevReply = { readonly id: number; readonly result?: unknown; readonly failure?: Failure };
 
-/** Set in the environment of the nodes. */
+/** The environment variable that marks a process as a node of `varve dev`. */
 export const DEV_NODE_VARIABLE = 'VARVE_DEV_NODE';
-/** Logged by a node that exits by itself. On Windows, nothing else distinguishes that from a kill. */
+/** The line logged by a node that exits by itself. On Windows, nothing else distinguishes that from a kill. */
 export const EXIT_MARK = '{"msg":"exiting"}';
 export const STOP_MS = 10_000;
 const FORMING_MS = 60_000;
 
-/** Undefined unless `varve dev` started this process. */
+/** The node's link to `varve dev`; undefined unless that started this process. */
 export function devLink(): DevLink | undefined {
   return process.env[DEV_NODE_VARIABLE] === undefined || process.send === undefined ? undefined : new DevLink();
 }
@@ -73,7 +73,7 @@ export class DevLink {
       if (process.connected) process.once('disconnect', () => resolve('disconnect'));
       else resolve('disconnect');
     });
-    // Nobody may be left to kill a node that fails to stop.
+    // Exit if stopping hangs, since `varve dev` may no longer be there to kill the node.
     void this.ended.then(() => setTimeout(() => process.exit(1), STOP_MS));
     process.on('exit', () => writeSync(2, `${EXIT_MARK}\n`));
     process.on('message', (message: DevReply | 'freeze') => {
@@ -118,7 +118,7 @@ export class DevLink {
     return this.#ask('nodes');
   }
 
-  /** Never settles once the channel has ended. */
+  /** Sends a request to `varve dev`. The promise never settles once the IPC channel has ended. */
   #ask<Name extends keyof DevService>(
     name: Name,
     ...args: Parameters<DevService[Name]>

@@ -6,7 +6,7 @@ import { type DevSettings, NATIVE } from './dev-settings.js';
 import { ExitError } from './exit.js';
 import { plural } from './reports/plural.js';
 
-/** By listener name, and then by node. 0: the node chooses a free one. */
+/** Ports by listener name, and then by node. With 0, the node chooses a free one. */
 export type Ports = Record<string, number[]>;
 
 const flagOf = (listener: string): string => (listener === NATIVE ? '--port' : `--${listener}`);

@@ -33,7 +33,7 @@ export const LISTENERS = [...BROKERS, HTTP_LISTENER];
 
 export const DEFAULT_TOPIC = 'events:partitions=3';
 
-/** The configuration file has the same keys, except `config`, `topic` and `json`. */
+/** The flags of `varve dev`. Its configuration file has the same keys, except `config`, `topic` and `json`. */
 export interface DevFlags {
   readonly config?: string;
   readonly nodes?: number;
@@ -53,15 +53,15 @@ export interface DevSettings {
   /** The data folder; undefined for a temporary one. */
   readonly data: string | undefined;
   readonly bind: string;
-  /** Other machines can connect. */
+  /** Whether other machines can connect. */
   readonly isExposed: boolean;
   /** Where the nodes reach each other. */
   readonly peerHost: string;
-  /** Where clients reach them. */
+  /** The host at which clients reach the nodes. */
   readonly advertise: string;
   /** The first port of each listener, by name; 0 picks free ports. */
   readonly firstPorts: Readonly<Record<string, number>>;
-  /** Nobody asked for the HTTP listener, so it takes free ports if its own are in use. */
+  /** The HTTP listener was not requested explicitly, so it takes free ports if its usual ones are in use. */
   readonly isHttpMovable: boolean;
   /** The topics to create, in the syntax of `varve node --topic`. */
   readonly topics: readonly string[];
@@ -90,7 +90,10 @@ const FILE_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   ...Object.fromEntries(LISTENERS.map(({ name }) => [name, parseListener])),
 };
 
-/** The two formats share some keys, but RabbitMQ has only lists of objects under them. */
+/**
+ * Tells Varve's configuration file from RabbitMQ's definitions. The two share some keys, but RabbitMQ has only lists of objects under
+ * them.
+ */
 function isOwnFormat(json: unknown): boolean {
   const ownKeys = ['topics', 'definitions', ...Object.keys(FILE_SETTINGS)];
   const isOwnEntry = (entry: unknown): boolean =>
@@ -100,7 +103,7 @@ function isOwnFormat(json: unknown): boolean {
   );
 }
 
-/** RabbitMQ's definitions can be the file, and then turn the AMQP listener on. */
+/** Reads the configuration file. It may also be a file of RabbitMQ definitions, which turns the AMQP listener on. */
 function readFile(path: string): { readonly values: DevFlags; readonly plan: Plan } {
   const json = /\.json$/i.test(path) ? parseDefinitions(readTextFile(path), path) : undefined;
   if (json !== undefined && !isOwnFormat(json))
@@ -127,7 +130,7 @@ export function devSettings(flags: DevFlags, hasCommand: boolean): DevSettings {
   } = all;
   const firstPorts: Record<string, number> = { [NATIVE]: port };
   for (const { name } of LISTENERS) {
-    // A cluster on other ports is probably not the only one.
+    // A cluster on non-default ports is probably not the only one on this machine, so its HTTP listener takes free ports.
     const byDefault = name === 'http' ? all.port === undefined || 0 : (all.all ?? false);
     const wanted = all[name] ?? byDefault;
     if (wanted !== false) firstPorts[name] = wanted === true ? PROTOCOLS[name]!.port : (wanted as number);
@@ -153,10 +156,10 @@ export function devSettings(flags: DevFlags, hasCommand: boolean): DevSettings {
   };
 }
 
-/** For `varve node`. Without declared users, a listener admits everybody. */
+/** A listener's flags for `varve node`. Without declared users, a listener admits everybody. */
 export function listenerFlags({ isExposed, plan }: DevSettings, name: string, address: string): string[] {
   const isOpen = plan.users.length === 0;
-  // The listener refuses guest off loopback. Anonymous access admits that name as well.
+  // The listener refuses `guest` outside loopback. Anonymous access admits that user name as well.
   const isGuestWrong = isExposed || !isOpen;
   const own = BROKERS.find((row) => row.name === name)?.devFlags ?? [];
   return [

@@ -36,7 +36,7 @@ export function whenBulk(transferred: () => number, onBulk: () => void): void {
 }
 
 export function compileEagerlyUnderLoad(): void {
-  // Later versions do not have this flag.
+  // Later V8 versions do not have the flag that is set here.
   if (!process.versions.v8.startsWith('11.')) return;
   whenBulk(transferredBytes, () => setFlagsFromString('--interrupt-budget=12000'));
 }

@@ -45,7 +45,10 @@ Example, one node of three (start the others with --id 2 and 3 and their own --d
   return runningNode(command, []);
 }
 
-/** Gives a command the flags and the action of `varve node`. @param own brokers besides Varve's, which must be given an address */
+/**
+ * Gives a command the flags and the action of `varve node`.
+ * @param own the program's own brokers besides Varve's, which must be given an address
+ */
 export function runningNode(command: Command, own: readonly BrokerRow[]): Command {
   const settings = [...own.flatMap(brokerSettings), ...SETTINGS];
   command.option('--config <file>', 'YAML file with the same settings as the flags; flags take precedence');
@@ -110,15 +113,16 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
     for (const [name, own] of listenersOf(row.name, broker.shared?.(options) ?? Object.fromEntries(shared))) {
       const { listen } = resolveListenerOptions(node, name, own);
       const { host } = advertisedAddress(node, name, own, listen);
-      // Refuses a wildcard. The port may not be known yet.
+      // Resolving the address refuses a wildcard host. The port may not be known yet.
       resolveListeners({ [row.name]: { host, port: 1 } });
     }
   }
 }
 
 /**
- * Starts the node, then its brokers and its metrics port. @returns the last two by name
- * @throws VarveError: the node is closed then, or its directory would look as after a crash
+ * Starts the node, then its brokers and its metrics port.
+ * @returns the brokers' listeners and the metrics port, by name
+ * @throws VarveError after closing the node, whose directory would otherwise look as after a crash
  */
 async function start(
   options: NodeOptions,

@@ -141,7 +141,7 @@ async function list(
   if (found.some(({ advice }) => advice.length > 0)) process.exitCode = SOMETHING_WRONG;
 }
 
-/** High, because a frozen node delays each request by seconds. */
+/** Many partitions are queried at once, because a frozen node delays each request by seconds. */
 const PARALLEL_QUESTIONS = 256;
 
 async function describeAll(admin: Admin, only: string | undefined): Promise<PartitionDescription[]> {

@@ -43,7 +43,7 @@ interface ProduceFlags extends BrokerFlags {
   readonly compression: Compression;
 }
 
-/** JSON may spell one byte with six characters. */
+/** The length limit of a JSON line, which may spell one byte with six characters. */
 const JSON_LINE_BYTES_MAX = 6 * MAX_STORED_BATCH_BYTES;
 
 export function produceCommand(): Command {
@@ -132,8 +132,8 @@ async function produce(topic: string, flags: ProduceFlags): Promise<void> {
 }
 
 /**
- * Sends lines in full batches, except those that the node may refuse for their own sake. A node refuses whole batches, and
- * later ones are on their way by then. So such a record travels alone, after everything before it and before anything after it.
+ * Sends lines in full batches, except records that the node may refuse individually. A node refuses whole batches, and later ones are in
+ * flight by then. So such a record is sent alone, after everything before it and before anything after it.
  */
 class LineWriter {
   readonly outcome = new ProduceOutcome();

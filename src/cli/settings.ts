@@ -37,7 +37,7 @@ import { TOPIC_SETTING_NAMES, topicSpec } from './topic-spec.js';
 export interface Setting {
   /** The key in the file; dots separate sections. */
   readonly key: string;
-  /** Commander's notation. */
+  /** The setting's flag, in Commander's notation. */
   readonly flag: string;
   readonly help: string;
   /** @throws VarveError */
@@ -62,14 +62,14 @@ const size = (bounds?: Bounds): ValueKind => ({ parse: (text) => parseSize(text,
 const duration = (bounds?: Bounds): ValueKind => ({ parse: (text) => parseDuration(text, 'ms', bounds) });
 const oneOf = (choices: readonly string[]): ValueKind => ({ parse: (text) => parseChoice(text, choices) });
 
-/** id@host:port */
+/** Parses a peer given as `id@host:port`. */
 export function parsePeer(text: string): PeerOptions {
   const match = /^(\d{1,10})@(.+)$/.exec(text.trim());
   if (match === null) throw invalidValue('peer', text, 'id@host:port, such as 2@127.0.0.1:9102');
   return { id: Number(match[1]), ...parseAddress(match[2]!) };
 }
 
-/** [listener=]host:port */
+/** Parses an address given as `[listener=]host:port`. */
 function parseListener(text: string): [listener: string, address: Address] {
   const at = text.indexOf('=');
   return [at < 0 ? NATIVE_LISTENER : text.slice(0, at).trim(), parseAddress(text.slice(at + 1), 1)];
@@ -273,7 +273,7 @@ export const SETTINGS: readonly Setting[] = [
     key: 'objectStore',
     flag: '--object-store <url>',
     help: 'where tiered topics keep old records: s3://bucket/prefix, with ?endpoint=https://host:port for other providers, or file:///path (default: none)',
-    // The node checks it: an error here would quote the URL, and any secret in it.
+    // The node validates the URL, since an error here would quote it with any secret that it contains.
     ...name,
   },
   {
@@ -416,7 +416,7 @@ function section(name: string, values: ReadonlyMap<string, unknown>): Readonly<R
   return Object.fromEntries(own.map(([key, value]) => [key.slice(prefix.length), value]));
 }
 
-/** @throws VarveError INVALID_CONFIG: one of the files is not named */
+/** @throws VarveError INVALID_CONFIG if one of the TLS files is not given */
 export function tlsOptions({ certFile, keyFile, caFile }: Partial<Readonly<Record<string, unknown>>>): TlsOptions {
   if (typeof certFile === 'string' && typeof keyFile === 'string' && typeof caFile === 'string') {
     return { certFile, keyFile, caFile };
@@ -425,8 +425,8 @@ export function tlsOptions({ certFile, keyFile, caFile }: Partial<Readonly<Recor
 }
 
 /**
- * Puts together what the file and the flags say (a flag wins); both are maps from the key of a setting to what was read.
- * @param own brokers besides Varve's
+ * Merges the settings of the file and the flags (a flag wins); both map a setting's key to the value that was read.
+ * @param own the program's own brokers besides Varve's
  * @throws VarveError INVALID_CONFIG that names what is missing
  */
 export function nodeSettings(values: ReadonlyMap<string, unknown>, own: readonly BrokerRow[] = []): NodeSettings {

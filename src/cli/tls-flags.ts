@@ -17,7 +17,7 @@ export function withTls(command: Command): Command {
     .addOption(new Option('--tls-ca-file <path>', "the cluster's CA certificate").env('VARVE_TLS_CA_FILE'));
 }
 
-/** Empty without certificates. @throws VarveError INVALID_CONFIG */
+/** The TLS options from the flags; empty without certificates. @throws VarveError INVALID_CONFIG */
 export function tlsOf({ tlsCertFile, tlsKeyFile, tlsCaFile }: TlsFlags): { readonly tls?: TlsOptions } {
   const files = { certFile: tlsCertFile, keyFile: tlsKeyFile, caFile: tlsCaFile };
   return Object.values(files).every((file) => file === undefined) ? {} : { tls: tlsOptions(files) };

@@ -128,7 +128,7 @@ async function alter({ name, partitions, settings }: TopicAlteration, flags: Bro
   done(flags, name, `altered topic "${name}"`);
 }
 
-/** After any other failure, the partitions may have been added. */
+/** Whether the change was definitely refused. After any other failure, the partitions may have been added. */
 function isRefusal(error: unknown): boolean {
   return error instanceof VarveError && error.code !== 'TIMEOUT';
 }

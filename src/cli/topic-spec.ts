@@ -13,13 +13,16 @@ export interface TopicAlteration {
   readonly settings: TopicChanges;
 }
 
-/** key=value,…; the value "default" becomes null. */
+/** Parses `key=value,…`; the value "default" becomes null. */
 export function defaultsChanges(spec: string): TopicChanges {
   const { settings, partitions } = topicChanges(`defaults:${spec}`);
   return { ...settings, ...(partitions !== undefined && { partitions }) };
 }
 
-/** As `topicSpec`; the value "default" resets a setting and becomes null. `properties.NAME` is a property for brokers. */
+/**
+ * Parses changes in the syntax of `topicSpec`; the value "default" resets a setting and becomes null. `properties.NAME` is a property for
+ * brokers.
+ */
 export function topicChanges(spec: string): TopicAlteration {
   const { name, items } = splitSpec(spec);
   if (items.length === 0)

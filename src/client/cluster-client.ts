@@ -32,10 +32,13 @@ import type { BrokerAddress, ResolvedClientOptions } from './resolved-options.js
 const HEDGE_MS = 500;
 /** The shorter hedge delay for a node that was unreachable last time and may be starting. */
 const DOUBTFUL_HEDGE_MS = 50;
-/** About three seconds. A longer outage is not an election, and frequent requests would not shorten it. */
+/**
+ * The number of retries that watch for a new leader, about three seconds' worth. A longer outage is not an election, and frequent
+ * requests would not shorten it.
+ */
 const WATCHED_ATTEMPTS = 20;
 const METADATA_TIMEOUT_MS = 5000;
-/** Kept short, since another node may answer sooner. */
+/** The timeout of a request that any node can answer. It is short, since another node may answer sooner. */
 const ANY_NODE_TIMEOUT_MS = 5000;
 /** How long to retry an unknown topic or partition, since a new one is not known everywhere at once. */
 const UNKNOWN_TOPIC_MS = 2000;
@@ -44,9 +47,9 @@ const DIAL_TIMEOUT_MS = 5000;
 
 /** Retriable errors. They include OUTCOME_UNKNOWN because this class sends only repeatable requests, never produce requests. */
 const TRIED_AGAIN: ReadonlySet<string> = new Set([
-  // From a node that is closing. This client's own closing is checked separately.
+  // CLOSED comes from a node that is closing. This client's own closing is checked separately.
   'CLOSED',
-  // From a node that leaves replication. The others will elect a leader.
+  // DISK_FAILED comes from a node that leaves replication. The other replicas will elect a leader.
   'DISK_FAILED',
   'NOT_LEADER',
   'CONNECTION_LOST',
@@ -296,7 +299,7 @@ export class ClusterClient {
     );
   }
 
-  /** As `requestLeader`, for a caller that sends the request itself. */
+  /** Like `requestLeader`, for a caller that sends the request itself. */
   withLeader<T>(
     topic: string,
     partition: number,
@@ -347,7 +350,7 @@ export class ClusterClient {
 
   /**
    * Asks one node after the other until one answers. Only for requests that may be repeated.
-   * @param what for messages
+   * @param what describes the request in error messages
    * @throws VarveError as `requestLeader`
    */
   requestAny(what: string, type: number, header: readonly unknown[]): Promise<Reply> {
@@ -613,7 +616,7 @@ export class ClusterClient {
     }
   }
 
-  /** @returns true if it ended early, because the partition has a newer leader than the one that was tried */
+  /** @returns true if the back-off ended early, because the partition has a newer leader than the one that was tried */
   async #backOff(
     topic: string,
     partition: number,

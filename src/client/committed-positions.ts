@@ -55,7 +55,7 @@ interface Owned {
   readonly found: ConsumerPosition | undefined;
 }
 
-/** Without `topicId`, it refers to the current topic of that name. */
+/** A partition. Without `topicId`, it belongs to the current topic of that name. */
 type Place = TopicPartition & { readonly topicId?: string | undefined };
 
 export type PlacedPosition = Place & ConsumerPosition;
@@ -108,7 +108,7 @@ export class CommittedPositions {
 
   /**
    * Commits take effect in the order of the calls, even if their positions are still being looked up.
-   * @throws VarveError CONSUMER_FENCED: another consumer has taken one of them over; TIMEOUT, CLOSED
+   * @throws VarveError CONSUMER_FENCED if another consumer has taken over one of the partitions; TIMEOUT, CLOSED
    */
   async commit(positions: readonly PlacedPosition[] | Promise<readonly PlacedPosition[]>): Promise<void> {
     const earlier = this.#lastQueued;

@@ -22,7 +22,7 @@ export class LeaderWatch {
   readonly #environment: Environment;
   readonly #source: LeaderSource;
   readonly #waiters = new Set<Waiter>();
-  /** Set from the start of an interval until its refresh has ended. */
+  /** The polling timer, set from the start of an interval until its metadata refresh has ended. */
   #timer: Timer | undefined;
 
   constructor(environment: Environment, source: LeaderSource) {
@@ -60,7 +60,7 @@ export class LeaderWatch {
   }
 
   async #look(): Promise<void> {
-    // The waiters' own attempts report what is wrong.
+    // Errors are ignored, since the waiting requests' own attempts report them.
     if (this.#waiters.size > 0) await this.#source.refresh().catch(() => {});
     for (const { hasNewLeader, end } of this.#waiters) if (hasNewLeader()) end(true);
     this.#timer = undefined;

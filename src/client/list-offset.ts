@@ -3,15 +3,15 @@ import { VarveError } from '../errors.js';
 import { type EndOfEpochHeader, FrameType, type ListOffsetsHeader } from '../rpc/protocol.js';
 import type { ClusterClient } from './cluster-client.js';
 
-/** Sentinel timestamps. */
+/** Sentinel timestamps that ask for the end or the start of a log. */
 export const LATEST = -1;
 export const EARLIEST = -2;
 
 /** The result of an offset lookup. */
 export interface FoundOffset {
-  /** −1 if no record is at or after the timestamp. */
+  /** The offset found; −1 if no record is at or after the timestamp. */
   readonly offset: number;
-  /** −1 for the start and the end. */
+  /** The timestamp of the record found; −1 for a lookup of the log start or end. */
   readonly timestamp: number;
 }
 

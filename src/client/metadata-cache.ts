@@ -9,19 +9,22 @@ import type { BrokerAddress } from './resolved-options.js';
 
 /** A partition's leader and replicas. */
 export interface PartitionMetadata {
-  /** 0: unknown at present. */
+  /** The leader's node id; 0 if it is unknown at present. */
   readonly leader: number;
   /** Leader epoch: grows with every election. */
   readonly epoch: number;
   readonly replicas: readonly number[];
-  /** Without a leader: why, if a replica can tell. 'no-quorum', 'forgetful' or 'damaged'; later versions may add more. */
+  /**
+   * Why the partition has no leader, if a replica can tell: 'no-quorum', 'forgetful' (replicas may have lost unflushed data) or
+   * 'damaged'. Later versions may add more.
+   */
   readonly offline?: string;
 }
 
 /** A topic and its partitions. */
 export interface TopicMetadata {
   readonly name: string;
-  /** 32 hex digits. A recreated topic gets a new id. */
+  /** The topic's id, as 32 hex digits. A recreated topic gets a new id. */
   readonly topicId: string;
   /** When an append counts as stored: 'sync', 'async' or 'none' (docs/reference/durability.md). */
   readonly flush: string;
@@ -100,7 +103,7 @@ export class MetadataCache {
     return this.#topics.get(name);
   }
 
-  /** 0 when unknown. */
+  /** The leader's node id; 0 if unknown. */
   leaderOf(topic: string, partition: number): number {
     return this.#topics.get(topic)?.partitions[partition]?.leader ?? 0;
   }
@@ -137,7 +140,7 @@ function newerOf(known: TopicMetadata | undefined, told: TopicMetadata): TopicMe
   const partitions = told.partitions.map((partition, i) => {
     const before = known.partitions[i];
     const newer = before !== undefined && before.epoch > partition.epoch ? before : partition;
-    // Only some nodes know the reason.
+    // Only some nodes know why a partition is offline, so keep a reason that was reported earlier.
     const offline = partition.offline ?? before?.offline;
     return newer.leader === 0 && offline !== undefined ? { ...newer, offline } : newer;
   });

@@ -25,14 +25,14 @@ export interface NodeLinkOptions extends BrokerAddress {
   readonly handshake: Handshake & { clusterId: string };
   readonly environment: Environment;
   readonly tls: TlsOptions | undefined;
-  /** Another node at this address is refused. Undefined: any node (a bootstrap address). */
+  /** The expected node; another one at this address is refused. Undefined accepts any node, as for a bootstrap address. */
   readonly nodeId?: number;
   readonly dialTimeoutMs: number;
-  /** Default: TCP, with TLS if there are certificates. */
+  /** The transport that dials. Default: TCP, with TLS if there are certificates. */
   readonly transport?: Pick<Transport, 'connect'> | undefined;
-  /** Requests or a dial have waited for a while and nothing at all came from the node: it may be stopped or cut off. */
+  /** Called when requests or a dial have waited for a while and nothing came from the node, which may be stopped or partitioned. */
   readonly onStalled?: () => void;
-  /** A connection that had been open has ended. */
+  /** Called when an open connection has ended. */
   readonly onLost?: () => void;
 }
 
@@ -54,7 +54,7 @@ const STALLS_MAX = 10;
 
 export class NodeLink {
   readonly environment: Environment;
-  /** The partitions of each unanswered request that went here because this node led them. */
+  /** The partitions of each unanswered request that was sent to this node as their leader. */
   readonly awaited = new Set<readonly TopicPartition[]>();
   readonly #options: NodeLinkOptions;
   #dialing: AbortController | undefined;

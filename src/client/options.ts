@@ -19,27 +19,30 @@ export interface ClientOptions {
   readonly requestTimeoutMs?: number;
 }
 
-/** 0: no answer; 1: the leader has it; 'all': a majority has it. On disk or in memory: the topic's flush mode. */
+/**
+ * When a record is acknowledged. 0: never; 1: when the leader has it; 'all': when a majority has it. The topic's flush mode decides
+ * whether that means on disk or in memory.
+ */
 export type Acks = 0 | 1 | 'all';
 
 /** Settings of a `Producer`. */
 export interface ProducerOptions extends ClientOptions {
-  /** Default 'all'. */
+  /** How many replicas must have a record before it is acknowledged. Default 'all'. */
   readonly acks?: Acks;
   /**
    * Stores retried batches once and in order (KIP-98), with at most five in flight per partition. Requires acks 'all', where it
    * is the default.
    */
   readonly idempotence?: boolean;
-  /** Default 'none'. */
+  /** The compression codec for batches. Default 'none'. */
   readonly compression?: Compression;
   /**
-   * For records that name no partition. A key's hash decides, as in any Kafka client, and for records without a key: 'sticky'
-   * (default) fills a batch of one partition, then one of the next (KIP-480); 'round-robin' takes the next one for each record. A
-   * function decides for all of them.
+   * Chooses the partition of records that name none. Records with a key go by its hash, as in any Kafka client. For records without a
+   * key, 'sticky' (default) fills a batch of one partition, then one of the next (KIP-480), and 'round-robin' takes the next partition
+   * for each record. A function decides for records with and without a key.
    */
   readonly partitioner?: 'sticky' | 'round-robin' | Partitioner;
-  /** Default: none. */
+  /** Interceptors that observe each record and its outcome. Default: none. */
   readonly interceptors?: readonly ProducerInterceptor[];
   /**
    * Time for a record from `send` to its outcome, over all attempts, changes of leader included (KIP-91). Default:
@@ -61,7 +64,7 @@ export interface ProducerOptions extends ClientOptions {
 /** A record for a topic. */
 export interface ProducerRecord extends RecordInput {
   readonly topic: string;
-  /** Default: chosen by the producer's `partitioner`. */
+  /** The record's partition. Default: chosen by the producer's `partitioner`. */
   readonly partition?: number;
 }
 
@@ -69,7 +72,7 @@ export interface ProducerRecord extends RecordInput {
 export interface SendResult {
   readonly topic: string;
   readonly partition: number;
-  /** −1 under acks: 0. */
+  /** The record's offset; −1 with acks 0. */
   readonly offset: number;
 }
 
@@ -81,7 +84,7 @@ export type Partitioner = (record: ProducerRecord, partitions: number) => number
  * sender, and nothing is sent. `onAcknowledged` must not throw.
  */
 export interface ProducerInterceptor {
-  /** @returns the record to send: the same one, or another */
+  /** @returns the record to send, which may be the given one or a replacement */
   readonly onSend?: (record: ProducerRecord) => ProducerRecord;
   /** Called just before the `SendCallback`, with the record as it was sent. */
   readonly onAcknowledged?: (record: ProducerRecord, error: Error | null, offset: number, partition: number) => void;
@@ -95,9 +98,9 @@ export type SendCallback = (error: Error | null, offset: number, partition: numb
 
 /** Names one partition. */
 export interface TopicPartition {
-  /** 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
+  /** The topic's name: 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
   readonly topic: string;
-  /** Zero-based. */
+  /** The partition's zero-based index. */
   readonly partition: number;
 }
 
@@ -105,7 +108,7 @@ export interface TopicPartition {
 export interface ConsumerPosition {
   /** The offset of the next record. */
   readonly offset: number;
-  /** Leader epoch of the record before it; −1: not known, and not checked. */
+  /** The leader epoch of the record before `offset`; −1 if unknown, in which case truncation is not checked. */
   readonly epoch: number;
 }
 
@@ -124,9 +127,12 @@ export type SeekTarget =
 
 /** Settings of a `Consumer`. */
 export interface ConsumerOptions extends ClientOptions {
-  /** If omitted, nothing is read until `Consumer.assign`. */
+  /** The topic to read. If omitted, nothing is read until `Consumer.assign`. */
   readonly topic?: string;
-  /** Default: all partitions of the topic; those that are added later are found within seconds, and read from their start. */
+  /**
+   * The partition to read. Default: all partitions of the topic; those that are added later are found within seconds, and read from their
+   * start.
+   */
   readonly partition?: number;
   /**
    * The consumer group, for which the cluster stores committed offsets. 1 to 200 characters out of a-z, A-Z, 0-9, ".", "_" and
@@ -153,7 +159,7 @@ export interface ConsumerOptions extends ClientOptions {
 
 /** A consumed record, with its topic and partition. */
 export interface ConsumerRecord extends Record, TopicPartition {
-  /** The leader epoch in which it was written. */
+  /** The leader epoch in which the record was written. */
   readonly epoch: number;
 }
 

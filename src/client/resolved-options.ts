@@ -23,15 +23,15 @@ export interface BrokerAddress {
 
 /** `ClientOptions` with the defaults filled in. */
 export interface ResolvedClientOptions {
-  /** Empty when there is a `node` instead. */
+  /** The bootstrap servers; empty if there is a `node` instead. */
   readonly brokers: readonly BrokerAddress[];
-  /** See `ClientOptions.node`. */
+  /** The in-process node to connect to; see `ClientOptions.node`. */
   readonly node: Node | undefined;
-  /** '' when any cluster will do. */
+  /** The required cluster id; '' if any cluster will do. */
   readonly clusterId: string;
-  /** See `ClientOptions.tls`. */
+  /** The certificates for connections to nodes; see `ClientOptions.tls`. */
   readonly tls: TlsOptions | undefined;
-  /** Milliseconds. */
+  /** The time to find a leader and get an answer, in milliseconds. */
   readonly requestTimeoutMs: number;
 }
 
@@ -154,7 +154,7 @@ export function resolveConsumerOptions(options: ConsumerOptions): ResolvedConsum
   });
 }
 
-/** Bounds the callbacks held for one batch. The format itself allows an i32. */
+/** The limit on records per batch, which bounds the callbacks held for one. The format itself allows an i32. */
 const MAX_BATCH_RECORDS = 1_000_000;
 
 export function checkTopic(topic: unknown): string {

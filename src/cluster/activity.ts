@@ -7,7 +7,7 @@
 export interface ClientIdentity {
   /** 'varve', or the name of a broker's listener, such as 'kafka'. */
   readonly listener: string;
-  /** "host:port". */
+  /** The client's address, as "host:port". */
   readonly address: string;
   /** The user, or the names of the certificate; null if anonymous. */
   readonly user: string | null;
@@ -17,9 +17,9 @@ export interface ClientIdentity {
 
 /** An open connection of a client. */
 export interface ConnectionActivity extends ClientIdentity {
-  /** The AMQP virtual host. */
+  /** The connection's AMQP virtual host, if any. */
   readonly vhost: string | null;
-  /** Milliseconds since 1970. */
+  /** When the client connected, in milliseconds since 1970. */
   readonly connectedAt: number;
   /** Bytes received on the connection. */
   readonly bytesIn: number;
@@ -35,19 +35,19 @@ export interface TrafficActivity extends Pick<ConnectionActivity, 'listener' | '
 
 /** A consumer of a queue. */
 export interface ConsumerActivity {
-  /** Unique in the cluster. */
+  /** The consumer's id, unique in the cluster. */
   readonly id: string;
   /** The queue's name. */
   readonly queue: string;
   /** The consumer tag, if the protocol has one. */
   readonly tag: string;
-  /** Null for a consumer inside the node. */
+  /** The consumer's client; null for a consumer inside the node. */
   readonly client: ClientIdentity | null;
-  /** 0: no limit. */
+  /** The consumer's prefetch limit; 0 means no limit. */
   readonly prefetch: number;
-  /** Null while the queue's shard has no leader. */
+  /** The number of messages that the consumer has not acknowledged; null while the queue's shard has no leader. */
   readonly unacknowledged: number | null;
-  /** When it was given its oldest unacknowledged message, in milliseconds since 1970. */
+  /** When the consumer was given its oldest unacknowledged message, in milliseconds since 1970. */
   readonly heldSince: number | null;
 }
 
@@ -57,13 +57,13 @@ export interface MemberActivity {
   readonly group: string;
   /** The group's protocol, named as in `GroupStore`. */
   readonly protocol: string;
-  /** Unique in the group. Several nodes may report one member. */
+  /** The member's id, unique in the group. Several nodes may report one member. */
   readonly id: string;
   /** The client id, as the client gave it. */
   readonly clientId: string;
-  /** Where it connects from. */
+  /** The host that the member connects from. */
   readonly host: string;
-  /** Empty if the broker does not know it. */
+  /** The member's assigned partitions; empty if the broker does not know them. */
   readonly assignment: readonly { readonly topic: string; readonly partition: number }[];
 }
 
@@ -71,11 +71,11 @@ export interface MemberActivity {
 export interface TransactionActivity {
   /** Kafka's `transactional.id`. */
   readonly id: string;
-  /** Such as 'kafka'. */
+  /** The protocol of the transaction's producer, such as 'kafka'. */
   readonly protocol: string;
   /** The transaction's state in the protocol's words, such as 'Ongoing'. */
   readonly state: string;
-  /** Milliseconds since 1970. */
+  /** When the transaction began, in milliseconds since 1970. */
   readonly startedAt: number;
   /** The transaction is aborted after this long. */
   readonly timeoutMs: number;
@@ -87,9 +87,9 @@ export interface TransactionActivity {
 export interface ExchangeDescription {
   /** The exchange's virtual host. */
   readonly vhost: string;
-  /** Empty for the default exchange. */
+  /** The exchange's name; empty for the default exchange. */
   readonly name: string;
-  /** Such as 'topic'. */
+  /** The exchange's type, such as 'topic'. */
   readonly type: string;
   /** Whether the exchange was declared durable. */
   readonly durable: boolean;
@@ -109,7 +109,7 @@ export interface BindingDescription {
   readonly vhost: string;
   /** The source exchange. */
   readonly source: string;
-  /** An exchange or a queue, as clients name it. */
+  /** The destination exchange or queue, as clients name it. */
   readonly destination: string;
   /** The queue's name in the cluster; null if the destination is an exchange. */
   readonly queue: string | null;
@@ -119,7 +119,10 @@ export interface BindingDescription {
   readonly arguments: Readonly<Record<string, unknown>>;
 }
 
-/** The figures of a queue; a tuple, since there may be very many. The last three are counters that compare only within one `epoch`. */
+/**
+ * The statistics of a queue, as a tuple since there may be very many. The last three are counters that are comparable only within one
+ * `epoch`.
+ */
 export type QueueActivity = readonly [
   name: string,
   id: number,
@@ -139,7 +142,7 @@ export type QueueActivity = readonly [
 export interface Activity {
   /** This node's client connections. */
   connections: ConnectionActivity;
-  /** One for each listener. */
+  /** The traffic totals of each listener. */
   traffic: TrafficActivity;
   /** This node's queue consumers. */
   consumers: ConsumerActivity;
@@ -155,11 +158,11 @@ export interface Activity {
   queues: QueueActivity;
 }
 
-/** See `Node.addActivity`. Items are plain data. */
+/** A provider of a node's activity, for `Node.addActivity`. Its items must be plain data. */
 export type ActivitySource = {
   readonly [Kind in keyof Activity]?: () => Iterable<Activity[Kind]> | Promise<Iterable<Activity[Kind]>>;
 } & {
-  /** @returns false if it has no such connection */
+  /** Closes a client's connection. @returns false if this source has no such connection */
   readonly disconnect?: (listener: string, address: string) => boolean;
 };
 
@@ -213,7 +216,7 @@ export function connectionId(node: number, { listener, address }: ClientIdentity
   return `${node}/${listener}/${address}`;
 }
 
-/** Returns undefined for a malformed id. */
+/** Splits a connection id into its node, listener and address; undefined for a malformed id. */
 export function parseConnectionId(id: string): { node: number; listener: string; address: string } | undefined {
   const [, node, listener, address] = /^(\d{1,10})\/([^/]+)\/(.+)$/.exec(id) ?? [];
   return address === undefined ? undefined : { node: Number(node), listener: listener!, address };

@@ -19,28 +19,28 @@ export interface GroupOffset {
  * repeat a call, and gets any `VarveError` that it throws.
  */
 export interface GroupStore {
-  /** Shown with each group, such as 'kafka': lowercase letters, digits and "-". */
+  /** The protocol name shown with each group, such as 'kafka': lowercase letters, digits and "-". */
   readonly protocol: string;
   /** The names of all groups, in any order. */
   names(): Promise<readonly string[]>;
   /** A group's committed offsets; empty if it does not exist. */
   offsets(group: string): Promise<readonly GroupOffset[]>;
-  /** Creates the group if necessary. @throws VarveError GROUP_IN_USE while it has members */
+  /** Commits offsets, creating the group if necessary. @throws VarveError GROUP_IN_USE while it has members */
   commit(group: string, offsets: readonly GroupOffset[]): Promise<void>;
-  /** Does nothing if the group does not exist. @throws VarveError GROUP_IN_USE while it has members */
+  /** Deletes a group, if it exists. @throws VarveError GROUP_IN_USE while it has members */
   delete(group: string): Promise<void>;
   /** The groups whose lag this node reports. Each group should be reported by one node. */
   led(): Iterable<readonly [group: string, offsets: readonly GroupOffset[]]>;
 }
 
-/** @returns a function that removes it */
+/** @returns a function that removes the store */
 export function addGroupStore(stores: Map<string, GroupStore>, store: GroupStore): () => void {
   const { protocol } = store;
   if (!/^[a-z0-9-]+$/.test(protocol) || protocol === NATIVE_PROTOCOL || stores.has(protocol)) {
     const expected = 'expected an unused name of lowercase letters, digits and "-"';
     throw new VarveError('INVALID_ARGUMENT', `invalid group protocol ${shown(protocol)}: ${expected}`);
   }
-  // These two are asked of every store, so a missing one would break the listing or the metrics of all.
+  // `names` and `led` are called on every store, so one that lacks them would break the listing or the metrics of all.
   for (const name of ['names', 'led'] as const) checkCallback(`group store's ${name}`, store[name]);
   stores.set(protocol, store);
   return () => {

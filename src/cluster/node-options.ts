@@ -44,21 +44,21 @@ export interface PeerOptions extends Address {
 
 /** A topic, with the settings of its logs. */
 export interface TopicOptions extends Partial<LogOptions>, PartitionSettings {
-  /** 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
+  /** The topic's name: 1 to 249 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
   readonly name: string;
-  /** Default 1. */
+  /** The number of partitions. Default 1. */
   readonly partitions?: number;
 }
 
 /** Settings of a `Node`. docs/reference/configuration.md has them as flags and as YAML. */
 export interface NodeOptions {
-  /** 1 … 2^31 − 1, unique in the cluster. */
+  /** The node's id, from 1 to 2^31 − 1 and unique in the cluster. */
   readonly nodeId: number;
-  /** 1 to 64 characters out of a-z, A-Z, 0-9, ".", "_" and "-", the same for all nodes. */
+  /** The cluster's id, the same for all nodes: 1 to 64 characters out of a-z, A-Z, 0-9, ".", "_" and "-". */
   readonly clusterId: string;
   /** Path of the data directory. Only one process can use it at a time. */
   readonly dataDirectory: string;
-  /** The address that it binds, for clients and peers. Port 0: any free one, see `Node.port`. */
+  /** The address that the node binds, for clients and peers. Port 0 picks a free one: see `Node.port`. */
   readonly listen: Address;
   /**
    * The addresses that clients are told to connect to, by listener name: `varve` for the native protocol, other names for
@@ -70,9 +70,12 @@ export interface NodeOptions {
   readonly peers?: readonly PeerOptions[];
   /** Topics that exist from the start. Create others with `Admin.createTopic`. Default: none. */
   readonly topics?: readonly TopicOptions[];
-  /** Factories of state machines by kind, for topics with a `machine` setting. Give every node the same. Default: none. */
+  /** Factories of state machines by kind, for topics with a `machine` setting. They must be the same on every node. Default: none. */
   readonly machines?: Readonly<Record<string, MachineFactory | MachineKind>>;
-  /** Nodes of one rack (or zone, or machine) fail together: replicas of new partitions are spread over them. Default '': not known. */
+  /**
+   * The node's rack (or zone, or machine). Nodes of one rack fail together, so replicas of new partitions are spread over racks. Default
+   * '': unknown.
+   */
   readonly rack?: string;
   /** Format the data directory if it is missing or empty. Default false: then DIRECTORY_MISSING. */
   readonly formatIfMissing?: boolean;
@@ -147,8 +150,8 @@ export interface NodeOptions {
   /** Limit on client connections. Default 4096. */
   readonly maxConnections?: number;
   /**
-   * Everything that is stored is read again this often, to find what was corrupted before a reader does. Default 7 days; 0: never.
-   * The first pass begins when the node is started.
+   * The scrubber rereads everything that is stored this often, to find corruption before a reader does. Default 7 days; 0: never. The
+   * first pass begins when the node is started.
    */
   readonly scrubIntervalMs?: number;
   /** The scrubber's read rate. Default 16 MiB/s. */
@@ -156,8 +159,8 @@ export interface NodeOptions {
   /** Rate limit for fetching repair data from peers. Default 32 MiB/s; 0: no limit. */
   readonly repairBytesPerSecond?: number;
   /**
-   * Where tiered topics keep their old records: `s3://bucket/prefix`, `file:///path`, or a store of your own. Give every node the
-   * same. Default: none.
+   * Where tiered topics keep their old records: `s3://bucket/prefix`, `file:///path`, or a store of your own. It must be the same on
+   * every node. Default: none.
    */
   readonly objectStore?: string | ObjectStore;
   /** Settings of the store in the data directory. */
@@ -171,7 +174,7 @@ export interface ResolvedTopic {
   readonly name: string;
   readonly partitions: number;
   readonly log: Partial<LogOptions> & { readonly flush: FlushMode };
-  /** Missing: none was given. */
+  /** The topic's partition settings; absent if none was given. */
   readonly partitionSettings?: PartitionSettings;
 }
 
@@ -211,7 +214,7 @@ export interface ResolvedNodeOptions extends Required<Omit<NodeOptions, 'topics'
 export const CONTROLLER_LOG: ResolvedTopic = internalLog(CONTROLLER_TOPIC);
 /** The internal log of committed offsets. */
 export const POSITIONS_LOG: ResolvedTopic = internalLog(POSITIONS_TOPIC);
-/** Every node has these besides its topics. */
+/** The internal logs, which every node has besides its topics. */
 export const INTERNAL_LOGS: readonly ResolvedTopic[] = [CONTROLLER_LOG, POSITIONS_LOG];
 
 function internalLog(name: string): ResolvedTopic {

@@ -15,8 +15,9 @@ export const MAX_REPLICAS = 100;
 /** Settings of a topic besides those of its logs. They need at least feature level 4. */
 export interface PartitionSettings {
   /**
-   * 'dense': Raft's control batches take no offsets, so the first record has offset 0 and lag reaches 0. 'sparse' (the default,
-   * except in `node.cluster.createTopic`): they do. An existing topic can become dense, and keeps all its offsets; it cannot go back.
+   * Whether Raft's control batches take offsets. With 'dense' they do not, so the first record has offset 0 and lag reaches 0. With
+   * 'sparse' (the default, except in `node.cluster.createTopic`) they do. An existing topic can become dense, and keeps all its offsets;
+   * it cannot go back.
    */
   readonly offsets?: (typeof OFFSET_MODES)[number];
   /**
@@ -30,8 +31,8 @@ export interface PartitionSettings {
    */
   readonly targetReplicas?: number;
   /**
-   * 'longest-log': as `NodeOptions.uncleanRecovery`, for this topic alone. **It can lose acknowledged records.** 'never' (the default)
-   * leaves the decision to the node's option.
+   * With 'longest-log', unclean recovery is automatic as in `NodeOptions.uncleanRecovery`, for this topic alone. **It can lose
+   * acknowledged records.** 'never' (the default) leaves the decision to the node's option.
    */
   readonly uncleanRecovery?: (typeof UNCLEAN_RECOVERY_MODES)[number];
   /**
@@ -40,12 +41,15 @@ export interface PartitionSettings {
    */
   readonly machine?: string;
   /**
-   * Either of these makes the topic *tiered*: its rolled segments are uploaded to the nodes' `objectStore`, and leave the disks once they
-   * are this old. `retentionMs` and `retentionBytes` then limit the whole log. −1: no limit by age. It excludes compaction and state
-   * machines for good. Needs feature level 6. Default: none.
+   * Setting this or `localRetentionBytes` makes the topic *tiered*: its rolled segments are uploaded to the nodes' `objectStore`, and
+   * leave the disks once they are this old. `retentionMs` and `retentionBytes` then limit the whole log. −1: no limit by age. A tiered
+   * topic can never have compaction or a state machine. Needs feature level 6. Default: none.
    */
   readonly localRetentionMs?: number;
-  /** Uploaded segments leave the disks while the others hold at least this much: see `localRetentionMs`. −1: no limit by size. */
+  /**
+   * Uploaded segments leave the disks as long as the remaining local segments hold at least this many bytes: see `localRetentionMs`. −1:
+   * no limit by size.
+   */
   readonly localRetentionBytes?: number;
   /**
    * The codec in which leaders store new batches, whichever they came in. 'producer' (the default) stores them as they came. Ignored

@@ -8,7 +8,7 @@ import type { StoreStats } from '../store/store.js';
 export interface NodeStatus {
   readonly nodeId: number;
   readonly clusterId: string;
-  /** Random, given to the data directory when it was formatted: another directory is another replica. */
+  /** The data directory's random id, assigned when it was formatted. Another directory counts as another replica. */
   readonly directoryId: string;
   /** An id that changes with every start of the process. */
   readonly incarnation: string;
@@ -16,13 +16,16 @@ export interface NodeStatus {
   readonly pid: number;
   /** Milliseconds since the node was started. */
   readonly uptimeMs: number;
-  /** How far its machine's clock is ahead of the time that the nodes agree on. Nodes of earlier releases do not say. */
+  /** How far the node's clock is ahead of the time that the nodes agree on. Nodes of earlier releases do not report it. */
   readonly clockSkewMs?: number;
-  /** Equal on nodes with the same users file, and the same ACL file and settings. Nodes of earlier releases do not say. */
+  /**
+   * Digests that are equal on nodes with the same users file, and the same ACL file and settings. Nodes of earlier releases do not report
+   * them.
+   */
   readonly accessDigests?: { readonly users: string; readonly acls: string };
-  /** Bytes. */
+  /** The process's memory usage in bytes. */
   readonly memory: { readonly rss: number; readonly heapUsed: number; readonly external: number };
-  /** Missing from nodes of earlier releases. */
+  /** The memory that stored state takes. Nodes of earlier releases do not report it. */
   readonly memoryAccount?: MemoryUsage;
   /** CPU time of the process since it started, in milliseconds. */
   readonly cpu: { readonly userMs: number; readonly systemMs: number };
@@ -41,7 +44,7 @@ export interface NodeStatus {
   readonly tier?: {
     /** The bytes of rolled segments that are not uploaded yet. */
     readonly lagBytes: number;
-    /** The longest that one of them has waited under its current leader. */
+    /** The longest that a rolled segment has waited for its upload under its current leader. */
     readonly lagMs: number;
     /** The bytes of record batches in the object store. */
     readonly remoteBytes: number;
@@ -77,7 +80,7 @@ export interface ReplicationStatus {
   readonly lackingReplicas: number;
   /** Partitions that would go offline with one rack, which has a majority of their voters. Earlier releases do not report it. */
   readonly atRisk?: number;
-  /** `isGrowing`: enough nodes are connected for more voters, which are being added. */
+  /** The replication of the internal logs. `isGrowing` means that enough nodes are connected for more voters, which are being added. */
   readonly internalLogs: readonly {
     readonly topic: string;
     readonly voters: readonly number[];
@@ -88,7 +91,7 @@ export interface ReplicationStatus {
 /** How a node is connected to another one. */
 export interface LinkStatus {
   readonly nodeId: number;
-  /** "host:port". */
+  /** The peer's address, as "host:port". */
   readonly address: string;
   /** The connection for votes, heartbeats and acknowledgements is up. */
   readonly control: boolean;
@@ -106,9 +109,9 @@ export interface PartitionStatus {
   readonly partition: number;
   readonly flush: FlushMode;
   readonly role: Role;
-  /** 0: unknown. */
+  /** The leader's node id; 0 if unknown. */
   readonly leader: number;
-  /** Raft term = leader epoch. */
+  /** The Raft term, which is also the leader epoch. */
   readonly term: number;
   /** Epoch of the last record; −1: there is none. */
   readonly lastEpoch: number;
@@ -120,32 +123,35 @@ export interface PartitionStatus {
   readonly logEnd: number;
   /** Size of this replica's batches. Earlier releases do not report it. */
   readonly sizeBytes?: number;
-  /** Everything below is in the page cache. */
+  /** Everything below this offset is in the page cache. */
   readonly written: number;
-  /** Everything below is on disk. */
+  /** Everything below this offset is on disk. */
   readonly durable: number;
-  /** Everything below is committed, as far as this replica knows. */
+  /** Everything below this offset is committed, as far as this replica knows. */
   readonly highWatermark: number;
-  /** Control batches that have no dense offset, up to the log end. The offsets above count them; clients' offsets do not. */
+  /**
+   * The number of control batches that have no dense offset, up to the log end. The offsets in this status count them; clients' offsets
+   * do not.
+   */
   readonly hiddenBatches: number;
   /** Truncation generation: how often this replica had to drop records that were not committed. */
   readonly generation: number;
   /** Producers are held back: the disk is behind. */
   readonly throttled: boolean;
-  /** Produce requests and fetches that wait for something. */
+  /** The number of produce requests and fetches that are waiting. */
   readonly waitingProduces: number;
   readonly waitingFetches: number;
   /** Why the replica has left replication; empty if it has not. */
   readonly stopped: string;
   readonly recovery: RecoveryReport;
-  /** 'damaged': the log is corrupted, and the replica does not lead until repaired. */
+  /** The log's health. 'damaged' means that it is corrupted, and the replica does not lead until repaired. */
   readonly health: Health;
   readonly damaged: readonly DamageReport[];
   /** The membership known to this replica. Offset −1 marks the initial configuration, which is empty while unknown. */
   readonly membership: Membership;
   /** The replica may have lost acknowledged data, and abstains until it has caught up with a leader. */
   readonly forgetful: boolean;
-  /** This replica leads, or has led, by an unclean recovery since its process started; null: it has not. */
+  /** The unclean recovery by which this replica leads, or has led since its process started; null if there was none. */
   readonly uncleanRecovery: UncleanRecovery | null;
   /** On the leader: what it knows of its followers. */
   readonly followers: readonly PeerStatus[];
@@ -156,7 +162,7 @@ export interface RepairStats {
   /** Batches fetched from peers. */
   readonly batches: number;
   readonly bytes: number;
-  /** Attempts that left corruption behind. */
+  /** Repair attempts that left corruption behind. */
   readonly failures: number;
 }
 
@@ -171,24 +177,24 @@ export interface ScrubberStats {
 
 /** What an unclean recovery kept, and what it may have lost. */
 export interface UncleanRecovery {
-  /** The leader epoch that began with it. */
+  /** The leader epoch that began with the unclean recovery. */
   readonly epoch: number;
   /** Records from this offset on that had been acknowledged before are lost; what is there now is new. */
   readonly lostFrom: number;
   /** Timestamp of the last batch that was kept; −1: none was, or it cannot be read. */
   readonly keptUntilMs: number;
-  /** The partition has one replica, which went on by itself. */
+  /** The partition has only one replica, which continued without an operator. */
   readonly isAlone: boolean;
 }
 
 /** The memory that stored state takes on one node, as its holders estimate it. */
 export interface MemoryUsage {
-  /** The sum of `holders`. */
+  /** The total memory of all `holders`. */
   readonly usedBytes: number;
-  /** The alarm begins at 80 % of this, and ends below 75 %. */
+  /** The memory limit. The alarm begins at 80 % of it, and ends below 75 %. */
   readonly limitBytes: number;
   /** Why this node has raised the cluster's memory alarm, or ''. */
   readonly alarm: string;
-  /** Largest first. */
+  /** The components that hold memory, largest first. */
   readonly holders: readonly { readonly name: string; readonly bytes: number }[];
 }

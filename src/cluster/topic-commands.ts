@@ -5,9 +5,9 @@ import type { TopicOptions } from './node-options.js';
 /** A topic's settings: see `TopicOptions`. */
 export type TopicSettings = Omit<TopicOptions, 'name' | 'partitions'>;
 
-/** Settings that are left out have their defaults. */
+/** Options of `createTopic`. Settings that are left out have their defaults. */
 export interface CreateTopicOptions extends TopicSettings {
-  /** Default 1. */
+  /** The number of partitions. Default 1. */
   readonly partitions?: number;
   /** The replication factor; replicas are spread over racks. Default: three, or as many as the cluster has nodes. */
   readonly replicas?: number;
@@ -23,7 +23,7 @@ export interface CreateTopicOptions extends TopicSettings {
   readonly properties?: Readonly<Record<string, string>>;
 }
 
-/** What to change; null restores a setting's default, or removes a property. */
+/** Changes to a topic; null restores a setting's default, or removes a property. */
 export type TopicChanges = { readonly [Name in keyof TopicSettings]: TopicSettings[Name] | null } & {
   readonly properties?: Readonly<Record<string, string | null>>;
 };
@@ -34,7 +34,7 @@ export type TopicDefaults = Omit<
   'machine' | 'offsets' | 'targetReplicas' | 'localRetentionMs' | 'localRetentionBytes'
 >;
 
-/** @param topicId random; a retry is recognized by it */
+/** @param topicId a random id, by which a retry is recognized */
 export function createCommand(name: string, topicId: string, options: CreateTopicOptions): ControllerCommand {
   const { assignments, partitions = assignments?.length ?? 1, replicas = 0, properties, ...settings } = options;
   const given = { ...(properties !== undefined && { properties }), ...(assignments !== undefined && { assignments }) };

@@ -52,7 +52,10 @@ export function checkUnknownOptions(given: NodeOptions, resolved: ResolvedNodeOp
 
 const warned = new Set<string>();
 
-/** For a mistake that cannot be refused without breaking programs. Node.js prints it, once, unless the program turns that off. */
+/**
+ * Emits a process warning, for a mistake that cannot be refused without breaking programs. Node.js prints it, once, unless the program
+ * turns that off.
+ */
 function warnProcess(code: string, message: string): void {
   // biome-ignore lint/style/noRestrictedGlobals: a warning does not affect the simulation
   if (!warned.has(message)) process.emitWarning(message, { code });

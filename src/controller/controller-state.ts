@@ -24,7 +24,7 @@ import { type Placement, type PlacementRow, Placements } from './placements.js';
 import { type Quota, type QuotaChange, Quotas } from './quotas.js';
 import { type ReassignmentRecord, Reassignments } from './reassignments.js';
 
-/** Producer ids that one node may give out. */
+/** The number of producer ids in a block, which one node reserves and gives out. */
 export const PRODUCER_ID_BLOCK = 1000;
 
 /** The newest feature level that this code supports: see docs/guides/upgrading.md. */
@@ -49,24 +49,24 @@ export interface NodeRecord {
   readonly directory: string;
   readonly host: string;
   readonly port: number;
-  /** Nodes of one rack fail together. Empty: not known. */
+  /** The node's rack; empty if unknown. Nodes of one rack fail together. */
   readonly rack: string;
 }
 
 /** Settings of a topic's logs (LogOptions); what is left out has its default. */
 export type TopicSettings = Readonly<Record<string, string | number>>;
 
-/** Null restores the default. */
+/** Changes of a topic's settings. Null restores a setting's default. */
 export type TopicChanges = Readonly<Record<string, string | number | null>>;
 
 export type TopicProperties = Readonly<Record<string, string>>;
 
-/** Per topic. */
+/** The limit on the properties of one topic. */
 export const MAX_PROPERTIES = 100;
 
 export interface TopicRecord {
   readonly name: string;
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   /** The initial voters of each partition. */
   readonly partitions: readonly (readonly StoredMember[])[];
@@ -75,7 +75,7 @@ export interface TopicRecord {
   readonly isConfigured: boolean;
   /** A configured topic was altered: these settings now override the nodes' configuration. */
   readonly isAltered: boolean;
-  /** Kept for brokers. Missing: none. */
+  /** Properties that brokers store with the topic; absent if there are none. */
   readonly properties?: TopicProperties;
   /** The topic was created with a replication factor of 1 on purpose. Only health checks read this: older snapshots lack it. */
   readonly isUnreplicated?: true;
@@ -90,7 +90,7 @@ export interface TopicRecord {
   readonly tierOwner?: string;
 }
 
-/** Node ids by partition. */
+/** The node ids of each partition's replicas. */
 export type Assignments = readonly (readonly number[])[];
 
 export interface NodeAddress {
@@ -111,11 +111,11 @@ export interface KnownNodes {
 export type ControllerCommand =
   /** Returns the first id of a newly reserved block. */
   | { readonly type: 'allocate-producer-ids' }
-  /** Every node supports BROKER_SAFETY_LEVEL, which takes effect without waiting for a command that needs it. */
+  /** Begins feature level 5 (BROKER_SAFETY_LEVEL) once every node supports it, without waiting for a command that needs it. */
   | { readonly type: 'begin-level-5' }
-  /** Every node supports BOUNDED_STATE_LEVEL. Begins level 5 too. */
+  /** Begins feature level 6 (BOUNDED_STATE_LEVEL), and level 5 with it, once every node supports it. */
   | { readonly type: 'begin-level-6' }
-  /** Users, ACL rules, virtual hosts and policies. */
+  /** Changes users, ACL rules, virtual hosts and policies. */
   | { readonly type: 'change-access'; readonly changes: readonly StoredChange[] }
   | { readonly type: 'change-quotas'; readonly changes: readonly QuotaChange[] }
   | { readonly type: 'register-node'; readonly node: NodeRecord }
@@ -130,7 +130,7 @@ export type ControllerCommand =
   | { readonly type: 'protect-machine'; readonly topicId: string }
   /** Sets `tierOwner`, unless the topic has one. */
   | { readonly type: 'begin-tier'; readonly topicId: string; readonly owner: string }
-  /** Starts a reassignment, or replaces the target of one. Null goes back to where it began. */
+  /** Starts a reassignment, or replaces the target of one. A null target returns to the original replicas. */
   | {
       readonly type: 'reassign';
       readonly topicId: string;
@@ -147,7 +147,7 @@ export type ControllerCommand =
     }
   /** A partition's leader reports a newly committed membership. */
   | ({ readonly type: 'place-replicas'; readonly topicId: string; readonly partition: number } & Placement)
-  /** The caller chooses the topic id, so a retry is idempotent. Replicas 0: three, or as many as there are nodes. */
+  /** Creates a topic. The caller chooses its id, so a retry is idempotent. With `replicas` 0 it gets three, or as many as there are nodes. */
   | {
       readonly type: 'create-topic';
       readonly name: string;
@@ -165,7 +165,7 @@ export type ControllerCommand =
       readonly name: string;
       readonly topicId: string;
       readonly partitions: number;
-      /** The initial voters. The name is stored in the log. */
+      /** The initial voters. The field's name is stored in the log, so it cannot change. */
       readonly founders: readonly StoredMember[];
       readonly settings: TopicSettings;
     }
@@ -183,19 +183,19 @@ export type ControllerCommand =
       readonly type: 'add-partitions';
       readonly topicId: string;
       readonly partitions: number;
-      /** Covers only the new partitions. */
+      /** The replica assignments of the new partitions only. */
       readonly assignments?: Assignments;
       readonly nodes?: KnownNodes;
     }
   /** Raises the number of queue shards, and appends it to their topic's property `addedShards`: see queue/shards.ts. */
   | { readonly type: 'add-shards'; readonly topicId: string; readonly shards: number; readonly nodes?: KnownNodes };
 
-/** An error: the command was refused, and changed nothing. */
+/** The result of a controller command. An error means that it was refused, and changed nothing. */
 export type ControllerAnswer = number | null | VarveError;
 
 export interface ControllerSnapshot {
   readonly nextProducerId: number;
-  /** This and the other optional fields are missing in version 1 snapshots. */
+  /** `nodes` and the other optional fields are missing in version 1 snapshots. */
   readonly nodes?: readonly NodeRecord[];
   readonly topics?: readonly TopicRecord[];
   readonly deleted?: readonly (readonly [topicId: string, name: string])[];
@@ -257,7 +257,7 @@ export function levelOf(command: ControllerCommand): number {
 
 /**
  * Called on every node after a change; it must not modify the state.
- * @param topicId of the only topic that is affected; undefined: nodes have changed, or anything may have
+ * @param topicId the only topic that is affected; undefined if nodes have changed, or anything may have
  */
 type OnChange = (topicId: string | undefined) => void;
 
@@ -266,11 +266,11 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   readonly #onChange: OnChange;
   #nextProducerId = 0;
   #nodes = new Map<number, NodeRecord>();
-  /** Keyed by name. */
+  /** The topics by name. */
   #topics = new Map<string, TopicRecord>();
   /** Topic names by id. */
   #names = new Map<string, string>();
-  /** Names by topic id, the oldest first. */
+  /** The names of deleted topics by their ids, the oldest first. */
   #deleted = new Map<string, string>();
   /** The `tierOwner` of deleted topics by their ids, the oldest first. */
   #deletedTiers = new Map<string, string>();
@@ -279,7 +279,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
   #members = new Map<number, NodeAddress | null>();
   #placements = new Placements();
   #reassignments = new Reassignments();
-  /** By node id; derived from the topics and their placements. */
+  /** The number of replicas by node id, derived from the topics and their placements. */
   #replicaCounts = new Map<number, number>();
   #listeners = new Map<number, Listeners>();
   /** Ids of the topics whose replica growth is suspended. */
@@ -305,17 +305,17 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#hasBegunLevel6;
   }
 
-  /** A change replaces this object. */
+  /** The default settings of new topics. A change replaces this object. */
   get topicDefaults(): TopicSettings {
     return this.#topicDefaults;
   }
 
-  /** A restore replaces this object. */
+  /** The stored users and ACLs. Restoring a snapshot replaces this object. */
   get access(): AccessState {
     return this.#access;
   }
 
-  /** A restore replaces this object. */
+  /** The stored client quotas. Restoring a snapshot replaces this object. */
   get quotas(): Quotas {
     return this.#quotas;
   }
@@ -348,7 +348,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#reassignments.rows;
   }
 
-  /** Replicas of topics, by node id. */
+  /** The number of topic replicas on each node, by node id. */
   replicaCounts(): Map<number, number> {
     return new Map(this.#replicaCounts);
   }
@@ -357,7 +357,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return this.#growthSuspended.has(topicId);
   }
 
-  /** The cluster has continued from one survivor without this data directory, whose logs belong to another history. */
+  /** Whether the cluster has continued from one survivor without this data directory, whose logs belong to another history. */
   isRetired(directory: string): boolean {
     return this.#retiredDirectories.includes(directory);
   }
@@ -513,7 +513,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     }
   }
 
-  /** A static topic keeps following its configuration. */
+  /** Begins feature level 6. A configured topic keeps following the nodes' configuration. */
   #beginLevel6(): void {
     this.#hasBegunLevel6 = true;
     for (const topic of this.#topics.values()) {
@@ -546,7 +546,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     return null;
   }
 
-  /** Retention may have been set since the machine began. */
+  /** Marks a topic as holding a state machine, and removes any retention that was set since the machine began. */
   #protectMachine(topicId: string): null {
     const topic = this.topicOf(topicId);
     if (topic === undefined) return null;
@@ -739,7 +739,7 @@ export class ControllerState implements StateMachine<ControllerCommand, Controll
     if (shards === present) return null;
     if (shards < present)
       return new VarveError('INVALID_ARGUMENT', `the queues have ${present} shards: that number cannot be reduced`);
-    // Earlier releases let clients add partitions that were no shards.
+    // Earlier releases let clients add partitions that were not shards.
     const partitions = Math.max(shards, topic.partitions.length);
     const refusal = this.#addPartitions({ type: 'add-partitions', topicId, partitions, nodes });
     if (refusal !== null) return refusal;
@@ -833,7 +833,7 @@ function hasCleanup({ retentionMs, retentionBytes, cleanup }: TopicChanges): boo
   return Number(retentionMs ?? -1) >= 0 || Number(retentionBytes ?? -1) >= 0 || (cleanup ?? 'delete') !== 'delete';
 }
 
-/** Null removes a value. */
+/** Merges changes into a record of values. Null removes a value. */
 function merged<T>(
   values: Readonly<Record<string, T>>,
   changes: Readonly<Record<string, T | null>>,

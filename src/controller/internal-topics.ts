@@ -64,10 +64,7 @@ export function shardCounts({ shards, addedShards }: TopicProperties): number[] 
   return [shards, ...(addedShards?.split(' ') ?? [])].map(Number);
 }
 
-/**
- * @param from a node may be the owner, which creates its topic and keeps properties in it
- * @throws VarveError INVALID_TOPIC
- */
+/** @param from the sender; a node may be the topic's owner, which creates it and keeps properties in it @throws VarveError INVALID_TOPIC */
 export function guardInternal(command: ControllerCommand, state: ControllerState, from: 'client' | 'node'): void {
   if (command.type === 'create-topic') {
     const { name, settings } = command;
@@ -103,13 +100,16 @@ export function internalRefusal(name: string, what: string, instead = OWNERS.get
   return new VarveError('INVALID_TOPIC', `topic "${name}" is internal and holds ${holds}: ${what}. ${instead}`);
 }
 
-/** Earlier releases let clients change every setting, so there is a way back to the default. Owners choose their segment size. */
+/**
+ * Whether a client may make this change to an internal topic. Earlier releases let clients change every setting, so restoring a default
+ * is allowed. Owners choose their segment size.
+ */
 function isHarmless(setting: string, value: string | number | null): boolean {
   if (setting === 'targetReplicas') return true;
   return value === null ? setting !== 'segmentBytes' : setting === 'flush' && value === 'sync';
 }
 
-/** Earlier releases also let clients damage this property, without which the owner does not start. */
+/** Whether a property without which the topic's owner does not start is damaged, as earlier releases allowed clients to do. */
 function isLost(property: string, { name, properties, partitions }: TopicRecord): boolean {
   const count = Number(properties?.[property]);
   const isValid = Number.isInteger(count) && count >= 1 && count <= partitions.length;

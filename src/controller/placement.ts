@@ -6,7 +6,7 @@ import { type RackedNode, rackOf } from './racks.js';
 import { invariant } from '../errors.js';
 
 export interface Candidate extends RackedNode {
-  /** Replicas that were placed there so far. */
+  /** The number of replicas placed on the node so far. */
   readonly load: number;
   readonly isUp: boolean;
 }
@@ -23,7 +23,7 @@ export function placeReplicas(
   return up > replicas / 2 ? chosen.map(({ id }) => id) : undefined;
 }
 
-/** `present`, and the best of `nodes` until there are `replicas`. There must be enough of them. */
+/** Adds the best of `nodes` to the `present` replicas until there are `replicas`. There must be enough nodes. */
 export function addReplicas(
   present: readonly Candidate[],
   nodes: readonly Candidate[],
@@ -45,12 +45,15 @@ export function addReplicas(
   return chosen;
 }
 
-/** How far a partition grows towards its target. It skips even numbers: two voters fail with either node, one only with its own. */
+/**
+ * How many replicas a partition grows to on the way to its target. Even numbers are skipped: two voters lose their quorum if either node
+ * fails, a single voter only if its own does.
+ */
 export function reachableReplicas(target: number, nodes: number): number {
   return nodes >= target ? target : nodes - ((nodes + 1) % 2);
 }
 
-/** Compares element by element. */
+/** Compares two arrays lexicographically. */
 export function isLess(a: readonly number[], b: readonly number[]): boolean {
   const at = a.findIndex((value, i) => value !== b[i]);
   return at >= 0 && a[at]! < b[at]!;

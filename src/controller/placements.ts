@@ -9,7 +9,7 @@ export interface Placement {
   readonly term: number;
   /** The membership's offset in the partition's log. */
   readonly offset: number;
-  /** Voters and learners. */
+  /** The partition's voters and learners. */
   readonly replicas: readonly StoredMember[];
 }
 

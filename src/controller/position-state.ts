@@ -13,7 +13,10 @@ import { invariant } from '../errors.js';
 /** The protocol of the consumer groups whose offsets are kept here. */
 export const NATIVE_PROTOCOL = 'varve';
 
-/** Offset −1 moves nothing: it only takes the partition over, with a generation above the present one. */
+/**
+ * A change of one partition's committed offset. Offset −1 commits nothing: it only takes the partition over, with a generation above the
+ * present one.
+ */
 export type PositionChange = [
   topic: string,
   topicId: string,
@@ -41,7 +44,7 @@ export interface ForgetCommand {
   readonly forget: string;
 }
 
-/** Removes the positions of these names in these topics. It needs feature level 6. */
+/** Removes the committed offsets of these groups in these topics. It needs feature level 6. */
 export interface PruneCommand {
   readonly prune: readonly (readonly [name: string, topicId: string])[];
 }
@@ -61,14 +64,14 @@ interface HeldPosition {
 
 type PositionsSnapshot = [name: string, positions: [partition: string, held: HeldPosition][]][];
 
-/** Estimates of memory, without the texts. */
+/** Estimated memory sizes, without the strings. */
 const NAME_BYTES = 300;
 const POSITION_BYTES = 250;
 
 const NOBODYS = Object.freeze({ owner: '', sequence: 0, generation: 0, offset: -1, epoch: -1 });
 
 export class PositionState implements StateMachine<PositionsCommand, PositionAnswer[], PositionsSnapshot> {
-  /** By group, then by topic and partition. The key includes the topic id, so a recreated topic starts without offsets. */
+  /** Committed offsets by group, then by topic and partition. The key includes the topic id, so a recreated topic starts without offsets. */
   readonly #names = new Map<string, Map<string, HeldPosition>>();
   readonly #allowsParts: () => boolean;
   #bytes = 0;
@@ -140,7 +143,7 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
     });
   }
 
-  /** For a restore, in which some topics get new ids. @param ids new by old */
+  /** Replaces topic ids for the restore of a backup, in which some topics get new ones. @param ids the new ids, keyed by the old */
   replaceTopicIds(ids: ReadonlyMap<string, string>): void {
     const replaced = (key: string): string => key.replace(/[^.]+$/, (topicId) => ids.get(topicId) ?? topicId);
     for (const [name, positions] of this.#names) {
@@ -178,7 +181,7 @@ export class PositionState implements StateMachine<PositionsCommand, PositionAns
     }
   }
 
-  /** @param topicId default: of all topics */
+  /** @param topicId the topic whose offsets are removed; default: all topics */
   #remove(name: string, topicId?: string): void {
     const positions = this.#names.get(name);
     if (positions === undefined) return;

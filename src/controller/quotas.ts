@@ -2,7 +2,7 @@
 import { checkInteger, checkOptionNames, invalid } from '../arguments.js';
 import { VarveError } from '../errors.js';
 
-/** Every node keeps all of them in memory. */
+/** The limit on stored quotas, since every node keeps all of them in memory. */
 const MAX_QUOTAS = 10_000;
 const MAX_NAME_LENGTH = 255;
 
@@ -10,15 +10,15 @@ const MAX_NAME_LENGTH = 255;
 export interface QuotaEntity {
   /** The name that a client has logged in with; `ANONYMOUS` without a login. */
   readonly user?: string | null;
-  /** What the client calls itself. */
+  /** The client id, which the client chooses itself. */
   readonly clientId?: string | null;
 }
 
 /** What the clients of a quota may use together, on each node. */
 export interface QuotaLimits {
-  /** Kafka's `producer_byte_rate`. */
+  /** The limit on produced bytes per second: Kafka's `producer_byte_rate`. */
   readonly produceBytesPerSecond?: number;
-  /** Kafka's `consumer_byte_rate`. */
+  /** The limit on consumed bytes per second: Kafka's `consumer_byte_rate`. */
   readonly consumeBytesPerSecond?: number;
   /** Open connections, over all protocols; 0 admits none. */
   readonly maxConnections?: number;
@@ -27,7 +27,7 @@ export interface QuotaLimits {
 /** A stored quota. It has at least one limit. */
 export interface Quota extends QuotaEntity, QuotaLimits {}
 
-/** Sets the limits that it names. Null removes one, and a quota ends with its last limit. */
+/** A change of a quota, which sets the limits that it names. Null removes a limit, and a quota ends with its last one. */
 export type QuotaChange = QuotaEntity & { readonly [Limit in keyof QuotaLimits]?: number | null };
 
 const MINIMUMS: Required<QuotaLimits> = { produceBytesPerSecond: 1, consumeBytesPerSecond: 1, maxConnections: 0 };

@@ -2,7 +2,7 @@
 
 export interface RackedNode {
   readonly id: number;
-  /** Nodes of one rack fail together. Empty: not known, which makes a rack of its own. */
+  /** The node's rack. Nodes of one rack fail together. Empty if unknown, which counts as a rack of its own. */
   readonly rack: string;
 }
 

@@ -19,7 +19,7 @@ export class Reassignments {
     return [...this.#byPartition.values()];
   }
 
-  /** `to: null` cancels, and does nothing if none is in progress. */
+  /** Starts a reassignment. `to: null` cancels the one in progress, if there is one. */
   start(request: Omit<ReassignmentRecord, 'to'> & { readonly to: readonly number[] | null }): void {
     const { topicId, partition, to } = request;
     const current = this.#byPartition.get(keyOf(request));

@@ -16,7 +16,7 @@ export function reduceToOneNode(snapshot: Snapshot, self: Member): Snapshot {
     const targetReplicas = Math.max(...counts);
     return {
       ...topic,
-      // The original cluster may still be running, and its objects are its own.
+      // The restored cluster does not own the tiered objects, since the original cluster may still be running.
       ...(topic.tierOwner !== undefined && { tierOwner: '' }),
       partitions: topic.partitions.map(() => [[self.id, self.directory]]),
       settings: targetReplicas > 1 ? { targetReplicas, ...topic.settings } : topic.settings,

@@ -97,7 +97,7 @@ export function refuseQuotedArguments(given: Given, queue: PlannedQueue): void {
   }
 }
 
-/** @returns why the listener would refuse it, if it would */
+/** @returns why the listener would refuse the queue, if it would */
 export function queueRefusal(queue: PlannedQueue): string | undefined {
   return queue.name.startsWith('amq.') ? reserved(queue.name) : queueArgumentsRefusal(queue);
 }
@@ -113,7 +113,7 @@ export function queueArgumentsRefusal(queue: PlannedQueue): string | undefined {
   }
 }
 
-/** @returns why the listener would refuse it, if it would */
+/** @returns why the listener would refuse the exchange, if it would */
 export function exchangeRefusal({ name, type, arguments: args }: PlannedExchange): string | undefined {
   if (name.startsWith('amq.')) return reserved(name);
   if (!EXCHANGE_TYPES.includes(type))

@@ -50,7 +50,10 @@ export function definedLoginOf({ access }: Plan): Login | undefined {
   return logins.find(({ vhost }) => vhost === DEFAULT_VHOST) ?? logins[0];
 }
 
-/** @param listeners their names @throws VarveError INVALID_CONFIG if the plan has something that none of them serves */
+/**
+ * @param listeners the names of the cluster's listeners
+ * @throws VarveError INVALID_CONFIG if the plan has something that none of them serves
+ */
 export function checkListeners(plan: Plan, listeners: readonly string[]): void {
   if (listeners.includes('amqp')) return;
   const refuse = (where: string, what: string, needed = 'the amqp listener'): never => {
@@ -73,10 +76,11 @@ function isPlain({ durable, autoDelete, arguments: args }: PlannedQueue): boolea
 }
 
 /**
- * Creates what is missing, through any one node, and resolves when the topics have leaders. It deletes nothing. An existing topic
- * gets the declared settings; an existing queue or exchange must match its declaration, as in AMQP.
- * @param listeners the names of those that the cluster has
- * @param onRefused is told of each item that cannot be applied, and the rest goes on. Default: the first is thrown
+ * Creates what is missing, through any one node, and resolves when the topics have leaders. It deletes nothing. An existing topic gets
+ * the declared settings; an existing queue or exchange must match its declaration, as in AMQP.
+ * @param listeners the names of the cluster's listeners
+ * @param onRefused called for each item that cannot be applied, after which the rest are still applied. Default: the first refusal is
+ * thrown
  * @throws VarveError INVALID_CONFIG with the place of the declaration; TIMEOUT
  */
 export async function applyDeclarations(

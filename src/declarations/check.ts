@@ -54,7 +54,7 @@ export function checkDeclarations(declarations: Declarations): Plan {
   return planOf(new Given(declarations).fields(DECLARATION_KEYS));
 }
 
-/** @param file that the sections are from; a relative path to definitions starts at its folder */
+/** @param file the file that the sections are from; a relative path to definitions starts at its folder */
 export function planOf(sections: Sections, file = ''): Plan {
   const { topics, queues, exchanges, bindings, vhosts, users, definitions } = sections;
   const plan = definitions === undefined ? emptyPlan() : definitionsOf(definitions, dirname(file));

@@ -16,7 +16,10 @@ const userInfo = (login: Login | undefined): string =>
 
 const vhostPath = (vhost = '/'): string => (vhost === '/' ? '' : `/${encodeURIComponent(vhost)}`);
 
-/** AMQP, STOMP and MQTT clients take one address, and any node serves them. Only those have a place for a login. */
+/**
+ * The URL format of each protocol. AMQP, STOMP and MQTT clients take one address, and any node serves them. Only their URLs can hold a
+ * login.
+ */
 const FORMS: Readonly<Record<string, (hosts: readonly string[], login: Login | undefined) => string>> = {
   amqp: ([host], login) => `amqp://${userInfo(login ?? GUEST)}${host}${vhostPath(login?.vhost)}`,
   stomp: ([host], login) => `stomp://${userInfo(login)}${host}`,

@@ -32,15 +32,15 @@ export interface DeclaredExchange {
   readonly name: string;
   /** Default `/`. */
   readonly vhost?: string;
-  /** Default `direct`. */
+  /** The exchange's type. Default `direct`. */
   readonly type?: 'direct' | 'fanout' | 'topic' | 'headers' | 'x-delayed-message';
   /** Default true. */
   readonly durable?: boolean;
   /** Default false. */
   readonly autoDelete?: boolean;
-  /** Clients cannot publish to it. Default false. */
+  /** If true, clients cannot publish to the exchange. Default false. */
   readonly internal?: boolean;
-  /** `alternate-exchange` and `x-delayed-type`. */
+  /** The exchange's arguments: `alternate-exchange` and `x-delayed-type`. */
   readonly arguments?: DeclaredArguments;
 }
 
@@ -48,13 +48,13 @@ export interface DeclaredExchange {
 export interface DeclaredBinding {
   /** The source exchange. */
   readonly exchange: string;
-  /** The destination, unless `toExchange` is given. */
+  /** The destination queue, unless `toExchange` is given. */
   readonly queue?: string;
-  /** The destination, unless `queue` is given. */
+  /** The destination exchange, unless `queue` is given. */
   readonly toExchange?: string;
   /** Default `/`. */
   readonly vhost?: string;
-  /** Default: empty. */
+  /** The binding's routing key or pattern. Default: empty. */
   readonly routingKey?: string;
   /** The headers that a headers exchange matches. */
   readonly arguments?: DeclaredArguments;
@@ -62,7 +62,10 @@ export interface DeclaredBinding {
 
 /** What exists in a cluster before its first client connects. */
 export interface Declarations {
-  /** For Kafka, RocketMQ and Varve's own clients: a name, `name:partitions=3,retentionMs=1h`, or an object with the same settings. */
+  /**
+   * Topics to create, for Kafka, RocketMQ and Varve's own clients. Each is a name, `name:partitions=3,retentionMs=1h`, or an object with
+   * the same settings.
+   */
   readonly topics?: readonly (string | TopicOptions)[];
   /** Queues to declare, for AMQP, OpenWire and STOMP clients. */
   readonly queues?: readonly (string | DeclaredQueue)[];
@@ -79,7 +82,7 @@ export interface Declarations {
 }
 
 interface Located {
-  /** Where it was declared, for messages: `varve.yaml:12: queues[1]`. */
+  /** Where the item was declared, for error messages: `varve.yaml:12: queues[1]`. */
   readonly where: string;
 }
 
@@ -93,11 +96,11 @@ export interface Extensions {
 
 /** A durable subscription of a JMS client. */
 export interface PlannedSubscription extends Located {
-  /** `CLIENT-ID/NAME`. */
+  /** The subscription's name, as `CLIENT-ID/NAME`. */
   readonly name: string;
   readonly topics: readonly string[];
   readonly selector: string;
-  /** The id of a client whose own messages it does not get, or ''. */
+  /** The id of a client whose own messages the subscription does not receive, or ''. */
   readonly except: string;
 }
 

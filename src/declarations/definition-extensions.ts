@@ -16,7 +16,10 @@ import { argumentsOf, tableOf, unknownArguments } from './amqp-rules.js';
 import type { DeclaredArguments, PlannedSubscription } from './declarations.js';
 import { Given } from './given.js';
 
-/** An import widens integers and adds a queue's type, which could take a larger table over the listener's limits. */
+/**
+ * The largest argument table that is exported as plain JSON. An import widens integers and adds a queue's type, which could take a larger
+ * table over the listener's limits.
+ */
 const PLAIN_TABLE_BYTES = 1024;
 
 export type EntryKind = 'queue' | 'exchange' | 'binding';
@@ -34,7 +37,7 @@ function survivesJson(kind: EntryKind, table: Table): boolean {
     const args = argumentsOf(new Given(jsonOf(table)));
     if (kind !== 'binding' && unknownArguments(kind, args).length > 0) return false;
     const imported = tableOf(args);
-    // Timestamps and byte arrays have the identities of integers and strings.
+    // Timestamps and byte arrays compare equal to integers and strings, so they are ruled out by their type.
     return [...table].every(
       ([name, field]) => !'Tx'.includes(field.letter) && field.identity === imported.get(name)?.identity,
     );
@@ -67,7 +70,7 @@ export function exportSettings(queue: Queue): { varve_settings: QueueSettings } 
   return { varve_settings: Object.fromEntries(Object.entries(settings).filter(([key]) => !(key in implied))) };
 }
 
-/** The engine checks their values. @throws VarveError INVALID_CONFIG */
+/** Reads a queue's settings, whose values the queue engine checks. @throws VarveError INVALID_CONFIG */
 export function readSettings(given: Given): QueueSettings {
   const { metadata, deadLetter } = given.fields();
   const router = deadLetter?.fields()['router'];

@@ -15,9 +15,9 @@ interface Source {
 
 export class Given {
   readonly value: unknown;
-  /** `queues[1].name`; empty for the whole. */
+  /** The value's path, such as `queues[1].name`; empty for the root. */
   readonly #path: string;
-  /** The name of a file without line numbers, if that is where it is from. */
+  /** The value's source: a place in a YAML file, or the name of a file without line numbers. */
   readonly #origin: Source | string;
 
   constructor(value: unknown, origin: Source | string = '', path = '') {
@@ -48,7 +48,7 @@ export class Given {
     return named(this.where, () => parser(text));
   }
 
-  /** As it was typed: YAML itself would read the name `0042` as 42. The error does not quote the value, which may be a password. */
+  /** The value as it was typed: YAML itself would read the name `0042` as 42. The error does not quote the value, which may be a password. */
   text(): string {
     if (!['string', 'number', 'boolean'].includes(typeof this.value)) throw this.#expected('text');
     const node = this.#node;
@@ -68,7 +68,7 @@ export class Given {
     });
   }
 
-  /** A list, or one text with commas between the items. */
+  /** Reads a list of names, or one text with commas between them. */
   names(): Given[] {
     if (typeof this.value !== 'string') return this.items();
     return this.parse(parseList).map((name) => new Given(name, this.#origin, this.#path));

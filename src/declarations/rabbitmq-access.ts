@@ -61,7 +61,7 @@ export class AccessReader {
     if (!isBlank(limits)) this.#skip(entry, `the limits of user ${quoted(name)}: users have none`);
   }
 
-  /** Call it before `permission`. */
+  /** Reads a topic permission. Call it before `permission`. */
   topicPermission(entry: Given): void {
     const { user, vhost, write, read } = entry.fields();
     const name = entry.required('user', user).text();
@@ -130,7 +130,7 @@ export class AccessReader {
   }
 }
 
-/** A list, or in older exports one text with commas. */
+/** Reads a user's tags: a list, or in older exports one text with commas. */
 export function tagsOf(given: Given | undefined): string[] {
   return given === undefined || given.value === '' ? [] : given.names().map((tag) => tag.text());
 }

@@ -56,7 +56,10 @@ export function readDefinitionsFile(path: string): Plan {
   return readDefinitions(parseDefinitions(readTextFile(path), path), { name: path });
 }
 
-/** @param name of the file, for messages @throws VarveError INVALID_CONFIG, which never quotes the text: it holds passwords */
+/**
+ * @param name the file's name, for error messages
+ * @throws VarveError INVALID_CONFIG, which never quotes the text since that holds passwords
+ */
 export function parseDefinitions(text: string, name: string): unknown {
   try {
     return JSON.parse(text);
@@ -90,8 +93,9 @@ function isStartOfJson(text: string): boolean {
 }
 
 /**
- * Does not check that bindings and virtual hosts refer to something: that may exist in the cluster already.
- * @param options `name`: for messages; `vhost`: of entries that name none, as in the export of one virtual host
+ * Reads RabbitMQ's definitions. It does not check that bindings and virtual hosts refer to something, since that may exist in the cluster
+ * already.
+ * @param options `name` is used in error messages; `vhost` applies to entries that name none, as in the export of one virtual host
  * @throws VarveError INVALID_CONFIG
  */
 export function readDefinitions(json: unknown, { name = 'definitions', vhost = DEFAULT_VHOST } = {}): Plan {

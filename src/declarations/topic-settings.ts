@@ -39,13 +39,13 @@ const TOPIC_SETTINGS: Readonly<Record<string, (text: string) => unknown>> = {
   minInSyncReplicas: (text) => parseInteger(text, [1, MAX_REPLICAS]),
   targetReplicas: (text) => parseInteger(text, [1, MAX_REPLICAS]),
   uncleanRecovery: (text) => parseChoice(text, UNCLEAN_RECOVERY_MODES),
-  // Kafka's name for it is "uncompressed".
+  // Kafka's name for the codec 'none' is "uncompressed".
   compression: (text) => parseChoice(text.replace(/^\s*uncompressed\s*$/i, 'none'), TOPIC_COMPRESSIONS),
 };
 
 export const TOPIC_SETTING_NAMES: readonly string[] = Object.keys(TOPIC_SETTINGS);
 
-/** Every setting: the topic's own value, or else the default. Null: it has neither. */
+/** Every setting of a topic: its own value, or else the default, or else null. */
 export function effectiveSettings(settings: TopicSettings): Record<string, string | number | null> {
   return { ...DEFAULT_LOG_OPTIONS, ...DEFAULT_PARTITION_SETTINGS, targetReplicas: null, ...settings };
 }
@@ -69,7 +69,7 @@ export function topicSetting(key: string, text: string): unknown {
   throw new VarveError('INVALID_CONFIG', `unknown topic setting ${quoted(key)}${didYouMean(key, TOPIC_SETTING_NAMES)}`);
 }
 
-/** name[:key=value,…] */
+/** Parses a topic given as `name[:key=value,…]`. */
 export function topicSpec(spec: string): TopicOptions {
   const { name, items } = splitSpec(spec);
   return { name, ...Object.fromEntries(items.map(([key, text]) => [key, topicSetting(key, text)])) };

@@ -64,12 +64,12 @@ interface Addon {
   /** Fails the store permanently: nothing more is written or synced. */
   failStore(store: NativeStoreHandle, message: string): void;
   allocateFile(store: NativeStoreHandle, path: string, bytes: number): Promise<void>;
-  /** Bypasses the page cache. Not traced. */
+  /** Rewrites bytes of a file, bypassing the page cache. Not traced. */
   writeAnew(store: NativeStoreHandle, path: string, position: number, bytes: Uint8Array): Promise<void>;
-  /** −1 if the size is not cached (cached-files.ts). */
+  /** A file's size from the kernel's caches; −1 if it is not cached (cached-files.ts). */
   cachedSize(path: string): number;
   readCached(path: string, position: number, length: number, into: Uint8Array): number;
-  /** 0: nobody else has this file open or mapped, in any process. EAGAIN: somebody does. Another errno: unknown. */
+  /** Returns 0 if no one else has this file open or mapped, in any process, and EAGAIN if someone does. Another errno means unknown. */
   checkSoleUser(fd: number): number;
   /** Punches a hole, where the file system can. Not traced. */
   releaseBlocks(store: NativeStoreHandle, fd: number, from: number, to: number): Promise<void>;
@@ -89,7 +89,7 @@ interface Addon {
   segmentPoisoned(segment: NativeSegmentHandle): boolean;
   copySegment(segment: NativeSegmentHandle, position: number, target: Uint8Array): void;
   segmentCached(segment: NativeSegmentHandle, position: number, length: number): boolean;
-  /** Undefined while views alone keep `maxHeld` of the store's segments mapped. */
+  /** An ArrayBuffer over part of a segment's mapping; undefined while views alone keep `maxHeld` of the store's segments mapped. */
   segmentWindow(
     segment: NativeSegmentHandle,
     position: number,
@@ -98,7 +98,7 @@ interface Addon {
   ): ArrayBuffer | undefined;
   /** Changes V8's count of external memory: first up, which may start a garbage collection, then down. */
   adjustExternalMemory(added: number, deducted: number): void;
-  /** False for read-only memory, where a write would crash the process. */
+  /** Whether the bytes are writable. A write to read-only memory would crash the process. */
   isWritable(bytes: Uint8Array): boolean;
   prepareSegment(segment: NativeSegmentHandle, bytes: number): void;
   releaseSegmentTail(segment: NativeSegmentHandle): Promise<void>;
@@ -124,7 +124,7 @@ interface Addon {
     relaxedDirectFlushBytes: number,
     directMarkMaxMs: number,
     spareFiles: readonly string[],
-    /** Gets the current state, not an event: two calls may report the same. */
+    /** The journal's progress callback. It gets the current state, not an event, so two calls may report the same. */
     progress: (
       durableTicket: number,
       error: VarveError | undefined,
@@ -269,7 +269,7 @@ export const crc32c: Crc32c = (bytes, start, end, seed = 0) => {
   return chosenCrc32c(bytes, start, end, seed);
 };
 
-/** 'sse4.2', 'armv8' or 'table': chosen once, by what this processor has. */
+/** The CRC32C implementation that this processor supports: 'sse4.2', 'armv8' or 'table'. */
 export function crc32cImplementation(): string {
   return optionalAddon()?.crc32cImplementation ?? 'table';
 }

@@ -5,9 +5,9 @@
 export type ScanEnd =
   /** All bytes up to the limit are whole batches. */
   | 'complete'
-  /** Zeros, or fewer bytes than a header or than the length it declares. */
+  /** The scan ended at zeros, or at fewer bytes than a header or than the length that it declares. */
   | 'short'
-  /** An invalid length, magic or count. */
+  /** A batch has an invalid length, magic or record count. */
   | 'malformed'
   /** The CRC32C does not match. */
   | 'bad-crc'

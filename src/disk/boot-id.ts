@@ -14,7 +14,7 @@ import { diskError } from './disk-errors.js';
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
- * The same id means that the page cache of the directory has survived since.
+ * The boot id of a directory. An unchanged id means that the directory's page cache has survived.
  * @throws VarveError DISK_FAILED where the boot is not known
  */
 export function bootId(directory: string): string {

@@ -16,11 +16,11 @@ import type { FreeSpace } from './disk.js';
 
 const STEP_BYTES = 4 * 1024 * 1024;
 const MIN_FILE_BYTES = 4 * STEP_BYTES;
-/** Bounds descriptors, and the space that waits. Further files are freed at once. */
+/** The limit on deleted files that are freed gradually, which bounds descriptors and unfreed space. Further files are freed at once. */
 const MAX_FILES = 16;
 /** Below this fraction of free space, files are freed at once. */
 const MIN_FREE_PART = 0.1;
-/** Views that are garbage are collected within seconds (store/reclaimer.ts). */
+/** How a deleted file that is still mapped is polled. Views that are garbage are collected within seconds (store/reclaimer.ts). */
 const IN_USE = { pollMs: 100, maxMs: 30_000 };
 const BLOCK = Buffer.alloc(4096);
 
@@ -97,8 +97,8 @@ export class DeletedFiles {
   }
 
   /**
-   * Uses the device half of the time. Works from the file's start, because ext4 discards any free space after a freed range
-   * again.
+   * Frees a file's blocks in steps, using the device half of the time. It works from the file's start, because ext4 discards any free
+   * space after a freed range again.
    */
   async #empty(file: FileHandle): Promise<void> {
     const { size } = await file.stat();
@@ -112,7 +112,7 @@ export class DeletedFiles {
     }
   }
 
-  /** Rejects at `close`, and keeps no process alive. */
+  /** Sleeps without keeping the process alive, and rejects at `close`. */
   #pause(ms: number): Promise<void> {
     return delay(ms, undefined, { ref: false, signal: this.#closing.signal });
   }

@@ -24,7 +24,7 @@ interface Mark {
   readonly epoch: number;
   readonly generation: number;
   readonly segmentBaseOffset: number;
-  /** The position after the last durable byte. */
+  /** The segment position after the last durable byte. */
   position: number;
   lastOffset: number;
   hwFloor: number;

@@ -29,7 +29,7 @@ const LOCKING_FLAGS: Partial<Record<NodeJS.Platform, number>> = {
 };
 
 /**
- * @param isPrivate nothing in another container can know the directory, so no program is started for it
+ * @param isPrivate whether nothing in another container can know the directory, so that no flock(1) process is needed
  * @returns a function that releases the lock
  * @throws VarveError DIRECTORY_LOCKED, DISK_FAILED, DISK_FULL, UNSUPPORTED_PLATFORM
  */
@@ -89,7 +89,7 @@ function hasOpenForWriting(pid: number, file: fs.Stats): boolean {
   });
 }
 
-/** False when there is no flock(1), or it cannot lock here. Throws EAGAIN when the lock is taken. */
+/** Locks the file with flock(1). Returns false if that program is missing or cannot lock here, and throws EAGAIN if the lock is taken. */
 function flock(fd: number): boolean {
   const { status, stderr } = spawnSync('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'pipe', fd] });
   // BusyBox ends with 1 after any failure, and is silent only about a conflict.
@@ -115,7 +115,7 @@ function writeProcessId(fd: number): void {
   } catch {}
 }
 
-/** 0: unknown. */
+/** The process id in the lock file; 0 if unknown. */
 function recordedProcess(path: string): number {
   try {
     return Number.parseInt(fs.readFileSync(path, 'latin1'), 10) || 0;

@@ -17,7 +17,7 @@ export type DiskChoice = 'native' | 'portable' | 'auto';
 export type OnError = (error: unknown) => void;
 
 export interface BackendJournal extends Journal {
-  /** Shortages are waited out until `stopWaiting` is called. */
+  /** Whether the journal waits for disk space or descriptors, which it does until `stopWaiting` is called. */
   readonly waitsOutShortages: boolean;
 }
 
@@ -27,7 +27,7 @@ export interface DiskBackend {
   readonly maxUnsyncedFiles: number;
   /** The first failed write or sync. */
   readonly failure: VarveError | undefined;
-  /** Nothing is written or synced from now on. */
+  /** Fails the store: nothing is written or synced from now on. */
   fail(message: string): void;
   /** Writes past the page cache, where that is possible. */
   readonly writeAnew: ((target: string, position: number, bytes: Uint8Array) => Promise<void>) | undefined;
@@ -36,7 +36,7 @@ export interface DiskBackend {
   allocateFile(target: string, bytes: number): Promise<void>;
   reclaim(how: 'at-once' | 'incrementally'): void;
   createSegment(path: string, file: string, options: SegmentOptions, onError: OnError): SegmentFile;
-  /** `options.size` is required if `writable`. */
+  /** Opens a segment file. `options.size` is required if it is writable. */
   openSegment(path: string, file: string, options: OpenSegmentOptions, onError: OnError): SegmentFile;
   stats(): SegmentStats;
   openJournal(target: string, options: JournalOptions): BackendJournal;

@@ -31,7 +31,7 @@ export function diskError(error: unknown, path: string): VarveError {
   );
 }
 
-/** @param errno positive; 0 if the addon gives none */
+/** @param errno a positive error number; 0 if the addon gives none */
 export function nativeError(code: ErrorCode, message: string, errno = 0): VarveError {
   if (errno === 0) return new VarveError(code, message);
   const name = getSystemErrorName(-errno);

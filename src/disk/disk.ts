@@ -26,7 +26,7 @@ export interface FreeSpace {
   /** Bytes available to this user. */
   readonly freeBytes: number;
   readonly totalBytes: number;
-  /** Files take whole blocks. */
+  /** The file system's block size. Files take whole blocks. */
   readonly blockBytes: number;
 }
 
@@ -36,7 +36,7 @@ export interface SegmentStats {
   readonly mappedSegments: number;
   /** Total size of the mapped files. */
   readonly mappedBytes: number;
-  /** Descriptors of segment files. */
+  /** Open descriptors of segment files. */
   readonly openFiles: number;
   /** Mappings that were closed and that views still hold, or a buffer that was not collected yet. */
   readonly heldMappings: number;
@@ -57,7 +57,7 @@ export interface NewFile {
 
 /** One file per data directory that outlives the process but is not on the disk (volatile-file.ts). No call throws. */
 export interface VolatileFile {
-  /** Undefined when there is none. */
+  /** Reads the file; undefined if it does not exist. */
   read(): Buffer | undefined;
   /** Creates the file at the first call after `remove`. A write that fails leaves the file empty. */
   write(position: number, bytes: Uint8Array): void;
@@ -71,13 +71,13 @@ export interface Disk {
   readonly volatileFile: VolatileFile;
   /** Entries of a directory, sorted by name; an empty list when it does not exist. */
   readDirectory(path: string): Promise<DirectoryEntry[]>;
-  /** Set by the owner. Called whenever a call, of a segment too, finds no file descriptor or no address space. */
+  /** Called whenever a call on the disk or one of its segments finds no file descriptor or no address space. The disk's owner sets it. */
   onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
   /** Bytes of a file from `position`, at most `length` of them; undefined when the file does not exist. */
   readFile(path: string, position?: number, length?: number): Promise<Buffer | undefined>;
-  /** As `readFile`, at once: for small files that are needed in the middle of something (an index at its first use). */
+  /** Like `readFile`, but synchronous, for small files that are needed in the middle of an operation, such as an index at its first use. */
   readFileSync(path: string, position?: number, length?: number): Buffer | undefined;
   /** Size in bytes, undefined when the file does not exist. */
   fileSize(path: string): Promise<number | undefined>;
@@ -86,7 +86,7 @@ export interface Disk {
    * `<path>.previous`.
    */
   replaceFile(path: string, bytes: Uint8Array, options?: { keepPrevious?: boolean }): Promise<void>;
-  /** As `replaceFile` for each file in order, but each directory is synced only once, at the end. */
+  /** Like `replaceFile` for each file in order, but each directory is synced only once, at the end. */
   replaceFiles(files: readonly NewFile[]): Promise<void>;
   /**
    * Writes bytes into an existing or new file at `position` and syncs it; never used on mapped files.
@@ -97,7 +97,7 @@ export interface Disk {
    *   may be dropped from the page cache, so it must be on disk or be written next.
    */
   writeFile(path: string, position: number, bytes: Uint8Array, options?: WriteOptions): Promise<void>;
-  /** Shortens or extends a file that is not mapped, and syncs it; with `syncLater` as `writeFile`. */
+  /** Shortens or extends a file that is not mapped, and syncs it. `syncLater` defers the sync, as in `writeFile`. */
   truncateFile(path: string, size: number, options?: { readonly syncLater?: boolean }): Promise<void>;
   /** Makes durable what a file holds; a missing one is no error. */
   syncFile(path: string): Promise<void>;
@@ -132,9 +132,9 @@ export interface Disk {
   /** Creates a segment file (which must not exist) and maps it writable. Not synced: the journal covers its bytes. */
   createSegment(path: string, options: SegmentOptions): SegmentFile;
   /**
-   * Opens an existing segment. Writable: appends continue at `size`; bytes beyond it are trimmed before the file is mapped,
-   * or stay with `keepTail`: somebody may hold a mapping of the file, and a mapped file is never shortened. Read-only:
-   * mapped as long as it is.
+   * Opens an existing segment. In a writable one, appends continue at `size`. Bytes beyond that are trimmed before the file is mapped,
+   * unless `keepTail` is set because a mapping of the file may still be held: a mapped file is never shortened. A read-only segment is
+   * mapped at its full length.
    */
   openSegment(path: string, options: OpenSegmentOptions): SegmentFile;
 
@@ -169,7 +169,7 @@ export interface OpenSegmentOptions extends SegmentOptions {
 
 export interface SegmentFile {
   readonly path: string;
-  /** Bytes stored so far = where the next append lands. */
+  /** The number of bytes stored so far, which is where the next append lands. */
   readonly size: number;
   readonly reserveBytes: number;
   /**
@@ -213,17 +213,20 @@ export interface SegmentFile {
 
 /** The log that a journal record belongs to. `registerLog` maps it to a number. */
 export interface LogIdentity {
-  /** 16 bytes. All zeros with partition 0: the data directory itself. */
+  /** The topic's id, of 16 bytes. All zeros with partition 0 stands for the data directory itself. */
   readonly topicId: Uint8Array;
   readonly partition: number;
-  /** Its `sync` batches are durable only when the journal knows of them: after a direct flush, once the mark is. Default false. */
+  /**
+   * Whether the log's `sync` batches count as durable only when the journal knows of them: after a direct flush, once its durable mark is
+   * on disk. Default false.
+   */
   readonly awaitsMarks?: boolean;
 }
 
 export interface JournalOptions {
   /** Directory of the .wal files, which exists. */
   readonly path: string;
-  /** 16 bytes; seeds every checksum. */
+  /** The data directory's id, of 16 bytes, which seeds every checksum. */
   readonly directoryId: Uint8Array;
   /** Number of the first file to write: greater than any that exists. */
   readonly firstFileNumber: number;
@@ -233,13 +236,16 @@ export interface JournalOptions {
    */
   readonly startLsn: number;
   readonly previousChecksum: number;
-  /** Size of one file. Written with zeros once, then recycled. */
+  /** The size of one journal file, which is written with zeros once and then recycled. */
   readonly fileBytes: number;
   /** Largest group, unless one record alone is larger. */
   readonly maxGroupBytes: number;
-  /** Bound of `async`: the oldest unsynced async record is synced after this time … */
+  /** The time bound of flush=async: the oldest unsynced async record is synced after this long, unless `asyncMaxBytes` is reached first. */
   readonly asyncMaxMs: number;
-  /** … or when this many bytes of them are pending, whichever is first. Kept by the journal thread's own clock. */
+  /**
+   * The size bound of flush=async: async records are synced when this many bytes of them are pending, unless `asyncMaxMs` passes first.
+   * The journal thread enforces both by its own clock.
+   */
   readonly asyncMaxBytes: number;
   /**
    * Direct flush: once stored batches that somebody waits for (`sync`, `flush`) add up to this, logs with a large share of
@@ -247,13 +253,13 @@ export interface JournalOptions {
    * `MEASURED`: when that is cheaper on this device (flush-policy.ts).
    */
   readonly directFlushBytes: number;
-  /** The same for `async` batches that nobody waits for. `none` batches do not count: they never cause an fsync. */
+  /** The direct flush threshold for `async` batches that nobody waits for. `none` batches do not count, since they never cause an fsync. */
   readonly relaxedDirectFlushBytes: number;
   /** The durable mark of a direct flush is on disk after this time at the latest, even if nothing else is written. */
   readonly directMarkMaxMs: number;
   /** Names of .wal files that are free to be recycled from the start. */
   readonly spareFiles: readonly string[];
-  /** With this, an idle journal of replicas starts its fsync at the end of the event loop's turn, not at the first append. */
+  /** If set, an idle journal of replicas starts its fsync at the end of the event loop's turn, not at the first append. */
   readonly nextTurn?: (task: () => void) => void;
   /**
    * Called once per group commit, on the event loop: every ticket ≤ `durableTicket` is on disk. `directBytes`: how many

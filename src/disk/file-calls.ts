@@ -20,7 +20,7 @@ export interface OpenFile {
   ): Promise<{ readonly bytesWritten: number }>;
   truncate(size: number): Promise<void>;
   sync(): Promise<void>;
-  /** fdatasync. */
+  /** Syncs the file's data with fdatasync. */
   syncData(): Promise<void>;
   close(): Promise<void>;
 }
@@ -47,12 +47,12 @@ export async function readRange(
 
 const ZEROS = Buffer.alloc(1024 * 1024);
 
-/** @param bytes at most 1 MiB */
+/** @param bytes a buffer of at most 1 MiB */
 export function isZeros(bytes: Buffer): boolean {
   return bytes.compare(ZEROS, 0, bytes.length) === 0;
 }
 
-/** False when there are only zeros in the range, or nothing. */
+/** Whether a range of the file holds any non-zero byte. */
 export async function hasBytes(file: Pick<OpenFile, 'read'>, position: number, length: number): Promise<boolean> {
   const piece = Buffer.allocUnsafe(Math.min(length, ZEROS.length));
   const end = position + length;
@@ -95,7 +95,7 @@ export async function freeSpace(path: string): Promise<FreeSpace> {
   }
 }
 
-/** 'r': to read; 'r+': to read and write; 'w': made or emptied; 'wx': made, and refused if it exists. */
+/** How a file is opened. 'r': to read; 'r+': to read and write; 'w': created or emptied; 'wx': created, and refused if it exists. */
 export type OpenFlags = 'r' | 'r+' | 'w' | 'wx';
 
 export type OpenDirectory = Pick<OpenFile, 'sync' | 'close'>;
@@ -111,7 +111,7 @@ export interface FileCalls {
   openDirectory(path: string): Promise<OpenDirectory>;
 }
 
-/** For portable segments, whose calls return at once. `path` is the file's present name, for a trace. */
+/** Synchronous file calls for portable segments. `path` is the file's present name, for a trace. */
 export interface BlockingCalls {
   open(path: string, flags: number): number;
   write(fd: number, path: string, bytes: Uint8Array, offset: number, length: number, position: number): number;

@@ -13,7 +13,7 @@ const BALANCE_MAX_MS = 200;
 const RUN_MAX_MS = 25;
 const MIN_SAVED_PART = 0.01;
 
-/** One log's part of a run. */
+/** One log's part of a run of pending journal records. */
 export interface LogShare {
   readonly log: number;
   bytes: number;
@@ -65,7 +65,7 @@ export class FlushPolicy {
     return this.#isDirect && bytes * this.#byteMs() > LONG_RUN_FACTOR * (this.#fsyncMs + segments * this.#segmentMs());
   }
 
-  /** @returns the shares that are to be flushed directly */
+  /** @returns the logs' shares of the run that are to be flushed directly */
   choose(all: readonly LogShare[], awaitsMarks: boolean, nowMs: number): LogShare[] {
     const elapsedMs = nowMs - this.#chosenAtMs;
     this.#chosenAtMs = nowMs;

@@ -19,7 +19,7 @@ function readPageBytes(): number | undefined {
       if (vector.readBigUInt64LE(at) === AT_PAGESZ) return Number(vector.readBigUInt64LE(at + 8));
     }
   } catch {
-    // Assuming the largest page costs only memory.
+    // If the page size cannot be read, assume the largest, which costs only memory.
   }
   return undefined;
 }

@@ -9,9 +9,9 @@ import type { JournalSegment } from './journal-host.js';
 
 export const BLOCK_BYTES = 4096;
 
-const FILE_MAGIC = 0x4c415756; // "VWAL"
-const GROUP_MAGIC = 0x50524756; // "VGRP"
-const FILE_END_MAGIC = 0x444e4556; // "VEND"
+const FILE_MAGIC = 0x4c415756; // "VWAL" in little-endian ASCII.
+const GROUP_MAGIC = 0x50524756; // "VGRP" in little-endian ASCII.
+const FILE_END_MAGIC = 0x444e4556; // "VEND" in little-endian ASCII.
 const VERSION = 1;
 const FILE_HEADER_BYTES = 48;
 const FILE_END_BYTES = 48;
@@ -24,7 +24,7 @@ export interface EncodedIdentity {
   readonly partition: number;
 }
 
-/** A record that waits for the journal. Lengths, last offsets and floors grow when neighbours are joined to it. */
+/** A record that waits for the journal. Its length, last offset and high watermark floor grow when adjacent records are merged into it. */
 export interface PendingRecord {
   readonly log: number;
   readonly type: number;
@@ -34,9 +34,9 @@ export interface PendingRecord {
   readonly generation: number;
   /** For a stored record, the segment that holds its bytes. */
   readonly segment: JournalSegment | undefined;
-  /** Durable in its segment: a mark stands for it in the journal. */
+  /** The record is durable in its segment, so the journal gets only a mark. */
   isFlushed: boolean;
-  /** Undefined for durable marks. For a stored record it is a view of the segment, which keeps those bytes in memory. */
+  /** The record's bytes; undefined for durable marks. For a stored record it is a view of the segment, which keeps those bytes in memory. */
   readonly payload: Uint8Array | undefined;
   readonly segmentBaseOffset: number;
   readonly position: number;
@@ -45,7 +45,7 @@ export interface PendingRecord {
   hwFloor: number;
 }
 
-/** Where a group goes. */
+/** The place of a group in the journal. */
 export interface GroupPlace {
   readonly fileNumber: number;
   readonly lsn: number;
@@ -109,7 +109,7 @@ export class JournalGroup {
   #contentBytes = GROUP_HEADER_BYTES;
   #records: PendingRecord[] = [];
   #identities: EncodedIdentity[] = [];
-  /** By record: its payload, and those of the records that were joined to it. */
+  /** For each record: its payload, and those of the records that were merged into it. */
   #payloads: Uint8Array[][] = [];
   /** Per log: the index of its last stored record in this group. */
   #tails = new Map<number, number>();
@@ -127,7 +127,7 @@ export class JournalGroup {
     return this.#records.length === 0;
   }
 
-  /** Length in the file, without a file header. */
+  /** The group's length in the file, without a file header. */
   get paddedBytes(): number {
     return padded(this.#contentBytes);
   }
@@ -136,7 +136,7 @@ export class JournalGroup {
     return this.#checksum;
   }
 
-  /** False when the group is full, never when it is empty. */
+  /** Whether the record fits into the group. An empty group accepts any record. */
   accepts(record: PendingRecord): boolean {
     return this.isEmpty || this.#contentBytes + RECORD_HEADER_BYTES + record.length <= this.#maxBytes;
   }
@@ -254,7 +254,7 @@ function encodeRecord(
   return end;
 }
 
-/** Two's complement; exact for safe integers. */
+/** Writes an int64 in two's complement, exactly for safe integers. */
 function writeInt64(bytes: Buffer, value: number, at: number): void {
   const high = Math.floor(value / 2 ** 32);
   bytes.writeUInt32LE(value - high * 2 ** 32, at);

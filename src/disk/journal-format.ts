@@ -11,9 +11,9 @@ export const STORED_RECORD_TYPE = 1;
 /** Type of the records that say how far a segment itself was synced (direct flush). All other types are the engine's. */
 export const DURABLE_MARK_RECORD_TYPE = 6;
 
-const FILE_MAGIC = 0x4c415756; // "VWAL"
-const GROUP_MAGIC = 0x50524756; // "VGRP"
-const FILE_END_MAGIC = 0x444e4556; // "VEND"
+const FILE_MAGIC = 0x4c415756; // "VWAL" in little-endian ASCII.
+const GROUP_MAGIC = 0x50524756; // "VGRP" in little-endian ASCII.
+const FILE_END_MAGIC = 0x444e4556; // "VEND" in little-endian ASCII.
 const VERSION = 1;
 const FILE_HEADER_BYTES = 48;
 const FILE_CRC_AT = 44;
@@ -58,10 +58,13 @@ export interface JournalGroupHeader {
 
 export interface JournalRecord {
   readonly type: number;
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   readonly partition: number;
-  /** This and the next three are 0 unless the record holds batches or is a durable mark; a log start may have `hwFloor`. */
+  /**
+   * `segmentBaseOffset` and the next three fields are 0 unless the record holds batches or is a durable mark; a log start record may have
+   * `hwFloor`.
+   */
   readonly segmentBaseOffset: number;
   readonly position: number;
   readonly lastOffset: number;

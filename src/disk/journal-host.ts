@@ -8,7 +8,7 @@ import type { StoreHealth } from './store-health.js';
 
 export interface JournalHost {
   readonly health: StoreHealth;
-  /** Milliseconds; only differences count. */
+  /** The monotonic time in milliseconds; only differences count. */
   now(): number;
   /** Runs `task` once when `ms` have passed, unless the store has ended by then. */
   after(ms: number, task: () => void): void;

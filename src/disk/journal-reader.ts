@@ -41,14 +41,14 @@ export interface JournalGroup {
   readonly records: readonly JournalRecord[];
 }
 
-/** Part of the chain that a file holds: groups with startLsn ≤ LSN < endLsn. */
+/** The part of the journal that one file holds: the groups with startLsn ≤ LSN < endLsn. */
 export interface JournalFileRange {
   readonly fileNumber: number;
   readonly startLsn: number;
   readonly endLsn: number;
 }
 
-/** Where the chain ends: the next group continues it. */
+/** The end of the journal's chain of groups, where the next group continues it. */
 export interface JournalEnd {
   readonly lsn: number;
   /** Checksum of the last group. */
@@ -75,7 +75,7 @@ export class JournalReader {
   readonly #directory: string;
   readonly #directoryId: Uint8Array;
 
-  /** @param directoryId 16 bytes, as given to `Disk.openJournal` */
+  /** @param directoryId the data directory's 16-byte id, as given to `Disk.openJournal` */
   constructor(disk: ReadableDisk, directory: string, directoryId: Uint8Array) {
     this.#disk = disk;
     this.#directory = directory;
@@ -154,7 +154,7 @@ export class JournalReader {
     return files.sort((a, b) => a.fileNumber - b.fileNumber);
   }
 
-  /** Undefined when the file is not in use. */
+  /** Inspects a journal file; undefined if it is not in use. */
   async #inspect(fileNumber: number, path: string): Promise<ChainFile | undefined> {
     const window = new FileWindow(this.#disk, path);
     const block = await window.bytes(0, JOURNAL_BLOCK_BYTES);
@@ -254,13 +254,13 @@ class FileWindow {
     return this.#size;
   }
 
-  /** Undefined unless the whole range is buffered. */
+  /** Returns a range of the file if all of it is buffered; otherwise undefined. */
   loaded(position: number, length: number): Buffer | undefined {
     const at = position - this.#start;
     return at >= 0 && at + length <= this.#bytes.length ? this.#bytes.subarray(at, at + length) : undefined;
   }
 
-  /** Fewer bytes than asked for at the end of the file. */
+  /** Reads a range of the file, which may come back shorter at the file's end. */
   async bytes(position: number, length: number): Promise<Buffer> {
     const end = Math.min(position + length, await this.fileBytes());
     if (end <= position) return Buffer.alloc(0);

@@ -70,7 +70,7 @@ export class JournalWaiters {
     await new Promise<void>((resolve, reject) => this.#flushes.push({ ticket, resolve, reject }));
   }
 
-  /** Keeps its last value after the journal is closed. */
+  /** The number of the journal's current file, which keeps its last value after the journal is closed. */
   get currentFileNumber(): number {
     return this.#closing ? this.#finalFileNumber : this.#writer.currentFileNumber();
   }

@@ -195,7 +195,7 @@ export class JournalWriter {
     this.#wakeIfDue();
   }
 
-  /** Ends after the group at hand; resolves when no file is being prepared. */
+  /** Stops the writer after its current group, and resolves when no file is being prepared. */
   abandon(): Promise<void> {
     this.#abandoned = true;
     this.#wakeIfDue();
@@ -270,7 +270,7 @@ export class JournalWriter {
     );
   }
 
-  /** False when the writer should stop. */
+  /** Waits until there is work. Returns false if the writer should stop. */
   async #waitForWork(): Promise<boolean> {
     while (!this.#abandoned && !this.#workIsDue()) {
       if (this.#draining) return false;
@@ -322,7 +322,7 @@ export class JournalWriter {
     this.#queueAsync = NO_ASYNC;
   }
 
-  /** One step: a direct flush, or a group and its sync. */
+  /** Performs one step of the writer: a direct flush, or writing and syncing a group. */
   async #commit(): Promise<void> {
     const isTime = this.#host.now() >= this.#markDeadline() || this.#takenNext === this.#taken.length;
     const marksAreDue = this.#direct.oldestMark !== undefined && isTime;
@@ -340,7 +340,7 @@ export class JournalWriter {
   }
 
   async #flushDirectly(): Promise<void> {
-    // Earlier records must be durable before the run, and the journal may hold unsynced groups.
+    // Earlier records must be durable before a direct flush, and the journal may hold unsynced groups.
     if (this.#durableLsn < this.#lsn) await this.#sync();
     const { end, directLogs } = this.#nextRun;
     const records = this.#taken.slice(this.#takenNext, end);
@@ -365,13 +365,13 @@ export class JournalWriter {
     this.#becomeDurable();
   }
 
-  /** False if a directory cannot be opened now; the records are then journalled. */
+  /** Fsyncs the records' segments. Returns false if a directory cannot be opened now; the records are then journalled. */
   async #syncSegments(records: readonly PendingRecord[]): Promise<boolean> {
     const segments = [...new Set(records.map((record) => record.segment!))];
     const dirtyBytes = segments.reduce((sum, { size, syncedBytes }) => sum + size - syncedBytes, 0);
     const began = this.#host.now();
     let isDone = true;
-    // Fewer at once than the addon starts: each takes a descriptor, and a thread of libuv's small pool.
+    // Fewer segments are synced at once than in the addon, since each sync takes a descriptor and a thread of libuv's small pool.
     await inParallel(segments, PARALLEL_FILES, async (segment) => {
       if (await segment.syncEntry()) await this.#syncSegment(segment);
       else isDone = false;

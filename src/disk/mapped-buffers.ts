@@ -11,12 +11,12 @@ const LENGTH_UNIT = 4093;
 
 const mapped = new WeakSet<ArrayBufferLike>();
 
-/** Rounds up to a length by which a transferred window is recognized. */
+/** Rounds a length up to one by which a mapped ArrayBuffer is recognized after a transfer. */
 export function windowLength(bytes: number): number {
   return Math.ceil(bytes / LENGTH_UNIT) * LENGTH_UNIT;
 }
 
-/** Every segment file names its buffer here before it hands out the first view of it. */
+/** Registers a segment's buffer as mapped. Every segment file does so before it hands out the first view of it. */
 export function noteMapped(buffer: ArrayBufferLike): void {
   mapped.add(buffer);
 }

@@ -58,7 +58,7 @@ export interface DiskOptions {
   readonly temporary?: boolean | undefined;
   /** Descriptors of segment files that stay open while nobody uses them. Default 1024. */
   readonly maxOpenFiles?: number;
-  /** A testing tool (trace.ts). */
+  /** Records file calls and injects faults, for tests (trace.ts). */
   readonly trace?: Trace | undefined;
 }
 
@@ -368,7 +368,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /** Names are checked before they touch a path. */
+  /** Resolves a path in the data directory, after validating its names. */
   #locate(path: string): string {
     if (this.#closing) throw new VarveError('CLOSED', `the data directory ${this.#root} was closed`);
     if (sep === '/' && PLAIN_PATH.test(path)) return this.#prefix + path;
@@ -448,10 +448,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /**
-   * Writes and syncs whose failure is final, whatever the reason: none of them is tried after one has failed, here or in
-   * the backend.
-   */
+  /** Runs a write or sync whose failure is final, whatever the reason: none is tried after one has failed, here or in the backend. */
   async #finally<T>(path: string, run: () => Promise<T>): Promise<T> {
     const failed = this.#backend.failure;
     if (failed) throw failed;
@@ -493,7 +490,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /** Undefined when the file does not exist. */
+  /** Runs `use` on an open file; undefined if the file does not exist. */
   async #withFile<T>(path: string, flags: OpenFlags, use: (file: OpenFile) => Promise<T>): Promise<T | undefined> {
     const target = this.#locate(path);
     try {

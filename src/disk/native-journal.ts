@@ -21,7 +21,7 @@ const MODES: Readonly<Record<FlushMode, number>> = { sync: 0, async: 1, none: 2 
 const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor'];
 
 export class NativeJournal implements Journal {
-  /** Cleared by `stopWaiting`. */
+  /** Whether the journal waits for disk space or descriptors; cleared by `stopWaiting`. */
   waitsOutShortages = true;
   readonly #native = addon();
   readonly #store: NativeStoreHandle;
@@ -167,7 +167,10 @@ export class NativeJournal implements Journal {
     return this.#waiters.close();
   }
 
-  /** A node appends to many partitions for one request, and all of them should share an fsync. */
+  /**
+   * Delays the journal's fsync until the end of the event-loop turn, since a node appends to many partitions for one request, and all of
+   * them should share one.
+   */
   #plug(): void {
     if (this.#isPlugged || !this.#hasReplicas || this.#nextTurn === undefined) return;
     this.#native.journalPlug(this.#store, 1);

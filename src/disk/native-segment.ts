@@ -12,11 +12,11 @@ import type { SegmentFile } from './disk.js';
 import { countWindow } from './external-memory.js';
 import { noteMapped, windowLength } from './mapped-buffers.js';
 
-/** Copying this much costs less than a window. */
+/** Reads up to this size are copied, which costs less than creating an ArrayBuffer over the mapping. */
 const COPY_MAX_BYTES = 4 * 1024;
 const SLAB_BYTES = 4 * COPY_MAX_BYTES;
 const WINDOW_MAX_BYTES = 8 * 1024 * 1024;
-/** Windows that a segment keeps, for readers at different positions. */
+/** How many ArrayBuffers over its mapping a segment keeps, for readers at different positions. */
 const KEPT_WINDOWS = 4;
 /** While this many closed segments wait for a garbage collection, all reads are copied. Linux allows 65,530 mappings. */
 export const MAX_HELD_MAPPINGS = 4096;
@@ -50,7 +50,7 @@ export class NativeSegment implements SegmentFile {
   readonly #coldReads: ColdReads;
   readonly #mappedBytes: number;
   #size: number;
-  /** Newest first. */
+  /** The ArrayBuffers over parts of the mapping, newest first. */
   #windows: Window[] = [];
   #closed = false;
 
@@ -99,7 +99,7 @@ export class NativeSegment implements SegmentFile {
   view(position: number, length: number, mayCopy = false): Buffer {
     this.#checkRange('view', position, length);
     for (const { buffer, start } of this.#windows) {
-      // A window that was transferred has the length 0.
+      // An ArrayBuffer that was transferred has the length 0.
       if (length > 0 && position >= start && position + length <= start + buffer.byteLength)
         return Buffer.from(buffer, position - start, length);
     }

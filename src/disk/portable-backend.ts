@@ -23,14 +23,14 @@ const BUSY_PAUSES_MS = [1, 2, 5, 10, 20, 50, 100, 200, 400, 800, 1600, 3200];
 
 export interface PortableOptions {
   readonly maxOpenFiles: number;
-  /** Nothing is synced, and no space is reserved. */
+  /** The store is temporary, so nothing is synced, and no space is reserved. */
   readonly isTemporary: boolean;
   readonly trace: Trace | undefined;
 }
 
 export class PortableBackend implements DiskBackend {
   readonly files: FileCalls;
-  /** An open file could not be renamed on Windows. */
+  /** No file stays open for a later sync, since an open file cannot be renamed on Windows. */
   readonly maxUnsyncedFiles = 0;
   readonly writeAnew = undefined;
   readonly #root: string;
@@ -99,7 +99,7 @@ export class PortableBackend implements DiskBackend {
     }
   }
 
-  /** Views are copies, and keep no file alive. */
+  /** There is nothing to reclaim, since views are copies and keep no file alive. */
   reclaim(): void {}
 
   createSegment(path: string, file: string, { reserveBytes }: SegmentOptions, onError: OnError): SegmentFile {

@@ -23,11 +23,11 @@ export class PortableJournalHost implements JournalHost {
   readonly #open = new Set<OpenFile>();
   readonly #calls = new Set<Promise<unknown>>();
   readonly #timers = new Set<NodeJS.Timeout>();
-  /** Kept open, so that its sync never lacks a descriptor. */
+  /** The journal's directory is kept open, so that its sync never lacks a descriptor. */
   #directory: OpenDirectory | undefined;
   #isClosed = false;
 
-  /** @param isSparse files get their length, but no space */
+  /** @param isSparse whether files get their length without reserved space */
   constructor(root: string, files: FileCalls, health: StoreHealth, isSparse: boolean) {
     this.#root = root;
     this.#files = files;

@@ -16,7 +16,7 @@ const MAX_RECORD_BYTES = 2 ** 31;
 const MODES: ReadonlySet<string> = new Set(['sync', 'async', 'none']);
 
 export class PortableJournal implements Journal {
-  /** Cleared by `stopWaiting`. */
+  /** Whether the journal waits for disk space or descriptors; cleared by `stopWaiting`. */
   waitsOutShortages = true;
   readonly #writer: JournalWriter;
   readonly #waiters: JournalWaiters;

@@ -7,7 +7,7 @@ import { VarveError } from '../errors.js';
 import { SCAN_STRIDE, type ScanBatches, type ScanEnd, type WalkRecords } from './batch-scan.js';
 
 const HEADER_BYTES = 61;
-/** Base offset and batch length. */
+/** The size of a batch's base offset and length fields. */
 const LENGTH_PREFIX_BYTES = 12;
 const CRC_FROM = 21;
 
@@ -64,7 +64,7 @@ export const walkRecords: WalkRecords = (bytes, start, end, count, baseTimestamp
     const length = reader.varint(32);
     if (!(length > 0 && length <= end - reader.at)) return undefined;
     reader.end = reader.at + length;
-    reader.at++; // attributes
+    reader.at++; // skip the record's attributes byte
     const delta = reader.varint(64);
     if (!Number.isSafeInteger(delta) || !Number.isSafeInteger(baseTimestamp + delta)) return undefined;
     if (reader.varint(32) !== index || !reader.skipField(!needsKeys) || !reader.skipField(true)) return undefined;
@@ -76,7 +76,7 @@ export const walkRecords: WalkRecords = (bytes, start, end, count, baseTimestamp
   return reader.at === end ? maxTimestamp : undefined;
 };
 
-/** Never reads at or after `end`. */
+/** Reads the fields of records, never at or after `end`. */
 class RecordReader {
   readonly #bytes: Uint8Array;
   at: number;
@@ -87,7 +87,7 @@ class RecordReader {
     this.at = at;
   }
 
-  /** NaN if it is truncated or has more than `maxBits`. The sign bit is kept apart, so every safe integer is exact. */
+  /** Reads a varint; NaN if it is truncated or has more than `maxBits`. The sign bit is kept apart, so every safe integer is exact. */
   varint(maxBits: 32 | 64): number {
     if (this.at >= this.end) return Number.NaN;
     let byte = this.#bytes[this.at++]!;
@@ -102,7 +102,7 @@ class RecordReader {
     return isNegative ? -magnitude - 1 : magnitude;
   }
 
-  /** A length and its bytes; −1 is null. */
+  /** Skips a length-prefixed field; a length of −1 means null. */
   skipField(isNullable: boolean): boolean {
     const length = this.varint(32);
     if (length === -1) return isNullable;
@@ -121,7 +121,7 @@ function int64(bytes: Uint8Array, at: number): number {
 }
 
 function checkRange(what: string, bytes: Uint8Array, start: number, end: number): void {
-  // Not `instanceof`: under jest the bytes may come from another realm.
+  // `instanceof` is avoided, because under jest the bytes may come from another realm.
   const isBytes = ArrayBuffer.isView(bytes) && bytes.BYTES_PER_ELEMENT === 1;
   if (isBytes && start >= 0 && start <= end && end <= bytes.length) return;
   throw new VarveError('INVALID_ARGUMENT', `${what}: [start, end) is out of bounds`);

@@ -120,7 +120,7 @@ export class PortableSegment implements SegmentFile, JournalSegment {
         count = fs.readSync(fd, bytes, filled, length - filled, position + filled);
       }
     } catch (error) {
-      // Neither error means that the file is unreadable.
+      // Neither a lack of descriptors nor a closed store means that the file is unreadable.
       if (isOutOfFiles(error) || (error as VarveError).code === 'CLOSED') throw this.#failedOpen(error);
     }
     if (filled === length) return bytes;

@@ -13,9 +13,9 @@ import type { StoreHealth } from './store-health.js';
 
 /** One segment's file. Only `SegmentDescriptors` changes it. */
 export interface PooledFile {
-  /** Absolute; undefined once the file was deleted. */
+  /** The file's absolute path; undefined once it was deleted. */
   target: string | undefined;
-  /** Relative, as it was opened: for messages. */
+  /** The relative path at which the file was opened, for error messages. */
   readonly path: string;
   readonly isWritable: boolean;
   fd: number | undefined;
@@ -66,7 +66,7 @@ export class SegmentDescriptors {
     return file;
   }
 
-  /** Valid until the next call of this class. */
+  /** The file's descriptor for reading, which is valid until the next call of this class. */
   forReading(file: PooledFile): number {
     if (file.fd === undefined) return this.#openDescriptor(file, 0);
     this.#open.delete(file);
@@ -91,7 +91,7 @@ export class SegmentDescriptors {
     await running;
   }
 
-  /** Covers what was written before the call. Never rejects: a failure latches the store. */
+  /** Syncs what was written to the file before the call. Never rejects: a failure fails the whole store instead. */
   sync(file: PooledFile): Promise<void> {
     return this.use(file, async () => {
       if (!file.isDirty) return;

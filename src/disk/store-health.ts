@@ -22,7 +22,7 @@ export class StoreHealth {
     if (this.#failure !== undefined) throw new VarveError(this.#failure.code, this.#failure.message);
   }
 
-  /** @returns `error` */
+  /** Records a failure of the store. @returns `error` */
   fail(error: VarveError): VarveError {
     if (this.#failure !== undefined) return error;
     this.#failure = error;

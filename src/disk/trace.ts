@@ -46,7 +46,7 @@ export interface TraceEvent {
   readonly path: string;
   /** A number that stays with the file through renames; 0: a directory, or no file. */
   readonly file: number;
-  /** The sync is of a directory. */
+  /** Whether the synced file is a directory. */
   readonly directory: boolean;
   /**
    * For `sync-begin`: the thread checked the store's health first. This distinguishes a sync that raced with another thread's
@@ -157,7 +157,7 @@ export class Trace {
     this.#native.traceSetFault(this.handle, number, call, repeat ? 1 : 0, bits, path);
   }
 
-  /** No call fails any more. */
+  /** Removes the injected fault, so that no call fails any more. */
   heal(): void {
     this.#native.traceSetFault(this.handle, 0, 0, 0, 0, '');
   }
@@ -173,7 +173,7 @@ export class Trace {
   }
 }
 
-/** @throws VarveError INVALID_ARGUMENT unless it is a trace, or undefined */
+/** @throws VarveError INVALID_ARGUMENT unless the value is a trace or undefined */
 export function checkTrace(trace: unknown): void {
   if (trace !== undefined && !(trace instanceof Trace)) throw refused('trace', String(trace), 'a new Trace()');
 }

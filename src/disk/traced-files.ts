@@ -35,7 +35,7 @@ interface Details {
   readonly bytes?: Uint8Array;
 }
 
-/** For a portable store. A trace learns its directory, to which its paths are relative, from the addon's opening of it. */
+/** Attaches a trace to a portable store. The trace learns its directory, to which its paths are relative, when the addon opens that. */
 export function attachTrace(handle: NativeTraceHandle, root: string): Promise<void> {
   return addon().closeStore(addon().openStore(root, 1, handle));
 }
@@ -145,7 +145,7 @@ class Recorder {
     this.#handle = handle;
   }
 
-  /** 0, an errno, or SHORT_WRITE. An interrupted call is made again, as libuv does it. */
+  /** Asks the trace for a fault to inject: 0, an errno, or SHORT_WRITE. An interrupted call is repeated, as libuv does. */
   ask(kind: FailingKind, path: string): number {
     for (;;) {
       const error = this.#native.traceAsk(this.#handle, TRACE_KINDS.indexOf(kind), path);

@@ -10,19 +10,19 @@ export class UnsyncedFiles {
   readonly #maxOpen: number;
   #isClosed = false;
 
-  /** At most half of what the process may open, whatever `maxOpen` says. */
+  /** Keeps at most half of the process's descriptor limit open, whatever `maxOpen` says. */
   constructor(maxOpen: number) {
     this.#maxOpen = Math.min(maxOpen, descriptorLimit() / 2);
   }
 
-  /** The file is the caller's until it is kept again. */
+  /** Takes a file out of the set. It belongs to the caller until it is kept again. */
   take(path: string): OpenFile | undefined {
     const file = this.#files.get(path);
     this.#files.delete(path);
     return file;
   }
 
-  /** False when no more files may stay open: then the caller syncs and closes it. */
+  /** Keeps a file open until its sync. Returns false if no more files may stay open; the caller then syncs and closes it. */
   keep(path: string, file: OpenFile): boolean {
     if (this.#isClosed || this.#files.size >= this.#maxOpen || this.#files.has(path)) return false;
     this.#files.set(path, file);
@@ -38,7 +38,7 @@ export class UnsyncedFiles {
   }
 }
 
-/** Never throws: the data directory is locked by then. */
+/** The process's limit on file descriptors. It must not throw, since the data directory is locked by then. */
 function descriptorLimit(): number {
   try {
     const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1];

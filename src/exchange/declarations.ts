@@ -46,7 +46,10 @@ export interface BindingRequest {
   readonly arguments: Table;
 }
 
-/** Every node keeps the arguments of queues, exchanges and bindings in memory. @returns why these are too many, if they are */
+/**
+ * Checks the size of an argument table, since every node keeps those of queues, exchanges and bindings in memory.
+ * @returns why the arguments exceed the limit, if they do
+ */
 export function excessOf(args: Table): string | undefined {
   const { fields, bytes } = ARGUMENTS_MAX;
   if (args.size <= fields && encodeTable(args).length <= bytes) return undefined;

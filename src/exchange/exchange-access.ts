@@ -26,7 +26,7 @@ export interface AmqpMessage {
   readonly routingKey: string;
   /** The payload. */
   readonly body: Buffer;
-  /** Delivery mode 2. Messages are stored alike either way. */
+  /** The correlation id, which ties a reply to its request. */
   readonly isPersistent: boolean;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
@@ -48,11 +48,11 @@ export interface QueueBinding {
   readonly exchange: string;
   /** The routing key, of up to 255 bytes. */
   readonly routingKey: string;
-  /** Bindings that differ only in these are different bindings. */
+  /** The binding's arguments. Bindings that differ only in their arguments are different bindings. */
   readonly arguments: AmqpFields;
 }
 
-/** Counts steps of about a microsecond, and returns a promise if further ones have to wait. */
+/** Accounts for work, in steps of about a microsecond. Returns a promise if the caller must wait before doing more. */
 export type PaceSteps = (steps: number) => Promise<void> | undefined;
 
 /** See `openExchanges`. Calls have the node's rights. Route only while `engine.topology.isCurrent`. */
@@ -82,9 +82,9 @@ export class ExchangeAccess {
   }
 
   /**
-   * What to give to `engine.publish`; nothing if the message is unroutable.
+   * Routes a message, and returns the publications to pass to `engine.publish`: none if the message is unroutable.
    * @param principal the sender's `access.principal`, whose right is checked again when a delayed message is due
-   * @returns a promise only if `pace` did
+   * @returns a promise only if `pace` returned one
    * @throws VarveError INVALID_ARGUMENT
    */
   route(
@@ -114,7 +114,7 @@ export class ExchangeAccess {
     }
   }
 
-  /** A message of a queue, whichever protocol published it. */
+  /** Converts a queue's message to its AMQP form, whichever protocol published it. */
   read(queue: Queue, message: Message): AmqpMessage {
     const { routingKey, annotations, properties, body } = toEnvelope(message, queue.name);
     const { contentType, correlationId, deliveryMode, expiration, headers } = decodeProperties(properties);

@@ -38,7 +38,7 @@ export class Owners {
     const node = declaringNodeOf(queue);
     if (node === undefined) return;
     let answer = undefined as boolean | 'pending' | undefined;
-    // A node that is cut off does not answer, so the deletion is looked for meanwhile.
+    // A node that is cut off does not answer, so also poll for the queue's deletion while waiting.
     for (let waitedMs = 0; answer !== true && waitedMs < WAIT_MS && topology.queueById(queue.id); waitedMs += POLL_MS) {
       if (answer === undefined) {
         answer = 'pending';

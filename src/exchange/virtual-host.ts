@@ -77,8 +77,9 @@ export class VirtualHost {
   }
 
   /**
-   * Binding to a stream required the right on its topic. The default exchange has no bindings, so there the publisher needs that
-   * right. It needs none on a queue, but must not be denied it.
+   * Checks a publisher's rights on the destination queues. Binding to a stream already required the right on its topic, but the default
+   * exchange has no bindings, so there the publisher needs that right. On a queue the publisher needs no right, but must not be
+   * explicitly denied.
    */
   authorizeRoute(exchange: string, queues: readonly Queue[]): void {
     if (exchange !== '') return;
@@ -103,7 +104,7 @@ export class VirtualHost {
     return exchange;
   }
 
-  /** @throws AmqpError RESOURCE_LOCKED if it is another connection's */
+  /** @throws AmqpError RESOURCE_LOCKED if the queue is exclusive to another connection */
   findQueue(name: string): Queue | undefined {
     const queue = this.engine.topology.queue(qualify(this.name, name));
     if (queue?.owner !== undefined && queue.owner !== this.owner.id) throw this.locked(name);

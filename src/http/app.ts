@@ -20,7 +20,7 @@ import { sessionRoutes } from './session-routes.js';
 import { staticFiles } from './static-files.js';
 
 const MIB = 2 ** 20;
-/** Parsing JSON blocks the node, so only its administrators may send much. */
+/** Request body limits. Parsing JSON blocks the node, so only administrators may send large bodies. */
 const BODY_BYTES = { admin: 24 * MIB, other: 2 * MIB };
 
 export interface AppParts {
@@ -97,7 +97,7 @@ function audited(data: ClusterData): MiddlewareHandler<HttpEnv> {
     const { method, path } = c.req;
     const { caller, audit } = c.var;
     const { status } = c.res;
-    // An import that left something out returns its 400, and has changed the rest.
+    // A partial import answers 400, but has still applied the rest of its changes.
     const isRefused = status === 501 || (status >= 400 && status < 500 && c.error !== undefined);
     if (method === 'GET' || method === 'HEAD' || audit === false || isRefused) return;
     data.invalidate();

@@ -34,7 +34,11 @@ export class Bodies {
     this.#freeBytes = maxTotalBytes;
   }
 
-  /** The body and what it parses to count from when its bytes arrive until `use` has ended. @throws HttpError 413, 503 */
+  /**
+   * Reads a request's body and passes it to `use`. The body and its parsed form count against the memory limit from when the bytes arrive
+   * until `use` has ended.
+   * @throws HttpError 413, 503
+   */
   async hold<T>(request: IncomingMessage, maxBytes: number, use: (body: Buffer) => Promise<T>): Promise<T> {
     const tooLarge = (): HttpError =>
       new HttpError(413, 'FRAME_TOO_LARGE', `the request's body exceeds ${maxBytes} bytes`);
@@ -44,7 +48,7 @@ export class Bodies {
     let [bytes, chargedBytes] = [0, 0];
     try {
       try {
-        // The request must outlive a refusal, which is still to be sent.
+        // Do not destroy the request on an early exit: the error response still has to be sent.
         for await (const chunk of request.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
           bytes += chunk.length;
           const cost = chunk.length + expansion.bytesOf(chunk);

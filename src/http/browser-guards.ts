@@ -1,6 +1,6 @@
 /**
- * Keeps other sites in the operator's browser out. A browser adds cookies, Basic credentials and client certificates to whatever
- * they make it send, and on loopback there may be no login at all.
+ * Blocks requests that other sites trigger in the operator's browser. A browser adds cookies, Basic credentials and client certificates
+ * to such requests, and on loopback there may be no login at all.
  */
 import { isIP } from 'node:net';
 import type { MiddlewareHandler } from 'hono';
@@ -10,7 +10,7 @@ import { HttpError } from './api/failures.js';
 const SELF = ["'self'"];
 const NONE = ["'none'"];
 
-/** No inline script or style, no other origin, no framing, and no string becomes HTML. */
+/** Security headers that forbid inline scripts and styles, other origins, framing, and turning strings into HTML. */
 export const browserHeaders = secureHeaders({
   contentSecurityPolicy: {
     defaultSrc: NONE,
@@ -30,7 +30,7 @@ export const browserHeaders = secureHeaders({
   strictTransportSecurity: false,
 });
 
-/** Against DNS rebinding: a site that points its own name at this address still sends that name. */
+/** Refuses unknown host names, to prevent DNS rebinding: a site that points its own name at this address still sends that name. */
 export function knownHost(names: readonly string[]): MiddlewareHandler {
   const known = new Set(['localhost', ...names].map((name) => name.toLowerCase()));
   return (c, next) => {
@@ -41,7 +41,7 @@ export function knownHost(names: readonly string[]): MiddlewareHandler {
   };
 }
 
-/** Against CSRF. Browsers say where a request comes from, and other clients send neither header. */
+/** Refuses cross-origin requests, to prevent CSRF. Browsers state a request's origin in headers; other clients send no such header. */
 export const sameOrigin: MiddlewareHandler = (c, next) => {
   const [site, origin, host] = ['sec-fetch-site', 'origin', 'host'].map((name) => c.req.header(name));
   const isOwn =

@@ -16,9 +16,9 @@ import { type HttpOptions, sharedOptionsOf } from './options.js';
 import { oneAtATime } from './responses.js';
 
 const NAME = 'http';
-/** Large, because a cursor names every partition of a topic. */
+/** The header limit is large because a cursor in the URL names every partition of a topic. */
 const MAX_HEADER_BYTES = 64 * 1024;
-/** Longer than any request takes. It ends a download that the client has stopped reading. */
+/** The idle timeout of a connection, longer than any request takes. It ends a download that the client has stopped reading. */
 const SILENCE_MS = 120_000;
 const DEADLINE_CHECK_MS = 1000;
 
@@ -48,7 +48,7 @@ export async function listenHttp(node: Node, options: HttpOptions = {}): Promise
     onAuthenticated: (socket) => sockets.trust(socket),
   });
   server.on('connection', (socket) => sockets.add(socket));
-  // The program that embeds the node keeps its own Request and Response.
+  // Do not replace the global Request and Response of the program that embeds the node.
   server.on('request', oneAtATime(getRequestListener(app.fetch, { overrideGlobalObjects: false })));
   server.timeout = SILENCE_MS;
 
@@ -110,11 +110,14 @@ async function listen(server: Server, { listen: { host, port } }: ResolvedListen
   }
 }
 
-/** Limits the connections. Those that never authenticate must not lock out those that would. */
+/** Limits the number of connections, so that clients that never authenticate cannot lock out legitimate ones. */
 class Sockets {
   readonly #limit: number;
   readonly #all = new Set<Socket>();
-  /** By the client's address, which is all that a TLS socket has in common with its TCP socket. Oldest first. */
+  /**
+   * Unauthenticated sockets, oldest first. The key is the client's address, which is all that a TLS socket has in common with its TCP
+   * socket.
+   */
   readonly #unauthenticated = new Map<string, Socket>();
 
   constructor(limit: number) {

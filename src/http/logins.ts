@@ -17,7 +17,7 @@ import type { HttpEnv } from './api/handler.js';
 
 const SESSION_MS = 12 * 3_600_000;
 const SESSIONS_PER_USER = 100;
-/** Beyond this, the user with the most sessions loses the oldest. */
+/** Beyond this many sessions, the user with the most sessions loses the oldest. */
 const SESSIONS_MAX = 2000;
 const ATTEMPTS = { windowMs: 60_000, perUser: 10, perAddress: 100, remembered: 10_000 };
 
@@ -58,7 +58,7 @@ export class Logins {
     return this.#authenticator.mechanisms.length > 0;
   }
 
-  /** Undefined if the client has to log in. @throws HttpError 401 for wrong credentials, 429, 503 */
+  /** Authenticates a request. Returns undefined if the client has to log in. @throws HttpError 401 for wrong credentials, 429, 503 */
   async callerOf(c: Context<HttpEnv>): Promise<Caller | undefined> {
     this.#checkCurrent();
     const { socket } = c.env.incoming;
@@ -101,7 +101,7 @@ export class Logins {
     this.#sessions.delete(deleteCookie(c, this.#cookieName, { path: '/' }) ?? '');
   }
 
-  /** Browsers share cookies among the ports of a host. */
+  /** The session cookie's name, which must not clash with other nodes' because browsers share cookies among the ports of a host. */
   get #cookieName(): string {
     return `varve-${this.#node.options.nodeId}-${this.#node.port}`;
   }
@@ -228,7 +228,7 @@ function addressOf(c: Context<HttpEnv>): string {
   return c.env.incoming.socket.remoteAddress ?? '';
 }
 
-/** RFC 7617. */
+/** Parses an HTTP Basic `Authorization` header (RFC 7617). */
 function basicCredentials(authorization: string): [name: string, password: string] {
   const text = Buffer.from(/^basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64').toString();
   const colon = text.indexOf(':');

@@ -7,8 +7,8 @@ import type { NodeProcesses } from './api/cluster-data.js';
 /** Options of `listenHttp`. */
 export interface HttpOptions extends Omit<ListenerOptions, 'maxConnectionBytes' | 'listeners'> {
   /**
-   * Further host names under which the listener is reached without TLS. IP addresses, `localhost` and the advertised host always
-   * are; a request for any other name is refused, since it may come from a site that has pointed its name at this address.
+   * Additional host names under which the listener may be reached without TLS. IP addresses, `localhost` and the advertised host are
+   * always allowed. A request for any other name is refused, since it may be a DNS rebinding attack.
    */
   readonly allowedHosts?: readonly string[];
   /** Lets the API kill and freeze nodes, in `varve dev`. @internal */

@@ -13,11 +13,11 @@ import type { HttpEnv } from './api/handler.js';
 const MIB = 2 ** 20;
 const ESTIMATED_BYTES = { messages: 32 * MIB, other: MIB };
 const RETURNS_MESSAGES = /^\/v1\/(?:topic\/(?:records?|export)|queue\/messages?)$|^\/api\/queues\/.+\/get\/?$/;
-/** A response is kept as text, and again as bytes. */
+/** The copies of a response in memory: one as text, and one as bytes. */
 const COPIES = 2;
 const SLICE_BYTES = 256 * 1024;
 const WAIT_MS = 30_000;
-/** While the budget is exhausted, a client that takes no slice for this long is disconnected. */
+/** While the response memory budget is exhausted, a client that reads nothing for this long is disconnected. */
 const STALL_MS = 5000;
 const CHECK_MS = 1000;
 const MAX_PIPELINED = 64;
@@ -59,7 +59,7 @@ export function boundedResponses(environment: Environment, maxTotalBytes: number
   };
 }
 
-/** What one response holds of a budget. */
+/** The part of a memory budget that one response has reserved. */
 class ResponseShare {
   readonly #budget: Budget;
   readonly #environment: Environment;
@@ -88,7 +88,7 @@ class ResponseShare {
     });
   }
 
-  /** Holds nothing during the wait. @throws HttpError 503 */
+  /** Releases the reserved memory during `wait`, and reserves it again afterwards. @throws HttpError 503 */
   async idle(wait: Promise<unknown>): Promise<void> {
     const bytes = this.#bytes;
     this.#resize(0);
@@ -96,7 +96,10 @@ class ResponseShare {
     await this.take(bytes);
   }
 
-  /** The same body in slices, so that a slow client can be told from one that has stopped reading. The share ends with the response. */
+  /**
+   * Streams the body in slices, so that a slow client can be told from one that has stopped reading. The reservation is released when the
+   * response ends.
+   */
   async meter(body: ReadableStream<Uint8Array>, response: ServerResponse): Promise<ReadableStream<Uint8Array>> {
     const [environment, reader] = [this.#environment, body.getReader()];
     const read = async (): Promise<Uint8Array | undefined> => {

@@ -7,9 +7,9 @@ import { getMimeType } from 'hono/utils/mime';
 import { VARVE_PACKAGE } from '../package-files.js';
 import { HttpError } from './api/failures.js';
 
-/** Has no subfolders. Undefined in a bundle that was deployed without the package. */
+/** The folder of the console's files, which has no subfolders. Undefined in a bundle that was deployed without the package. */
 const consoleFolder = VARVE_PACKAGE && join(VARVE_PACKAGE.root, 'dist', 'console');
-/** Every other path is that of a view, and gets the page. */
+/** Paths that are not console views. Every other path is served the console's page. */
 const NOT_A_VIEW = /^\/(?:v1|api|metrics)(?:\/|$)/;
 
 interface StaticFile {
@@ -38,7 +38,7 @@ export function staticFiles(folder = consoleFolder): MiddlewareHandler {
   };
 }
 
-/** @returns by path */
+/** @returns the files, keyed by path */
 async function readAll(folder: string | undefined): Promise<Map<string, StaticFile>> {
   const files = new Map<string, StaticFile>();
   for (const entry of folder === undefined ? [] : await readdir(folder, { withFileTypes: true })) {

@@ -61,7 +61,7 @@ export class EpochIndex {
     return this.#entries;
   }
 
-  /** −1 when there is none. */
+  /** The latest leader epoch; −1 if there is none. */
   get lastEpoch(): number {
     return this.#entries.at(-1)?.epoch ?? UNKNOWN_EPOCH;
   }
@@ -112,7 +112,7 @@ export class EpochIndex {
     for (const { epoch, startOffset } of entries) this.append(epoch, startOffset);
   }
 
-  /** The first batch turned out to begin at `offset`, below where the log had been taken to start. */
+  /** Moves the start of the first epoch back to `offset`, when the first batch turns out to begin below the assumed log start. */
   extendBack(offset: number): void {
     const first = this.#entries[0];
     if (first !== undefined && first.startOffset > offset) {
@@ -120,7 +120,7 @@ export class EpochIndex {
     }
   }
 
-  /** Index of the last entry for which a condition holds that is true up to some entry and false from there on; −1: none. */
+  /** Binary search: the index of the last entry for which `holds` is true, or −1. `holds` must be true for a prefix of the entries. */
   #lastAtOrBelow(holds: (entry: EpochStart) => boolean): number {
     let low = 0;
     let high = this.#entries.length;

@@ -30,7 +30,7 @@ export interface OffsetIndexLimits {
   readonly sizeBytes: number;
 }
 
-/** Whether an entry with this offset is true of the batch with the given header. The header may be garbage. */
+/** Whether an index entry with this offset matches the batch with the given header. The header may be garbage. */
 export function entryMatches(offset: number, header: Buffer, at: number): boolean {
   const base = header.readUInt32BE(at) * 2 ** 32 + header.readUInt32BE(at + 4);
   return offset === base || (offset > base && offset === base + lastOffsetDeltaAt(header, at));
@@ -67,7 +67,7 @@ export class OffsetIndex {
     return index;
   }
 
-  /** The entries from number `first` on. */
+  /** Encodes the entries from number `first` on. */
   toBytes(first = 0): Buffer {
     const bytes = Buffer.allocUnsafe((this.#count - first) * OFFSET_INDEX_ENTRY_BYTES);
     for (let i = first, at = 0; i < this.#count; i++, at += OFFSET_INDEX_ENTRY_BYTES) {
@@ -109,7 +109,7 @@ export class OffsetIndex {
     return [this.positionAt(entry), this.positionAt(Math.min(entry + 1, this.#count - 1))];
   }
 
-  /** Offset and position of an entry; −1, the segment's first batch, has none and lies at 0. */
+  /** The offset of an index entry. Entry −1 stands for the segment's first batch, which has no entry and lies at position 0. */
   offsetAt(entry: number): number {
     return entry < 0 ? this.baseOffset : this.baseOffset + this.#relativeOffsets[entry]!;
   }

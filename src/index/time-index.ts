@@ -53,7 +53,7 @@ export class TimeIndex {
     return index;
   }
 
-  /** The entries from number `first` on. */
+  /** Encodes the entries from number `first` on. */
   toBytes(first = 0): Buffer {
     const bytes = Buffer.allocUnsafe((this.#count - first) * TIME_INDEX_ENTRY_BYTES);
     for (let i = first; i < this.#count; i++) {
@@ -81,8 +81,8 @@ export class TimeIndex {
   }
 
   /**
-   * Offers the largest timestamp of the segment so far, and the last offset of the batch that brought it; ignored unless it
-   * grew since the last entry. May be offered per batch, or (sparsely) whenever the offset index gets an entry.
+   * Records the segment's largest timestamp so far, with the last offset of the batch that has it. Ignored unless the timestamp grew
+   * since the last entry. May be called for every batch, or only when the offset index gets an entry.
    */
   append(timestamp: number, offset: number): void {
     if (timestamp <= this.lastTimestamp) return;

@@ -6,9 +6,9 @@ import { isUtf8 } from 'node:buffer';
 import { type ErrorCode, VarveError } from '../errors.js';
 
 export interface Line {
-  /** Counts from 1, blank lines included. */
+  /** The line number, counted from 1 and including blank lines. */
   readonly number: number;
-  /** Without the line ending. UTF-16 is converted to UTF-8; other bytes are unchanged and not yet validated. */
+  /** The line's bytes, without the line ending. UTF-16 is converted to UTF-8; other bytes are unchanged and not yet validated. */
   readonly bytes: Buffer;
   /** False for a last line without a line ending. */
   readonly isTerminated: boolean;
@@ -38,7 +38,7 @@ const EMPTY: Buffer = Buffer.alloc(0);
 const DETECTION_BYTES = 4;
 
 /**
- * By the byte order mark, else by a zero byte in the first character, as YAML 1.2 §5.2 does.
+ * Detects the encoding by the byte order mark, or else by a zero byte in the first character, as YAML 1.2 §5.2 does.
  * @throws LineError for UTF-32
  */
 export function detectEncoding(head: Buffer, mayBeBinary = false): { encoding: Encoding; bomBytes: number } {
@@ -91,7 +91,7 @@ export function parseJsonLine(line: Line): unknown {
 class LineSplitter {
   readonly #options: LineOptions;
   #encoding: Encoding | undefined;
-  /** Too few bytes to detect the encoding, or half of a UTF-16 code unit. */
+  /** Bytes held over for the next chunk: too few to detect the encoding, or half of a UTF-16 code unit. */
   #carry = EMPTY;
   /** The start of the current line. */
   #parts: Buffer[] = [];
@@ -117,7 +117,7 @@ class LineSplitter {
     this.#carry = chunk.subarray(end);
     let from = 0;
     for (let at = chunk.indexOf(lineFeed); at >= 0; at = chunk.indexOf(lineFeed, at + 1)) {
-      // In UTF-16 the same two bytes also occur across two code units.
+      // In UTF-16, the two bytes of a line feed can also straddle two other code units.
       if (at % lineFeed.length !== 0) continue;
       this.#add(chunk.subarray(from, at));
       yield this.#takeLine(true);

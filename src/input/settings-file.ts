@@ -6,10 +6,13 @@ import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { VarveError } from '../errors.js';
 import { cannotRead, decodeText } from './text-file.js';
 
-/** Nobody needs more, and a device or a log given by mistake must not fill the memory. */
+/** The size limit of a settings file, so that a device or a log given by mistake cannot fill the memory. */
 const MAX_BYTES = 1024 * 1024;
 
-/** The text. Invalid bytes become U+FFFD: PEM and YAML both allow comments. @throws VarveError INVALID_CONFIG */
+/**
+ * Reads a settings file as text. Invalid bytes become U+FFFD, since they may be in a PEM or YAML comment.
+ * @throws VarveError INVALID_CONFIG
+ */
 export function readSettingsFile(
   path: string,
   options: { readonly isSecret?: boolean; readonly what?: string } = {},

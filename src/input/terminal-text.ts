@@ -5,12 +5,12 @@ const UNSAFE = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 const SHORT_ESCAPES: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 const QUOTED_LENGTH_MAX = 100;
 
-/** JSON's notation, so that escaped JSON still parses to the same value. */
+/** Escapes a character in JSON's notation, so that escaped JSON still parses to the same value. */
 function escaped(character: string): string {
   return SHORT_ESCAPES[character] ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }
 
-/** For one line or table cell: line breaks and tabs are escaped too. */
+/** Makes text printable as one line or table cell: line breaks and tabs are escaped too. */
 export function printable(text: string): string {
   return text.replace(UNSAFE, escaped);
 }

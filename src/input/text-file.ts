@@ -15,7 +15,7 @@ export interface TextOptions {
 }
 
 export interface TextFileOptions extends TextOptions {
-  /** Default 256 MiB. */
+  /** The largest file size that is accepted. Default 256 MiB. */
   readonly maxBytes?: number;
 }
 
@@ -35,7 +35,7 @@ export function readFileBytes(path: string, options: TextFileOptions = {}): Buff
   let file: number | undefined;
   try {
     file = openSync(path, 'r');
-    // In chunks, because a pipe or device has no size to check beforehand.
+    // Read in chunks, because a pipe or device has no size to check beforehand.
     for (const chunk = Buffer.allocUnsafe(CHUNK_BYTES); total <= maxBytes; ) {
       const length = readSync(file, chunk);
       if (length === 0) break;
@@ -51,7 +51,7 @@ export function readFileBytes(path: string, options: TextFileOptions = {}): Buff
   return Buffer.concat(chunks);
 }
 
-/** As `readTextFile`, for bytes that were read already. @param name for messages */
+/** Like `readTextFile`, for bytes that were read already. @param name the file's name, for error messages */
 export function decodeText(bytes: Buffer, name: string, options: TextOptions = {}): string {
   const { code = 'INVALID_CONFIG', allowInvalid = false } = options;
   try {
@@ -67,13 +67,13 @@ function decode(bytes: Buffer, allowInvalid: boolean): string {
   try {
     return decoder.decode(bytes);
   } catch (error) {
-    // The decoder does not say where. Decoding line by line throws with the line.
+    // The decoder's error gives no position. Decoding line by line throws an error with the line number.
     for (const line of splitLines(bytes)) lineText(line);
     throw error;
   }
 }
 
-/** `cannot read x: no such file or directory`, without the system call and the repeated path of Node's message. */
+/** Builds an error such as `cannot read x: no such file or directory`, without the system call and the repeated path of Node's message. */
 export function cannotRead(path: string, cause: unknown, code: ErrorCode = 'INVALID_CONFIG'): VarveError {
   const { errno = 0, message } = cause as NodeJS.ErrnoException;
   return new VarveError(code, `cannot read ${path}: ${getSystemErrorMap().get(errno)?.[1] ?? message}`, { cause });

@@ -19,7 +19,7 @@ export function named<T>(name: string, parse: () => T): T {
   }
 }
 
-/** `0`, `1`, or `all` in any case; `-1` is Kafka's other name for `all`. */
+/** Parses an acks setting: `0`, `1`, or `all` in any case; `-1` is Kafka's other name for `all`. */
 export function parseAcks(text: string): 0 | 1 | 'all' {
   const acks = text.trim().toLowerCase();
   if (acks === 'all' || acks === '-1') return 'all';
@@ -27,7 +27,7 @@ export function parseAcks(text: string): 0 | 1 | 'all' {
   throw invalidValue('acks', text, '0, 1 or all (-1)');
 }
 
-/** `true`, `yes`, `on` and their opposites, in any case. */
+/** Parses a boolean: `true`, `yes`, `on` and their opposites, in any case. */
 export function parseBoolean(text: string): boolean {
   const word = text.trim().toLowerCase();
   if (['true', 'yes', 'on'].includes(word)) return true;
@@ -35,7 +35,7 @@ export function parseBoolean(text: string): boolean {
   throw invalidValue('value', text, 'true or false');
 }
 
-/** One of `choices`, in any case. */
+/** Parses one of `choices`, ignoring case. */
 export function parseChoice<T extends string>(text: string, choices: readonly T[]): T {
   const choice = choices.find((each) => each.toLowerCase() === text.trim().toLowerCase());
   if (choice !== undefined) return choice;

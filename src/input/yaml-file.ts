@@ -8,7 +8,7 @@ import { readTextFile } from './text-file.js';
 export type WrongYaml = (position: number | undefined, message: string, code?: ErrorCode) => VarveError;
 
 export interface YamlFile {
-  /** Null for an empty file. */
+  /** The document's root node; null for an empty file. */
   readonly contents: Node | null;
   readonly wrong: WrongYaml;
 }
@@ -37,7 +37,7 @@ const OTHER_CAUSE = 'unexpected text: put values with special characters in quot
 
 let library: typeof import('yaml') | undefined;
 
-/** Loaded on first use: its 72 files take a tenth of a node's start-up, and most programs read no YAML. */
+/** Loads the YAML package on first use: its 72 files take a tenth of a node's start-up, and most programs read no YAML. */
 function yaml(): typeof import('yaml') {
   library ??= requireNative('yaml') as typeof import('yaml');
   return library;
@@ -52,7 +52,7 @@ export function readYamlText(path: string): string {
   return readTextFile(path, { maxBytes: MAX_BYTES, allowInvalid: true });
 }
 
-/** @param path for messages @throws VarveError INVALID_CONFIG with file and line */
+/** @param path the file's path, for error messages @throws VarveError INVALID_CONFIG with file and line */
 export function parseYaml(text: string, path: string, { isSecret = false } = {}): YamlFile {
   const { LineCounter, parseDocument, visit } = yaml();
   const lines = new LineCounter();
@@ -94,7 +94,7 @@ function startOf({ message, pos: [reported] }: YAMLError, document: Document): n
   return start;
 }
 
-/** Causes that are hard to see, in text that was pasted from a web page or a chat. */
+/** A hint about causes of errors that are hard to see in text pasted from a web page or a chat. */
 function pasteHint(text: string): string {
   if (/^```/m.test(text)) return '; remove the ``` lines';
   const line = text.split('\n').findIndex((each) => each.split('#')[0]!.includes('\u00a0')) + 1;
@@ -111,7 +111,7 @@ export function nameOf(scalar: Scalar): string {
   return scalar.source ?? String(scalar.value);
 }
 
-/** Any other value as text for the parsers of values.ts. YAML's number forms count: `0x10` is "16", `1e6` is "1000000". */
+/** A scalar other than a name or path, as text for the parsers of values.ts. YAML's number forms count: `0x10` is "16", `1e6` is "1000000". */
 export function valueText(scalar: Scalar): string {
   return String(scalar.value ?? '');
 }

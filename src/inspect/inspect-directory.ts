@@ -60,7 +60,7 @@ export async function inspectDirectory(path: string, options: InspectOptions = {
   const findings: Finding[] = [];
   const openIn = await files.holder();
   const boot = knownBootId(root);
-  // In this order, a running store cannot make the second copy look newer.
+  // Read the previous checkpoint first, so that a running store cannot make it look newer than the current one.
   const previous = await readCheckpoint(files, PREVIOUS_CHECKPOINT_FILE, meta, boot, []);
   const checkpoint = await readCheckpoint(files, CHECKPOINT_FILE, meta, boot, findings);
   let used = checkpoint.decoded ?? previous.decoded;
@@ -96,7 +96,7 @@ export async function inspectDirectory(path: string, options: InspectOptions = {
   };
 }
 
-/** Changes with every checkpoint and every new file of the journal. */
+/** A value that changes with every checkpoint and every new journal file. */
 async function fingerprint(files: ReadableFiles): Promise<string> {
   const checkpoint = await files.readFile(CHECKPOINT_FILE, 0, 256);
   const names = (await files.readDirectory(JOURNAL_DIRECTORY)).map(({ name }) => name);
@@ -150,7 +150,7 @@ async function readCleanMark(files: ReadableFiles): Promise<number | undefined> 
   return match === null ? undefined : Number(match[1]);
 }
 
-/** Does what opening does, in memory. Where opening would be refused, the logs are shown as the checkpoint has them. */
+/** Runs the store's recovery in memory. If the store would refuse to open, the logs are shown as the checkpoint has them. */
 async function tryOpening(
   files: ReadableFiles,
   root: string,

@@ -9,7 +9,7 @@ import type { DamagedRange } from '../segment/segment.js';
 
 export interface Finding {
   readonly severity: 'damage' | 'note';
-  /** A file, and where it helps the position in it. */
+  /** The file concerned and, where it helps, the position in it. */
   readonly where: string;
   readonly what: string;
   readonly advice: string;
@@ -22,7 +22,7 @@ export interface CheckpointInspection {
   readonly logs: number;
   /** The first journal file that is still needed. */
   readonly journalFile: number;
-  /** The machine has not been restarted since; undefined where that is not known. */
+  /** Whether the machine has not been restarted since the checkpoint; undefined if unknown. */
   readonly sameBoot: boolean | undefined;
 }
 
@@ -51,14 +51,14 @@ export interface JournalInspection {
   readonly groups: number;
   /** Counts by record type. */
   readonly records: Readonly<Record<string, number>>;
-  /** Where the chain ends; undefined where no file is in use, or it cannot be read to its end. */
+  /** Where the journal's valid groups end; undefined if no file is in use, or the journal cannot be read to its end. */
   readonly end: { readonly file: string; readonly position: number; readonly why: string } | undefined;
 }
 
 export interface IndexInspection {
   /**
-   * `missing` and `unusable` ones are rebuilt from the log. `wrong`: an entry says something else than the batches.
-   * `rebuilt`: what opening would write, from the batches; there is no such file now, or another one.
+   * The state of an index file. `missing` and `unusable` indexes are rebuilt from the log. `wrong`: an entry contradicts the batches.
+   * `rebuilt`: recovery would write this index from the batches, and the file on disk is absent or different.
    */
   readonly state: 'right' | 'missing' | 'unusable' | 'wrong' | 'unchecked' | 'rebuilt';
   readonly entries: number;
@@ -72,7 +72,7 @@ export interface SegmentInspection {
   /** Bytes of whole batches, and of the file. */
   readonly length: number;
   readonly fileBytes: number;
-  /** `sealed`: rolled and checkpointed; `rolled`: ended since; `active`: appended to next. */
+  /** The segment's state. `sealed`: rolled and checkpointed; `rolled`: rolled since the last checkpoint; `active`: takes the next append. */
   readonly state: 'sealed' | 'rolled' | 'active';
   /** The following counts are valid only if every batch was read. */
   readonly verified: boolean;
@@ -81,13 +81,13 @@ export interface SegmentInspection {
   readonly records: number;
   readonly firstEpoch: number;
   readonly lastEpoch: number;
-  /** −1: none. */
+  /** The smallest timestamp in the segment; −1 if there is none. */
   readonly minTimestamp: number;
   readonly maxTimestamp: number;
   readonly damaged: readonly DamagedRange[];
   readonly index: IndexInspection;
   readonly timeIndex: IndexInspection;
-  /** The `.seal` against the headers of all batches. `none`: it is not sealed yet. */
+  /** The result of checking the `.seal` file against the headers of all batches. `none`: the segment is not sealed yet. */
   readonly seal: Exclude<IndexInspection['state'], 'rebuilt'> | 'none';
 }
 
@@ -103,7 +103,7 @@ export interface PartitionInspection {
   readonly generation: number;
   readonly relaxed: boolean;
   readonly epochs: readonly (readonly [epoch: number, start: number])[];
-  /** `leader-epoch-checkpoint` against what the batches say. */
+  /** The result of checking `leader-epoch-checkpoint` against the batches. */
   readonly epochFile: 'right' | 'missing' | 'old' | 'unusable';
   readonly durableMark: LogPosition | undefined;
   readonly segments: readonly SegmentInspection[];
@@ -128,7 +128,7 @@ export interface DirectoryInspection {
   readonly previousCheckpoint: CheckpointInspection | undefined;
   readonly reserveBytes: number;
   readonly journal: JournalInspection;
-  /** Closed cleanly: opening has nothing to do. Undefined: opening would be refused, and the findings say why. */
+  /** Whether the store was closed cleanly, so that opening needs no recovery. Undefined if opening would be refused; the findings say why. */
   readonly clean: boolean | undefined;
   readonly partitions: readonly PartitionInspection[];
   /** Segments whose batches were not read. */
@@ -159,7 +159,7 @@ export interface BatchInspection {
 export interface InspectOptions {
   /** Only this partition: '<topic>-<number>', or the name of its directory. */
   readonly partition?: string;
-  /** Read every batch, or none. Default: every batch if there are at most `VERIFY_BYTES` of them. */
+  /** Whether to read every batch, or none. Default: true if the batches total at most `VERIFY_BYTES`. */
   readonly verify?: boolean;
   /** Only batches that hold this offset are handed to `onBatch`. */
   readonly offset?: number;

@@ -1,4 +1,7 @@
-/** The journal from where the checkpoint needs it: its files, groups, records by type, and where and why the chain ends. */
+/**
+ * Inspects the journal from the checkpoint's first needed file on: its files, groups, records by type, and where and why its valid groups
+ * end.
+ */
 import { JOURNAL_BLOCK_BYTES, journalFileName, parseJournalFileName, peekGroupHeader } from '../disk/journal-format.js';
 import { type JournalEnd, JournalReader } from '../disk/journal-reader.js';
 import { VarveError } from '../errors.js';

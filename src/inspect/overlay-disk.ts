@@ -24,7 +24,7 @@ const PIECE_BYTES = 1024 * 1024;
 const MAX_KEPT_BYTES = 1024 * 1024 * 1024;
 
 interface OverlayFile {
-  /** The file beneath, of which the first `beneathBytes` count. */
+  /** The underlying file on the real disk, of which only the first `beneathBytes` count. */
   readonly beneath: string | undefined;
   beneathBytes: number;
   size: number;

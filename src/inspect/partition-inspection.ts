@@ -226,7 +226,7 @@ async function inspectEpochFile(
   return said === state.epochs.map(([epoch, start]) => `${epoch} ${start}`).join() ? 'right' : 'old';
 }
 
-/** Producer snapshots and indexes of aborted transactions: derived, and rebuilt where they do not check out. */
+/** Inspects producer snapshots and indexes of aborted transactions. They are derived data, and are rebuilt if invalid. */
 async function inspectFilesBeside(
   files: ReadableFiles,
   directory: string,

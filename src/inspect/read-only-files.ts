@@ -1,7 +1,8 @@
 /**
- * A data directory, to be looked at only: no lock, no file created, nothing opened for writing. Paths are relative to it.
+ * Read-only access to a data directory: no lock is taken, no file created, nothing opened for writing. Paths are relative to the
+ * directory.
  *
- * What can go wrong: DISK_FAILED with path and system call for what cannot be read.
+ * A failed read throws DISK_FAILED with the path and system call.
  */
 import { open, readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -67,7 +68,7 @@ export class ReadOnlyFiles implements ReadableFiles {
     try {
       const { ino } = await stat(join(this.#root, 'LOCK'));
       const locks = await readFile('/proc/locks', 'latin1');
-      // "1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF"
+      // A line of /proc/locks looks like "1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF".
       const held = locks.split('\n').find((line) => new RegExp(`FLOCK .* \\w+:\\w+:${ino} `).test(line));
       return held === undefined ? undefined : Math.max(0, Number(/WRITE\s+(-?\d+)/.exec(held)?.[1] ?? 0));
     } catch {

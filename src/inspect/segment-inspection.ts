@@ -1,6 +1,6 @@
 /**
- * One segment: its batches (structure, CRC32C, offsets that join, epochs that do not go back), and its index files against
- * them. A fault is reported with the range it hides; the reading goes on at the next batch that an index entry names.
+ * Checks one segment's batches (structure, CRC32C, contiguous offsets, non-decreasing epochs), and its index files against them. A fault
+ * is reported with the range that it makes unreadable; reading resumes at the next batch that an index entry names.
  */
 import { scanBatches } from '../disk/addon.js';
 import { SCAN_STRIDE, type ScanEnd } from '../disk/batch-scan.js';
@@ -23,7 +23,7 @@ import type { IndexInspection } from './inspection.js';
 import type { ReadableFiles } from './read-only-files.js';
 import { MAX_STORED_BATCH_BYTES } from '../record/limits.js';
 
-/** Larger than any batch. */
+/** Bytes read at a time: more than the largest batch. */
 const PIECE_BYTES = MAX_STORED_BATCH_BYTES + 1024 * 1024;
 const ALL_BATCHES = 0x7fff_ffff;
 const TWO_32 = 2 ** 32;
@@ -38,7 +38,7 @@ export interface SegmentLook {
   readonly length: number;
   /** Whether the checkpoint says that the segment's seal is written. */
   readonly sealed: boolean;
-  /** Epoch of the batch before; −1: none is known. */
+  /** The epoch of the batch before this segment; −1 if unknown. */
   readonly epoch: number;
   readonly known: readonly { readonly from: number; readonly to: number; readonly reason: string }[];
 }
@@ -78,7 +78,7 @@ export function noCounts(): SegmentCounts {
   };
 }
 
-/** Reads every batch. */
+/** Reads and checks every batch of a segment. */
 export async function readSegment(
   files: ReadableFiles,
   look: SegmentLook,
@@ -158,7 +158,7 @@ async function checkSeal(
   if (bytes === undefined) return 'missing';
   const seal = decodeSeal(bytes);
   if (seal === undefined) return 'unusable';
-  // Left from before a truncation or a crash: a checkpoint replaces it.
+  // This seal is left over from before a truncation or a crash; the next checkpoint replaces it.
   if (!look.sealed && seal.length !== look.length) return 'missing';
   if (found === undefined) return 'unchecked';
   return sameSeal(seal, found.seal()) ? 'right' : 'wrong';
@@ -171,7 +171,7 @@ interface RunEnd {
   readonly epoch: number;
 }
 
-/** Batches from `start` to the first fault, or to the limit. */
+/** Reads batches from `start` up to the first fault, or to the limit. */
 async function readRun(
   files: ReadableFiles,
   path: string,
@@ -194,7 +194,7 @@ async function readRun(
       await seen(position + from, batch, header);
     }
     position += scan.validEnd;
-    // A batch that the piece cut in two is read again from its start, unless nothing at all fitted.
+    // A batch that straddles the end of the read buffer is read again from its start, unless no batch fitted at all.
     const isCut = scan.end === 'short' && position < limit && bytes.length === wanted && scan.validEnd > 0;
     if (scan.end === 'complete' && bytes.length < wanted) return { end: 'short', position, offset, epoch };
     if (scan.end !== 'complete' && !(isCut && wanted === PIECE_BYTES))
@@ -203,7 +203,7 @@ async function readRun(
   return { end: 'complete', position, offset, epoch };
 }
 
-/** Undefined if a field is out of range. */
+/** Decodes a batch header; undefined if a field is out of range. */
 function readHeader(batch: Buffer): BatchHeader | undefined {
   try {
     return readBatchHeader(batch, 0);
@@ -277,7 +277,7 @@ class OffsetCheck {
     return undefined;
   }
 
-  /** @param whole all batches were seen */
+  /** @param whole whether all batches were seen */
   result(whole: boolean): IndexInspection {
     const entries = this.#entries.length;
     if (this.#state !== undefined) return { state: this.#state, entries };

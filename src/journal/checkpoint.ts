@@ -25,7 +25,7 @@ export const Format = { Closed: 1, Open: 2 } as const;
 export type Format = (typeof Format)[keyof typeof Format];
 
 const MAGIC = 'VARVECKP';
-/** No body contains this, since JSON has no zero bytes. */
+/** The bytes that begin a frame of format `Open`. No body contains them, since JSON has no zero bytes. */
 const OPEN_FRAME = Buffer.concat([Buffer.from(MAGIC), Buffer.of(Format.Open, 0, 0, 0)]);
 const HEADER_BYTES = 20;
 /** Closes the array of rows, and the body. */
@@ -34,20 +34,20 @@ const COMMA = 0x2c;
 const PIECE_BYTES = 256 * 1024;
 
 export interface Checkpoint {
-  /** Rises over the life of the directory. */
+  /** The checkpoint's sequence number, which rises over the life of the data directory. */
   readonly sequence: number;
-  /** 32 hex digits. */
+  /** The data directory's id, as 32 hex digits. */
   readonly directoryId: string;
   /** Boot id of the machine when this was written; '' if unknown. */
   readonly bootId: string;
   /** Number of the first journal file whose records are not all covered. */
   readonly journalFile: number;
-  /** Where the journal's chain stood when the store was opened: it goes on from here if there is no such file yet. */
+  /** The journal's LSN when the store was opened. The journal continues from this LSN if `journalFile` does not exist yet. */
   readonly journalLsn: number;
   readonly journalChecksum: number;
   /**
-   * `journalFile` was on disk, with its header, when this was written: if it is not there now, it was lost. Missing: it may not
-   * have been written yet, as in the first checkpoint of an opening.
+   * True if `journalFile` was on disk, with its header, when the checkpoint was written: if the file is not there now, it was lost. If
+   * absent, the file may not have been written yet, as in the first checkpoint after opening.
    */
   readonly journalStarted?: boolean;
   /** Sequence of the checkpoint that opened the store; identifies its tail witness. Missing: written by release 0.1.0. */
@@ -58,7 +58,7 @@ export interface Checkpoint {
 export type CheckpointHead = Omit<Checkpoint, 'logs'>;
 
 export interface DeltaHead extends CheckpointHead {
-  /** Sequence of the frame before it. */
+  /** The sequence number of the preceding frame. */
   readonly follows: number;
   /** The `logKey` of each deleted log. */
   readonly deleted: readonly string[];
@@ -166,7 +166,7 @@ function deltaAt(bytes: Buffer, at: number): Buffer | undefined {
   return isValid ? bytes.subarray(start, end) : undefined;
 }
 
-/** May throw any error for malformed content. */
+/** Applies deltas to a snapshot. May throw any error for malformed content. */
 function applyDeltas(snapshot: Checkpoint, deltas: readonly Buffer[]): Partial<Checkpoint> | undefined {
   const rows = new Map<string, object>(snapshot.logs.map((row) => [logKey(row.topicId, row.partition), row]));
   let last: CheckpointHead = snapshot;

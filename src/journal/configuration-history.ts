@@ -55,7 +55,7 @@ export class ConfigurationHistory {
     return this.#entries.map(({ offset, value }) => [offset, value.toString('base64')] as const);
   }
 
-  /** Goes up with every change. */
+  /** A counter that increases with every change of the history. */
   get version(): number {
     return this.#version;
   }

@@ -25,7 +25,7 @@ export function isHiddenRow(value: unknown): value is HiddenRow {
   return value.every((each, i) => Number.isSafeInteger(each) && each >= 0 && (i < 2 || each > value[i - 1]));
 }
 
-/** Translates offsets. Exact from the log's physical start on. */
+/** Translates between raw offsets and dense offsets, which skip hidden control batches. Exact from the log's physical start on. */
 export interface OffsetTranslation {
   /** Hidden batches up to the log end, deleted ones included. */
   readonly count: number;
@@ -41,14 +41,14 @@ export interface OffsetTranslation {
 
 export class HiddenBatches implements OffsetTranslation {
   #deleted = 0;
-  /** Ascending. The batch at index i has the stamp `#deleted + i`. */
+  /** The raw offsets of the hidden batches, ascending. The batch at index i has the stamp `#deleted + i`. */
   #offsets: number[] = [];
 
   constructor(row?: HiddenRow) {
     this.reset(row);
   }
 
-  /** Empty for a log without stamps, so that its row stays as older versions wrote it. */
+  /** The checkpoint row's `hidden` field. Left out for a log without hidden batches, so that its row stays as older versions wrote it. */
   row(): { readonly hidden?: HiddenRow } {
     return this.count === 0 ? {} : { hidden: [this.#deleted, ...this.#offsets] };
   }
@@ -117,7 +117,7 @@ export class HiddenBatches implements OffsetTranslation {
     this.#offsets.length = this.#indexFrom(end);
   }
 
-  /** The batches below `physicalStart` were deleted. */
+  /** Forgets the hidden batches below `physicalStart`, which were deleted. */
   trimStart(physicalStart: number): void {
     this.#deleted += this.#offsets.splice(0, this.#indexFrom(physicalStart)).length;
   }
@@ -131,7 +131,7 @@ export class HiddenBatches implements OffsetTranslation {
   #indexFrom(raw: number): number {
     const offsets = this.#offsets;
     let high = offsets.length;
-    // Most questions are about the tail of the log.
+    // Most lookups are at the tail of the log.
     if (high === 0 || offsets[high - 1]! < raw) return high;
     let low = 0;
     while (low < high) {

@@ -33,7 +33,7 @@ import type { SegmentName } from '../segment/file-names.js';
 import { type ConfigurationRow, isConfigurationRow } from './configuration-history.js';
 import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 
-/** Types of journal records. Stored batches and durable marks are the journal's own. */
+/** Types of journal records. The types for stored batches and durable marks are defined by the journal itself. */
 export const RecordType = {
   Batches: STORED_RECORD_TYPE,
   HardState: 2,
@@ -58,14 +58,14 @@ export interface Truncation {
 
 /** Compaction: one segment takes the place of neighbouring ones. */
 export interface Swap {
-  /** In offset order, at least one. The first one's base is that of the new segment. */
+  /** The replaced segments in offset order, at least one. The first one's base is that of the new segment. */
   readonly replaced: readonly SegmentName[];
   readonly tag: number;
   /** Bytes of the new segment. */
   readonly length: number;
-  /** Offset after its last batch. */
+  /** The offset after the new segment's last batch. */
   readonly end: number;
-  /** −1: no batch has a timestamp. */
+  /** The new segment's largest timestamp; −1 if no batch has one. */
   readonly maxTimestamp: number;
   /** Tombstones below this offset may have been removed; 0: none. */
   readonly tombstonesRemovedTo: number;
@@ -77,7 +77,7 @@ export interface Swap {
 export interface Reset {
   /** The first offset that readers see. */
   readonly logStart: number;
-  /** Where the new segment begins, and its tag; at or below the log start, for a batch that holds it. */
+  /** The base offset and tag of the new segment. The base is below the log start if the first batch straddles the log start. */
   readonly segment: SegmentName;
   readonly removed: readonly SegmentName[];
   readonly epochs: readonly (readonly [epoch: number, start: number])[];
@@ -176,7 +176,7 @@ export function decodeReset(payload: Buffer): Reset {
     const areNumbers = [...numbers, ...epochs.flat()].every((number) => Number.isSafeInteger(number) && number >= 0);
     if (areNumbers && configurations.every(isConfigurationRow) && isHiddenRow(reset.hidden ?? [0])) return reset;
   } catch {
-    // The error below reports this.
+    // Invalid content is reported by the error thrown below.
   }
   throw new VarveError('CORRUPT_JOURNAL', "journal record 'reset': this build cannot read it");
 }

@@ -16,7 +16,7 @@ export interface SegmentState extends SegmentName {
   /** Bytes of whole batches. A segment holds the offsets from its base to the next one's base, the last one to `end`. */
   readonly length: number;
   readonly damaged?: readonly DamagedRange[];
-  /** −1: no record has a timestamp. Missing: unknown. */
+  /** The segment's largest timestamp; −1 if no record has one, absent if unknown. */
   readonly maxTimestamp?: number;
   /** The segment has ended and its index files are durable, so opening it reads nothing. */
   readonly sealed?: true;
@@ -24,7 +24,7 @@ export interface SegmentState extends SegmentName {
   readonly sealMarks?: readonly SealMark[];
   /** An unsealed segment's indexes so far. Missing: recovery scans the segment from its start. */
   readonly index?: IndexMark;
-  /** When its first and last bytes were stored, by this machine's clock (ms since 1970). Missing: not known. */
+  /** When the segment's first and last bytes were stored, by this machine's clock (ms since 1970). Absent if unknown. */
   readonly firstAppend?: number;
   readonly lastAppend?: number;
 }
@@ -32,15 +32,15 @@ export interface SegmentState extends SegmentName {
 export interface LogState {
   readonly topic: string;
   readonly partition: number;
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   readonly term: number;
   readonly vote: number;
-  /** The term in which this replica lost something that it may have acknowledged. Missing: it did not. */
+  /** The term in which this replica lost data that it may have acknowledged. Absent if it lost none. */
   readonly forgot?: number;
   readonly logStart: number;
   readonly end: number;
-  /** The high watermark was at least this. */
+  /** A lower bound on the high watermark. */
   readonly hwFloor: number;
   readonly generation: number;
   /** Unsynced records may have been acknowledged. */
@@ -59,7 +59,7 @@ export interface LogState {
   readonly hidden?: HiddenRow;
   /** The committed record of a tiered log's uploads (src/tier/remote-log.ts). Missing: none. */
   readonly remote?: string;
-  /** Batches below this leave no trace in the producer state. Default 0. */
+  /** Batches below this offset leave no trace in the producer state. Default 0. */
   readonly producersEmptyBelow?: number;
   /** A small producer snapshot that is newer than the log's snapshot files. */
   readonly producers?: readonly [generation: number, ...ProducersInRow];
@@ -67,7 +67,10 @@ export interface LogState {
 
 export type ProducersInRow = readonly [offset: number, base64: string];
 
-/** An older release's recovery copies the field without checking it, but raises the row's generation. */
+/**
+ * The row's producer snapshot, if it is still valid. An older release's recovery copies the field without checking it, but raises the
+ * row's generation.
+ */
 export function producersInRow({ producers, generation }: LogState): ProducersInRow | undefined {
   return producers?.[0] === generation ? [producers[1], producers[2]] : undefined;
 }

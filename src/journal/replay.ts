@@ -40,7 +40,7 @@ export interface Piece {
   readonly skip: number;
   readonly startOffset: number;
   readonly endOffset: number;
-  /** Counts the log's records in journal order, from 0. */
+  /** The index of the record among the log's records in journal order, from 0. */
   readonly record: number;
 }
 
@@ -48,7 +48,7 @@ export interface Piece {
 export interface FoldedSegment {
   readonly base: number;
   readonly tag: number;
-  /** Where it ends; −1: as far as its whole batches go. */
+  /** The segment's length in bytes; −1 if it extends as far as its whole batches go. */
   readonly length: number;
   /** Set for a segment made by compaction, whose files are complete. */
   readonly compacted?: { readonly maxTimestamp: number };
@@ -78,14 +78,14 @@ export class LogFold {
   pieces: Piece[] = [];
   /** Epochs of all batches up to `durable`, including those below the log start. */
   readonly epochs: EpochIndex;
-  /** Covers the same range as `epochs`. */
+  /** The membership history, which covers the same range as `epochs`. */
   readonly configurations: ConfigurationHistory;
   readonly hidden: HiddenBatches;
   /** Segments that truncations removed, or compaction replaced. */
   readonly removed: SegmentName[] = [];
   /** The checkpoint's durable mark, lowered by truncations: nothing below it is in the journal. */
   mark: DurablePoint | undefined;
-  /** Ends of what direct flushes made durable and no truncation cut, in order. */
+  /** The end points of direct flushes that no truncation has cut off, in order. */
   directEnds: DurablePoint[] = [];
   /** The number of records seen, and of those applied. */
   recordCount = 0;
@@ -120,7 +120,7 @@ export class LogFold {
     }
   }
 
-  /** Everything below this was durable when the journal ended. */
+  /** The point up to which the log was durable when the journal ended. */
   get durable(): DurablePoint | undefined {
     return this.#tail;
   }
@@ -215,7 +215,7 @@ export class LogFold {
     this.directEnds.push(end);
   }
 
-  /** False for a record that the checkpoint covers. */
+  /** Whether a record moves the log end. False for a record that the checkpoint covers. */
   #moves({ generation, hwFloor, lastOffset }: JournalRecord): boolean {
     if (generation < this.generation) return false;
     if (generation > this.generation) {
@@ -264,7 +264,7 @@ export class LogFold {
     for (const piece of this.pieces) {
       if (piece.endOffset <= to) kept.push(piece);
       else if (piece.startOffset < to) {
-        // One record may carry several batches, of which the first ones stay.
+        // One record may carry several batches, of which only the first ones survive the truncation.
         kept.push({ ...piece, length: Math.min(piece.length, endLength - piece.position), endOffset: to });
       }
     }
@@ -306,9 +306,9 @@ export class LogFold {
   }
 
   /**
-   * The new segment was synced before the record was written, so nothing of those it replaces is needed any more: neither their
-   * files nor what the journal holds for them. A swap that the checkpoint covers, or whose segments were deleted since, finds
-   * none of them. A swap from before a checkpointed truncation is skipped, since newer segments may have reused the names.
+   * Replays a segment swap. The new segment was synced before the record was written, so neither the files nor the journalled data of the
+   * replaced segments are needed. If the checkpoint covers the swap, or its segments were deleted since, none of them is found. A swap
+   * from before a checkpointed truncation is skipped, since newer segments may have reused the names.
    */
   #applySwap(record: JournalRecord): void {
     if (record.generation < this.generation) return;
@@ -323,7 +323,7 @@ export class LogFold {
       const segment = this.segments[first + i];
       return segment?.base === name.base && isReplaced(segment);
     });
-    // The following segment is unknown here while it is empty.
+    // The following segment is not in the list while it is still empty.
     if (!allThere || (following?.base ?? this.#tail?.offset) !== end) {
       throw this.#corrupt(
         `a compaction replaces segments from ${base} up to offset ${end}, which do not match the log's segments`,

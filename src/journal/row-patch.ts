@@ -24,10 +24,10 @@ const LISTS = new Map<string, SortKey>([
   ['configurations', (configuration) => (configuration as number[])[0]!],
   ['hidden', (offset, index) => (index === 0 ? -1 : (offset as number))],
 ]);
-/** More arguments than this could overflow the stack. */
+/** The most items passed to one `splice` call; more could overflow the stack. */
 const SPLICE_ITEMS = 10_000;
 
-/** @param before undefined for a new log */
+/** @param before the previous row; undefined for a new log */
 export function diffRows(key: string, before: LogState | undefined, after: LogState): RowPatch {
   const patch: RowPatch = { key, set: {}, splices: {} };
   for (const field of Object.keys({ ...before, ...after }) as (keyof LogState)[]) {

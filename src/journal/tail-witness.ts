@@ -53,7 +53,7 @@ export class TailWitness {
   }
 }
 
-/** The entries that the process of this opening left, by `logKey`. */
+/** The log tails that the process identified by `opening` recorded in the volatile file, by `logKey`. */
 export function readTails(file: VolatileFile, directoryId: string, opening: number): Map<string, Tail> {
   const bytes = file.read() ?? Buffer.alloc(0);
   const tails = new Map<string, Tail>();

@@ -11,7 +11,7 @@ export function checkExpectedOffset(offset: number | undefined): void {
   );
 }
 
-/** Why an append that expects another end is refused. */
+/** The error for a conditional append whose expected offset is not the log end. */
 export function unexpectedEnd(name: string, expectedOffset: number, end: number): VarveError {
   const what = `${name}: nothing was appended, because the log ends at ${end} and expectedOffset is ${expectedOffset}`;
   return expectedOffset < end

@@ -25,7 +25,7 @@ export type { CutBytes, DamageReport, LogPosition, RecoveryReport } from './reco
 export interface AppendedRange {
   readonly baseOffset: number;
   readonly lastOffset: number;
-  /** An idempotent producer's retry. The range is that of the original batch, and is acknowledged with it. */
+  /** Set for an idempotent producer's retry. The range is that of the original batch, and is acknowledged with it. */
   readonly duplicate?: true;
   /** For a duplicate in a log with dense offsets: the number of hidden batches below it, including deleted ones. @internal */
   readonly hiddenBelow?: number;
@@ -33,15 +33,15 @@ export interface AppendedRange {
 
 /** Size, waiting time and isolation level of a read. */
 export interface ReadOptions {
-  /** At least one whole batch is returned even if it is larger. Default 1 MiB. */
+  /** The most bytes to return. At least one whole batch is returned even if it is larger. Default 1 MiB. */
   readonly maxBytes?: number;
   /** Wait until this many bytes are there; 0: answer at once. Default: 1 when `maxWaitMs` is given, 0 otherwise. */
   readonly minBytes?: number;
   /** The longest wait for `minBytes`. Default 0; Infinity waits forever. */
   readonly maxWaitMs?: number;
   /**
-   * 'read_committed' ends at the last stable offset, and `read` leaves records of aborted transactions out. Default
-   * 'read_uncommitted': to the high watermark, whatever became of the transactions.
+   * The isolation level. 'read_committed' ends at the last stable offset, and `read` omits records of aborted transactions. The default,
+   * 'read_uncommitted', reads up to the high watermark, whatever the outcome of transactions.
    */
   readonly isolation?: Isolation;
   /** Ends the wait: the read then rejects with the signal's reason. */
@@ -50,7 +50,7 @@ export interface ReadOptions {
 
 /** Options of `Log.append`. */
 export interface LogAppendOptions {
-  /** Default 'none'. */
+  /** The codec that compresses the batch. Default 'none'. */
   readonly compression?: Compression;
   /**
    * Appends only if the first record gets this offset. Otherwise the call fails with OFFSET_TAKEN, once the record at that offset can
@@ -59,7 +59,7 @@ export interface LogAppendOptions {
   readonly expectedOffset?: number;
 }
 
-/** 'committed': the high watermark (default); 'stable': the last stable offset; 'end': the log end, for replication. */
+/** Where a read ends. 'committed': the high watermark (default); 'stable': the last stable offset; 'end': the log end, for replication. */
 export type ReadLimit = 'committed' | 'stable' | 'end';
 
 /** Whether a reader sees records of transactions that have not ended, or were aborted. */
@@ -69,13 +69,13 @@ export type Isolation = 'read_uncommitted' | 'read_committed';
 export interface ProducerDescription {
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** −1 if it has written no records in this epoch. */
+  /** The producer's last sequence number; −1 if it has written no records in this epoch. */
   readonly lastSequence: number;
-  /** Timestamp of its last batch or marker. */
+  /** The timestamp of the producer's last batch or marker. */
   readonly lastTimestamp: number;
-  /** Coordinator epoch of its last marker; −1 if none. */
+  /** The coordinator epoch of the producer's last marker; −1 if none. */
   readonly coordinatorEpoch: number;
-  /** The first offset of its open transaction; −1 if it has none. */
+  /** The first offset of the producer's open transaction; −1 if it has none. */
   readonly transactionStart: number;
 }
 
@@ -87,7 +87,7 @@ export interface LogProducers {
   readonly hasAborted: boolean;
   /** Aborted transactions with records in the raw offsets [from, to), which lie below the last stable offset. */
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
-  /** One producer, or all. `transactionStart` is a dense offset. */
+  /** Describes one producer, or all. `transactionStart` is a dense offset. */
   describe(producerId?: number): ProducerDescription[];
   /** The headers for a batch that moves a tiered log's local start: producers/producer-seeds.ts. @internal */
   seedHeaders(localStart: number): Header[];
@@ -106,7 +106,7 @@ export interface ReadViewsResult {
 
 /** Decoded records. */
 export interface ReadResult {
-  /** Copies, control batches left out, from exactly the offset asked for. */
+  /** Copies of the records, starting at exactly the requested offset. Control batches are left out. */
   readonly records: readonly Record[];
   /** The offset to read next. It passes control batches even if `records` is empty. */
   readonly nextOffset: number;
@@ -135,11 +135,11 @@ export interface VerifyReport {
   readonly bytes: number;
   /** Newly found corruption, excluding what recovery or an earlier call reported. */
   readonly damaged: readonly DamageReport[];
-  /** Base offsets of segments that had no readable seal: every batch checked out, and they have one now. */
+  /** Base offsets of segments that had no readable seal, and were sealed again because all their batches are valid. */
   readonly resealed: readonly number[];
 }
 
-/** 'suspect': a read failed, and its segment is being verified. */
+/** A log's corruption status. 'suspect' means that a read failed, and its segment is being verified. */
 export type Health = 'sound' | 'suspect' | 'damaged';
 
 /** How far a log has been compacted. This decides whether a repair can combine the batches of two replicas. */
@@ -156,8 +156,8 @@ export interface WantedBatches {
   readonly offset: number;
   readonly end: number;
   /**
-   * 'original': as their leader wrote them. 'any': also as compaction has left them; then the first may begin before `offset`,
-   * and the last go beyond `end`.
+   * The acceptable form of the batches. 'original': as their leader wrote them. 'any': compacted batches too; then the first may begin
+   * before `offset`, and the last go beyond `end`.
    */
   readonly form: 'original' | 'any';
 }
@@ -179,7 +179,7 @@ export interface BatchSource {
 
 /** Why another replica's batches were rejected. */
 export interface Refusal {
-  /** 'bytes': they are corrupted too. 'history': they are intact, but do not match this log. */
+  /** 'bytes': the offered batches are corrupted too. 'history': they are intact, but do not match this log. */
   readonly fault: 'bytes' | 'history';
   readonly why: string;
 }
@@ -207,7 +207,7 @@ export interface TimedSegment {
 export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> {
   readonly topic: string;
   readonly partition: number;
-  /** UUID, 32 hex digits without dashes. */
+  /** The topic's UUID, as 32 hex digits without dashes. */
   readonly topicId: string;
   /** The log's options, with defaults filled in. */
   readonly options: LogOptions;
@@ -218,13 +218,13 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   readonly physicalStart: number;
   /** Bytes of the batches in all segments: what `retentionBytes` limits. */
   readonly sizeBytes: number;
-  /** Everything below is in the page cache, and may be acknowledged under a relaxed flush mode. */
+  /** Everything below this offset is in the page cache, and may be acknowledged under a relaxed flush mode. */
   readonly written: number;
-  /** Everything below is on disk. */
+  /** Everything below this offset is on disk. */
   readonly durable: number;
   /** Incremented by each truncation. I/O completions from an older generation are ignored. */
   readonly generation: number;
-  /** Readers see what lies below: committed, or acknowledged in an embedded log. */
+  /** Readers see the records below this offset: those that are committed, or acknowledged in an embedded log. */
   readonly highWatermark: number;
   /** The first offset of the oldest transaction without a committed marker, or else the high watermark. Compaction stops here. */
   readonly lastStableOffset: number;
@@ -264,8 +264,8 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   appendProduced(bytes: Uint8Array, start: number, end: number, epoch?: number, expectedOffset?: number): AppendedRange;
   /**
    * Appends a control batch; always synced.
-   * @param hide give it no dense offset. All later control batches of this log are hidden, too. Default false.
-   * @param headers of its record. Default: none
+   * @param hide whether the batch gets no dense offset. All later control batches of this log are then hidden, too. Default false.
+   * @param headers the headers of the batch's record. Default: none
    */
   appendControl(
     kind: ControlKind,
@@ -330,9 +330,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * when there is nothing to delete. An embedded log applies it itself; in a replicated log, the leader does.
    */
   retentionPoint(): number;
-  /** Oldest first. @internal */
+  /** The log's segments with their times, oldest first. @internal */
   readonly timedSegments: readonly TimedSegment[];
-  /** The committed record of a tiered log's uploads, which means nothing to the log. A reset removes it. @internal */
+  /** The committed record of a tiered log's uploads, which the log stores without interpreting it. A reset removes it. @internal */
   readonly remote: string | undefined;
   /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
   saveRemote(remote: string | undefined): Promise<void>;
@@ -401,7 +401,10 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    * @throws VarveError CORRUPT_LOG if corruption remains; DISK_FULL, DISK_FAILED, CLOSED
    */
   repair(source: BatchSource, signal?: AbortSignal): Promise<RepairReport>;
-  /** False where compaction may have changed the batches: other replicas may hold them in another form. */
+  /**
+   * Whether the batch at `offset` is still as its leader wrote it. False where compaction may have changed it, so that other replicas may
+   * hold it in another form.
+   */
   isOriginal(offset: number): boolean;
   readonly compaction: Compaction;
 

@@ -4,9 +4,12 @@ import type { Trace } from '../disk/trace.js';
 
 /** Settings of a store (one data directory). All optional where given to `openStore`. */
 export interface StoreOptions {
-  /** Format the directory if it does not exist or is empty. Default false: then DIRECTORY_MISSING. */
+  /**
+   * Whether to format the directory if it does not exist or is empty. Default false: opening such a directory fails with
+   * DIRECTORY_MISSING.
+   */
   readonly create: boolean;
-  /** Checked against meta.json when given; written into it when formatting (default there: a random id). */
+  /** The cluster's id. If given, it is checked against meta.json, or written there when formatting (by default a random id is written). */
   readonly clusterId?: string;
   /** The node's id, which is checked against the data directory. Default 1. */
   readonly nodeId?: number;
@@ -90,9 +93,9 @@ export interface LogOptions {
   readonly segmentMs: number;
   /** Shortens `segmentMs` by up to this much, fixed per segment, to stagger rolls. Default 0, at most `segmentMs`. */
   readonly segmentJitterMs: number;
-  /** Segments whose records are all older are deleted. Default −1: none. */
+  /** Segments whose records are all older than this are deleted. Default −1: no limit. */
   readonly retentionMs: number;
-  /** The oldest segments are deleted while the others hold at least this much. Default −1: none. */
+  /** The oldest segments are deleted as long as the remaining ones hold at least this many bytes. Default −1: no limit. */
   readonly retentionBytes: number;
   /** Distance of sparse index entries in bytes. Default 4096. */
   readonly indexIntervalBytes: number;
@@ -100,7 +103,7 @@ export interface LogOptions {
   readonly maxBatchBytes: number;
   /** A producer id expires after this idle time. Default 86,400,000 ms (one day), at least one minute. */
   readonly producerIdExpirationMs: number;
-  /** Default 'delete'. With 'compact', records without a key are refused. */
+  /** The cleanup policy. Default 'delete'. With 'compact', records without a key are refused. */
   readonly cleanup: Cleanup;
   /** Compaction begins when this share of the compactable bytes has not been compacted yet. Default 0.5. */
   readonly minCleanableDirtyRatio: number;

@@ -52,8 +52,8 @@ export interface RecoveryReport {
   /** Bytes that were written from the journal into the log's segments. */
   readonly replayedBytes: number;
   /**
-   * Everything below this was durable before the stop: a fault there is damage, a fault beyond it a torn write. Undefined
-   * for a log that held nothing durable.
+   * The position up to which the log was durable before the stop: a fault below it is corruption, a fault beyond it a torn write.
+   * Undefined for a log that held nothing durable.
    */
   readonly durableMark: LogPosition | undefined;
   /** Bytes cut after the last whole batch (a torn write): the sum of `cuts`. */

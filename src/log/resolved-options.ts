@@ -77,8 +77,8 @@ export function liveOptions(current: LogOptions, wanted: LogOptions): LogOptions
 let lastFrozen: LogOptions | undefined;
 
 /**
- * Every append reads its log's options, so the partitions of a topic share one object. Nor is it a spread copy: V8 gives each frozen
- * one a hidden class of its own, and a thousand logs then miss every inline cache.
+ * Freezes the options. Every append reads them, so the partitions of a topic share one object. Spread copies are avoided: V8 gives each
+ * frozen one its own hidden class, and a thousand logs then miss every inline cache.
  */
 function frozen(options: LogOptions): LogOptions {
   if (lastFrozen === undefined || !isDeepStrictEqual(options, lastFrozen))
@@ -88,13 +88,13 @@ function frozen(options: LogOptions): LogOptions {
 
 const CLEANUPS: readonly Cleanup[] = ['delete', 'compact', 'compact,delete'];
 
-/** Accepts the policies in either order, joined by a comma or a plus. Undefined if invalid. */
+/** Parses a cleanup policy. Accepts the policies in either order, joined by a comma or a plus. Undefined if invalid. */
 export function cleanupFrom(given: unknown): Cleanup | undefined {
   const words = String(given).split(/[,+]/).sort().join(',');
   return CLEANUPS.find((cleanup) => cleanup === words);
 }
 
-/** Inclusive. */
+/** An inclusive range of allowed values. */
 export type Range = readonly [min: number, max: number];
 
 export const STORE_RANGES = {
@@ -104,7 +104,7 @@ export const STORE_RANGES = {
   journalMaxBytes: [128 * KIB, 1024 * GIB],
   asyncMaxMs: [1, 60_000],
   asyncMaxBytes: [4 * KIB, GIB],
-  /** 0: off. */
+  /** 0 turns direct flushes off. */
   directFlushBytes: [0, GIB],
   relaxedDirectFlushBytes: [0, GIB],
   directMarkMaxMs: [1, 10_000],
@@ -134,7 +134,7 @@ export const LOG_RANGES = {
 
 const STORE_OPTION_NAMES = [...Object.keys(DEFAULT_STORE_OPTIONS), 'clusterId', 'nodeId', 'trace', 'disk', 'temporary'];
 const LOG_SETTINGS = Object.keys(DEFAULT_LOG_OPTIONS) as (keyof LogOptions)[];
-/** Includes the names in OpenLogOptions. */
+/** All log option names, including those in OpenLogOptions. */
 const LOG_OPTION_NAMES = [...LOG_SETTINGS, 'topicId', 'replicated', 'usesReserve'];
 
 /** @throws VarveError INVALID_ARGUMENT */

@@ -12,7 +12,7 @@ import { invalid } from '../arguments.js';
 /** A batch is closed at either limit, unless one record is larger. */
 const BATCH_BYTES = 256 * 1024;
 const BATCH_RECORDS = 2048;
-/** What a record takes in a batch besides its value, at most; so does the batch's header. */
+/** An upper bound on a record's overhead in a batch, and also on the size of the batch's header. */
 export const RECORD_OVERHEAD_BYTES = 64;
 
 export interface Waiter {
@@ -46,7 +46,7 @@ export class Batcher {
   #isHeld = false;
 
   /**
-   * @param onBatch the bytes are overwritten once it has returned
+   * @param onBatch receives each batch, whose bytes are overwritten once it has returned
    * @param firstRecord the value of a record that begins every batch
    */
   constructor(
@@ -61,7 +61,10 @@ export class Batcher {
     this.#firstRecord = firstRecord;
   }
 
-  /** Rejects with INVALID_ARGUMENT or BATCH_TOO_LARGE; otherwise the receiver of the batch settles it. */
+  /**
+   * Adds a command to the open batch. The promise rejects with INVALID_ARGUMENT or BATCH_TOO_LARGE; otherwise the receiver of the batch
+   * settles it.
+   */
   addCommand(command: unknown, body: Uint8Array | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       checkBody(body);
@@ -77,8 +80,8 @@ export class Batcher {
   }
 
   /**
-   * While it is held, a batch stays open beyond its turn, until it is full or flushed. A release closes it at once, so that the
-   * disk works on it while the answers to the batch before are handled.
+   * While held, the open batch stays open beyond this event-loop turn, until it is full or flushed. Releasing the hold closes it at once,
+   * so that its disk write overlaps with handling the answers to the previous batch.
    */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld;

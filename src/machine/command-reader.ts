@@ -10,7 +10,7 @@ import { decodeRecord, MachineRecord } from './machine-record.js';
 import { invalid } from '../arguments.js';
 
 const WINDOW_BYTES = 64 * 1024;
-/** One window for each place at which a machine reads in turn, such as the heads of its queues. */
+/** The most cached read windows. A machine needs one for each position that it reads from, such as the heads of its queues. */
 const MAX_WINDOWS = 32;
 /** Windows expire, because they keep deleted segments mapped and their CRC check goes stale. */
 const KEEP_MS = 1000;
@@ -65,7 +65,7 @@ export class CommandReader {
     const found: T[] = [];
     let window: Window | undefined;
     let loaded = 0;
-    // A copy: the caller's list may be part of a state that changes meanwhile.
+    // Iterate over a copy: the caller's list may be part of a state that changes meanwhile.
     for (const offset of [...offsets]) {
       if (window === undefined || !holds(window, offset)) window = this.#windows.find((each) => holds(each, offset));
       if (window === undefined || offset < log.start || !Number.isInteger(offset)) {

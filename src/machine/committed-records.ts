@@ -11,7 +11,7 @@ export const STEP_BYTES = 512 * 1024;
 /** Records per turn, but a batch is never split. */
 const STEP_RECORDS = 4096;
 
-/** `value` and `body` are views of the log: never write to them, and copy what is kept. */
+/** Receives one record. `value` and `body` are views of the log: never write to them, and copy what is kept. */
 export type VisitRecord = (offset: number, timestamp: number, value: Buffer, body: Buffer | undefined) => void;
 
 /**
@@ -23,8 +23,9 @@ export function warmStep(log: CommittedLog, offset: number, maxBytes = STEP_BYTE
 }
 
 /**
- * Visits nothing if any batch of the step is corrupted.
- * @returns where the next step begins; @throws VarveError CORRUPT_LOG, CLOSED and other read errors
+ * Visits the records of one step, or none if any of its batches is corrupted.
+ * @returns where the next step begins
+ * @throws VarveError CORRUPT_LOG, CLOSED and other read errors
  */
 export function visitStep(log: CommittedLog, offset: number, visit: VisitRecord): number {
   return scanStep(log, offset, STEP_BYTES, (at, timestamp, bytes, key, keyLength, start, length) => {

@@ -1,4 +1,4 @@
-/** A state machine on an embedded log, which is its own majority and leads itself. */
+/** Runs a state machine on an embedded log, which is the only replica and so always the leader. */
 import { VarveError } from '../errors.js';
 import type { Log, ReadViewsResult } from '../log/log.js';
 import { baseOffsetAt, batchSizeAt } from '../record/record-batch.js';

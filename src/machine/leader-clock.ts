@@ -13,7 +13,7 @@ export class LeaderClock {
   /** A time of the log, and when it was seen by the monotonic clock. */
   #anchor = { time: 0, seenAt: 0 };
 
-  /** @param logTime of the last entry that was applied */
+  /** @param logTime returns the time of the last applied entry */
   constructor(environment: Environment, logTime: () => number) {
     this.#environment = environment;
     this.#logTime = logTime;
@@ -24,7 +24,7 @@ export class LeaderClock {
     return Math.max(this.#environment.now(), Math.floor(this.#extrapolated()));
   }
 
-  /** Zero or less if the time has come. */
+  /** Milliseconds until `time`; zero or less if it has come. */
   msUntil(time: number): number {
     return Math.min(time - this.#environment.now(), Math.ceil((Math.ceil(time) - this.#extrapolated()) * SLOWDOWN));
   }

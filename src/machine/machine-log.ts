@@ -12,7 +12,7 @@ export interface MachineLog {
   /** The topic and partition, for error messages. */
   readonly name: string;
   readonly log: CommittedLog;
-  /** Corruption is repaired from other replicas, and `watch` reports the repair. */
+  /** Whether the log is replicated. If so, corruption is repaired from other replicas, and `watch` reports the repair. */
   readonly isReplicated: boolean;
   /** Largest batch that `append` takes. */
   readonly maxBatchBytes: number;
@@ -35,13 +35,13 @@ export interface MachineLog {
    * @throws VarveError when it was refused: nothing was appended
    */
   append(batch: Buffer, onLost: (error: VarveError) => void): number;
-  /** How far one must apply to have seen everything that was acknowledged before. @throws VarveError NOT_LEADER */
+  /** The offset up to which the machine must apply to reflect everything acknowledged before this call. @throws VarveError NOT_LEADER */
   readIndex(): Promise<number>;
   /** Moves the log start, on all replicas. */
   deleteBefore(offset: number): Promise<void>;
 }
 
-/** Retention or compaction would delete records that no snapshot holds. @throws VarveError INVALID_ARGUMENT */
+/** Refuses a log with retention or compaction, which would delete records that no snapshot holds. @throws VarveError INVALID_ARGUMENT */
 export function checkMachineLog({ topic, partition, options }: Log): void {
   checkMachineSettings(`${topic}-${partition}`, options);
 }

@@ -29,25 +29,25 @@ import { pack, unpackCopy } from './values.js';
 
 export const MachineRecord = { Command: 1, Time: 2, Version: 3, Snapshot: 4, Request: 5, Open: 6, End: 7 } as const;
 
-/** Begins a snapshot from `snapshotParts`. No msgpack value begins with it, so older code fails instead of misreading it. */
+/** The first byte of a snapshot from `snapshotParts`. No msgpack value begins with it, so older code fails instead of misreading it. */
 export const PARTED_SNAPSHOT = 0xc1;
 
-/** Bytes of a snapshot part before its share of the snapshot. */
+/** The size of the header of a snapshot part. */
 export const PART_HEADER_BYTES = 1 + 8 + 8 + 4 + 1;
 
-/** The first record of a request, until the leader fills it in. */
+/** The placeholder for the first record of a request, which the leader fills in. */
 export const BLANK_REQUEST: Buffer = Buffer.alloc(1 + 4 * 8 + 4).fill(MachineRecord.Request, 0, 1);
 /** The position of the request record's value in the batch: the six fields of the record before it take one byte each. */
 const REQUEST_AT = BATCH_HEADER_BYTES + 6;
 
-/** The place of a batch in its session. */
+/** Identifies a request batch: its session, and its sequence in that session. */
 export type RequestTag = readonly [session: number, nonce: number, sequence: number, answered: number];
 export const NO_SESSION: RequestTag = [-1, 0, 0, 0];
 
 /** A session's owner. The random nonce distinguishes the sessions of one process. */
 export type SessionOwner = readonly [nonce: number, node: number, incarnation: string];
 
-/** After an unclean recovery, the id alone may be another session's. */
+/** Identifies a session. The nonce is needed because after an unclean recovery the id alone may be another session's. */
 export type SessionKey = readonly [id: number, nonce: number];
 
 export interface SnapshotPart {
@@ -63,7 +63,7 @@ export function encodeRecord(kind: number, content: unknown): Buffer {
   return Buffer.concat([Buffer.of(kind), pack(content)]);
 }
 
-/** Copies what it needs of the value. */
+/** Decodes a machine record, and keeps no view of the bytes. */
 export function decodeRecord(bytes: Buffer, start = 0, end = bytes.length): unknown {
   return unpackCopy(bytes, start + 1, end);
 }
@@ -75,7 +75,7 @@ export function stampRequest(batch: Buffer, tag: RequestTag): void {
   batch.writeUInt32BE(recordCountAt(batch, 0) - 1, REQUEST_AT + 33);
 }
 
-/** One whole batch with a request record and at least one command. */
+/** Whether the bytes are one whole batch with a request record and at least one command. */
 export function isRequest(batch: Buffer): boolean {
   if (batch.length <= REQUEST_AT + BLANK_REQUEST.length || batchSizeAt(batch, 0) !== batch.length) return false;
   return batch[REQUEST_AT] === MachineRecord.Request && recordCountAt(batch, 0) > 1;
@@ -112,7 +112,7 @@ export function encodePart({ asOf, logStart, index, isLast, bytes }: SnapshotPar
   return target.subarray(0, PART_HEADER_BYTES + bytes.length);
 }
 
-/** `bytes` is a view of the value. */
+/** Decodes a snapshot part. The result's `bytes` is a view of `value`. */
 export function decodePart(value: Buffer): SnapshotPart {
   return {
     asOf: Number(value.readBigInt64BE(1)),

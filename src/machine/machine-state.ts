@@ -20,7 +20,7 @@ import { type RequestOutcome, type SessionRow, SessionTable } from './session-ta
 import type { AnyStateMachine, Entry, PartedStateMachine, SessionInfo, StateMachine } from './state-machine.js';
 import { ItemReader, unpack, ValueWriter } from './values.js';
 
-/** The answers to one request travel in one frame. */
+/** The size limit of the answers to one request, which travel in one frame. */
 const MAX_ANSWER_BYTES = 7 * 1024 * 1024;
 
 type SnapshotHead = readonly [time: number, version: number, state: unknown, sessions?: readonly SessionRow[]];
@@ -43,7 +43,7 @@ export class MachineState<Machine extends AnyStateMachine> {
   /** The first offset that is not in the state. */
   next = 0;
   sessions = new SessionTable();
-  /** A restore was begun and not finished. */
+  /** True while a restore has begun and not finished. */
   isPartial = false;
   #time = 0;
   #version = 1;
@@ -102,7 +102,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     }
   }
 
-  /** This replica leads from now on. */
+  /** Tells the machine that this replica has become the leader. */
   lead(): void {
     this.#guard(() => this.machine.lead?.(this.#entry(this.next)));
   }
@@ -198,7 +198,7 @@ export class MachineState<Machine extends AnyStateMachine> {
     return state;
   }
 
-  /** Only the machine's exceptions fail it, not those of the code that iterates. */
+  /** Iterates over the machine's snapshot parts. Only exceptions from the machine fail it, not those from the consumer of the iterator. */
   *#partsOf(machine: PartedStateMachine): Generator<unknown> {
     try {
       yield* machine.snapshotParts();

@@ -53,7 +53,7 @@ const STEP_MS = 20;
 
 /** A state machine at work on this replica: docs/reference/machines.md. */
 export class RunningMachine<Machine extends AnyStateMachine> {
-  /** This replica's copy, which may lack acknowledged commands. `query` waits for them. */
+  /** This replica's copy of the state machine, which may lack acknowledged commands. `query` waits for them. */
   readonly machine: Machine;
   /** Resolves when the machine has ended, with the reason; CLOSED when it was closed or its node was. */
   readonly stopped: Promise<VarveError>;
@@ -77,7 +77,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   #changed = false;
   #running = false;
   #loop: Promise<void> = Promise.resolve();
-  /** The state is that of the log up to `#state.next`. */
+  /** True if the state reflects the whole log up to `#state.next`. */
   #isWhole = false;
   /** The term in which this replica leads with a complete state; otherwise −1. */
   #reign = -1;
@@ -123,7 +123,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     this.#wake();
   }
 
-  /** Why the machine has ended here; undefined: it has not. */
+  /** Why the machine has stopped on this replica; undefined while it runs. */
   get ended(): VarveError | undefined {
     return this.#end;
   }
@@ -138,7 +138,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     return this.#state.version;
   }
 
-  /** This replica takes commands, and has applied everything that was committed when it began to lead. */
+  /** Whether this replica is the leader and accepts commands, having applied everything that was committed when it began to lead. */
   get isLeading(): boolean {
     return this.#reign >= 0 && this.#reign === this.#log.leadingTerm;
   }
@@ -154,8 +154,8 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Resolves as soon as `isLeading`, which on a follower may take for ever: await it on the side.
-   * @throws VarveError the reason when the machine ends before
+   * Resolves as soon as `isLeading` is true. On a follower that may never happen, so do not block other work on it.
+   * @throws VarveError the reason, if the machine ends first
    */
   async whenLeading(): Promise<void> {
     this.#checkRunning();
@@ -252,10 +252,10 @@ export class RunningMachine<Machine extends AnyStateMachine> {
   }
 
   /**
-   * Puts the rules of `StateMachine.version` into effect, on every replica. A node whose code does not know them ends its
-   * machine: call this when all run the new code.
-   * @param version a lower one, while some do not
-   * @throws VarveError INVALID_ARGUMENT for one that this code does not know; as `submit`
+   * Puts the rules of `StateMachine.version` into effect, on every replica. A node whose code does not know them stops its machine, so
+   * call this when all nodes run the new code.
+   * @param version pass a lower version while some nodes run older code
+   * @throws VarveError INVALID_ARGUMENT for a version that this code does not know; otherwise as `submit`
    */
   async upgrade(version: number = this.machine.version ?? 1): Promise<void> {
     const known = this.machine.version ?? 1;
@@ -265,7 +265,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     await this.#append(encodeVersion(version));
   }
 
-  /** Ends the machine here. The log stays as it is. */
+  /** Stops the machine on this replica. The log stays as it is. */
   close(): void {
     this.#stop(new VarveError('CLOSED', `${this.#log.name}: the state machine was closed`));
   }
@@ -367,7 +367,7 @@ export class RunningMachine<Machine extends AnyStateMachine> {
     throw error;
   }
 
-  /** An unclean recovery has removed records that were committed here. */
+  /** The error for when an unclean recovery has removed records that this replica had seen committed. */
   #truncated(): VarveError {
     return new VarveError(
       'LOG_TRUNCATED',
@@ -463,7 +463,7 @@ export function resolveMachineOptions(options: MachineOptions): Required<Machine
   );
 }
 
-/** A snapshot that nothing can restore would be noticed only after the log was trimmed. */
+/** Checks the machine's methods up front: a snapshot that nothing can restore would otherwise be noticed only after the log was trimmed. */
 function checkMethods(machine: AnyStateMachine): void {
   if (typeof machine?.apply !== 'function') throw invalid('state machine', machine, 'an object with apply()');
   if (isParted(machine) && typeof machine.restoreParts !== 'function') {

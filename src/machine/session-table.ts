@@ -9,7 +9,7 @@ import type { SessionInfo } from './state-machine.js';
 /** The encoded answers; or why nothing was applied: a request before it is missing, or the session is over. */
 export type RequestOutcome = Buffer | 'gap' | 'ended';
 
-/** Plain data, as it is stored in snapshots. */
+/** One session as plain data, as it is stored in snapshots. */
 export interface SessionRow extends SessionInfo {
   readonly nonce: number;
   readonly incarnation: string;
@@ -37,7 +37,7 @@ export class SessionTable {
     return offset;
   }
 
-  /** @returns undefined if it has ended before */
+  /** @returns the ended session; undefined if it had already ended */
   end([id, nonce]: SessionKey): SessionInfo | undefined {
     const row = this.#rows.get(id);
     if (row?.nonce !== nonce) return undefined;

@@ -8,7 +8,7 @@ import { visitStep, warmStep } from './committed-records.js';
 import type { CommittedLog } from './machine-log.js';
 import { decodePart, MachineRecord, type SnapshotPart } from './machine-record.js';
 
-/** Offsets before the high watermark that are searched first, and the factor by which each further attempt widens that. */
+/** How many offsets before the high watermark are searched first. Each further attempt widens the span by a constant factor. */
 const FIRST_SPAN = 64;
 const WIDENING = 8;
 
@@ -25,7 +25,7 @@ export class SnapshotSearch {
     this.#environment = environment;
   }
 
-  /** Undefined: there is none yet. @throws VarveError CORRUPT_LOG, CLOSED and other read errors */
+  /** The newest complete snapshot; undefined if there is none yet. @throws VarveError CORRUPT_LOG, CLOSED and other read errors */
   async newest(): Promise<FoundSnapshot | undefined> {
     const log = this.#log;
     for (;;) {
@@ -80,7 +80,7 @@ export interface FoundSnapshot {
   readonly asOf: number;
   /** The first offset that the machine still needs in the log. */
   readonly logStart: number;
-  /** Offsets of its first and last part. */
+  /** The offsets of the snapshot's first and last part. */
   readonly first: number;
   readonly last: number;
   readonly bytes: number;

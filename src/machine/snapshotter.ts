@@ -22,7 +22,7 @@ const PART_BYTES = 128 * 1024;
 const SLICE_BYTES = 32 * 1024;
 /** Backoff after a failed snapshot, whose first parts may use up the little free space. */
 const RETRY_MS = { first: 1000, max: 60_000 };
-/** While the machine keeps old commands, it is asked this long after a change whether it still does. */
+/** While the machine still needs old commands, it is asked again this long after a change whether they can be released. */
 const RELEASE_CHECK_MS = 1000;
 /**
  * A snapshot is also due when the state has shrunk by this much. A restart passes through every state since the last snapshot, and
@@ -40,14 +40,14 @@ export interface SnapshotterOptions {
   isLeading(): boolean;
   /** Copies the value. Resolves when the record is committed and applied. */
   append(value: Buffer): Promise<unknown>;
-  /** The state cannot be encoded. */
+  /** Called when the state cannot be encoded. */
   onRefusal(error: VarveError): void;
   /** Called after a failure that must end the machine. */
   onFailure(error: VarveError): void;
 }
 
 export class Snapshotter {
-  /** Set while the state must not change. Never rejects. */
+  /** The snapshot encoding in progress, during which the state must not change. Never rejects. */
   encoding: Promise<unknown> | undefined;
   /** Why the last attempt could not encode the state. */
   refusal: VarveError | undefined;
@@ -74,7 +74,7 @@ export class Snapshotter {
     if (part.index === 0 && this.#taking === undefined) this.#peakBytes = 0;
   }
 
-  /** Call it before entries are applied. */
+  /** Records the machine's peak memory. Call this before entries are applied. */
   noteMemory(): void {
     this.#peakBytes = Math.max(this.#peakBytes, this.#memoryBytes);
   }
@@ -88,7 +88,7 @@ export class Snapshotter {
     return typeof machine.memoryBytes === 'function' ? machine.memoryBytes() : 0;
   }
 
-  /** On the leader, after entries were applied: begins what is due. */
+  /** Trims the log and starts a snapshot, if either is due. Called on the leader after entries were applied. */
   maintain(): void {
     const { environment, snapshotBytes } = this.#options;
     this.#trim();
@@ -139,7 +139,7 @@ export class Snapshotter {
     const encoded = this.#encode();
     this.encoding = encoded.catch(() => {}).finally(() => (this.encoding = undefined));
     const parts = await encoded;
-    // One buffer for all: V8 collects the whole heap whenever buffers have grown by 64 MiB, and the parts count towards that.
+    // Reuse one buffer for all parts: V8 collects the whole heap whenever buffers have grown by 64 MiB, and the parts count towards that.
     const value = Buffer.allocUnsafe(PART_HEADER_BYTES + parts[0]!.length);
     for (const [index, bytes] of parts.entries()) {
       await append(encodePart({ asOf, logStart, index, isLast: index === parts.length - 1, bytes }, value));
@@ -184,7 +184,7 @@ export class Snapshotter {
     if (found === undefined || found.asOf <= log.log.start) return;
     this.#deleteBefore(found.logStart);
     if (found.logStart === found.asOf) return;
-    // A backlog may be released by so few bytes of commands that no snapshot is due.
+    // A few small commands may release a large backlog without making a snapshot due, so check on a timer.
     this.#releaseCheck ??= environment.after(RELEASE_CHECK_MS, () => {
       this.#releaseCheck = undefined;
       try {

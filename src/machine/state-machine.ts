@@ -11,7 +11,7 @@
 
 /** A session of `MachineHandle.session`, as the machine sees it. */
 export interface SessionInfo {
-  /** Unique in this machine's log; a later session has a higher one. */
+  /** The session's id, unique in this machine's log; a later session has a higher one. */
   readonly id: number;
   /** The node that opened the session. */
   readonly node: number;
@@ -21,7 +21,7 @@ export interface SessionInfo {
 export interface Entry {
   /** The entry's offset, which grows from entry to entry, with gaps. */
   readonly offset: number;
-  /** Milliseconds since 1970, stamped by the leader. The same on every replica, and never goes back. */
+  /** The entry's time in milliseconds since 1970, stamped by the leader. It is the same on every replica, and never goes back. */
   readonly time: number;
   /** The version of the machine's rules that is in effect: see `StateMachine.version`. */
   readonly version: number;
@@ -56,17 +56,20 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
   wakeAt?(): number | undefined;
   /** Called when `wakeAt` is reached, before any later command. `wakeAt` must then return a later time than before. */
   wake?(entry: Entry): void;
-  /** This replica leads from now on, and has the whole state: repeat the effects of whatever is still open. Changes nothing. */
+  /**
+   * Called when this replica becomes the leader and has the whole state. Repeat the effects of whatever is still open, but do not change
+   * the state.
+   */
   lead?(entry: Entry): void;
-  /** This replica leads no more, or the machine has ended here: undo what `lead` and effects set up. Once per `lead`. */
+  /** Called when this replica stops leading, or the machine stops here, once per `lead`. Undo what `lead` and effects set up. */
   follow?(): void;
-  /** A session was closed, or its node is gone. None of its commands is applied after this. */
+  /** Called when a session was closed, or its node is gone. None of its commands is applied afterwards. */
   sessionEnded?(session: SessionInfo, entry: Entry): void;
-  /** Answers `MachineHandle.ask` on the leader. Changes nothing. */
+  /** Answers `MachineHandle.ask` on the leader. Must not change the state. */
   answer?(question: never): unknown;
   /**
-   * The first offset whose command is still needed in the log (`RunningMachine.read`), as the state says; for machines that
-   * keep the offset of something large instead of the thing. Undefined: none.
+   * The first offset whose command must stay in the log for `RunningMachine.read`, computed from the state; undefined if none. For
+   * machines that keep the offset of a large command instead of its content.
    */
   releaseTo?(): number | undefined;
   /**
@@ -79,7 +82,7 @@ export interface MachineRules<Command = unknown, Answer = unknown> {
 /** A machine whose state is small enough to be encoded at once. */
 export interface StateMachine<Command = unknown, Answer = unknown, Snapshot = unknown>
   extends MachineRules<Command, Answer> {
-  /** The whole state. Encoded before anything else is applied, so it need not be a copy. */
+  /** Returns the whole state. It is encoded before anything else is applied, so it need not be a copy. */
   snapshot(): Snapshot;
   /** Replaces the whole state. */
   restore(snapshot: Snapshot): void;
@@ -93,9 +96,9 @@ export interface PartedStateMachine<Command = unknown, Answer = unknown, Part = 
    * encoded before the next one is asked for, so none need be a copy.
    */
   snapshotParts(): Iterable<Part>;
-  /** Replaces the whole state. If `parts` throws, pass that on: it will be called again. */
+  /** Replaces the whole state. If iterating `parts` throws, let the error propagate: this method will be called again. */
   restoreParts(parts: AsyncIterable<Part>): Promise<void>;
-  /** For a log that still holds a snapshot from the time when this machine had `snapshot`. */
+  /** Restores a single-value snapshot, for a log that still holds one from when this machine implemented `snapshot`. */
   restore?(snapshot: never): void;
 }
 

@@ -1,8 +1,8 @@
 /**
- * Batches on their way into a machine's log, in order, and those who wait for an answer.
+ * Tracks the batches submitted to a machine's log, in order, and the callers that wait for an answer.
  *
- * An answer comes from applying the entry here. When the leadership ends before the entry is committed, nobody can tell
- * whether it will be: OUTCOME_UNKNOWN.
+ * An answer comes from applying the entry on this replica. If leadership ends before the entry is committed, the caller gets
+ * OUTCOME_UNKNOWN.
  */
 import { VarveError } from '../errors.js';
 import { withNewCrc } from '../record/batch-header.js';
@@ -22,7 +22,7 @@ export class Submissions {
   readonly #clock: LeaderClock;
   /** Batches that wait for the log to become writable. */
   readonly #queue: CommandBatch[] = [];
-  /** Oldest first. */
+  /** Appended batches that await their answers, oldest first. */
   #appended: Appended[] = [];
 
   constructor(log: MachineLog, clock: LeaderClock) {
@@ -54,7 +54,7 @@ export class Submissions {
     if (index === oldest.waiters.length - 1) this.#appended.shift();
   }
 
-  /** The state was replaced by a snapshot: nobody here will ever see the answers of entries below `offset`. */
+  /** Called when a snapshot has replaced the state: the answers to entries below `offset` will never be computed on this replica. */
   skipTo(offset: number): void {
     while (this.#appended.length > 0 && this.#appended[0]!.first < offset) {
       const message = `${this.#log.name}: the command was applied, but its result was lost`;
@@ -62,7 +62,7 @@ export class Submissions {
     }
   }
 
-  /** The log or the machine has ended: what lies in the log may still be applied elsewhere, or later. */
+  /** Fails all waiters when the log or the machine has ended. Entries already in the log may still be applied elsewhere, or later. */
   fail(reason: VarveError): void {
     for (const batch of this.#queue.splice(0)) rejectAll(batch, reason);
     const unknown = `${reason.message}; the command may or may not take effect`;

@@ -9,7 +9,7 @@ import { Packr, Unpackr } from 'msgpackr';
 import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
 
-/** The decoder is recursive, and must not run out of stack on any replica. */
+/** The deepest nesting allowed. The decoder is recursive, and must not run out of stack on any replica. */
 const MAX_DEPTH = 2000;
 const MAX_PATH_LENGTH = 200;
 /** Shorter ASCII strings are copied faster in JavaScript than by a native call. */
@@ -35,14 +35,14 @@ const EXTENSION_TYPES: ReadonlySet<unknown> = new Set([
   ].map(({ prototype }) => prototype),
 ]);
 
-// Each value stands by itself: what was written years ago needs no shared definitions.
+// Record definitions are off, so that each stored value can be decoded on its own, even years later.
 const extensions = new Packr({ useRecords: false, moreTypes: true });
 const unpackr = new Unpackr({ useRecords: false });
 const copyingUnpackr = new Unpackr({ useRecords: false, copyBuffers: true });
-/** For short values, a new buffer and msgpackr's DataView of it cost more than the decoding. */
+/** A reused buffer for decoding short values, for which a new buffer and msgpackr's DataView of it cost more than the decoding. */
 const scratch = Buffer.alloc(128);
 
-/** The result may hold views of `bytes`, so do not reuse them. */
+/** Decodes a value. The result may hold views of `bytes`, so do not reuse them. */
 export function unpack(bytes: Buffer): unknown {
   return unpackr.unpack(bytes);
 }
@@ -115,7 +115,7 @@ export class ValueWriter {
     else this.#length(0xdc, count);
   }
 
-  /** Decodes as an Error, which no value does. */
+  /** Writes an item that decodes as an Error, which no ordinary value does. */
   error(message: string): void {
     this.bytes(extensions.pack(new Error(message)));
   }
@@ -246,7 +246,7 @@ export class ValueWriter {
     }
   }
 
-  /** @param type of the 16-bit form; in msgpack the 32-bit form is the next one */
+  /** @param type the msgpack type byte of the 16-bit form; that of the 32-bit form is one higher */
   #length(type: number, value: number): void {
     if (value < 0x10000) this.#header(type, 2, value);
     else this.#header(type + 1, 4, value);

@@ -5,7 +5,7 @@
 import type { Environment, Timer } from '../environment.js';
 import type { LeaderClock } from './leader-clock.js';
 
-/** A longer timeout would fire at once. */
+/** The longest timer delay; Node.js fires longer timers immediately. */
 const MAX_TIMER_MS = 0x7fff_ffff;
 /** The delay before a refused time entry is appended again. */
 const RETRY_MS = 1000;

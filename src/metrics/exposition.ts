@@ -23,7 +23,10 @@ export function written({ name, type, help, samples }: Metric): string {
   return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${lines.join('')}`;
 }
 
-/** Prometheus' buckets are cumulative. @param counts per bucket; the last has no bound */
+/**
+ * Builds a histogram with cumulative buckets, as Prometheus expects.
+ * @param counts the count in each bucket; the last bucket has no upper bound
+ */
 export function histogram(
   counts: readonly number[],
   boundOf: (bucket: number) => number,

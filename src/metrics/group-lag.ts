@@ -69,7 +69,7 @@ export async function groupLagMetrics(node: Node): Promise<Metric[]> {
   ];
 }
 
-/** Lazy, because groups times partitions may be far more than a scrape has time for. */
+/** Yields the lag lookups lazily, because groups times partitions may be far more than a scrape has time for. */
 function* lookupsOf(all: readonly Series[]): Generator<[Series, number]> {
   for (const series of all) for (let index = 0; index < series.partitions; index++) yield [series, index];
 }
@@ -88,7 +88,7 @@ function seriesOf(node: Node): Series[] {
   return [...all.values()];
 }
 
-/** Undefined: the partition has no leader, or the offset is beyond its end. */
+/** The lag of an offset; undefined if the partition has no leader, or the offset is beyond its end. */
 export async function lagOf(node: Node, topic: string, index: number, committed: number): Promise<number | undefined> {
   try {
     const partition = node.partition(topic, index, { forward: true });

@@ -54,7 +54,7 @@ export class MetricsServer {
     return new MetricsServer(server, metrics);
   }
 
-  /** The port that it is bound to. */
+  /** The port that the server is bound to. */
   get port(): number {
     return (this.#server.address() as AddressInfo).port;
   }

@@ -11,7 +11,7 @@ export class ProcessMetrics {
     this.#delay.enable();
   }
 
-  /** The event loop's figures are since the last call. */
+  /** Collects the process's metrics. The event loop's figures cover the time since the last call. */
   take(): Metric[] {
     const { heapUsed, heapTotal, external, rss } = process.memoryUsage();
     const { user, system } = process.cpuUsage();

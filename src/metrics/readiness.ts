@@ -10,10 +10,10 @@ export function readinessOf(figures: NodeFigures): { ready: boolean; reasons: st
   return { ready: reasons.length === 0, reasons, ...(warnings.length > 0 && { warnings }) };
 }
 
-/** Empty if the node is ready. */
+/** The reasons why the node is not ready; empty if it is ready. */
 export function notReadyBecause(figures: LoadActivity['figures']): string[] {
   const { nodeId, diskFailed, store, missingFounders, partitions, replication } = figures;
-  // The voters stay ready: they serve, also if a new node cannot catch up.
+  // While an internal log gains replicas, its voters stay ready: they serve even if a new node cannot catch up.
   const growing = replication.internalLogs.filter(({ voters, isGrowing }) => isGrowing && !voters.includes(nodeId));
   const reasons: [boolean, string][] = [
     [diskFailed, 'the disk has failed: the node only serves reads of committed records'],

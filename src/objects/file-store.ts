@@ -19,7 +19,7 @@ import {
 } from './object-store.js';
 
 const UPLOADS = '.uploads';
-/** An upload that was not written to for this long is that of a process that died. */
+/** An upload that was not written to for this long is taken to belong to a dead process. */
 const ABANDONED_MS = 24 * 3600 * 1000;
 const WRITE_BYTES = 2 ** 20;
 
@@ -138,7 +138,7 @@ async function writeUpload(path: string, body: ObjectBody, signal: AbortSignal |
   }
 }
 
-/** A deletion removes the folders that it empties, possibly between these two steps. */
+/** Moves an upload into place. A concurrent deletion may remove the emptied folder between its creation and the rename. */
 async function moveInto(upload: string, path: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {

@@ -17,7 +17,7 @@ export interface ObjectBody {
 export interface StoredObject {
   readonly key: string;
   readonly size: number;
-  /** By the store's clock. On S3 it has whole seconds, and is the time at which a multipart upload began. */
+  /** When the object was written, by the store's clock. On S3 it has whole seconds, and is the time at which a multipart upload began. */
   readonly modifiedMs: number;
 }
 
@@ -30,11 +30,11 @@ export interface ObjectStore {
   readonly location: string;
   /** Creates or replaces an object, atomically and durably. An error of `body.read` is passed on. */
   put(key: string, body: ObjectBody, options?: { signal?: AbortSignal }): Promise<void>;
-  /** A range is cut off at the end of the object, and may be empty. @throws VarveError OBJECT_NOT_FOUND */
+  /** Reads an object or a range of it. A range is cut off at the end of the object, and may be empty. @throws VarveError OBJECT_NOT_FOUND */
   get(key: string, options?: { position?: number; length?: number; signal?: AbortSignal }): Promise<Buffer>;
   /** The objects whose keys begin with `prefix`, in no particular order. */
   list(prefix: string, options?: { signal?: AbortSignal }): AsyncIterable<StoredObject>;
-  /** A missing key is no error. After a failure, any of the keys may have been deleted. */
+  /** Deletes objects. A missing key is not an error. After a failure, any of the keys may have been deleted. */
   delete(keys: readonly string[], options?: { signal?: AbortSignal }): Promise<void>;
 }
 

@@ -34,7 +34,7 @@ const CAUSE_CHARS_MAX = 300;
 export interface S3Address {
   readonly location: string;
   readonly bucket: string;
-  /** Empty, or ends with "/". */
+  /** The key prefix, which is empty or ends with "/". */
   readonly prefix: string;
   readonly endpoint: string | undefined;
   readonly region: string | undefined;
@@ -95,10 +95,10 @@ export class S3Store implements ObjectStore {
       const page = await this.#call(action, signal, (sending) => this.#client.listObjectsV2(request, sending));
       token = page.NextContinuationToken;
       hasMore = page.IsTruncated !== false;
-      // An incomplete listing must not pass for a whole one: objects are deleted for not being referred to by a listed one.
+      // An incomplete listing must not pass for a complete one: objects that no listed object refers to get deleted.
       if (hasMore && !token) throw unavailable(this.location, action, 'the reply is not a listing of S3');
       for (const { Key, Size, LastModified } of page.Contents ?? []) {
-        // Consoles create an empty object for each folder.
+        // Skip the empty objects that web consoles create for folders.
         if (Key!.endsWith('/')) continue;
         yield { key: Key!.slice(this.#prefix.length), size: Size!, modifiedMs: LastModified!.getTime() };
       }
@@ -134,7 +134,8 @@ export class S3Store implements ObjectStore {
       });
       await call((sending) => this.#client.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } }, sending));
     } catch (error) {
-      // Parts are billed until then. If this fails too, or the process dies, the bucket's lifecycle rule removes them.
+      // Abort the upload, since its parts are billed until then. If this fails too, or the process dies, the bucket's lifecycle rule
+      // removes them.
       const abortSignal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
       this.#client.abortMultipartUpload(upload, { abortSignal }).catch(() => {});
       throw error;
@@ -170,7 +171,7 @@ function createClient({ endpoint, region: given }: S3Address, idleTimeoutMs: num
     // Not every provider knows the newer checksums. S3 checks a body against the SHA-256 in the signature.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
-    // It would cost each part a round trip and a new connection.
+    // `Expect: 100-continue` would cost each part a round trip and a new connection.
     expectContinueHeader: false,
     requestHandler: { connectionTimeout: CONNECT_TIMEOUT_MS, socketTimeout: idleTimeoutMs },
   });
@@ -213,7 +214,7 @@ async function collect(stream: Readable, size: number | undefined): Promise<Buff
 }
 
 function causeOf({ name, message, code }: NodeJS.ErrnoException): string {
-  // Its message may quote the command line of a profile's credential_process.
+  // Do not pass on this error's message: it may quote the command line of a profile's credential_process.
   if (name === 'CredentialsProviderError')
     return 'no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or check the profile or role';
   if (message === 'Region is missing') return 'the region is missing: set AWS_REGION, or add ?region= to the URL';

@@ -7,12 +7,12 @@ import { type S3Address, S3Store } from './s3-store.js';
 
 const NO_CREDENTIALS = 'a URL takes no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a profile';
 
-/** Tells a store from a path. Also true of a scheme that is not supported, which would otherwise name a new folder. */
+/** Whether the text is a store URL rather than a path. Also true for an unsupported scheme, which would otherwise name a new folder. */
 export function isStoreUrl(text: string): boolean {
   return /^\s*[a-z][a-z\d+]+:\/\//i.test(text);
 }
 
-/** Sends no request. @throws VarveError INVALID_CONFIG */
+/** Opens an object store, without sending any request. @throws VarveError INVALID_CONFIG */
 export function openObjectStore(store: string | ObjectStore): ObjectStore {
   if (typeof store !== 'string') {
     if ((['put', 'get', 'list', 'delete'] as const).every((name) => typeof store?.[name] === 'function')) return store;
@@ -28,7 +28,7 @@ function parseFileUrl(url: string): string {
   try {
     if (!/[?#]|^file:\/*$/i.test(url)) return fileURLToPath(url);
   } catch {
-    // The message below covers this too.
+    // An unparsable URL is reported by the error thrown below.
   }
   throw invalid(
     'expected file:// and an absolute path, such as file:///mnt/objects; write ?, # and % as %3F, %23, %25',

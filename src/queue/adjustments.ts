@@ -29,7 +29,7 @@ export class Adjustments {
     this.#pacer = new Pacer(node.environment);
   }
 
-  /** Looks at all queues again, if this node leads the shard. */
+  /** Rechecks the settings of all queues, if this node leads the shard. */
   async follow(adjuster: QueueAdjuster): Promise<void> {
     this.#adjuster = adjuster;
     this.#checked = new WeakSet();

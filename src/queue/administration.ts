@@ -17,7 +17,7 @@ const REDRIVE_MESSAGES = 256;
 /** A purge must not happen long after its client has given up. */
 const CURRENT_MS = 15_000;
 
-/** AMQP's limit. */
+/** The longest queue name in bytes, which is AMQP's limit. */
 const LABEL_BYTES = 255;
 const NEW_QUEUE_SETTINGS = [
   'ttlMs',
@@ -42,7 +42,7 @@ export type NewMessage = Pick<Message, 'body' | 'contentType' | 'id' | 'priority
   readonly headers?: Message['properties'];
 };
 
-/** The usage is missing while an earlier release leads the shard. */
+/** A queue's statistics and usage. The usage is missing while a node of an earlier release leads the shard. */
 export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
   readonly name: string;
   readonly shard: number;
@@ -52,13 +52,13 @@ export interface QueueSummary extends QueueStats, Partial<QueueUsage> {
 }
 
 export interface PeekedMessage extends QueuedMessage {
-  /** The full length; the body itself may be truncated. */
+  /** The body's full length; the body itself may be truncated. */
   readonly bodyBytes: number;
 }
 
 export interface AdminRequests {
   node(): number;
-  /** The next queues by name; none at the end. */
+  /** The next page of queues after the name `after`; empty at the end. */
   list(after: string): Promise<QueueSummary[]>;
   describe(name: string): Promise<QueueSummary & Pick<Queue, 'settings'>>;
   peek(name: string, count: number): Promise<PeekedMessage[]>;
@@ -197,7 +197,10 @@ class Administration implements AdminRequests {
     throw new VarveError('INVALID_ARGUMENT', message);
   }
 
-  /** Brokers rely on their own queues, such as those of delayed messages, and on what is in them. */
+  /**
+   * Finds a client's queue, and refuses the brokers' internal queues, such as those of delayed messages, whose contents the brokers rely
+   * on.
+   */
   #clientsQueue(name: string): Queue {
     const queue = this.#queue(name);
     if (!/^@[^/]*:/.test(name) || name.startsWith('@jms:durable/')) return queue;
@@ -217,7 +220,7 @@ class Administration implements AdminRequests {
   }
 }
 
-/** @returns false if it existed @throws VarveError INVALID_ARGUMENT, also if it exists with other settings */
+/** @returns false if the queue already existed @throws VarveError INVALID_ARGUMENT, also if it exists with other settings */
 export async function createQueue(engine: Engine, name: string, given: NewQueue, declarer?: string): Promise<boolean> {
   check('queue name', name, NAME);
   checkFields('queue settings', given, Object.fromEntries(NEW_QUEUE_SETTINGS.map((each) => [each, CHECKED_LATER])));

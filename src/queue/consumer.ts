@@ -8,7 +8,7 @@ import type { HeldDelivery, Receiver, ShardSession } from './shard-session.js';
 import type { ConsumeOptions, Message, Queue, QueueConsumer } from './contract/types.js';
 import { type CopyHolder, WaitingCopies } from './waiting-copies.js';
 
-/** Enough for this many small messages, or 8 MiB. */
+/** A consumer's credit window: enough for this many small messages, or 8 MiB. */
 const CREDITS = 2048;
 const PREFETCH = integer(0);
 /** A consumer that is paused only briefly keeps its messages, since giving them back costs two commands and a second read. */
@@ -141,7 +141,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     this.#cancelling ??= this.#session
       .submit<'cancel'>(['cancel', this.#id, this.#lastSeen])
       .then((notice) => (notice > 0 ? this.#onDeleted(notice) : undefined))
-      // A session that fails takes its consumers with it.
+      // Ignore the failure: if the session fails, its consumers are cancelled with it.
       .catch(() => {});
     return this.#cancelling;
   }
@@ -205,12 +205,12 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     this.#session.lifetime.environment.after(YIELD_MS, look).unref();
   }
 
-  /** A session that fails takes its consumers with it. */
+  /** Returns the waiting deliveries to the queue. Failures are ignored: a failed session cancels its consumers. */
   #yield(onYield: (reclaim: () => Promise<void>) => void): void {
     const session = this.#session;
     this.#unsettledCount -= this.#waiting.length;
     this.#dropWaiting();
-    // Only the answer tells which of the deliveries on their way have gone back, so `resume` waits for it.
+    // Only the shard's answer tells which in-flight deliveries were returned to the queue, so `resume` waits for it.
     this.#yieldedUpTo = Infinity;
     const yielded = session.submit<'yield'>(['yield', this.#id, this.#lastSeen]);
     yielded.catch(() => {});
@@ -222,7 +222,7 @@ export class LocalConsumer implements QueueConsumer, Receiver, CopyHolder {
     this.#call(() => onYield(() => (reclaimed ??= reclaim().catch(() => {}))));
   }
 
-  /** A filter that throws does not want that message. */
+  /** Applies the consumer's filter. An exception counts as no match. */
   #wants(message: Message): boolean {
     let isWanted = false;
     this.#call(() => (isWanted = this.#options.filter!(message)));

@@ -37,17 +37,17 @@ import { isRecoverable, type Lifetime, Signal } from './contract/waiting.js';
 const MOVE = { messages: 1024, bytes: 4 * 1024 * 1024 };
 /** One move ends after this many copies in queues. */
 const MOVE_COPIES = 20_000;
-/** Each queue may move at least this many letters. */
+/** Each queue may move at least this many dead letters at a time. */
 const MIN_SHARE = 16;
-/** Moves that take longer go on beside the next ones. */
+/** A dead-letter move that takes longer than this continues in parallel with the next ones. */
 const SLOW_MS = 100;
 /** The retry delay after a failure that no election explains. */
 const RETRY_MS = 1000;
-/** A node that is starting registers its routers just after the engine has opened. */
+/** How long to wait for a missing router: a starting node registers its routers just after the engine has opened. */
 const ROUTER_MS = 500;
 /** How long a failing router is tried again; longer if it misses a topic, which this node may learn of late. */
 const GRACE_MS = { usual: 1500, unknownTopic: 30_000 };
-/** For this long after a letter was set aside, further ones of its queue get no second attempt. */
+/** For this long after a dead letter was moved to `<queue>/refused`, further ones from its queue get no second attempt. */
 const NO_GRACE_MS = 60_000;
 const REPORT_MS = 10_000;
 const MAX_EPOCH = 32_000;
@@ -69,7 +69,7 @@ export interface MoverOptions {
   onError(error: Error): void;
 }
 
-/** The next letters of one queue: those of its open round, if it has one. */
+/** The next dead letters to move from one queue: those of its open round (a batch bound for partitions), if it has one. */
 export interface PendingMove {
   readonly queue: Queue;
   readonly letters: readonly StoredLetter[];
@@ -95,7 +95,7 @@ interface Batch {
   readonly letters: Routed[];
 }
 
-/** Times are monotonic. */
+/** When the dead letters of a queue began to fail, were last set aside, and were last reported, in monotonic time. */
 interface FailureHistory {
   failingSince?: number | undefined;
   setAsideAt?: number;
@@ -158,7 +158,7 @@ export class LetterMover {
     return new TargetRoom(this.#options.engine);
   }
 
-  /** The numbers of those waiting letters that need wait no longer. The outbox deals with one whose router fails. */
+  /** The numbers of the waiting dead letters that can be routed now. One whose router fails is included, and left for the outbox to handle. */
   async routable(queue: Queue, waiting: readonly MessageRef[], room: TargetRoom, running: Running): Promise<number[]> {
     const letters = waiting.map(storedLetter);
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
@@ -197,7 +197,7 @@ export class LetterMover {
     }
   }
 
-  /** Moves the first of the letters, or all if they are sealed. */
+  /** Moves a prefix of the dead letters, or all of them if they form a sealed round. */
   async #move({ queue, letters, round: sealed, shardFloor }: PendingMove, running: Running): Promise<void> {
     const pieces = await running.readBodies(letters.flatMap((each) => each.pieces));
     const first = letters[0]!.number;
@@ -260,8 +260,8 @@ export class LetterMover {
   }
 
   /**
-   * A letter for several queues takes more memory than it frees. A full node moves it only to queues that are empty, so that
-   * consuming them always lets it go on.
+   * Refuses a move while memory is short, unless the target queues are empty. A dead letter for several queues takes more memory than it
+   * frees, and this rule ensures that consuming the targets always unblocks it.
    * @throws VarveError OVERLOADED
    */
   async #checkDrained(queues: readonly Queue[]): Promise<void> {
@@ -318,7 +318,10 @@ export class LetterMover {
     return 'queues' in route && route.atLeastOnce === true && !route.queues.some(({ id }) => topology.queueById(id));
   }
 
-  /** One shard refuses a letter for all of its queues. Several cannot agree on that, so their room is counted beforehand. */
+  /**
+   * Whether the targets' free room must be counted beforehand. One shard can refuse a dead letter for all of its queues at once, but
+   * several shards cannot.
+   */
   #needsCount(route: QueueRoute): boolean {
     return waitsForRoom(route) && this.#options.shards.group(route.queues).length > 1;
   }
@@ -421,13 +424,13 @@ function storedLetter(message: MessageRef): StoredLetter {
   return { number: message.seq, reason: reasonOf(message), pieces: piecesOf(message) };
 }
 
-/** @param pieces starts with this letter's pieces, which are removed from it */
+/** @param pieces a list that starts with this dead letter's pieces, which are removed from it */
 function takeLetter(queue: Queue, { reason, pieces: offsets }: StoredLetter, pieces: Buffer[]): DeadLetter {
   const { ttlMs, delayMs, ...stored } = decodeMessage(Buffer.concat(pieces.splice(0, offsets.length)));
   return { queue, reason, message: { ...stored, deadLetterQueue: queue.name, deadLetterReason: reason } };
 }
 
-/** Takes at least one letter. @param room is reduced by what they take */
+/** Takes the first dead letters of a queue, at least one. @param room the remaining budget, which is reduced by what they take */
 function firstLetters({ letters, round }: Source, share: number, room: typeof MOVE): StoredLetter[] {
   const taken: StoredLetter[] = [];
   for (const message of letters) {

@@ -8,7 +8,7 @@ import type { Queue, QueueSettings, Topology } from './contract/types.js';
 
 /** The feature level from which principals are stored. */
 const PRINCIPALS_LEVEL = 6;
-/** Enough for credentials that overlap while they are rotated. */
+/** How many later declarers are remembered: enough for credentials that overlap while they are rotated. */
 const LATER_DECLARERS = 8;
 /** Stored in place of an administrator's principal. */
 const ADMINISTRATOR = '';
@@ -72,7 +72,7 @@ export async function addDeclarer(
   }
 }
 
-/** Empty if the queue has the cluster's rights. */
+/** The principals that have declared a queue; empty if the queue has the cluster's rights. */
 export function declarersOf(topology: Topology, queue: Queue): string[] {
   const first = firstDeclarerOf(queue);
   if (first === undefined) return [];

@@ -22,12 +22,12 @@ export class DiskAlarm {
   readonly #onError: (error: Error) => void;
   readonly #channel: Channel<DiskLevel, void>;
   readonly #reports = new Map<number, { readonly rank: number; readonly until: number }>();
-  /** The nodes that have yet to answer this one's last report. */
+  /** The nodes that have yet to answer this node's last disk report. */
   readonly #telling = new Set<number>();
   readonly #watchers = new Set<(reason: string | undefined) => void>();
   readonly #cleared = new Signal();
   readonly #measured = new Signal();
-  /** Indexes of `LEVELS`: of each shard, and the highest of those. */
+  /** Each shard's disk level, and the highest of them, as indexes into `LEVELS`. */
   #ranks: readonly number[] = [];
   #worst = 0;
   #wasBlocked: boolean;
@@ -48,7 +48,7 @@ export class DiskAlarm {
     return this.diskReason ?? this.#node.memory.alarm;
   }
 
-  /** Whether this shard, or else any, is at this level or a worse one. */
+  /** Whether the given shard (by default, any shard) is at this disk level or a worse one. */
   reaches(level: DiskLevel, shard?: number): boolean {
     const rank = shard === undefined ? this.#worst : (this.#ranks[shard] ?? 0);
     return rank > 0 && rank >= LEVELS.indexOf(level);
@@ -65,7 +65,7 @@ export class DiskAlarm {
     while (this.reason !== undefined && !this.#lifetime.isClosed) await this.#lifetime.wait(REPORT_MS, this.#cleared);
   }
 
-  /** Resolves after the next measurement, so that a writer cannot outrun them. */
+  /** Resolves after the next disk measurement, so that a writer cannot outrun the measurements. */
   whenMeasured(): Promise<void> {
     return this.#lifetime.wait(REPORT_MS, this.#measured);
   }

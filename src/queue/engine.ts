@@ -53,7 +53,10 @@ const PUBLISH_BYTES = 512;
 const COPY_BYTES = 64;
 /** The memory of a consumer on its node, with the broker's part. */
 const CONSUMER_BYTES = 1536;
-/** A client may need an exclusive queue and a consumer to drain a backlog. So a full node allows one of each per this much of its limit. */
+/**
+ * A client may need an exclusive queue and a consumer to drain a backlog. So a node that is out of memory still allows one of each per
+ * this many bytes of its limit.
+ */
 const LIMIT_BYTES_PER_DRAINER = 64 * 1024;
 const ROOM_BYTES = 64 * 1024;
 const CLOSE_MS = 2000;
@@ -379,7 +382,7 @@ export class Engine implements QueueEngine {
     return answer;
   }
 
-  /** Publishers that have ignored `blocked` are refused. */
+  /** Whether publishers that have ignored `blocked` must be refused. */
   get #isFull(): boolean {
     return this.#node.memory.isFull || this.alarm.reaches('short');
   }
@@ -388,7 +391,7 @@ export class Engine implements QueueEngine {
     return this.shards.all.reduce((sum, { lastSession }) => sum + (lastSession?.receivers.size ?? 0), 0);
   }
 
-  /** @param count the current number of such objects, if draining a backlog needs one @throws VarveError OVERLOADED */
+  /** @param count the current number of objects of this kind, if draining a backlog needs one @throws VarveError OVERLOADED */
   #checkMemory(refusal: string, count = Infinity): void {
     const { isFull, limitBytes, alarm } = this.#node.memory;
     if (isFull && count * LIMIT_BYTES_PER_DRAINER >= limitBytes)

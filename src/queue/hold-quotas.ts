@@ -15,7 +15,7 @@ import type { ShardSession } from './shard-session.js';
  * Only consumers with a prefetch may use `prefetch` more.
  */
 const LIMITS = { ceiling: 0.7, floor: 1 / 8, prefetch: 1 / 16 };
-/** The part of a delivery's memory that a quota counts. The rest is the hold in the shard's replica. */
+/** The fraction of a delivery's memory that a quota counts. The rest is the delivery's record in the shard's replica. */
 const COUNTED = 0.75;
 /** A smaller change of a quota is not worth a command. */
 const TOLERANCE = 1 / 32;
@@ -58,7 +58,7 @@ export class HoldQuotas {
     session.send<'quota'>(['quota', quota]);
   }
 
-  /** What each shard that uses its share may add. Negative if they hold too much. */
+  /** The extra bytes that each shard at its share may use. Negative if the shards hold too much. */
   #spareBytes(shareBytes: number): number {
     const { usedBytes, limitBytes } = this.#node.memory.usage();
     const held = this.#shards.map(({ deliveryBytes }) => deliveryBytes);

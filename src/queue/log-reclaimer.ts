@@ -10,7 +10,7 @@ import type { ShardMachine } from './shard/shard-machine.js';
 import { SHARD_TOPIC } from './shard-reader.js';
 import type { Shard } from './shards.js';
 
-/** The estimates of live bytes are exact to less than this share. */
+/** The relative error of the live-byte estimates is below this fraction. */
 const NOISE = 1 / 256;
 
 export interface ReclaimerOptions {
@@ -25,9 +25,9 @@ type Step = (running: Running) => Promise<void>;
 export class LogReclaimer {
   readonly #shard: Shard;
   readonly #options: ReclaimerOptions;
-  /** The live bytes at the last count, with a shared message counted for each of its queues, and once. */
+  /** The live bytes at the last count: `live` counts a shared message for each of its queues, and `distinct` counts it once. */
   #counted = { live: -Infinity, distinct: 0 };
-  /** How much had been written at the last snapshot that this took. */
+  /** How many bytes had been written at the last snapshot that the reclaimer took. */
   #snapshotAt = 0;
 
   constructor(shard: Shard, options: ReclaimerOptions) {
@@ -50,7 +50,7 @@ export class LogReclaimer {
       if (Math.abs(live - this.#counted.live) > least) return [(running) => this.#count(running)];
       if (span - this.#counted.distinct <= 2 * least) return [];
     }
-    // Copy in small rounds, since their space comes back only later, and one that does not fit frees nothing.
+    // Copy in small rounds: the space is freed only later, and a round that does not fit frees nothing.
     return this.#copying(oldestPieces(state, segmentBytes / (alarm.reaches('tight', state.index) ? 64 : 4)));
   }
 

@@ -18,11 +18,11 @@ export interface Candidate {
 }
 
 export class Redrive {
-  /** How many messages their targets have stored. */
+  /** How many messages were stored in their target queues. */
   moved = 0;
-  /** How many of these could not be removed afterwards, since a consumer had them or their group. */
+  /** How many moved messages could not be removed from the source afterwards, since a consumer held them or their group. */
   kept = 0;
-  /** Without an error, the message was no longer ready, or a consumer had its group. */
+  /** The messages that were not moved. Without an `error`, the message was no longer ready, or a consumer had its group. */
   readonly skipped: { readonly key: Place; readonly error: VarveError | undefined }[] = [];
   readonly #engine: Engine;
   readonly #source: Queue;
@@ -62,7 +62,7 @@ export class Redrive {
     for (const { key } of candidates) this.skipped.push({ key, error });
   }
 
-  /** A dead letter's metadata may have grown beyond what can be published. It must not hold up the others. */
+  /** Leaves out messages whose metadata has grown too large to publish, so that they do not hold up the others. */
   #publishable(candidates: readonly Candidate[]): Candidate[] {
     return candidates.filter((candidate) => {
       try {
@@ -73,7 +73,7 @@ export class Redrive {
     });
   }
 
-  /** A full queue would drop its oldest messages, or refuse all of them. */
+  /** Selects the messages that fit into the target. A full queue would drop its oldest messages, or refuse all of them. */
   async #thatFit(target: Queue, candidates: readonly Candidate[]): Promise<readonly Candidate[]> {
     const { maxLength = Infinity, maxBytes = Infinity } = this.#engine.settingsInForce(target);
     if (maxLength === Infinity && maxBytes === Infinity) return candidates;
@@ -122,7 +122,7 @@ export class Redrive {
     }
   }
 
-  /** Copies first on a last allowed delivery, which the queue would drop if it timed out or this node failed. */
+  /** Copies before taking. Used for a message's last allowed delivery, which the queue would drop if it timed out or this node failed. */
   async #copyAndTake(target: Queue, candidates: readonly Candidate[]): Promise<void> {
     try {
       await this.#copy(target, candidates);
@@ -137,8 +137,8 @@ export class Redrive {
   }
 
   /**
-   * One transaction with the acknowledgements could lose the messages, since it skips a deleted target, and its abort counts as a
-   * failed delivery.
+   * Copies the messages, separately from their acknowledgements. A single transaction could lose them, since it skips a deleted target,
+   * and its abort counts as a failed delivery.
    * @throws VarveError TRANSACTION_ABORTED, UNKNOWN_QUEUE
    */
   async #copy(target: Queue, candidates: readonly Candidate[]): Promise<void> {

@@ -22,7 +22,7 @@ const NOTICE_BYTES = 256 * 1024;
 const SENT_NOTICES = { count: 32, ms: 10_000 };
 /** A transaction that is open this long was given up, though its session lives. */
 const TRANSACTION_MS = 60_000;
-/** How often expired producers are looked for, and the queues of one command. */
+/** How often to look for expired producers, and how many queues one `forget` command covers. */
 const FORGET = { everyMs: 60_000, queues: 32 };
 
 export interface DutiesOptions extends MoverOptions {
@@ -115,7 +115,7 @@ export class ShardDuties {
     }
   }
 
-  /** The latest rules that every node knows. */
+  /** The latest version of the shard's rules that every node knows. */
   get #knownVersion(): number {
     const { featureLevel } = this.#options.node.cluster.view;
     return featureLevel >= VERSION_3_LEVEL ? 3 : featureLevel >= BROKER_SAFETY_LEVEL ? 2 : 1;

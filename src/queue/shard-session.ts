@@ -46,10 +46,10 @@ export interface Encoded {
 /** A consumer, or one `get`. */
 export interface Receiver {
   readonly queue: Queue;
-  /** @param copy its bytes, if they came from another node */
+  /** @param copy the message's bytes, if they came from another node */
   receive(delivery: HeldDelivery, copy?: Buffer): void;
   end(reason: 'deleted' | 'lost'): void;
-  /** One of its deliveries is being settled. @returns whether an acknowledgement may wait */
+  /** Called when one of the receiver's deliveries is being settled. @returns whether the acknowledgement may be delayed */
   onSettled?(): boolean;
 }
 
@@ -123,7 +123,7 @@ export class ShardSession {
   readonly receivers = new Map<number, Receiver>();
   /** The session's id on the shard; undefined until it has a receiver. */
   id: number | undefined;
-  /** The memory of its unsettled deliveries, as of the last page of the feed. */
+  /** The memory of the session's unsettled deliveries, as of the last page of the delivery feed. */
   heldBytes = 0;
   /** Called for each page of the feed, so at least once a second. */
   readonly #onPage: () => void;
@@ -134,7 +134,7 @@ export class ShardSession {
   readonly #pacer: Pacer;
   readonly #advanced = new Signal();
   #lastReceiver = 0;
-  /** Set by the first receiver. Resolves to undefined if the session has failed. */
+  /** The start of the delivery feed, requested by the first receiver. Resolves to undefined if the session has failed. */
   #attached: Promise<FeedPosition | undefined> | undefined;
   /** Deliveries up to this number have been received, or never will be. */
   #after = 0;
@@ -220,7 +220,7 @@ export class ShardSession {
     queueMicrotask(this.#unsent.send);
   }
 
-  /** @returns the id under which deliveries reach it */
+  /** @returns the id under which deliveries reach the receiver */
   addReceiver(receiver: Receiver): number {
     this.receivers.set(++this.#lastReceiver, receiver);
     if (this.#attached === undefined) void this.#feed();
@@ -335,7 +335,7 @@ export class ShardSession {
   }
 }
 
-/** As `encodeMessage`. @param needsId false if none of its queues deduplicates */
+/** Like `encodeMessage`. @param needsId false if none of the message's queues deduplicates */
 export function encode(message: Message, limits?: MessageLimits, room?: Buffer, needsId = true): Encoded {
   const bytes = encodeMessage(message, limits, room);
   const chunks = Math.ceil(bytes.length / CHUNK_BYTES) - 1;

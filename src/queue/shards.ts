@@ -23,7 +23,7 @@ export class Shard {
   lastSession: ShardSession | undefined;
   /** Every node knows the commands of version 2. */
   readonly isUpgraded: () => boolean;
-  /** Tells the shard how much this node's consumers may hold, unless it knows. */
+  /** Tells the shard how much this node's consumers may hold, unless the shard already knows. */
   readonly sendQuota: () => void;
   readonly #lifetime: Lifetime;
   readonly #onError: (error: Error) => void;
@@ -38,7 +38,7 @@ export class Shard {
     this.#onError = onError;
   }
 
-  /** Opens a session if there is none. @throws VarveError CLOSED */
+  /** This node's session on the shard, which is opened if there is none. @throws VarveError CLOSED */
   get session(): ShardSession {
     if (this.lastSession === undefined || this.lastSession.isEnded) {
       this.#lifetime.check();
@@ -70,7 +70,7 @@ type NewQueue = readonly [
 ];
 
 export class Shards {
-  /** Shards are never removed. */
+  /** All shards. None is ever removed. */
   readonly all: Shard[] = [];
   readonly #node: Node;
   readonly #quotas: HoldQuotas;
@@ -166,7 +166,10 @@ export class Shards {
   }
 }
 
-/** Not the number of partitions, which a client of an earlier release could raise. */
+/**
+ * The history of shard counts, from the topic's properties. The number of partitions is not used, since a client of an earlier release
+ * could raise it.
+ */
 export function shardCounts({ properties: { shards, addedShards } }: TopicView): number[] {
   return [shards, ...(addedShards?.split(' ') ?? [])].map(Number);
 }

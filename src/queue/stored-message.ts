@@ -6,7 +6,7 @@
 import { decodeMessage } from './contract/message-format.js';
 import type { Message } from './contract/types.js';
 
-/** The head is everything but the body. */
+/** A message counts as small if its head (everything but the body) is within this size. */
 const SMALL_HEAD_BYTES = 1024;
 const FINGERPRINT_BYTES = 64;
 const MAX_FINGERPRINTS = 1024;
@@ -14,7 +14,10 @@ const MAX_FINGERPRINTS = 1024;
 export type StoredMessage = Buffer | Buffer[];
 
 const joinedByPieces = new WeakMap<Buffer[], WeakRef<ArrayBufferLike>>();
-/** Each shard has its own copy of a message, so only the content tells that two are the same. Oldest first. */
+/**
+ * Joined messages by content fingerprint, oldest first. Each shard has its own copy of a message, so only the content tells that two are
+ * the same.
+ */
 const joinedByFingerprint = new Map<string, WeakRef<ArrayBufferLike>>();
 
 /** Like `Buffer.concat`, but equal messages get the same memory. */

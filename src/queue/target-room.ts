@@ -1,4 +1,4 @@
-/** How many more dead letters the queues that reject on overflow can take. It asks about each queue once, and then counts. */
+/** Tracks how many more dead letters the queues that reject on overflow can take. Each queue is asked once, and then counted locally. */
 import type { VarveError } from '../main.js';
 import type { Message, Queue, QueueEngine, QueueSettings } from './contract/types.js';
 

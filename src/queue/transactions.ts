@@ -19,7 +19,7 @@ import type { Shard, Shards } from './shards.js';
 import type { QueueTransaction, Topology } from './contract/types.js';
 import type { Lifetime } from './contract/waiting.js';
 
-/** Keeps `prepare` within one batch. */
+/** The most items in a transaction, which keeps `prepare` within one batch. */
 const MAX_ITEMS = 100_000;
 /** What is encoded in one turn of the event loop, and what a message counts besides its bytes. */
 const TURN_BYTES = 4 * 1024 * 1024;

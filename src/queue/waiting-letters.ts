@@ -16,7 +16,7 @@ import type { TargetRoom } from './target-room.js';
 const PAGE = { messages: 256, bytes: 4 * 1024 * 1024 };
 const AGAIN_MS = 30_000;
 const ROOM_MS = 500;
-/** A pass is repeated no sooner than after this many times its duration. */
+/** After a pass over the waiting dead letters, the next starts no sooner than this many times its duration. */
 const REST = 5;
 
 /** One pass over the letters that wait in a queue at its start. */
@@ -24,7 +24,7 @@ interface Pass {
   /** The topology's change count. */
   readonly changes: number;
   readonly began: number;
-  /** The numbers of the last letter that it has looked at, and of the last one that it will. */
+  /** The numbers of the last dead letter that the pass has looked at, and of the last one that it will. */
   after: number;
   end: number;
   busyMs: number;

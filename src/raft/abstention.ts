@@ -97,7 +97,7 @@ export class Abstention {
     if (!this.isAbstaining && outbox.term > 0) outbox.setState({ ...outbox.state, forgot: outbox.term });
   }
 
-  /** Called at the start, and after each change of a follower's log. */
+  /** Starts abstaining if the log's last epoch is unknown. Called at the start, and after each change of a follower's log. */
   markIfEpochUnknown(): void {
     if (isEpochUnknown(this.#parts.log)) this.mark();
   }
@@ -131,7 +131,7 @@ export class Abstention {
     this.#recoverTo = recovery.end;
   }
 
-  /** @param verified up to here our log equals the leader's */
+  /** @param verified the offset up to which our log equals the leader's */
   recoverIfWhole(verified: number): void {
     if (!this.isAbstaining || this.#recoverTo < 0 || isEpochUnknown(this.#parts.log)) return;
     if (Math.min(verified, this.#parts.cursors.durable) >= this.#recoverTo) this.end();

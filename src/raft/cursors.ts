@@ -10,7 +10,7 @@ import type { LogProgress } from './types.js';
 
 export class Cursors {
   #generation: number;
-  /** Reports of an earlier generation are about bytes that are gone. */
+  /** Reports from a generation below this one describe truncated bytes. */
   #generationMin: number;
   #written: number;
   #durable: number;

@@ -30,7 +30,7 @@ export class ElectionTimer {
     this.#timeout = 0;
   }
 
-  /** True when the timeout has passed. */
+  /** Advances the timer, and returns true when the timeout has passed. */
   tick(): boolean {
     this.#elapsed++;
     return this.#elapsed >= this.#timeout;

@@ -255,7 +255,7 @@ export class Following {
 type AppendPlan =
   /** The record before `start` is missing or differs. */
   | { readonly fits: false; readonly hint: EpochEnd }
-  /** Cut at `truncateTo` and store the batches from `from` on; −1: nothing to do. */
+  /** Truncate at `truncateTo` and store the batches from offset `from` on; −1 skips the respective step. */
   | { readonly fits: true; readonly truncateTo: number; readonly from: number };
 
 /**

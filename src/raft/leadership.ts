@@ -72,7 +72,7 @@ export class Leadership {
   constructor(host: LeadershipHost, options: LeadershipOptions) {
     this.#host = host;
     this.#options = options;
-    // Not `...host`: V8 gives each such copy a hidden class of its own, and a thousand groups then miss every inline cache.
+    // Do not spread `host`: V8 gives each such copy a hidden class of its own, and a thousand groups then miss every inline cache.
     const { self, term, log, configurations, highWatermark, send } = host;
     const readRound = (): number => this.#reads.round;
     this.#replication = new Replication({ self, term, log, configurations, highWatermark, send, readRound }, options);
@@ -223,7 +223,7 @@ export class Leadership {
     return this.#transfer !== undefined;
   }
 
-  /** @returns the reason if it is refused */
+  /** @returns the reason if the transfer is refused */
   transferTo(target: Member): string | undefined {
     const { configurations, self } = this.#host;
     if (sameMember(target, self)) return 'this node is already the leader';

@@ -48,7 +48,7 @@ export class MembershipChange {
     this.#host = host;
   }
 
-  /** @returns the reason if it is refused */
+  /** @returns the reason if the change is refused */
   request(proposed: ProposedMembership): string | undefined {
     const { configurations, log, electionTicks } = this.#host;
     const { current } = configurations;

@@ -73,7 +73,7 @@ export class Outbox {
     this.#held.push({ message, version: this.#version });
   }
 
-  /** `state` and everything before it is on disk: releases what waited for it. */
+  /** Called when `state` and all earlier hard states are on disk. Releases the messages that waited for them. */
   durable(state: HardState): void {
     const at = this.#issued.findLastIndex((issued) => same(issued.state, state));
     invariant(at >= 0, () => `hard state of term ${state.term} became durable but was never issued`);
@@ -112,7 +112,10 @@ function same(a: HardState, b: HardState): boolean {
   return a.term === b.term && a.vote === b.vote && a.forgot === b.forgot;
 }
 
-/** A later answer or request of the same kind says all that the earlier one did; rejections answer a request each. */
+/**
+ * Whether a later message makes an earlier one redundant. It does if both are of the same kind, except for rejections, which each answer
+ * one request.
+ */
 function supersedes(later: Message, earlier: Message): boolean {
   if (!sameMember(later.to, earlier.to) || later.type !== earlier.type) return false;
   return later.type !== 'append-reply' || (later.rejectedStart < 0 && (earlier as typeof later).rejectedStart < 0);

@@ -62,7 +62,7 @@ export class Output {
     invariant(this.#writes === undefined, () => 'the core was called before the writes of ready() were performed');
   }
 
-  /** @returns undefined: there is nothing to do */
+  /** @returns undefined if the driver has nothing to do */
   take({ role, term, leader, highWatermark, membership, isAbstaining }: Standing): Ready | undefined {
     const told = this.#told;
     const isCommitted = highWatermark !== this.#highWatermark;

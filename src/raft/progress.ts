@@ -32,7 +32,7 @@ export class Inflight {
   readonly #budget: InflightBudget | undefined;
   #messages = 0;
   #bytes = 0;
-  /** Most groups have one message in flight at a time: the oldest needs no object. */
+  /** The oldest in-flight message is kept in plain fields, since most groups have only one at a time. */
   #oldestEnd = 0;
   #oldestBytes = 0;
   readonly #later: { readonly end: number; readonly bytes: number }[] = [];
@@ -117,7 +117,7 @@ export class Progress {
   active = false;
   /** The follower acknowledged an append since its last heartbeat reply, so no check for lost messages is needed. */
   acknowledged = false;
-  /** As of the last beat, node heartbeats replace this group's heartbeats while the follower owes no reply. */
+  /** Whether, as of the last heartbeat interval, node-level heartbeats replace this group's heartbeats while the follower owes no reply. */
   isSpokenFor = false;
   /** Heartbeat intervals for which an acknowledgement has been outstanding. */
   owedBeats = 0;

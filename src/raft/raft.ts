@@ -143,7 +143,7 @@ export class Raft {
     return this.#outbox.term;
   }
 
-  /** 0: unknown. */
+  /** The id of the known leader; 0 if unknown. */
   get leader(): NodeId {
     return this.#roles.leader?.id ?? 0;
   }
@@ -265,7 +265,7 @@ export class Raft {
     this.#follower.onProgress(this.#roles.leader);
   }
 
-  /** `state` is on disk, and so is every one before it. */
+  /** Reports that `state`, and every hard state before it, is on disk. */
   hardStateDurable(state: HardState): void {
     this.#enter();
     this.#outbox.durable(state);
@@ -323,7 +323,7 @@ export class Raft {
     this.#leadership?.holdCommits(isHeld);
   }
 
-  /** Something that this node acknowledged is gone: it abstains until it holds a leader's whole log again. */
+  /** Reports that this node has lost data that it acknowledged. It abstains until it holds a leader's whole log again. */
   forget(): void {
     this.#enter();
     if (this.role !== 'follower') this.#roles.becomeFollower(this.term);

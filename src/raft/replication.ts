@@ -60,7 +60,7 @@ export class Replication {
   readonly #host: ReplicationHost;
   readonly #options: ReplicationOptions;
   #peers: Progress[] = [];
-  /** One list per set that must have a majority. */
+  /** The voters, as one list for each set that must have a majority. */
   #sets: readonly (readonly Counted[])[] = [];
 
   constructor(host: ReplicationHost, options: ReplicationOptions) {
@@ -87,7 +87,10 @@ export class Replication {
     return this.#peers.map((peer) => peer.status(isVoter(current, peer.member)));
   }
 
-  /** The followers, if there are any, node heartbeats cover all of them, and all committed records have been sent to them. */
+  /**
+   * The followers, if the fast path applies: there is at least one, node heartbeats cover all of them, and all committed records have
+   * been sent to them.
+   */
   get steadyPeers(): readonly Progress[] | undefined {
     for (const { isSpokenFor, state, abstaining, cautious, next } of this.#peers) {
       if (!isSpokenFor || state !== 'replicate' || abstaining || cautious) return undefined;
@@ -229,7 +232,7 @@ export class Replication {
     const peer = this.#heard(reply.from);
     if (peer === undefined) return;
     peer.active = true;
-    // The stored cursors date from its abstention, so the follower counts only from its next acknowledgement.
+    // The stored cursors date from the follower's abstention, so it counts only from its next acknowledgement.
     const hasRecovered = peer.abstaining && !reply.abstaining;
     peer.abstaining ||= reply.abstaining;
     peer.readRound = Math.max(peer.readRound, reply.round);
@@ -327,8 +330,8 @@ export class Replication {
       peer.sent(span.end, span.bytes);
       this.#append(peer, start, span.bytes);
     }
-    // Nothing will carry the high watermark to a follower that has everything, so it is told at once; or after a whole beat
-    // without appends, if node heartbeats cover it. While something is in flight, its acknowledgement triggers this again.
+    // No append will carry the high watermark to a caught-up follower, so send it now, or, if node heartbeats cover the follower, after a
+    // heartbeat interval without appends. While a message is in flight, its acknowledgement triggers this again.
     if (peer.isSpokenFor) return;
     const told = Math.min(this.#host.highWatermark(), peer.match);
     if (peer.inflight.messages === 0 && peer.sentHighWatermark < told) this.#heartbeat(peer);

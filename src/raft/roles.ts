@@ -52,9 +52,12 @@ export class Roles {
   readonly #timer: ElectionTimer;
   readonly #electionTicks: number;
   #leader: Member | undefined;
-  /** Set from `leaderGone` or `onOutdated` until a leader speaks, the term ends, or this node gives way to another one. */
+  /**
+   * The early election in progress. Set from `leaderGone` or `onOutdated` until a leader is heard, the term ends, or this node gives way
+   * to another one.
+   */
   #early: EarlyElection | undefined;
-  /** At most one of these two is set; a follower has neither. */
+  /** At most one of the candidacy and the leadership is set; a follower has neither. */
   #candidacy: Candidacy | undefined;
   #leadership: Leadership | undefined;
 
@@ -108,7 +111,7 @@ export class Roles {
       this.#leadership.gone(id);
       return;
     }
-    // Our candidate counts like a leader: it has deposed the old one, and holds our vote for this term.
+    // Treat the candidate that we voted for like a leader: it has deposed the old one, and holds our vote for this term.
     if ((this.#leader ?? this.#voter.votedFor)?.id !== id) return;
     this.#leader = undefined;
     const { self, configurations } = this.#host;
@@ -120,8 +123,8 @@ export class Roles {
   }
 
   /**
-   * A follower's reply has a higher term. It may have been a candidate that nobody heard before it was killed: then no election is
-   * going on, and this node is the first to know that the group has no leader.
+   * Called when a follower's reply has a higher term. The follower may have been a candidate that nobody heard before it was killed: then
+   * no election is going on, and this node is the first to know that the group has no leader.
    */
   onOutdated(term: number): void {
     const { self, configurations } = this.#host;
@@ -264,7 +267,7 @@ export class Roles {
     return new Candidacy(type, { self, configuration: configurations.current, log, term, led, transfer, send });
   }
 
-  /** Without pre-vote: the leader has chosen us, and our log is as long as its own. */
+  /** Campaigns without a pre-vote: the leader has chosen this node, whose log is as long as the leader's. */
   onTimeoutNow({ from }: TimeoutNow): void {
     const { self, configurations, abstention } = this.#host;
     if (this.role !== 'follower' || !configurations.mayCampaign(self) || !abstention.mayLead) return;
@@ -333,7 +336,7 @@ class Candidacy {
   /** An abstaining replica voted under `longest-log`, so the winner may lack committed records. */
   hasUncleanVote = false;
 
-  /** Asks every other voter. */
+  /** Sends a vote request to every other voter. */
   constructor(type: VoteRequest['type'], parts: CandidacyParts) {
     const { self, configuration, log, term, led, transfer } = parts;
     this.role = type === 'pre-vote' ? 'pre-candidate' : 'candidate';

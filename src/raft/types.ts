@@ -35,17 +35,17 @@ export interface Configuration {
 
 /** Where a configuration stands in the log: the offset of its control batch, which takes one offset. */
 export interface LoggedConfiguration {
-  /** −1 for the initial configuration, which is not in the log. */
+  /** The offset of the configuration's control batch; −1 for the initial configuration, which is not in the log. */
   readonly offset: number;
   readonly configuration: Configuration;
 }
 
-/** Must be durable before any message that depends on it leaves the node (Raft paper, figure 2, "persistent state"). */
+/** Raft's persistent state. It must be durable before any message that depends on it leaves the node (Raft paper, figure 2). */
 export interface HardState {
   readonly term: number;
-  /** 0: no vote in this term. */
+  /** The node voted for in this term; 0 if none. */
   readonly vote: NodeId;
-  /** The term in which this replica lost something that it may have acknowledged (abstention.ts). Missing: it did not. */
+  /** The term in which this replica lost data that it may have acknowledged (abstention.ts). Absent if it lost none. */
   readonly forgot?: number;
 }
 
@@ -57,7 +57,7 @@ export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
  * none.
  */
 export interface EpochEnd {
-  /** −1: none. */
+  /** The epoch; −1 if the log has none that is low enough. */
   readonly epoch: number;
   /** The offset after the epoch's last record. */
   readonly end: number;
@@ -83,8 +83,8 @@ export interface LogSpan {
  */
 export interface LogView {
   /**
-   * Base of the first batch that is kept: where appends to others may begin. At or below the log start; of a log that is
-   * empty, its end.
+   * The base offset of the first retained batch, where appends to followers may begin. It is at or below the log start; for an empty log,
+   * it is the log end.
    */
   readonly start: number;
   /** The first offset that readers see; it may lie inside the batch at `start`. */
@@ -97,7 +97,7 @@ export interface LogView {
   epochAt(offset: number): number;
   /** Where an epoch ended. */
   endForEpoch(epoch: number): EpochEnd;
-  /** The base of the batch that holds `offset` (start ≤ offset < end). Undefined: it is damaged. */
+  /** The base of the batch that holds `offset` (start ≤ offset < end); undefined if the batch is corrupted. */
   baseOf(offset: number): number | undefined;
   /**
    * Whole batches from `start` (a batch boundary), at most `maxBytes` of them but at least one if there is one. Undefined:
@@ -132,14 +132,17 @@ export interface VoteRequest extends MessageBase {
   readonly end: number;
   /** Part of a leadership transfer, so voters grant it even while they hear the leader. */
   readonly transfer: boolean;
-  /** Highest term that the candidate led since it started, or forgot; 0: none. */
+  /** The highest term that the candidate has led since it started or last lost data; 0 if none. */
   readonly led: number;
 }
 
 export interface VoteReply extends MessageBase {
   readonly type: 'pre-vote-reply' | 'vote-reply';
   readonly granted: boolean;
-  /** Granted by `longest-log`: the voter forgot, so the candidate may lack what that voter had acknowledged. Votes only. */
+  /**
+   * Set if the vote was granted under `longest-log`: the voter may have lost data, so the candidate may lack what that voter had
+   * acknowledged. Not used for pre-votes.
+   */
   readonly unclean?: true;
 }
 
@@ -153,7 +156,7 @@ export interface AppendRequest extends MessageBase {
   readonly prevEpoch: number;
   readonly end: number;
   readonly bytes: number;
-  /** Empty when the core emits the message. */
+  /** The batches in the span. Empty when the core emits the message. */
   readonly batches: readonly BatchSpan[];
   readonly highWatermark: number;
   /** @see Heartbeat.counted */
@@ -168,7 +171,10 @@ export interface AppendReply extends MessageBase {
   readonly rejectedStart: number;
   /** For a rejection: the follower's last epoch ≤ prevEpoch and its end. Otherwise { epoch: −1, end: 0 }. */
   readonly hint: EpochEnd;
-  /** min(cursor, end verified by appends of this term), 0 before the first of them; monotone within (term, generation). */
+  /**
+   * The follower's cursor, capped at the end verified by this term's appends, and 0 before the first of them. It never decreases within a
+   * (term, generation).
+   */
   readonly written: number;
   readonly durable: number;
   /** The follower's truncation generation. */
@@ -197,7 +203,7 @@ export interface Recovery {
   readonly end: number;
 }
 
-/** Keeps check-quorum alive, and lets the leader find out what was lost on the way. */
+/** The reply to a heartbeat. It keeps check-quorum alive, and lets the leader detect lost messages. */
 export interface HeartbeatReply extends MessageBase {
   readonly type: 'heartbeat-reply';
   /** Echoes the heartbeat's round. */
@@ -242,8 +248,8 @@ export type LogWrite =
   /** Remove everything from `to` on (a batch boundary, never below the high watermark). */
   | { readonly type: 'truncate'; readonly to: number }
   /**
-   * Empty the log, whatever it holds: it starts and ends at `logStart` now, inside a batch perhaps. What it says of
-   * epochs and configurations begins with the ones given. An append may follow whose first batch begins below that.
+   * Empty the log, whatever it holds: it now starts and ends at `logStart`, perhaps inside a batch. Its epoch and configuration histories
+   * restart with the given values. An append may follow whose first batch begins below `logStart`.
    */
   | {
       readonly type: 'reset';
@@ -270,10 +276,10 @@ export type LogWrite =
  */
 export interface Ready {
   readonly writes: readonly LogWrite[];
-  /** Replaces every earlier one; states become durable in the order they are given. */
+  /** The hard state to persist, which replaces every earlier one. States become durable in the order in which they are given. */
   readonly hardState?: HardState | undefined;
   readonly messages: readonly Message[];
-  /** Never above the end of the log once `writes` are done. */
+  /** The new high watermark. It is never above the end of the log once `writes` are done. */
   readonly highWatermark?: number | undefined;
   /** Present when role, term or known leader changed. `leader` 0: unknown. */
   readonly leadership?: { readonly role: Role; readonly term: number; readonly leader: NodeId } | undefined;
@@ -340,7 +346,7 @@ export interface PeerStatus {
 
 /** One group's handle on the in-flight limit that all groups share for a peer node. */
 export interface InflightBudget {
-  /** After false, the driver calls `Raft.accepted` when there is room. */
+  /** Whether a message of this size may be sent. After a false result, the driver calls `Raft.accepted` when there is room. */
   hasRoomFor(bytes: number): boolean;
   /** Negative amounts release acknowledged or abandoned messages. */
   add(messages: number, bytes: number): void;
@@ -353,9 +359,9 @@ export interface RaftOptions {
    * initial configuration is that of a replica which does not know yet who the voters are: it only follows.
    */
   readonly configurations: readonly LoggedConfiguration[];
-  /** State found at start. */
+  /** The hard state recovered at start-up. */
   readonly hardState: HardState;
-  /** Floor of the high watermark found at start. */
+  /** A lower bound on the high watermark, recovered at start-up. */
   readonly highWatermark: number;
   readonly progress: LogProgress;
   readonly log: LogView;
@@ -381,6 +387,6 @@ export interface RaftOptions {
   readonly speaksFor?: (follower: Member) => boolean;
   /** Bytes of one append message, unless one batch is larger. */
   readonly maxAppendBytes: number;
-  /** Uniform in [0, 1). The only source of randomness. */
+  /** Returns a uniform random number in [0, 1). The core's only source of randomness. */
   readonly random: () => number;
 }

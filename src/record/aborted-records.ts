@@ -29,7 +29,7 @@ export function withMarkers<T extends { readonly lastOffset: number }>(
   if (aborted.length === 0) return aborted;
   const gaps: (readonly [first: number, last: number])[] = [];
   for (const view of views) {
-    // A corrupted header is for the reader to report.
+    // Tolerate a corrupted header here: the reader will report it.
     for (
       let at = 0;
       at + BATCH_HEADER_BYTES <= view.length;

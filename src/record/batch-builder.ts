@@ -28,7 +28,7 @@ const INITIAL_BYTES = 1024;
 const COPY_OUT_BYTES = 4096;
 /** A buffer up to this size stays with the builder after `finishInPlace`. */
 const KEPT_BYTES = 4 * 1024 * 1024;
-/** Sizes are i32 in the header. The real limit is the log's maxBatchBytes. */
+/** The largest batch size that the header's i32 field can hold. The real limit is the log's maxBatchBytes. */
 const MAX_BYTES = 0x7fff_ffff;
 /** Upper bound of a record's parts besides key, value and headers: six varints and the attributes. */
 const RECORD_OVERHEAD_BYTES = 48;
@@ -62,7 +62,7 @@ export class BatchBuilder {
     this.#buffers = options.buffers;
   }
 
-  /** Records so far. */
+  /** The number of records appended so far. */
   get count(): number {
     return this.#count;
   }
@@ -191,8 +191,8 @@ export class BatchBuilder {
   }
 
   /**
-   * Completes an uncompressed batch as `finish` does, in the builder's own buffer, which is used again: the batch is there
-   * until the next `append`, for a caller that copies it at once.
+   * Completes an uncompressed batch as `finish` does, but in the builder's own buffer. The batch is valid only until the next `append`,
+   * so the caller must copy it at once.
    * @throws VarveError INVALID_ARGUMENT as `finish` does
    */
   finishInPlace(producer?: BatchProducer): Buffer {

@@ -29,11 +29,11 @@ export interface BatchHeaderFields {
   readonly epoch: number;
   readonly attributes: number;
   readonly lastOffsetDelta: number;
-  /** −1: none. */
+  /** The batch's base timestamp; −1 for none. */
   readonly baseTimestamp: number;
   readonly maxTimestamp: number;
   readonly recordCount: number;
-  /** Default: none. */
+  /** The producer fields. Default: no producer. */
   readonly producer:
     | { readonly producerId: number; readonly producerEpoch: number; readonly baseSequence: number }
     | undefined;

@@ -5,7 +5,7 @@ import { checkOptionNames, invalid } from '../arguments.js';
 export interface BatchProducer {
   /** The producer id: at least 0, and unique to one producer. */
   readonly producerId: number;
-  /** From 0 to 32767. A higher one fences the producer's earlier incarnations, and its sequences start at 0 again. */
+  /** The producer epoch, from 0 to 32767. A higher one fences the producer's earlier incarnations, and its sequences start at 0 again. */
   readonly producerEpoch: number;
   /**
    * Sequence of the batch's first record, from 0 to 2^31 − 1: that of the batch before plus its number of records, and 0

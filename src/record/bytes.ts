@@ -14,7 +14,7 @@ export class Views {
   #memory!: ArrayBufferLike;
   #byteOffset = 0;
 
-  /** The range is not checked. @param length −1: null */
+  /** Makes a view, without checking the range. @param length the view's length; −1 gives null */
   of(bytes: Buffer, start: number, length: number): Buffer | null {
     if (length < 0) return null;
     if (bytes !== this.#bytes) {

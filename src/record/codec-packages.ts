@@ -5,7 +5,7 @@ import type { Compression } from './types.js';
 
 const failures = new Map<Compression, { readonly name: string; readonly cause: unknown }>();
 
-/** Undefined if the package does not load, which `checkCodecPackage` then reports. */
+/** Loads a codec's package; undefined if it does not load, which `checkCodecPackage` then reports. */
 function load(compression: Compression, name: string): unknown {
   try {
     return requireNative(name);

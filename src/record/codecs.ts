@@ -29,7 +29,7 @@ export interface Codec {
   decompressSync(packed: Buffer, limits: DecompressionLimits): Buffer;
 }
 
-/** Zstandard's own default: beyond it time grows much faster than the gain. */
+/** Zstandard's default level. At higher levels the time grows much faster than the gain. */
 const ZSTD_LEVEL = 3;
 const GUNZIP_CHUNK_BYTES = 64 * 1024;
 
@@ -123,7 +123,7 @@ function nodeZstd(library: NodeZstd): Codec {
 function addonZstd(library: ReturnType<typeof loadZstd>): Codec {
   const encoder = library && new library.Encoder(ZSTD_LEVEL);
   const decoder = library && new library.Decoder();
-  // The library takes no bound; `checkZstdFrame` keeps the output within one block of it.
+  // The library has no output limit; `checkZstdFrame` keeps the output within one block of ours.
   const bounded = (plain: Buffer, packed: Buffer, limits: DecompressionLimits): Buffer => {
     const boundBytes = outputBoundBytes(limits, packed.length);
     if (plain.length > boundBytes) throw outputTooLarge('zstd', packed.length, boundBytes);

@@ -48,16 +48,19 @@ const INT64_BYTES = 8;
 export interface ControlRecord {
   readonly offset: number;
   readonly timestamp: number;
-  /** ControlKind for ours; anything for batches that other programs wrote. */
+  /** The control type: a ControlKind for Varve's batches, and any value for batches that other programs wrote. */
   readonly type: number;
   readonly value: Buffer;
-  /** Set for a hidden batch. */
+  /** The number of hidden batches before this one. Set only for a hidden batch. */
   readonly stamp?: number;
-  /** Any headers besides the stamp. */
+  /** The record's headers, except the one that holds `stamp`. */
   readonly headers?: readonly Header[];
 }
 
-/** A whole control batch with its offset and epoch. @param stamp hides it from clients */
+/**
+ * Encodes a whole control batch with its offset and epoch.
+ * @param stamp the number of hidden batches before it; if given, the batch is hidden from clients
+ */
 export function encodeControlBatch(
   type: number,
   value: Uint8Array,
@@ -109,7 +112,7 @@ export function isRaftBatchAt(buf: Buffer, pos: number): boolean {
   return isControlAt(buf, pos) && !hasProducerAt(buf, pos);
 }
 
-/** The stamp of the batch at `pos`; undefined if it is not a hidden control batch. */
+/** The stamp (number of earlier hidden batches) of the batch at `pos`; undefined if it is not a hidden control batch. */
 export function stampAt(buf: Buffer, pos: number): number | undefined {
   if (!isRaftBatchAt(buf, pos)) return undefined;
   try {
@@ -159,7 +162,7 @@ export function deletesAllBefore(buf: Buffer, pos: number): boolean {
   try {
     return isControlAt(buf, pos) && decodeLogStart(buf, pos) === baseOffsetAt(buf, pos);
   } catch {
-    // A foreign control batch.
+    // Another program wrote this control batch.
     return false;
   }
 }

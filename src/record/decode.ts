@@ -23,9 +23,9 @@ import { checkExtent, checkFields, hasValidCrc } from './validate-batch.js';
 
 /** How record batches are decoded. */
 export interface DecodeOptions {
-  /** Default false. */
+  /** Whether to verify each batch's CRC. Default false. */
   readonly checkCrc?: boolean;
-  /** Records are copies, not views, of what was given. Default false. */
+  /** Whether the records are copies instead of views of the input. Default false. */
   readonly copy?: boolean;
   /** Decompression limits. Omitted fields keep their defaults (64 MiB of output). */
   readonly limits?: Partial<DecompressionLimits>;
@@ -33,7 +33,7 @@ export interface DecodeOptions {
 
 const NAMES: readonly (keyof DecodeOptions)[] = ['checkCrc', 'copy', 'limits'];
 const NO_OPTIONS: DecodeOptions = Object.freeze({});
-/** No size limit of its own: the bytes are in memory already. */
+/** Decoding imposes no batch size limit, since the bytes are in memory already. */
 const ANY_SIZE = Number.MAX_SAFE_INTEGER;
 
 /** Where the records of a batch lie once they are uncompressed. */

@@ -10,9 +10,9 @@ import type { Compression } from './types.js';
 
 /** Limits on the output of decompression. */
 export interface DecompressionLimits {
-  /** Bytes after decompression. Default 64 MiB. */
+  /** The most bytes after decompression. Default 64 MiB. */
   readonly maxBytes: number;
-  /** Output ÷ input. Default 1000. */
+  /** The highest ratio of output size to input size. Default 1000. */
   readonly maxRatio: number;
   /** Outputs up to this size are allowed whatever their ratio. Default 8 MiB. */
   readonly ratioFreeBytes: number;

@@ -29,14 +29,14 @@ const STORED_BIT = 0x8000_0000;
 
 const WRITTEN_HEADER_BYTES = 15;
 const PREFIX_BYTES = 4;
-/** No LZ4 block expands more than this (255 bytes per extra length byte), … */
+/** No LZ4 block expands by more than this factor (255 bytes per extra length byte), apart from BLOCK_SLACK_BYTES. */
 const MAX_BLOCK_RATIO = 255;
-/** … but for a last few bytes. */
+/** The few bytes by which an LZ4 block's output may exceed MAX_BLOCK_RATIO. */
 const BLOCK_SLACK_BYTES = 64;
 /** Blocks below this size are not worth a trip to another thread. */
 const SYNC_BLOCK_BYTES = 4096;
 
-/** Block sizes by their number in BD. */
+/** The maximum block sizes, by their code in the frame's BD byte. */
 const BLOCK_BYTES: ReadonlyMap<number, number> = new Map([
   [4, 64 * 1024],
   [5, 256 * 1024],

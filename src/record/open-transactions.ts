@@ -16,7 +16,7 @@ export class OpenTransactions {
     this.producerIds = new Set(producerIds);
   }
 
-  /** Takes the next batch. @returns false if it breaks the invariant */
+  /** Tracks the next batch. @returns false if it breaks the invariant of this class */
   add(buf: Buffer, pos: number): boolean {
     if (!hasProducerAt(buf, pos)) return this.producerIds.size === 0 || !hasRemovedMarkersAt(buf, pos);
     if (isControlAt(buf, pos)) this.producerIds.delete(producerIdAt(buf, pos));

@@ -29,7 +29,7 @@ import { noteValidRecords } from './validate-records.js';
 
 export interface Recompression {
   readonly compression: Compression;
-  /** Applies to a batch both before and after. */
+  /** The batch size limit, which applies both before and after recompression. */
   readonly maxBatchBytes: number;
   readonly maxRunBytes: number;
   readonly needsKeys: boolean;

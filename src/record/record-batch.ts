@@ -63,7 +63,7 @@ export const CONTROL_BIT = 0x20;
 export const DELETE_HORIZON_BIT = 0x40;
 
 const TWO_32 = 0x1_0000_0000;
-/** High halves of ±2^53. */
+/** The magnitude of the high 32 bits of ±2^53, the limit of safe integers. */
 const HIGH_LIMIT = 0x20_0000;
 
 /** The fields of a record batch's header. */
@@ -82,7 +82,7 @@ export interface BatchHeader {
   readonly lastOffsetDelta: number;
   readonly baseTimestamp: number;
   readonly maxTimestamp: number;
-  /** −1: none. */
+  /** The producer id; −1 if there is none. */
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly baseSequence: number;
@@ -196,7 +196,7 @@ export function hasProducerAt(buf: Buffer, pos: number): boolean {
   return buf[pos + PRODUCER_ID_AT]! < 0x80;
 }
 
-/** −1: none. */
+/** The batch's producer id; −1 if there is none. */
 export function producerIdAt(buf: Buffer, pos: number): number {
   return readSafeInt64(buf, pos + PRODUCER_ID_AT, 'producer id');
 }

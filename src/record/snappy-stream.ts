@@ -17,7 +17,7 @@ const MAGIC_BYTES = 8;
 const COMPATIBLE_AT = 12;
 /** Snappy itself works in pieces of this size: larger blocks gain nothing. */
 const BLOCK_BYTES = 64 * 1024;
-/** Snappy's best case is a copy of 64 bytes named by 3. */
+/** Snappy's highest compression ratio: a copy of 64 bytes encoded in 3. */
 const MAX_RATIO = 22;
 /** Blocks below this size are not worth a trip to another thread. */
 const SYNC_BLOCK_BYTES = 4096;

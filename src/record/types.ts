@@ -3,7 +3,7 @@
  */
 export const COMPRESSIONS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const;
 
-/** Position in this list = the codec's number in the batch attributes. */
+/** A compression codec. Its position in COMPRESSIONS is its number in the batch attributes. */
 export type Compression = (typeof COMPRESSIONS)[number];
 
 /** A header of a record. */
@@ -18,18 +18,18 @@ export interface RecordInput {
   readonly key?: Uint8Array | string | null;
   readonly value?: Uint8Array | string | null;
   readonly headers?: readonly Header[];
-  /** Milliseconds since the epoch. Default: now. */
+  /** The record's timestamp, in milliseconds since the epoch. Default: now. */
   readonly timestamp?: number;
 }
 
 /** A record that was read. */
 export interface Record {
   readonly offset: number;
-  /** Milliseconds since 1970: the one that the producer gave. */
+  /** The timestamp that the producer gave, in milliseconds since 1970. */
   readonly timestamp: number;
-  /** Null: none. */
+  /** The record's key; null if it has none. */
   readonly key: Buffer | null;
-  /** Null: none; in a compacted log the key is deleted by it. */
+  /** The record's value; null if it has none, which in a compacted log deletes the key. */
   readonly value: Buffer | null;
   readonly headers: readonly Header[];
 }

@@ -127,7 +127,7 @@ export function checkStructure(buf: Buffer, pos: number, limit: number, maxBatch
   return size;
 }
 
-/** What must be right before its CRC can be computed: that it is a batch, and where it ends. Returns its size. */
+/** Checks what must be right before a CRC can be computed: that a batch lies at `pos`, and where it ends. Returns its size. */
 export function checkExtent(buf: Buffer, pos: number, limit: number, maxBatchBytes: number): number {
   if (limit > buf.length) {
     throw new VarveError(
@@ -173,7 +173,7 @@ export function checkFields(buf: Buffer, pos: number): void {
   if (compressionOf(codec) === undefined) {
     throw new VarveError('UNSUPPORTED_CODEC', `record batch at position ${pos}: compression codec ${codec} is unknown`);
   }
-  // Called only for their range checks.
+  // These accessors are called only for their range checks.
   baseTimestampAt(buf, pos);
   maxTimestampAt(buf, pos);
   if (hasProducerAt(buf, pos)) producerIdAt(buf, pos);

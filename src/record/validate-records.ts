@@ -28,7 +28,7 @@ import {
 import { visitRecords } from './record-visitor.js';
 import { validateProducedBatch } from './validate-batch.js';
 
-/** The decoder is many times slower than `walkRecords`, and runs on the event loop. */
+/** The most records that are decoded to explain a fault. The decoder is many times slower than `walkRecords`, and runs on the event loop. */
 const MAX_DESCRIBED_RECORDS = 1_000_000;
 
 /** Runs that this process has built from validated records, and whether each record is known to have a key. */
@@ -70,7 +70,7 @@ export function validateRecords(buf: Buffer, start: number, end: number, needsKe
   }
 }
 
-/** `walkRecords` only says no; the decoder can say why. */
+/** Explains an invalid batch by decoding it, since `walkRecords` gives no reason. */
 function describeFault(givenHeader: Buffer, records: Buffer, needsKeys: boolean): string {
   const header = Buffer.from(givenHeader);
   stampBatch(header, 0, 0, 0);

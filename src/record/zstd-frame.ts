@@ -14,7 +14,7 @@ import { type DecompressionLimits, outputBoundBytes, outputTooLarge, undecodable
 
 const MAGIC = 0xfd2fb528;
 const BLOCK_MAX_BYTES = 128 * 1024;
-/** What level 22 declares for a stream of unknown size, and the most that libzstd decodes by default. */
+/** The largest window: what zstd level 22 declares for a stream of unknown size, and the most that libzstd decodes by default. */
 const WINDOW_MAX_BYTES = 128 * 1024 * 1024;
 
 /**
@@ -47,7 +47,7 @@ export function checkZstdFrame(packed: Buffer, limits: DecompressionLimits): num
     const isCompressed = type === 2;
     const isRepeated = type === 1;
     mostBytes += isCompressed ? blockMaxBytes : size;
-    // One block more than the bound is let pass, since the last compressed block seldom becomes its most.
+    // Allow one block more than the limit, since the last compressed block seldom expands to its maximum.
     if (mostBytes > boundBytes + BLOCK_MAX_BYTES) throw outputTooLarge('zstd', packed.length, boundBytes);
     const dataBytes = isRepeated ? 1 : size;
     need(packed, pos, dataBytes);

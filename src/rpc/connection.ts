@@ -34,7 +34,7 @@ export interface ConnectionOptions {
   /** The connection is closed when nothing was sent or received for so long. 0 (default): never. */
   readonly idleMs?: number;
   readonly scheduler?: WriteScheduler;
-  /** Default: `systemEnvironment`. */
+  /** The source of time and timers. Default: `systemEnvironment`. */
   readonly environment?: Environment;
   /** When given, header and body of a frame are only valid until `onFrame` returns. Not for a side that awaits replies. */
   readonly frameMemory?: FrameMemory;
@@ -44,11 +44,11 @@ export interface ConnectionOptions {
 
 /** Why reading is stopped; several reasons may hold at once. */
 export const Hold = {
-  /** Replies wait for the kernel. */
+  /** Reading pauses because replies are waiting for the kernel to take them. */
   Outgoing: 1,
   /** Reading pauses because the unanswered requests hold too many bytes. */
   InFlight: 2,
-  /** The store accepts nothing at present. */
+  /** Reading pauses because the store is throttling appends. */
   Throttled: 4,
   /** Other clients' frames have used up the memory for the incoming frame. */
   FrameRoom: 8,
@@ -81,11 +81,11 @@ const MERGE_BELOW_BYTES = 2048;
 const LINGER_MS = 1000;
 
 export class Connection {
-  /** Requests and one-way frames of the peer. Must not throw; a VarveError that it throws closes the connection. */
+  /** Called for the peer's requests and one-way frames. Must not throw; a VarveError that it throws closes the connection. */
   onFrame: ((frame: Frame) => void) | undefined;
-  /** Once, when the connection has ended. `error` says why; CLOSED when this side asked for it. */
+  /** Called once, when the connection has ended. `error` says why; it is CLOSED when this side asked for it. */
   onClose: ((error: VarveError) => void) | undefined;
-  /** `writable` became true again. */
+  /** Called when `writable` becomes true again. */
   onWritable: (() => void) | undefined;
   /**
    * Set by a side that only answers: it stops reading while it is not `writable`, so that replies to somebody who doesn't
@@ -194,7 +194,7 @@ export class Connection {
     return this.#bytesOut;
   }
 
-  /** Lifts the small limit that holds before the handshake; what follows it is sealed (frame.ts) between nodes only. */
+  /** Marks the handshake as done, which lifts the small frame limit. Between nodes, later frames carry a header checksum (frame.ts). */
   handshaken(isBetweenNodes: boolean): void {
     this.#decoder.maxFrameBytes = this.#maxFrameBytes;
     this.#decoder.isSealed = isBetweenNodes;
@@ -444,7 +444,7 @@ export class Connection {
       this.#pending.delete(frame.correlationId);
       pending.done(undefined, header, frame.body);
     } else if (REPLIES.has(frame.type)) {
-      // The answer to a request that was given up: its deadline had passed.
+      // This is the reply to a request that has already timed out.
     } else if (this.onFrame !== undefined) {
       this.onFrame(frame);
     } else {
@@ -523,9 +523,9 @@ function mergeSmall(buffers: readonly Buffer[]): readonly Buffer[] {
 const MAX_MESSAGE_CHARS = 2000;
 
 /**
- * The Error frame: code and message of a VarveError, as one side tells the other.
+ * Encodes the header of an Error frame: the code and message of a VarveError.
  *
- * Messages quote what the peer sent: an answer must fit its frame whatever that was.
+ * Messages may quote what the peer sent, and must fit the frame whatever that was.
  */
 function errorHeader({ code, message }: VarveError): readonly unknown[] {
   return [code, message.length <= MAX_MESSAGE_CHARS ? message : `${message.slice(0, MAX_MESSAGE_CHARS)} …`];

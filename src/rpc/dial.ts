@@ -20,19 +20,19 @@ export interface DialOptions {
   readonly host: string;
   readonly port: number;
   readonly handshake: Handshake;
-  /** When given, another node there is refused: WRONG_NODE. */
+  /** The id of the node expected at this address. If given, any other node is refused with WRONG_NODE. */
   readonly expectNodeId?: number;
   /** The timeout for connecting and the handshake together. Default 5,000 ms. */
   readonly timeoutMs?: number;
   readonly connection?: ConnectionOptions;
-  /** Default: TCP. */
+  /** The transport to connect with. Default: TCP. */
   readonly transport?: Pick<Transport, 'connect'>;
   /**
    * Called with the result before any frame that follows the handshake is delivered (it may have come in the same packet): set
    * `onFrame` here to receive frames other than replies.
    */
   readonly onOpen?: (dialled: Dialled) => void;
-  /** Gives up: the promise rejects with CLOSED. */
+  /** Aborts the attempt: the promise rejects with CLOSED. */
   readonly signal?: AbortSignal;
 }
 

@@ -3,7 +3,7 @@
  * its keywords and its escapes, so the name is read from the DER encoding, which TLS has already parsed.
  */
 
-/** By the hexadecimal contents of the OID. Other attributes are written as `OID=#DER`. */
+/** Attribute keywords, by the hexadecimal contents of their OID. Other attributes are written as `OID=#DER`. */
 const KEYWORDS: Readonly<Record<string, string>> = {
   '550403': 'CN',
   '550406': 'C',
@@ -16,7 +16,7 @@ const KEYWORDS: Readonly<Record<string, string>> = {
   '0992268993f22c640119': 'DC',
 };
 
-/** By the tag of each ASN.1 string type. */
+/** Text encodings, by the tag of each ASN.1 string type. */
 const ENCODINGS: Readonly<Record<number, 'utf8' | 'latin1' | 'utf16be'>> = {
   12: 'utf8',
   19: 'latin1',
@@ -33,7 +33,7 @@ interface Element {
   readonly encoded: Buffer;
 }
 
-/** @returns such as `CN=orders,OU=Shop,O=Example`; undefined if the subject is empty or not in DER */
+/** @returns a name such as `CN=orders,OU=Shop,O=Example`; undefined if the subject is empty or not in DER */
 export function distinguishedName(certificate: Buffer): string | undefined {
   try {
     const [signed] = elementsOf(elementsOf(certificate)[0]!.contents);

@@ -22,7 +22,7 @@ export class FrameMemory {
     return buffer;
   }
 
-  /** Gives back what `take` returned. Nobody may look at it any more. */
+  /** Gives back a buffer that `take` returned. It must not be used afterwards. */
   give(buffer: Buffer): void {
     if (this.#keptBytes + buffer.length > KEPT_BYTES) return;
     this.#keptBytes += buffer.length;
@@ -59,7 +59,7 @@ export class FrameRoom {
   readonly #taken = new Map<object, number>();
   readonly #waiting = new Map<object, Waiting>();
 
-  /** @param maxBytes one frame may always be larger than that */
+  /** @param maxBytes the total limit, which a single frame may always exceed */
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
   }
@@ -69,8 +69,8 @@ export class FrameRoom {
   }
 
   /**
-   * Asks for a frame of `bytes`. Small ones always find room: a connection costs as much without them.
-   * @returns whether there is room now; else `onRoom` is called once the frame has it
+   * Reserves memory for a frame of `bytes`. Small frames always get it, since an idle connection costs as much.
+   * @returns whether the memory is reserved now; if not, `onRoom` is called once it is
    */
   take(who: object, bytes: number, onRoom: () => void): boolean {
     if (bytes <= SMALLEST_BYTES) return true;
@@ -83,7 +83,7 @@ export class FrameRoom {
     return false;
   }
 
-  /** The frame is finished, or given up. */
+  /** Releases the reservation when the frame is finished or abandoned. */
   give(who: object): void {
     const wasWaiting = this.#waiting.delete(who);
     const bytes = this.#taken.get(who);

@@ -39,7 +39,7 @@ export interface Frame {
 const packr = new Packr({ useRecords: false });
 const unpackr = new Unpackr({ useRecords: false, structuredClone: false, int64AsType: 'number' });
 
-/** In front of a sealed header: CRC-32C of the prefix and the header after it. */
+/** The size of the checksum in front of a sealed header: the CRC-32C of the prefix and the header. */
 const SEAL_BYTES = 4;
 
 /** msgpackr's RESERVE_START_SPACE: the low byte of the option says how many bytes to leave free before the value. */
@@ -107,7 +107,7 @@ export class FrameDecoder {
   room: FrameRoom | undefined;
   /** Called when the waiting frame has memory. The owner must then call `proceed`. */
   onRoom: (() => void) | undefined;
-  /** Frames handed out. */
+  /** The number of frames decoded so far. */
   frames = 0;
   readonly #onFrame: (frame: Frame) => void;
   readonly #prefix = Buffer.allocUnsafeSlow(FRAME_PREFIX_BYTES);
@@ -267,7 +267,7 @@ export class FrameDecoder {
     });
   }
 
-  /** The header lies at `at`, its seal in front. */
+  /** Verifies the checksum in front of the header at `at`. */
   #checkSeal(prefix: Buffer, prefixAt: number, from: Buffer, at: number, headerBytes: number): void {
     if (!this.isSealed) return;
     const headerAt = at + SEAL_BYTES;

@@ -10,13 +10,13 @@ export type Channel = 'control' | 'data' | 'forward' | 'client';
 
 /** What either side says about itself. */
 export interface Identity {
-  /** Empty for a client that takes any cluster. */
+  /** The cluster's id; empty for a client that accepts any cluster. */
   readonly clusterId: string;
-  /** 0 for clients. */
+  /** The node's id; 0 for clients. */
   readonly nodeId: number;
-  /** Hex; empty for clients. */
+  /** The data directory's id, in hex; empty for clients. */
   readonly directoryId: string;
-  /** New with every start of a process. */
+  /** An id that is new with every start of a process. */
   readonly incarnation: string;
   /** The highest feature level that a node supports. Missing for clients and the oldest nodes. */
   readonly featureLevel?: number | undefined;

@@ -21,9 +21,15 @@ export interface InPlaceSocket extends Socket {
 
 /** The shared read buffer for small frames. */
 const LARGE = Buffer.allocUnsafeSlow(64 * 1024);
-/** After a large frame, for the head of the next, which is copied twice. Node.js takes copies below 4 KiB from a pool. */
+/**
+ * The read buffer after a large frame. It is small because the head of the next frame is copied twice, and Node.js takes copies below 4
+ * KiB from a pool.
+ */
 const SMALL = LARGE.subarray(0, 4000);
-/** Less is not worth a system call of its own: it is read together with the frames after it. */
+/**
+ * The smallest remainder of a frame that is read in place. Less is not worth its own system call, and is read together with the following
+ * frames.
+ */
 const IN_PLACE_BYTES = 24 * 1024;
 
 export function inPlaceSocket(options: SocketConstructorOpts = {}): InPlaceSocket {
@@ -69,7 +75,10 @@ export function readInPlace(accepted: Socket): InPlaceSocket {
   return socket;
 }
 
-/** The server counts a connection until its accepted socket is destroyed. Where it can, this does without that 1.5 KiB object. */
+/**
+ * A server counts a connection until its accepted socket is destroyed. Where possible, this keeps the count right without holding on to
+ * that 1.5 KiB object.
+ */
 function uncount(accepted: Socket): () => void {
   const server = (accepted as { _server?: { _connections?: number; _emitCloseIfDrained?(): void } })._server;
   if (typeof server?._connections !== 'number' || !server._emitCloseIfDrained)

@@ -15,22 +15,22 @@ import { FrameType, MAX_HANDSHAKE_BYTES } from './protocol.js';
 
 export interface ListenerOptions {
   readonly host: string;
-  /** 0: any free port, see `Listener.port`. */
+  /** The port to listen on; 0 picks any free port, see `Listener.port`. */
   readonly port: number;
   /** What the handshake reply says about this side. */
   readonly identity: Identity;
-  /** Throws a VarveError to refuse. A foreign cluster id is refused before it is asked. */
+  /** Decides whether to admit a peer, and throws a VarveError to refuse it. A foreign cluster id is refused before this is called. */
   readonly admit?: (handshake: Handshake) => void;
   /** The owner sets `onFrame` and `onClose` here, before any frame is delivered. `certificate`: undefined without TLS. */
   readonly onConnection: (connection: Connection, handshake: Handshake, certificate?: PeerCertificate) => void;
   readonly connection?: ConnectionOptions;
-  /** Default 5,000 ms. */
+  /** How long a peer has to complete the handshake. Default 5,000 ms. */
   readonly handshakeTimeoutMs?: number;
   /** A peer that takes longer to send one frame is disconnected. Default 30,000 ms. */
   readonly frameTimeoutMs?: number;
-  /** Clients beyond this are refused: OVERLOADED. Default 4096. */
+  /** The most client connections. Further ones are refused with OVERLOADED. Default 4096. */
   readonly maxClients?: number;
-  /** Default: TCP. */
+  /** The transport to listen with. Default: TCP. */
   readonly transport?: Transport;
 }
 

@@ -8,7 +8,7 @@ import { VarveError } from '../errors.js';
 import { MAX_HEADER_BYTES, type Place } from './protocol.js';
 
 export const FIRST_PLACE: Place = ['', 0];
-/** Rows are measured as JSON, which is longer than what is sent. */
+/** The size limit of a page. Rows are measured as JSON, which is longer than what is sent. */
 const PAGE_BYTES = MAX_HEADER_BYTES / 2;
 /** This many of the longest topic names fit a request. */
 const MAX_NAMES = 4000;

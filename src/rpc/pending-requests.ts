@@ -45,7 +45,7 @@ export class PendingRequests {
   readonly #pending = new Map<number, PendingRequest>();
   #lastId = 0;
   #sweep: Timer | undefined;
-  /** Infinity: no deadline is waited for. */
+  /** When the next deadline check is due; Infinity if no request has a deadline. */
   #sweepAt = Infinity;
 
   constructor(environment: Environment, remote: string) {
@@ -65,7 +65,7 @@ export class PendingRequests {
     return this.#lastId;
   }
 
-  /** @param timeoutMs 0: no deadline */
+  /** @param timeoutMs the request's timeout; 0 for no deadline */
   add(id: number, type: number, frame: number, timeoutMs: number, done: ReplyCallback): void {
     const now = timeoutMs > 0 ? this.#environment.monotonic() : 0;
     const deadline = timeoutMs > 0 ? now + timeoutMs : Infinity;
@@ -81,7 +81,7 @@ export class PendingRequests {
     this.#pending.delete(id);
   }
 
-  /** The connection has ended. @param framesWritten frames up to this one left */
+  /** Fails all requests when the connection has ended. @param framesWritten the frames up to this number were sent */
   failAll(reason: VarveError, framesWritten: number): void {
     this.#stopSweep();
     if (this.#pending.size === 0) return;

@@ -59,10 +59,10 @@ export const FrameType = {
   DeleteRecordsReply: 19,
   Status: 20,
   StatusReply: 21,
-  /** Between nodes: one has lost batches, and asks another one for them. */
+  /** Between nodes: a node that has lost batches asks another one for them. */
   LostBatches: 26,
   LostBatchesReply: 27,
-  /** Between nodes: batches that the other one sent have a bad CRC. No reply. */
+  /** Between nodes: batches that the receiver sent have a bad CRC. No reply. */
   BadBatches: 28,
   /** Messages of many groups in one frame; no reply, correlation id 0. */
   Raft: 30,
@@ -76,10 +76,10 @@ export const FrameType = {
   RaftTable: 34,
   /** Between nodes: the sender is about to stop, and is not to be handed back its partitions. No reply. Feature level 4. */
   Stopping: 35,
-  /** Between nodes: what the other one's clocks show. Feature level 5. */
+  /** Between nodes: asks what the receiver's clocks show. Feature level 5. */
   Clock: 36,
   ClockReply: 37,
-  /** Between nodes: how long writes wait for the other one's disk. Feature level 6. */
+  /** Between nodes: asks how long writes wait for the receiver's disk. Feature level 6. */
   DiskDelay: 38,
   DiskDelayReply: 39,
   /** What one node's replica of a partition says about itself; any node answers. */
@@ -94,7 +94,7 @@ export const FrameType = {
   /** To any node: an id for an idempotent producer. */
   InitProducerId: 50,
   InitProducerIdReply: 51,
-  /** To any node, which hands it on to the leader of the controller's log. */
+  /** A controller command. Sent to any node, which hands it on to the leader of the controller's log. */
   Command: 60,
   CommandReply: 61,
   /** Between nodes: asks the controller's leader for a read index. */
@@ -111,7 +111,7 @@ export const FrameType = {
   /** To the leader of `__positions`: commits a consumer's offsets, or claims partitions. */
   CommitPositions: 72,
   CommitPositionsReply: 73,
-  /** To the same leader: lists committed offsets. */
+  /** To the leader of `__positions`: lists committed offsets. */
   ListPositions: 74,
   ListPositionsReply: 75,
   ForgetPositions: 76,
@@ -131,7 +131,7 @@ export const FrameType = {
   /** Forwarded by a node, to the leader of a state machine: cluster/machine/machine-calls.ts. */
   MachineCall: 104,
   MachineCallReply: 105,
-  /** To any node: cluster/machine/channels.ts. */
+  /** A call on a named channel, to any node: see cluster/machine/channels.ts. */
   ChannelCall: 106,
   ChannelCallReply: 107,
   /** For backups. To any node: all logs. To a leader: where its committed log starts and ends, and its batches as stored. */
@@ -188,8 +188,9 @@ export type ProduceReplyHeader = [parts: [code: string, message: string, baseOff
 type WireIsolation = 'read_uncommitted' | 'read_committed';
 
 /**
- * `topicId` as in a produce request, here and below. Fetches that do not wait are read in order. With `continues`, one begins not at
- * `offset` but where the connection's last Fetch of the partition ended, if the node remembers that.
+ * A fetch request. `topicId` works as in a produce request, here and in the headers below. Fetches that do not wait are read in order.
+ * With `continues`, a fetch begins not at `offset` but where the connection's last Fetch of the partition ended, if the node remembers
+ * that.
  */
 export type FetchHeader = [
   topic: string,
@@ -260,13 +261,13 @@ export type MetadataHeader = [topics: readonly string[] | null, from?: Place | u
 export type MetadataReplyHeader = [
   clusterId: string,
   nodes: [id: number, host: string, port: number][],
-  /** leader 0: unknown at present. */
+  /** The topics and their partitions. A leader of 0 means that it is unknown at present. */
   topics: [
     name: string,
     topicId: string,
     flush: string,
     partitions: [leader: number, epoch: number, replicas: number[], offline?: OfflineReason][],
-    /** Older nodes omit it. */
+    /** The largest record batch allowed. Older nodes omit it. */
     maxBatchBytes?: number,
   ][],
   next?: Place,
@@ -303,7 +304,7 @@ export type CommandReplyHeader = [answer: number | null];
 /** The reply to ControllerIndex, whose request is empty. */
 export type ControllerIndexReplyHeader = [offset: number];
 
-/** Null: all topics. */
+/** A request to describe topics, in which null stands for all topics. */
 export type DescribeTopicsHeader = MetadataHeader;
 export type DescribeTopicsReplyHeader = [
   topics: [
@@ -317,7 +318,7 @@ export type DescribeTopicsReplyHeader = [
   next?: Place,
 ];
 
-/** The request is empty. `leader` is that of the controller's log. */
+/** The reply to DescribeCluster, whose request is empty. `leader` is that of the controller's log. */
 export type DescribeClusterReplyHeader = [
   clusterId: string,
   leader: number,
@@ -332,7 +333,7 @@ export type DescribeClusterReplyHeader = [
     /** Advertised addresses by listener name. Older nodes do not send them. */
     advertised?: Readonly<Record<string, { readonly host: string; readonly port: number }>>,
   ][],
-  /** Older nodes do not send them. */
+  /** The default topic settings. Older nodes do not send them. */
   topicDefaults?: Readonly<Record<string, string | number>>,
 ];
 
@@ -340,7 +341,7 @@ export type EndOfEpochHeader = [topic: string, partition: number, epoch: number,
 /** The last epoch ≤ the one asked for that the log holds, −1: none; and where it ends, at most the high watermark. */
 export type EndOfEpochReplyHeader = [epoch: number, end: number];
 
-/** See controller/position-state.ts. */
+/** The request of CommitPositions: see controller/position-state.ts. */
 export type CommitPositionsHeader = [
   name: string,
   owner: string,
@@ -372,7 +373,7 @@ export type BrokerGroupsHeader =
   | [operation: 'commit', key: string, offsets: OffsetRow[]];
 export type BrokerGroupsReplyHeader = [keys: string[], offsets: OffsetRow[], next?: Place];
 
-/** Topics and internal logs in order of their names, some at a time. An empty reply is the last. */
+/** A request for the next page of topics and internal logs, in the order of their names. An empty reply is the last. */
 export type ListLogsHeader = [after: string];
 export type ListLogsReplyHeader = [topics: [name: string, topicId: string, partitions: number, isCompacted: boolean][]];
 
@@ -394,7 +395,7 @@ export type DescribeReplicaHeader = [topic: string, partition: number];
 export type DescribeReplicaReplyHeader = [
   directoryId: string,
   status: unknown,
-  /** See Expectation in cluster/control/replica-growth.ts. Older nodes do not send it. */
+  /** The expected replica count: see Expectation in cluster/control/replica-growth.ts. Older nodes do not send it. */
   expected?: [replicas: number, isAutomatic: boolean],
   /** Why the node refuses appends, such as a full disk; empty if it does not. Older nodes do not send it. */
   shortage?: string,
@@ -415,7 +416,10 @@ export type AssignReplicasHeader = [
 /** obstacle: a sentence on what blocks the reassignment, or ''. */
 export type AssignReplicasReplyHeader = [done: boolean, obstacle: string];
 
-/** To the leader, or the node that is to lead; answered when this node does not lead any more, or leads as was asked. */
+/**
+ * A request to transfer leadership, sent to the leader or to the node that is to lead. It is answered when the receiver has stopped
+ * leading, or leads as was asked.
+ */
 export type TransferLeadershipHeader = [topic: string, partition: number, node: number];
 export type TransferLeadershipReplyHeader = [];
 
@@ -426,7 +430,7 @@ export type AllowUncleanRecoveryReplyHeader = [];
 /** The cluster's initial voters; empty if the sender does not know them. */
 export type FoundingHeader = [id: number, directoryId: string][];
 
-/** See cluster/clock/heartbeat-roll.ts. */
+/** A node-level heartbeat: see cluster/clock/heartbeat-roll.ts. */
 export type HeartbeatHeader = [
   number: number,
   answered: number,
@@ -446,7 +450,7 @@ export type LeadershipsHeader = [
 export type LostBatchesHeader = [topicId: string, partition: number, offset: number, end: number, isAny: boolean];
 /** The fields describe the replying replica. The body holds whole batches, the first of which begins at `offset`, or holds it. */
 export type LostBatchesReplyHeader = [highWatermark: number, compactedTo: number, tombstonesRemovedTo: number];
-/** The first corrupted batch begins at `offset`. */
+/** Reports corrupted batches, the first of which begins at `offset`. */
 export type BadBatchesHeader = [topicId: string, partition: number, offset: number];
 
 /** Messages of many groups. The body holds what travels with each, in order; cluster/wire/raft-codec.ts packs the messages. */

@@ -12,7 +12,7 @@ import { PeerCertificate } from './peer-certificate.js';
 export interface TlsOptions {
   /** This side's certificate, followed by any intermediate certificates. */
   readonly certFile: string;
-  /** Its private key, without a passphrase; nobody else may read the file. */
+  /** The certificate's private key, without a passphrase. Other users must not be able to read the file. */
   readonly keyFile: string;
   /** The trusted CAs. Give each cluster its own: any certificate that it signed can connect. */
   readonly caFile: string;
@@ -104,7 +104,7 @@ function certificatesIn(pem: Buffer, path: string): [X509Certificate, ...X509Cer
     const [first, ...others] = blocks.map((block) => new X509Certificate(block));
     if (first !== undefined && begun === blocks.length) return [first, ...others];
   } catch {
-    // Reported below, like a truncated certificate.
+    // An unparsable certificate is reported by the error below, as a truncated one is.
   }
   throw invalid(`${path} contains ${begun === 0 ? 'no PEM certificate' : 'a truncated or invalid PEM certificate'}`);
 }

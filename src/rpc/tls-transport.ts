@@ -24,7 +24,7 @@ import { PeerCertificate } from './peer-certificate.js';
 import { readTlsCredentials, type TlsCredentials, type TlsOptions } from './tls-credentials.js';
 import { certificateFault } from './tls-errors.js';
 
-/** Covers the TLS handshake only. */
+/** The timeout of the TLS handshake only. */
 const HANDSHAKE_TIMEOUT_MS = 5000;
 
 export class TlsTransport implements Transport {
@@ -84,7 +84,7 @@ export class TlsTransport implements Transport {
   }
 }
 
-/** For one connection of a client: its certificates are read each time. @throws VarveError INVALID_CONFIG */
+/** The transport for one client connection. The certificate files are read on each call. @throws VarveError INVALID_CONFIG */
 export function clientTransport(tls: TlsOptions | undefined): Transport {
   return tls === undefined ? tcpTransport : new TlsTransport(readTlsCredentials(tls));
 }

@@ -108,7 +108,7 @@ const PLACES = 1024;
  * node or client finishes within milliseconds, so a flood of idle connections cannot lock it out.
  */
 export class Newcomers {
-  /** Oldest first. */
+  /** The function that closes each unidentified connection, oldest connection first. */
   readonly #all = new Map<unknown, () => void>();
 
   /** @param sendAway ends the connection */

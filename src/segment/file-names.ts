@@ -32,15 +32,15 @@ const SET_ASIDE_PATTERN = /^\d{20}(?:\.\d{1,16})?\.log\.\d+\.truncated$/;
 /** Partitions are numbered 0 … 2^31 − 1. */
 const MAX_PARTITION = 0x7fff_ffff;
 
-/** A segment of one log, as names and journal records know it. `tag` 0: the plain name. */
+/** Identifies a segment of one log, in file names and journal records. With `tag` 0, the file name has no tag. */
 export interface SegmentName {
   readonly base: number;
   readonly tag: number;
 }
 
-/** Tags from here on count compactions. */
+/** Segment tags from this value on count compactions. */
 const FIRST_COMPACTION_TAG = 1e12;
-/** Tags from here on count repairs. Lower tags are generations. */
+/** Segment tags from this value on count repairs. Lower tags are truncation generations. */
 const FIRST_REPAIR_TAG = 5e11;
 
 export function isCompacted(name: SegmentName): boolean {
@@ -92,7 +92,7 @@ export function partitionDirectory(topic: string, partition: number, topicId: st
   return `${shortenedTopic(topic)}-${partition}.${topicId}`;
 }
 
-/** A long topic name comes back shortened. */
+/** Parses the name of a partition's directory. A long topic name is returned in its shortened form. */
 export function parsePartitionDirectory(
   name: string,
 ): { readonly topic: string; readonly partition: number; readonly topicId: string } | undefined {
@@ -133,7 +133,10 @@ export function aliasesOf(segment: SegmentName & { readonly length: number }): {
   return ['log', 'index'].map((type) => ({ file: `${stem}.${type}`, alias: `${plain}.${type}` }));
 }
 
-/** The aliases among the files of a directory. One whose original is gone may be the last copy, and does not count. */
+/**
+ * Finds the aliases (links under Kafka's plain segment names) among a directory's files. One whose original is gone may be the last copy,
+ * and does not count.
+ */
 export function aliasesAmong(
   files: readonly { readonly name: string; readonly isFile: boolean }[],
   segments: readonly Parameters<typeof aliasesOf>[0][],

@@ -3,7 +3,7 @@
  * a short walk, so that many readers of old data do not reload each other's indexes. The oldest thinned one keeps only its tail.
  */
 
-/** The limit of each pool, dense and thinned. A full segment of small batches takes about 1.3 MiB and 80 KiB. */
+/** The memory limit of each index pool, dense and thinned. A full segment of small batches takes about 1.3 MiB dense and 80 KiB thinned. */
 const POOL_BYTES = 64 * 1024 * 1024;
 /** Indexes this small, about the size of a tail, are not counted. */
 const UNCOUNTED_BYTES = 1024;
@@ -40,7 +40,7 @@ export class IndexCache {
 class Pool {
   readonly #maxBytes: number;
   readonly #evict: (indexes: Shrinkable) => void;
-  /** Oldest first, with the size that was counted. */
+  /** The indexes in the pool, oldest first, each with the size that was counted for it. */
   readonly #members = new Map<Shrinkable, number>();
   #bytes = 0;
 

@@ -10,7 +10,7 @@
 import { IndexCache } from './index-cache.js';
 
 export interface Evictable {
-  /** Set at every use. */
+  /** Set at every use of the segment, and cleared by the eviction sweep. */
   recentlyUsed: boolean;
   /** Releases the mapping and indexes. False if the segment cannot be evicted now. */
   evict(): boolean;
@@ -56,7 +56,7 @@ export class MappedSegments {
     this.#held.delete(segment);
   }
 
-  /** A file of this name was mapped, and views of it may be held: it is not shortened any more. */
+  /** Records that a file was mapped. Views of it may be held, so it is never shortened afterwards. */
   noteMapped(path: string): void {
     this.#mappings++;
     this.#paths.add(path);
@@ -71,7 +71,10 @@ export class MappedSegments {
     this.#paths.delete(path);
   }
 
-  /** Called after a checkpoint, when newly synced segments can be evicted. @param max 0 evicts all that can be */
+  /**
+   * Evicts mappings down to `max`. Called after a checkpoint, when newly synced segments can be evicted.
+   * @param max 0 evicts every segment that can be evicted
+   */
   trim(max = this.max): void {
     // Two passes: the first may only clear `recentlyUsed`.
     if (this.#held.size > max) this.#evictDownTo(max, 2 * this.#held.size);

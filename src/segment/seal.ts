@@ -15,7 +15,7 @@ import { crc32c } from '../disk/addon.js';
 import { BATCH_HEADER_BYTES } from '../record/record-batch.js';
 
 export interface SealIdentity {
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   readonly partition: number;
   readonly base: number;
@@ -27,7 +27,7 @@ export interface SegmentSeal {
   /** Offset after the last record. */
   readonly end: number;
   readonly batches: number;
-  /** −1: no timestamp. */
+  /** The segment's largest timestamp; −1 if there is none. */
   readonly maxTimestamp: number;
   readonly checksum: number;
 }
@@ -38,8 +38,8 @@ export type SealMark = readonly [length: number, end: number, batches: number, m
 /** About the most that must be read back to seal a truncated segment. */
 const MARK_INTERVAL_BYTES = 4 * 1024 * 1024;
 /**
- * Few marks are kept, since every checkpoint of the log writes them. A truncation below the oldest has the whole segment read
- * back.
+ * How many partial seals are kept: few, since every checkpoint of the log writes them. After a truncation below the oldest, the whole
+ * segment is read back.
  */
 const KEPT_MARKS = 4;
 const MAGIC = 'VARVSEAL';
@@ -47,7 +47,7 @@ const VERSION = 1;
 const CRC_AT = 48;
 const SEAL_BYTES = 52;
 
-/** Takes the headers of a segment's batches, in order. */
+/** Builds a segment's seal from the headers of its batches, in order. */
 export class SealBuilder {
   #checksum: number;
   #batches = 0;
@@ -58,7 +58,7 @@ export class SealBuilder {
   readonly #marks: SealMark[];
   #nextMarkAt: number;
 
-  /** @param marks of another builder for the same segment: this one continues from the last */
+  /** @param marks partial seals from another builder for the same segment; this builder continues from the last */
   constructor({ topicId, partition, base }: SealIdentity, marks: readonly SealMark[] = []) {
     const identity = Buffer.alloc(28);
     identity.write(topicId, 0, 'hex');
@@ -130,7 +130,7 @@ export function encodeSeal(seal: SegmentSeal): Buffer {
   return bytes;
 }
 
-/** Undefined if the seal is invalid. */
+/** Decodes a seal; undefined if it is invalid. */
 export function decodeSeal(bytes: Buffer): SegmentSeal | undefined {
   if (bytes.length !== SEAL_BYTES || bytes.toString('latin1', 0, 8) !== MAGIC) return undefined;
   if (bytes.readUInt32LE(8) !== VERSION || bytes.readUInt32LE(CRC_AT) !== crc32c(bytes, 0, CRC_AT)) return undefined;

@@ -21,10 +21,13 @@ import { TimeIndex } from '../index/time-index.js';
 
 /** A thinned index has the first entry of each stretch of this many segment bytes. */
 const THIN_BYTES = 64 * 1024;
-/** A checkpoint saves entries once they span this many segment bytes. Until then its mark has them, thinned, which costs no fsync. */
+/**
+ * A checkpoint writes index entries to the files once they span this many segment bytes. Until then the checkpoint row holds them,
+ * thinned, which costs no fsync.
+ */
 const SAVE_BYTES = 1024 * 1024;
 const TAIL_ENTRIES = 16;
-/** A segment up to this length gets no mark: indexing it takes one small read. */
+/** A segment up to this length gets no index state in the checkpoint: indexing it takes one small read. */
 export const UNMARKED_BYTES = 4096;
 
 /** The valid start of an index file. `last` is the position or timestamp of its last entry. */
@@ -62,7 +65,7 @@ export interface IndexSave {
   readonly to: Saved;
   readonly offsets: Buffer;
   readonly times: Buffer;
-  /** The index version that the files will then hold completely; −1: none. */
+  /** The index version that the files hold completely after this save; −1 if none. */
   readonly version: number;
 }
 
@@ -70,7 +73,7 @@ export interface SegmentExtent {
   readonly base: number;
   readonly end: number;
   readonly length: number;
-  /** Infinity: unknown. */
+  /** The segment's largest timestamp; Infinity if unknown. */
   readonly maxTimestamp: number;
 }
 
@@ -84,7 +87,7 @@ export class SegmentIndexes {
   #maxTimestampOffset = -1;
   #saved = NOTHING_SAVED;
   #isWhole = true;
-  /** Counts changes. */
+  /** A counter that increases with every change of the indexes. */
   #version = 0;
   #savedVersion = 0;
 
@@ -95,7 +98,7 @@ export class SegmentIndexes {
     this.#maxTimestamp = Math.max(-1, times.lastTimestamp);
   }
 
-  /** From the contents of the files; undefined when one is missing or does not fit the segment. */
+  /** Loads the indexes from the contents of their files; undefined when one is missing or does not fit the segment. */
   static fromFiles(
     offsetBytes: Buffer | undefined,
     timeBytes: Buffer | undefined,
@@ -114,7 +117,7 @@ export class SegmentIndexes {
     return isWhole ? indexes : undefined;
   }
 
-  /** Undefined when the mark cannot be right. */
+  /** Restores the indexes from a checkpoint's `IndexMark`; undefined if the mark is invalid. */
   static fromMark(mark: IndexMark, base: number, intervalBytes: number): SegmentIndexes | undefined {
     const offsets = OffsetIndex.fromBytes(Buffer.from(mark.offsets, 'base64'), unlimited(base));
     const times = TimeIndex.fromBytes(Buffer.from(mark.times, 'base64'), unlimited(base));
@@ -152,12 +155,12 @@ export class SegmentIndexes {
     return offsets.count > 0 && (offset >= offsets.offsetAt(0) || offsets.positionAt(0) <= THIN_BYTES);
   }
 
-  /** −1: no timestamp. */
+  /** The largest timestamp so far; −1 if there is none. */
   get maxTimestamp(): number {
     return this.#maxTimestamp;
   }
 
-  /** A batch was stored at `position`. */
+  /** Indexes a batch that was stored at `position`. */
   add(position: number, lastOffset: number, maxTimestamp: number): void {
     this.addTimestamp(maxTimestamp, lastOffset);
     if (position - this.offsets.lastPosition >= this.#intervalBytes && this.#reaches(lastOffset)) {
@@ -256,7 +259,7 @@ export class SegmentIndexes {
     return this.write(disk, stem, this.#plan(NOTHING_SAVED, true));
   }
 
-  /** Writes durably. Calls must not overlap. */
+  /** Writes index entries durably. Calls must not overlap. */
   async write(disk: Disk, stem: string, { from, to, offsets, times, version }: IndexSave): Promise<void> {
     const files = [
       { path: `${stem}.index`, bytes: offsets, position: from[0][0] },
@@ -265,7 +268,7 @@ export class SegmentIndexes {
     if (isEmpty(from)) {
       await disk.replaceFiles(files);
     } else {
-      // Times first, so that the invariant holds for the files too.
+      // Write the time index first, so that the invariant of this class holds for the files too.
       for (const { path, bytes, position } of files.reverse()) {
         if (((await disk.fileSize(path)) ?? 0) > position) await disk.truncateFile(path, position);
         if (bytes.length > 0) await disk.writeFile(path, position, bytes, { unreferenced: true });
@@ -320,7 +323,7 @@ export class SegmentIndexes {
     }
   }
 
-  /** `to` ignores the entries that are not newer than its last. */
+  /** Copies time entries from number `first` on into `to`, which ignores those that are not newer than its last. */
   #copyTimes(to: TimeIndex, first: number): void {
     const { times } = this;
     for (let i = first; i < times.count; i++) to.append(times.timestampAt(i), times.offsetAt(i));
@@ -350,7 +353,7 @@ function savedPart(file: Buffer | undefined, [bytes, crc]: SavedPart): Buffer | 
   return crc32c(file, 0, bytes) === crc ? file.subarray(0, bytes) : undefined;
 }
 
-/** For checksummed entries, which may reach beyond a truncation. */
+/** Limits that accept any entry. Used for checksummed entries, which may reach beyond a truncation. */
 function unlimited(baseOffset: number): OffsetIndexLimits {
   return { baseOffset, endOffset: Number.POSITIVE_INFINITY, sizeBytes: Number.POSITIVE_INFINITY };
 }

@@ -34,9 +34,9 @@ import type { SegmentIndexes } from './segment-indexes.js';
 
 /** The read size of a walk over headers: an index interval if the batches are small, else little more than one header. */
 const WINDOW_BYTES = { dense: 4096, sparse: 512 };
-/** The last bytes of a segment with unsynced appends are taken to be in the page cache without asking. */
+/** This many bytes at the end of a segment with unsynced appends are assumed to be in the page cache. */
 const HOT_BYTES = 4 * 1024 * 1024;
-/** A longer read of old data always goes through the reading thread, which maps its pages and reads ahead. */
+/** A read of old data that is longer than this always goes through the reading thread, which maps its pages and reads ahead. */
 const INLINE_READ_BYTES = 256 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
@@ -79,9 +79,9 @@ export interface SegmentParts {
   readonly isActive: boolean;
   /** The segment's bytes and index files are durable. */
   readonly sealed: boolean;
-  /** −1: no timestamp. Infinity: unknown. */
+  /** The segment's largest timestamp; −1 if there is none, Infinity if unknown. */
   readonly maxTimestamp: number;
-  /** Wall-clock time on this node. */
+  /** When the segment was first appended to, by this node's wall clock. */
   readonly firstAppend: number;
   readonly lastAppend: number;
   readonly source: SegmentSource;
@@ -94,11 +94,11 @@ export class Segment implements SegmentName, Evictable {
   readonly base: number;
   readonly tag: number;
   readonly path: string;
-  /** Moves when compaction changes the length of a segment before this one. */
+  /** The position of the segment's first byte in the log as a whole. It moves when compaction changes the length of an earlier segment. */
   place: number;
   length: number;
   end: number;
-  // Initialized with numbers, so that V8 updates them in place; otherwise each append allocates two.
+  // These fields are initialized with numbers, so that V8 updates them in place; otherwise each append allocates two.
   maxTimestamp = -1;
   /** Times of the first and last append, by this node's clock. */
   firstAppend: number;
@@ -113,7 +113,7 @@ export class Segment implements SegmentName, Evictable {
   /** Bytes from here on were stored through this mapping: they are likely to be in memory. */
   residentFrom: number;
   recentlyUsed = false;
-  /** Covers every batch of the active segment. Undefined if the checkpoint had no marks. */
+  /** Builds the seal over every batch of the active segment. Undefined if the checkpoint had no partial seal. */
   sealBuilder: SealBuilder | undefined = undefined;
   #damaged: readonly DamagedRange[];
   readonly #source: SegmentSource;
@@ -185,7 +185,7 @@ export class Segment implements SegmentName, Evictable {
     return this.#indexes?.dirty ?? false;
   }
 
-  /** A page of its mapping was lost. */
+  /** Whether a page of the segment's mapping could not be read. */
   get isPoisoned(): boolean {
     return this.#file?.poisoned ?? false;
   }
@@ -203,7 +203,7 @@ export class Segment implements SegmentName, Evictable {
     return this.path.slice(0, -'.log'.length);
   }
 
-  /** @throws VarveError as `corrupt` says, once a page was lost */
+  /** @throws VarveError the error of `corrupt`, once a page of the mapping could not be read */
   view(position: number, length: number, mayCopy = true): Buffer {
     const { file } = this;
     const view = file.view(position, length, mayCopy);
@@ -289,7 +289,7 @@ export class Segment implements SegmentName, Evictable {
     this.maxTimestamp = this.#indexes?.maxTimestamp ?? Number.POSITIVE_INFINITY;
   }
 
-  /** False if a header is corrupted, so the indexes must be rebuilt. Must not fail: the log is already truncated. */
+  /** Truncates the indexes. Returns false if a header is corrupted, so they must be rebuilt. Must not throw: the log is already truncated. */
   #cutIndexes(indexes: SegmentIndexes): boolean {
     indexes.truncateTo(this.end);
     try {
@@ -500,7 +500,7 @@ export class Segment implements SegmentName, Evictable {
   #hasIndexesFor(offset: number | undefined): boolean {
     const indexes = this.#indexes;
     if (indexes === undefined) return false;
-    // A walk cannot always cross damage, so every entry counts there.
+    // A walk over headers cannot always cross a corrupted range, so a corrupted segment needs its whole index.
     return indexes.isWhole || (offset !== undefined && this.#damaged.length === 0 && indexes.covers(offset));
   }
 
@@ -605,7 +605,7 @@ function startsBatch(bytes: Buffer, position: number, length: number, offset: nu
 }
 
 /**
- * To be called after bytes of a file were looked at, before anybody relies on them.
+ * Checks that a file's pages were readable. Call it after looking at the file's bytes, before relying on them.
  * @throws VarveError DISK_FAILED when a page of the file was lost: what was read may be zeros in its place
  */
 export function checkReadable(file: SegmentFile): void {

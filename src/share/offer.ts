@@ -1,11 +1,14 @@
-/** Builds the `Stretch` of one acquisition: a reader adds what it finds in the log from `from` on, until the offer is full. */
+/**
+ * Builds the range of records (`Stretch`) that one acquisition claims: a reader adds what it finds in the log from `from` on, until the
+ * offer is full.
+ */
 import { NO_KEY, type Range, type ShareView, type Stretch } from './share-state.js';
 
 export class Offer implements Stretch {
   readonly from: number;
   to: number;
   readonly records: [first: number, last: number, key: number][] = [];
-  /** How many of the records were free, as far as this node knows. */
+  /** How many of the offered records were available, as far as this node knows. */
   count = 0;
   readonly #free: readonly Range[];
   /** The last free offset. */
@@ -20,7 +23,7 @@ export class Offer implements Stretch {
     this.#maxRecords = maxRecords;
   }
 
-  /** @param room for new records @returns undefined if no record can be acquired, whatever the log has */
+  /** @param room how many new records may be acquired @returns undefined if no record can be acquired, whatever the log has */
   static of({ ready, hasMore, end }: ShareView, room: number, maxRecords: number): Offer | undefined {
     const free = room > 0 && !hasMore ? [...ready, [end, Number.MAX_SAFE_INTEGER - 1] as const] : ready;
     const waiting = ready.reduce((sum, [first, last]) => sum + last - first + 1, 0);
@@ -32,8 +35,8 @@ export class Offer implements Stretch {
   }
 
   /**
-   * Adds records that are to be delivered. Offsets between the previous ones and these have none.
-   * @param isWhole they are taken together, even if that is more than was asked for
+   * Adds records that are to be delivered. Offsets between the previous records and these have none.
+   * @param isWhole whether the records must be taken together, even if that is more than was asked for
    */
   add(first: number, last: number, key = NO_KEY, isWhole = false): void {
     this.skipTo(first);

@@ -2,7 +2,7 @@
 import type { DecodedPage, Environment, Isolation, Partition } from '../main.js';
 
 const MAX_BYTES = 32 * 1024 * 1024;
-/** A page may keep a whole read alive. */
+/** The least memory that a cached page is counted as, since it may keep a whole read alive. */
 const PAGE_BYTES_MIN = 256 * 1024;
 const KEEP_MS = 2000;
 

@@ -54,11 +54,11 @@ export type ShareCommand =
   | { readonly type: 'delete'; readonly group: string; readonly topic: string | null }
   | { readonly type: 'forget'; readonly topicIds: readonly string[] };
 
-/** A share as of an offset of the machine's log. */
+/** A group's state in one partition, as of an offset of the machine's log. */
 export interface Sighting {
   readonly asOf: number;
   readonly view: ShareView | undefined;
-  /** The share takes no new records. */
+  /** Whether the group's state in this partition is too large to take new records. */
   readonly isFull: boolean;
 }
 
@@ -91,7 +91,7 @@ export class ShareMachine implements PartedStateMachine<ShareCommand, ShareAnswe
   readonly #groups = new Map<string, Map<string, Share>>();
   /** Shares with a finite `expiresAt`. */
   readonly #expiring = new Set<Share>();
-  /** No hold expires before this. */
+  /** No record's lock expires before this time. */
   #wakeAt = Number.POSITIVE_INFINITY;
   #bytes = 0;
   #asOf = -1;

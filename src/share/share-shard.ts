@@ -4,7 +4,10 @@ import type { ShareAnswer, ShareCommand, ShareMachine, ShareQuestion, ShareRow }
 
 export const SHARE_TOPIC = '__share_group_state';
 export const SHARE_MACHINE = 'share-groups';
-/** Part of the stored format, like `hashOf`: with another number, groups would be looked up in the wrong partition. */
+/**
+ * The number of shards. It is part of the stored format, like `hashOf`: with another number, groups would be looked up in the wrong
+ * partition.
+ */
 export const SHARDS = 6;
 
 /** FNV-1a, in 31 bits and never 0. */
@@ -37,14 +40,14 @@ export class ShareShard {
     return this.#found?.local?.isLeading === true;
   }
 
-  /** Undefined until the topic exists. */
+  /** The machine's handle; undefined until the internal topic exists. */
   get #found(): MachineHandle<ShareMachine> | undefined {
     if (this.#handle === undefined && this.#node.cluster.view.topic(SHARE_TOPIC)?.settings.machine === SHARE_MACHINE)
       this.#handle = this.#node.machine<ShareMachine>(SHARE_TOPIC, this.#index);
     return this.#handle;
   }
 
-  /** @throws VarveError OVERLOADED if the state has no room for it; those of a session */
+  /** @throws VarveError OVERLOADED if the state has no room for the command; otherwise the errors of a machine session */
   async submit(command: ShareCommand): Promise<ShareAnswer> {
     const { alarm } = this.#node.memory;
     if (alarm !== undefined && (command.type === 'open' || command.type === 'reset')) {
@@ -62,7 +65,7 @@ export class ShareShard {
     throw new VarveError('OVERLOADED', `${SHARE_TOPIC}-${this.#index} is full: ${advice}`);
   }
 
-  /** Undefined if no group has ever stored anything. */
+  /** Asks the shard's leader. Returns undefined if no group has ever stored anything. */
   async ask<Answer>(question: ShareQuestion): Promise<Answer | undefined> {
     if (this.#found === undefined) await this.#node.cluster.sync();
     return (await this.#found?.ask(question)) as Answer | undefined;

@@ -32,7 +32,7 @@ export interface Claim {
   readonly holder: string;
   readonly durationMs: number;
   readonly maxRecords: number;
-  /** 0: no limit. */
+  /** The most deliveries of one record; 0 for no limit. */
   readonly maxDeliveries: number;
   readonly onePerKey: boolean;
 }
@@ -63,13 +63,13 @@ export interface ShareView {
   readonly hasMore: boolean;
 }
 
-/** Immutable, so the parts of a split run can share its fields. */
+/** Consecutive records in the same state. Immutable, so the parts of a split run can share its fields. */
 interface Run {
   readonly first: number;
   readonly last: number;
   readonly key: number;
   readonly deliveries: number;
-  /** Null while the run is available. */
+  /** Who holds the records, and until when; null while they are available. */
   readonly hold: { readonly holder: string; readonly until: number; readonly maxDeliveries: number } | null;
 }
 
@@ -80,11 +80,11 @@ export interface StoredShare {
 }
 
 export class ShareState {
-  /** No hold expires before this. */
+  /** No record's lock expires before this time. */
   expiresAt = Number.POSITIVE_INFINITY;
   #end: number;
   #epoch: number;
-  /** Invariant: ordered, disjoint, and below `end`. */
+  /** The runs of unfinished records. Invariant: ordered, disjoint, and below `end`. */
   #runs: Run[] = [];
   #pending = 0;
   #held = 0;
@@ -128,7 +128,10 @@ export class ShareState {
     return offset < this.#end && this.#indexOf(offset) === this.#indexAfter(offset);
   }
 
-  /** Takes in a stretch, and gives the claimant those of its records that are available and that no earlier record holds up. */
+  /**
+   * Adds a range of the log to the state, and gives the claimant those of its records that are available and that no earlier record
+   * blocks.
+   */
   acquire({ from, to, records }: Stretch, claim: Claim, time: number): Delivery[] {
     const { holder, durationMs, maxDeliveries } = claim;
     const hold = { holder, until: time + durationMs, maxDeliveries };
@@ -231,7 +234,10 @@ export class ShareState {
     this.#rewrite((run) => (run.hold?.holder !== holder ? run : wasDelivered ? released(run) : uncounted(run)));
   }
 
-  /** In another epoch, no holder can settle. That is not the records' fault, so their deliveries do not count. */
+  /**
+   * Releases the held records when the leader epoch changes, since no holder can settle them any more. That is not the records' fault, so
+   * their deliveries do not count.
+   */
   fence(epoch: number): void {
     if (epoch === this.#epoch) return;
     this.#epoch = epoch;

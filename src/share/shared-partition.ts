@@ -25,9 +25,9 @@ const DEFAULT_MAX_PENDING = 10_000;
 const DEFAULT_MAX_BYTES = 1024 * 1024;
 const PAGE_BYTES = 256 * 1024;
 const SCANNED_BYTES_PER_STEP = 256;
-/** Reads in one call that find nothing to deliver. */
+/** The most reads in one call that may find nothing to deliver. */
 const MAX_ROUNDS = 8;
-/** How often the state is asked for, where no change of it would be noticed. */
+/** How often the state is polled when this node would not be told of a change. */
 const POLL_MS = 200;
 const REMOTE_WAIT_MS = 5000;
 
@@ -42,13 +42,13 @@ export interface AcquireOptions {
   readonly maxRecords: number;
   /** The most bytes to read, although at least one record is returned. Default 1 MiB. */
   readonly maxBytes?: number;
-  /** Used if the group has no state in this partition. One that was added since the group began is read from its start. */
+  /** Where to begin if the group has no state in this partition. A partition that was added since the group began is read from its start. */
   readonly start: Start | (() => Promise<Start>);
   /** No new record is given out while this many are unfinished. Default 10,000. */
   readonly maxPending?: number;
   /** A record that comes back after this many deliveries is dropped. Default: never, so that the caller can dead-letter it. */
   readonly maxDeliveries?: number;
-  /** Default 'read_committed'. */
+  /** The isolation level of the read. Default 'read_committed'. */
   readonly isolation?: Isolation;
   /** The leader epoch, if only the partition's leader acquires. What was acquired in another one is released first. */
   readonly epoch?: number;
@@ -65,7 +65,7 @@ export interface ReceiveOptions extends AcquireOptions {
 
 export interface Received {
   readonly record: Record;
-  /** Includes this delivery. */
+  /** How often the record has been delivered, including this time. */
   readonly deliveries: number;
   /** When the hold ends, in milliseconds since 1970. */
   readonly until: number;
@@ -78,7 +78,7 @@ export interface Acquisition<Read> {
   readonly until: number;
 }
 
-/** Records by what happened to them through this node. */
+/** Counts of records, by what happened to them through this node. */
 export type ShareCounts = { [Event in 'acquire' | 'redeliver' | Settlement['action']]: number };
 
 export interface ShareHost {
@@ -96,13 +96,13 @@ export class SharedPartition {
   readonly #key: ShareKey;
   /** The latest answer, which the local replica may not have applied yet. */
   #answered: { readonly sighting: Sighting; readonly at: number } | undefined;
-  /** Acquisitions take turns: at the same time they would read the same records. */
+  /** Serializes acquisitions, which would otherwise read the same records. */
   #turn: Promise<unknown> = Promise.resolve();
   /** The options of the last acquisition. */
   #maxPending = DEFAULT_MAX_PENDING;
   #isolation: Isolation = 'read_committed';
   #epoch: number | null = null;
-  /** The state promised records that the log did not have. */
+  /** Whether the state listed available records that the log did not have. */
   #isStuck = false;
   /** The remote log's end according to long polls, and the offset of the pending poll. */
   #remoteEnd = 0;
@@ -122,7 +122,10 @@ export class SharedPartition {
     return view?.ready[0]?.[0] ?? view?.end;
   }
 
-  /** Acquires and decodes records. Does not wait for any. @throws VarveError those of `acquire`; CORRUPT_BATCH, UNSUPPORTED_CODEC */
+  /**
+   * Acquires and decodes records, without waiting for new ones.
+   * @throws VarveError the errors of `acquire`; CORRUPT_BATCH, UNSUPPORTED_CODEC
+   */
   async receive(options: ReceiveOptions): Promise<Received[]> {
     const { filter, orderKey, maxBytes = DEFAULT_MAX_BYTES, isolation = 'read_committed' } = options;
     const acquired = await this.acquire(options, async (offer) => {
@@ -154,9 +157,10 @@ export class SharedPartition {
   }
 
   /**
-   * Acquires records for a caller that reads the log itself. Does not wait for any.
+   * Acquires records for a caller that reads the log itself, without waiting for new ones.
    * @param reader reads from `offer.from` on, and adds what it finds
-   * @throws VarveError OVERLOADED if the state is full; UNSUPPORTED_VERSION below feature level 5; those of a read and of a session
+   * @throws VarveError OVERLOADED if the state is full; UNSUPPORTED_VERSION below feature level 5; the errors of a read and of a machine
+   * session
    */
   acquire<Read>(
     options: AcquireOptions,
@@ -238,7 +242,7 @@ export class SharedPartition {
     const check = (): void => {
       if (isDue) return;
       isDue = true;
-      // Deferred, to run outside `apply` and once per batch of commands.
+      // Defer the callback, to run it outside `apply` and once per batch of commands.
       queueMicrotask(() => {
         isDue = false;
         if (this.#watchers.has(check) && this.#mayHaveRecords()) ready();
@@ -371,7 +375,7 @@ export class SharedPartition {
     return local === undefined || (answered !== undefined && answered.asOf > local.asOf) ? answered : local;
   }
 
-  /** Asks the leader, unless the local replica is up to date as far as this node can tell, or it has just had an answer. */
+  /** The group's current state. Asks the leader, unless the local replica seems up to date or the leader has just answered. */
   async #sighting(): Promise<Sighting | undefined> {
     const known = this.#known;
     if (known !== this.#answered?.sighting) return known;
@@ -386,7 +390,7 @@ export class SharedPartition {
     return this.partition.leader === this.#host.node.options.nodeId;
   }
 
-  /** A leader tells the end of its log only when a majority has confirmed it. */
+  /** Whether this node leads in the epoch. A leader reports its log end only after a majority has confirmed its leadership. */
   async #leadsIn(epoch: number): Promise<boolean> {
     await this.partition.offsetFor('end');
     return this.#isLeader && this.partition.epoch === epoch;
@@ -417,7 +421,7 @@ export class SharedPartition {
       const options = { maxBytes: 1, isolation: this.#isolation, maxWaitMs: REMOTE_WAIT_MS };
       this.#remoteEnd = (await this.partition.read(offset, options)).nextOffset;
     } catch {
-      // The next acquisition meets the error itself.
+      // Ignore the error and pause: the next acquisition will meet it itself.
       await sleep(this.#host.node.environment, POLL_MS);
       this.#remoteEnd = Number.POSITIVE_INFINITY;
     }

@@ -47,7 +47,7 @@ export class Shares {
     this.#cleanups = [() => environment.cancel(sweeper), node.addMetrics(() => this.#metrics())];
   }
 
-  /** Does not release held records. */
+  /** Closes this node's handles, without releasing held records. */
   async close(): Promise<void> {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     await Promise.all(this.#shards.map((shard) => shard.close()));
@@ -185,7 +185,7 @@ export class Shares {
     this.#host.pages.trim();
     for (const shard of this.#shards) {
       this.#forgetDeletedTopics(shard).catch((error: unknown) => {
-        // The next sweep tries again.
+        // Ignore a VarveError: the next sweep tries again.
         if (!(error instanceof VarveError)) throw error;
       });
     }

@@ -43,7 +43,7 @@ export class CheckpointFiles {
   #sequence: number;
   #rows: Rows;
 
-  /** Both files begin as snapshots of these rows, with these lengths. */
+  /** Starts with both files as snapshots of `rows`, with the given lengths. */
   constructor(disk: Disk, sequence: number, rows: Rows, lengths: readonly [current: number, previous: number]) {
     this.#disk = disk;
     this.#sequence = sequence;
@@ -56,7 +56,7 @@ export class CheckpointFiles {
     }));
   }
 
-  /** An unchanged log must have the same row object as before. */
+  /** Writes a checkpoint. An unchanged log must have the same row object as before. */
   async write(head: CheckpointHead, rows: Rows, slice: TimeSlice): Promise<void> {
     const delta = await this.#encodeDelta(head, rows, slice);
     let snapshot: Buffer | undefined;

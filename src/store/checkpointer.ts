@@ -43,7 +43,7 @@ const PARTS = 8;
  * others wait until their log has changed again, or is closed.
  */
 const EPOCH_FILES = 32;
-/** Directories of deleted logs that one checkpoint removes. Each costs an fsync. */
+/** The most directories of deleted logs that one checkpoint removes. Each costs an fsync. */
 const TOMBSTONES = 64;
 
 export interface CheckpointerParts {
@@ -292,7 +292,7 @@ export class Checkpointer {
     return work.state;
   }
 
-  /** A few logs at a time: parallel syncs help, many of them would crowd out the journal's. */
+  /** Syncs a few logs at a time: parallel syncs help, but many would crowd out the journal's. */
   async #makeAllDurable(work: readonly LogWork[], closing: boolean): Promise<void> {
     let epochFiles = closing ? work.length : EPOCH_FILES;
     await inParallel(work, closing ? CLOSING_LOGS : PARALLEL_LOGS, (each) =>

@@ -48,7 +48,7 @@ export class Compactor {
     this.#ration = new ByteRation(parts.options.compactionBytesPerSecond, this.#stop.signal, parts.environment);
   }
 
-  /** A checkpoint was written: segments may have been sealed since the last one. */
+  /** Called after a checkpoint, which may have sealed segments that can now be compacted. */
   wake(): void {
     this.#full.clear();
     this.look();
@@ -119,7 +119,7 @@ export class Compactor {
     return this.#due.pop();
   }
 
-  /** 0 if the log is not due. Overdue logs come first. */
+  /** How urgently a log needs compaction; 0 if it is not due. Overdue logs come first. */
   #urgency(log: CompactibleLog, now: number): number {
     if (!log.options.cleanup.includes('compact') || log.isClosed) return 0;
     if (this.#damaged.has(log) || this.#full.has(log) || log.compactedTo >= log.segments.list.active.base) return 0;

@@ -24,7 +24,7 @@ import { isStoreEntry, RESERVE_FILE } from './recovery/own-files.js';
 import { JOURNAL_DIRECTORY } from './recovery/data-directory.js';
 
 const ASK_AGAIN_MS = 500;
-/** More than an append ever needs: where space is short, a segment asks for no more than that. */
+/** More free space than an append ever needs: when space is short, a segment allocates no more than this. */
 const PLENTY_BYTES = 2 * MAX_RUN_BYTES;
 /** A segment's first allocation. */
 const FIRST_CHUNK_BYTES = 64 * 1024;
@@ -41,9 +41,9 @@ export interface DiskReserveParts {
   readonly disk: Disk;
   /** The data directory, for messages. */
   readonly path: string;
-  /** 0 disables the reserve. */
+  /** The size of the reserve; 0 disables it. */
   readonly bytes: number;
-  /** The disk failed in a way that is not a lack of space. */
+  /** Called when the disk fails for a reason other than lack of space. */
   readonly onFailure: (error: unknown) => void;
   /** Called when the journal has no space for its next file. Recycling old files would help. */
   readonly onLack: () => void;
@@ -89,7 +89,7 @@ export class DiskReserve {
     return this.#space === 'no-descriptor' ? 'descriptors' : 'space';
   }
 
-  /** A call found no file descriptor or no address space. */
+  /** Records that a call ran out of file descriptors or address space. */
   noteShortage(shortage: Shortage): void {
     this.#passing = { shortage, isRecent: true };
     this.#askAgain();
@@ -116,7 +116,7 @@ export class DiskReserve {
     this.#askAgain();
   }
 
-  /** Files were deleted. */
+  /** Called after files were deleted. */
   noteFreed(): void {
     if (!this.isFull || this.#stopped) return;
     void this.restore();
@@ -169,7 +169,7 @@ export class DiskReserve {
     return this.#restoring;
   }
 
-  /** The store is about to close: the file stays, for the next opening. */
+  /** Stops maintaining the reserve before the store closes. The reserve file stays, for the next opening. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#parts.environment.cancel(this.#timer);

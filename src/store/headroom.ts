@@ -13,17 +13,17 @@ import type { DiskReserve } from './disk-reserve.js';
 import { HEADROOM_FILE } from './recovery/own-files.js';
 
 const MIB = 1024 * 1024;
-/** The headroom, and the free space below which a disk is low, are each 1/PARTS of a small disk. */
+/** On a small disk, the headroom and the low-space threshold are each 1/PARTS of its size. */
 const PARTS = 6;
 const MAX_PART_BYTES = 512 * MIB;
-/** Journal files in steady use. */
+/** How many journal files are in use in steady state. */
 const JOURNAL_FILES = 3;
 /** The journal keeps every file that it ever needed, so on a small disk it is checkpointed before it exceeds this share. */
 const JOURNAL_SHARE = 1 / 8;
 
 /**
- * 'low': stop whatever adds data. 'short': the headroom is in use, and other logs refuse records. 'tight': half of it is gone.
- * 'full': only small records may still fit.
+ * How full a disk is. 'low': stop whatever adds data. 'short': the headroom is in use, and other logs refuse records. 'tight': half of
+ * the headroom is gone. 'full': only small records may still fit.
  */
 export type DiskLevel = 'ample' | 'low' | 'short' | 'tight' | 'full';
 
@@ -47,7 +47,7 @@ export class Headroom {
   level: DiskLevel = 'ample';
   /** The error for appends to other logs while the headroom is in use. */
   refusal: VarveError | undefined;
-  /** Replaces `journalMaxBytes`. */
+  /** The journal limit in effect, which replaces the `journalMaxBytes` option. */
   journalMaxBytes: number;
   readonly #parts: HeadroomParts;
   readonly #topics = new Set<string>();

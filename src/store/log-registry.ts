@@ -29,9 +29,9 @@ import { writeTopicName } from './recovery/topic-name-file.js';
 
 /** A log's settings and identity. */
 export interface OpenLogOptions extends Partial<LogOptions> {
-  /** 32 hex digits. Default: that of the topic's logs in this directory, or a new one. */
+  /** The topic's id, as 32 hex digits. Default: that of the topic's other logs in this directory, or a new one. */
   readonly topicId?: string;
-  /** The high watermark is moved by whoever replicates the log; without it, the log is its own majority. Default false. */
+  /** If true, whoever replicates the log moves its high watermark; otherwise the log commits on its own. Default false. */
   readonly replicated?: boolean;
   /** The log may use the disk reserve when the disk is full. Meant for a small log that records deletions. Default false. */
   readonly usesReserve?: boolean;
@@ -269,8 +269,8 @@ export class LogRegistry {
   }
 
   /**
-   * From here on the store knows the log, also if opening it fails: the directory is there, and its name says the topic
-   * id.
+   * Creates the log's directory. From here on the store knows the log, even if opening it fails, because the directory's name has the
+   * topic id.
    */
   async #makeDirectory(key: string, state: LogState): Promise<void> {
     const directory = partitionDirectory(state.topic, state.partition, state.topicId);

@@ -8,7 +8,7 @@ import { isDiskFull } from '../disk/disk-errors.js';
 import { deletedDirectory } from '../segment/file-names.js';
 import { isLogFile } from './recovery/own-files.js';
 
-/** Leaves room for the suffix within the 255 bytes of a file name. */
+/** The longest directory name that is kept, leaving room for the suffix within the 255 bytes of a file name. */
 const KEPT_NAME_LENGTH = 232;
 
 /** Deletes a log that is no longer written to. @throws VarveError DISK_FULL: the log still exists */
@@ -26,10 +26,10 @@ export async function deleteLog(disk: Disk, directory: string): Promise<void> {
 }
 
 /**
- * Removes a deleted log's directory once nothing refers to it. With foreign files in it, the directory gets a name that recovery
- * ignores: under its present one it would hide a later replica of the same partition.
+ * Removes a deleted log's directory once nothing refers to it. With foreign files in it, the directory gets a name that recovery ignores:
+ * under its present one it would hide a later replica of the same partition.
  * @param deleted the renamed directory
- * @param sequence of the current checkpoint, which makes that name unique
+ * @param sequence the current checkpoint's sequence number, which makes that name unique
  */
 export async function removeDeleted(disk: Disk, deleted: string, sequence: number): Promise<void> {
   const entries = await disk.readDirectory(deleted);

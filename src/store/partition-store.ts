@@ -47,7 +47,7 @@ export interface StoreStats {
   /** Journal records that are not durable yet, whatever their mode. */
   readonly pendingRecords: number;
   readonly checkpoints: number;
-  /** Logs in which these checkpoints found something changed, summed up. */
+  /** The number of changed logs, summed over all checkpoints. */
   readonly checkpointedLogs: number;
   /** Journal bytes that no checkpoint covers yet (estimated). */
   readonly uncoveredJournalBytes: number;
@@ -74,7 +74,7 @@ export class Store {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly directoryId: string;
-  /** New with every opening. */
+  /** An id that is new each time the store is opened. */
   readonly incarnationId: string;
   readonly options: StoreOptions;
   /** Called once, when the store fails. */
@@ -213,7 +213,7 @@ export class Store {
     }
   }
 
-  /** Waits for the journal's first file, and marks that it is there. @throws VarveError DISK_FULL, DISK_FAILED */
+  /** Waits for the journal's first file, and records in a checkpoint that it exists. @throws VarveError DISK_FULL, DISK_FAILED */
   async #start(mark: () => Promise<void>): Promise<void> {
     try {
       await new Promise<void>((resolve, reject) => {
@@ -266,7 +266,7 @@ export class Store {
     return this.#queue.delayMs;
   }
 
-  /** Counters since it was opened. */
+  /** The store's counters since it was opened. */
   stats(): StoreStats {
     return {
       journal: this.#journal.stats(),
@@ -320,7 +320,7 @@ export class Store {
     return this.#host.disk.freeSpace();
   }
 
-  /** From now on nothing waits for space on a full disk: the store fails instead. Closing begins with it. */
+  /** Makes the store fail on a full disk from now on, instead of waiting for space. This is the first step of closing. */
   stopWaiting(): void {
     this.#journal.stopWaiting();
   }
@@ -446,7 +446,7 @@ export class Store {
     return state;
   }
 
-  /** Only the first failure is kept, and it is permanent. */
+  /** Fails the store permanently. Only the first failure is kept. */
   #fail(cause: unknown): Error {
     if (this.#failed !== undefined) return this.#failed;
     const message = cause instanceof Error ? cause.message : String(cause);

@@ -12,7 +12,7 @@ import type { Environment, Timer } from '../environment.js';
 import type { MappedSegments } from '../segment/mapped-segments.js';
 
 const POLL_MS = 250;
-/** The time that an incremental collection is given. */
+/** How long an incremental garbage collection is given to finish. */
 const INCREMENTAL_MS = 2000;
 const PAUSE_MAX_MS = 60_000;
 const PAUSE_PER_COLLECTION_MS = 100;
@@ -21,7 +21,7 @@ export interface ReclaimerParts {
   readonly environment: Environment;
   readonly disk: Pick<Disk, 'stats' | 'reclaim'>;
   readonly mapped: Pick<MappedSegments, 'trim'>;
-  /** The store is refusing requests for lack of something. */
+  /** Whether the store is refusing requests for lack of a resource. */
   readonly isUrgent: () => boolean;
 }
 
@@ -32,11 +32,11 @@ export class Reclaimer {
   #needsAddressSpace = false;
   /** Pinned bytes at the last check. */
   #pinnedBytes = 0;
-  /** When the last collection ended, by the monotonic clock. */
+  /** When the last garbage collection ended, by the monotonic clock. */
   #collectedAt = Number.NEGATIVE_INFINITY;
   #collectionMs = 0;
   #pauseMs = POLL_MS;
-  /** When the last incremental collection was asked for. */
+  /** When the last incremental garbage collection was requested. */
   #hintedAt = Number.NEGATIVE_INFINITY;
   /** The last incremental collection has freed nothing so far. */
   #isHintFruitless = false;
@@ -45,7 +45,7 @@ export class Reclaimer {
     this.#parts = parts;
   }
 
-  /** Segments may have been deleted. */
+  /** Called when segments may have been deleted. */
   check(): void {
     const { pinnedDeletedBytes } = this.#parts.disk.stats();
     if (pinnedDeletedBytes > this.#pinnedBytes) this.#pauseMs = POLL_MS;

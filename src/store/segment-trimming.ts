@@ -16,7 +16,7 @@ import { aliasesOf, logFileName, partitionDirectory } from '../segment/file-name
 
 const PARALLEL_LOGS = 32;
 
-/** @param states of the final checkpoint. Corrupted segments stay as they are. */
+/** @param states the logs' states in the final checkpoint. Corrupted segments stay as they are. */
 export async function trimSegments(disk: Disk, states: Iterable<LogState>): Promise<void> {
   await inParallel(states, PARALLEL_LOGS, async ({ topic, partition, topicId, segments }) => {
     const directory = partitionDirectory(topic, partition, topicId);

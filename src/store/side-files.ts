@@ -14,7 +14,7 @@ export class SideFiles {
   readonly #reserve: DiskReserve;
   readonly #fail: (error: unknown) => Error;
 
-  /** @param fail the disk failed, and with it the store */
+  /** @param fail fails the store after a disk failure */
   constructor(disk: Disk, turns: SerialQueue, reserve: DiskReserve, fail: (error: unknown) => Error) {
     this.#disk = disk;
     this.#turns = turns;
@@ -22,12 +22,12 @@ export class SideFiles {
     this.#fail = fail;
   }
 
-  /** Undefined if there is none. */
+  /** Reads a file; undefined if it does not exist. */
   async read(name: string): Promise<Buffer | undefined> {
     return this.#disk.readFile(checkName(name));
   }
 
-  /** Resolves when it is durable. @throws VarveError DISK_FULL, DISK_FAILED */
+  /** Replaces a file, and resolves when that is durable. @throws VarveError DISK_FULL, DISK_FAILED */
   async replace(name: string, bytes: Uint8Array): Promise<void> {
     const file = checkName(name);
     try {

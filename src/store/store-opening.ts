@@ -35,9 +35,9 @@ export interface StoreRuntime {
   readonly disk: Disk;
   /** The directory's path, for messages. */
   readonly path: string;
-  /** An unchanged id means that the page cache has survived (disk/boot-id.ts). '' if unknown. */
+  /** The machine's boot id, or '' if unknown. An unchanged id means that the page cache has survived (disk/boot-id.ts). */
   readonly bootId: string;
-  /** Default: `systemEnvironment`. */
+  /** The source of time and timers. Default: `systemEnvironment`. */
   readonly environment?: Environment;
 }
 
@@ -89,7 +89,7 @@ export async function openDirectory(runtime: ResolvedRuntime, options: StoreOpti
     markStarted: async () => {
       crashPoint('recovery');
       await disk.replaceFile(CHECKPOINT_FILE, second, { keepPrevious: true });
-      // Removed only now, because an opening that is interrupted needs the same evidence again.
+      // Remove the volatile file only now, because an interrupted opening needs the same evidence again.
       disk.volatileFile.remove();
       if (cleanMark !== undefined) await disk.removeFiles([CLEAN_FILE]);
       for (const name of surplus) disk.dropFile(`${JOURNAL_DIRECTORY}/${name}`);

@@ -110,7 +110,7 @@ function rootOf(path: string): string {
   return resolve(path);
 }
 
-/** Runs before locking, so that a refusal leaves no LOCK file in a foreign directory. */
+/** Checks the directory before it is locked, so that a refusal leaves no LOCK file in a foreign directory. */
 async function checkRoot(root: string, create: boolean, check: FormatCheck): Promise<void> {
   let names: string[];
   try {

@@ -139,13 +139,13 @@ export function ask<T>(cluster: TestCluster, call: (node: Node) => Promise<T>): 
   return retry(realTime, policy, () => call(cluster.node));
 }
 
-/** Its requests time out soon, since it may ask a frozen node: call it inside `ask`. */
+/** Runs `call` with an `Admin` whose requests time out quickly, since it may ask a frozen node. Call this inside `ask`. */
 export function withAdmin<T>(node: Node, call: (admin: Admin) => Promise<T>): Promise<T> {
   const admin = new Admin({ node, requestTimeoutMs: 1000 }, { environment: realTime, transport: tcpTransport });
   return call(admin).finally(() => admin.close());
 }
 
-/** @param name as Kafka's or RocketMQ's clients know it @throws VarveError UNKNOWN_TOPIC */
+/** @param name the topic's name, as Kafka's or RocketMQ's clients know it @throws VarveError UNKNOWN_TOPIC */
 export async function partitionsOf(node: Node, name: string): Promise<Partition[]> {
   if (typeof name !== 'string') throw invalid('topic', name, 'its name');
   await node.cluster.sync();

@@ -35,7 +35,7 @@ export interface EmbeddedBroker extends BrokerControls {
   readonly node: Node;
   /** The port that node 1's listener is bound to. */
   readonly port: number;
-  /** The address that it advertises. */
+  /** The address that node 1's listener advertises. */
   readonly address: Address;
   /** "host:port" of each node's listener. */
   readonly brokers: string[];
@@ -129,7 +129,7 @@ function withUrl(broker: EmbeddedBroker, scheme: string): EmbeddedBroker & { rea
 }
 
 async function startEmbedded(name: ListenerName, options: EmbeddedOptions): Promise<EmbeddedBroker> {
-  // Imported lazily: a production node imports its listener from the same module.
+  // Import lazily, because a production node imports its listener from the same module.
   const { controlsOf, startCluster } = await import('./controls.js');
   const { FIXTURE_KEYS } = await import('./options.js');
   // `users` and `vhosts` remain listener options, for compatibility.

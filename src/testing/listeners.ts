@@ -8,9 +8,9 @@ import type { Node, NodeOptions } from '../main.js';
 export interface LoadedListener {
   readonly machines: NonNullable<NodeOptions['machines']>;
   listen(node: Node, options: ListenerOptions): Promise<RunningListener & { readonly ready?: Promise<void> }>;
-  /** Resolves when its clients can be served, unless the listener's own `ready` says so. */
+  /** Resolves when the listener can serve clients. For listeners whose own `ready` does not tell that. */
   whenReady?(node: Node): Promise<unknown>;
-  /** Removes the messages that it keeps outside topics and queues. */
+  /** Removes the messages that the listener keeps outside topics and queues. */
   purge?(node: Node): Promise<void>;
 }
 

@@ -75,7 +75,7 @@ export class NodeHost {
     return server.port;
   }
 
-  /** Nothing that the node does from now on reaches anybody. */
+  /** Cuts the node off: nothing that it does from now on reaches anybody. */
   cutOff(): void {
     this.isDown = true;
     for (const port of this.#ports.values()) port.accept = undefined;

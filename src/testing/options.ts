@@ -19,7 +19,7 @@ export interface ResolvedOptions {
   readonly isTemporary: boolean;
   readonly onEvent: BrokerOptions['onEvent'];
   readonly plan: Plan;
-  /** Each has the address of node 1. */
+  /** The listeners' options, each with the address of node 1. */
   readonly listeners: ReadonlyMap<ListenerName, ListenerOptions>;
 }
 

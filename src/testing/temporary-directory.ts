@@ -43,7 +43,7 @@ function removeAll(): void {
     try {
       rmSync(path, REMOVAL);
     } catch {
-      // Windows may refuse while files are open. The next process removes it.
+      // Windows may refuse the removal while files are open. The next process removes the directory.
     }
   }
 }

@@ -15,7 +15,7 @@ import { CLUSTER_WAIT_MS, waitFor } from './waiting.js';
 
 /** After this long, the messages that a lost node's consumers held are delivered again. */
 const SESSION_TIMEOUT_MS = 1000;
-/** Under steady traffic a cluster is never idle. */
+/** The longest wait for the cluster to become idle, which under steady traffic it never does. */
 const IDLE_WAIT_MS = 250;
 
 export class TestCluster {

@@ -21,11 +21,11 @@ export interface ClusterPlan {
 export class TestNode {
   readonly id: number;
   readonly host: NodeHost;
-  /** Each start replaces these three. */
+  /** The node and the two fields after it are replaced at each start. */
   node!: Node;
   store!: Store;
   readonly listeners = new Map<ListenerName, RunningListener>();
-  /** Its listeners serve clients, which takes a majority of the nodes. */
+  /** Whether the node's listeners serve clients, which takes a majority of the nodes. */
   isReady = false;
   /** Why the listeners failed to become ready. */
   failure: unknown;
@@ -60,7 +60,10 @@ export class TestNode {
     );
   }
 
-  /** The store is closed cleanly, unseen by anybody. It then holds what a killed process would have left in the page cache. */
+  /**
+   * Simulates a crash. The store is closed cleanly while the node is cut off, so it holds what a killed process would have left in the
+   * page cache.
+   */
   async kill(): Promise<void> {
     this.host.cutOff();
     this.isReady = false;

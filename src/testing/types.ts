@@ -10,9 +10,9 @@ import type { Declarations } from '../declarations/declarations.js';
 
 /** What `startBroker`, `startKafka` and its siblings all take. */
 export interface FixtureOptions extends Declarations {
-  /** With three, the others carry on when one fails. Nodes are numbered from 1. Default 1. */
+  /** The number of nodes, which are numbered from 1. With three, the others carry on when one fails. Default 1. */
   readonly nodes?: 1 | 3;
-  /** Keeps the data here, with fsync, also after `close`. Default: a temporary directory. */
+  /** A directory in which the data is kept, with fsync, also after `close`. Default: a temporary directory. */
   readonly dataDirectory?: string;
   /** Receives the log of all nodes, with `details.node`. Default: nothing is logged. */
   readonly onEvent?: (event: NodeEvent) => void;
@@ -42,7 +42,7 @@ export interface BrokerOptions extends FixtureOptions {
 
 /** Where the clients of one listener connect. It stays the same through `restart` and `reset`. */
 export interface Endpoint {
-  /** In the form that the protocol's clients take. It names all nodes if that form can, and otherwise node 1. */
+  /** The address in the form that the protocol's clients take. It names all nodes if that form can, and otherwise node 1. */
   readonly url: string;
   /** One URL for each node. */
   readonly urls: string[];
@@ -59,19 +59,19 @@ export type Duration = number | string;
 
 /** Limits a wait. */
 export interface TimeoutOption {
-  /** In real time. Default 4,000, which is just below the default timeout of jest and vitest. */
+  /** The timeout, in real time. Default 4,000, which is just below the default timeout of jest and vitest. */
   readonly timeoutMs?: number;
 }
 
 /** Names a queue's virtual host. */
 export interface VhostOption {
-  /** Default '/', which also has the queues of OpenWire and STOMP. */
+  /** The queue's virtual host. Default '/', which also has the queues of OpenWire and STOMP. */
   readonly vhost?: string;
 }
 
 /** Options of `readTopic` and `readQueue`. */
 export interface ReadContentsOptions extends TimeoutOption {
-  /** Waits until the topic or queue exists and has this many. Default: does not wait. */
+  /** Waits until the topic or queue exists and has this many records or messages. Default: does not wait. */
   readonly atLeast?: number;
   /** How bytes become strings; for binary data, use 'base64' or 'hex'. Default 'utf8'. */
   readonly encoding?: BufferEncoding;
@@ -83,13 +83,13 @@ export interface TopicRecord {
   readonly partition: number;
   /** The offset in that partition. */
   readonly offset: number;
-  /** Milliseconds since 1970. */
+  /** The record's timestamp, in milliseconds since 1970. */
   readonly timestamp: number;
-  /** Null: none. */
+  /** The record's key; null if it has none. */
   readonly key: string | null;
-  /** Null: a tombstone. */
+  /** The record's value; null for a tombstone. */
   readonly value: string | null;
-  /** A repeated header gives its last value. */
+  /** The record's headers. A repeated header gives its last value. */
   readonly headers: Record<string, string | null>;
 }
 
@@ -105,7 +105,7 @@ export interface QueueMessage {
   readonly exchange?: string;
   /** The message's routing key. */
   readonly routingKey?: string;
-  /** The publisher's id. */
+  /** The message id that the publisher set. */
   readonly messageId?: string;
   /** Ties a reply to its request. */
   readonly correlationId?: string;
@@ -113,7 +113,7 @@ export interface QueueMessage {
   readonly replyTo?: string;
   /** The media type of the body. */
   readonly contentType?: string;
-  /** Why it was dead-lettered: 'rejected', 'expired', 'overflow' or 'delivery-limit'. */
+  /** Why the message was dead-lettered: 'rejected', 'expired', 'overflow' or 'delivery-limit'. */
   readonly deadLetterReason?: string;
 }
 
@@ -123,7 +123,7 @@ export interface QueueCounts {
   readonly ready: number;
   /** Messages that were delivered and are not yet acknowledged. */
   readonly unacknowledged: number;
-  /** Waiting for their scheduled time or a backoff. Those in a delayed-message exchange are in no queue yet. */
+  /** Messages that wait for their scheduled time or a backoff. Those in a delayed-message exchange are in no queue yet. */
   readonly delayed: number;
   /** Consumers on all nodes. */
   readonly consumers: number;
@@ -188,20 +188,20 @@ export interface BrokerControls {
 
 /** What `startBroker` returns. Reading the endpoint of a listener that was not started throws INVALID_ARGUMENT. */
 export interface TestBroker extends BrokerControls {
-  /** `brokers` for kafkajs; `url` for `bootstrap.servers`. */
+  /** The Kafka endpoint: use `brokers` for kafkajs, and `url` for `bootstrap.servers`. */
   readonly kafka: Endpoint;
-  /** `url` is `amqp://user:password@host:port`. */
+  /** The AMQP endpoint, whose `url` is `amqp://user:password@host:port`. */
   readonly amqp: Endpoint;
-  /** `url` is `tcp://host:port`, or `failover:(…)` for three nodes. */
+  /** The OpenWire endpoint, whose `url` is `tcp://host:port`, or `failover:(…)` for three nodes. */
   readonly openwire: Endpoint;
-  /** `url` is `stomp://host:port`. */
+  /** The STOMP endpoint, whose `url` is `stomp://host:port`. */
   readonly stomp: Endpoint;
-  /** `url` is `mqtt://host:port`. */
+  /** The MQTT endpoint, whose `url` is `mqtt://host:port`. */
   readonly mqtt: Endpoint;
-  /** `url` is for `namesrvAddr`; gRPC clients take any of `urls` as `endpoints`. */
+  /** The RocketMQ endpoint: `url` is for `namesrvAddr`; gRPC clients take any of `urls` as `endpoints`. */
   readonly rocketmq: Endpoint;
   /** `brokers` for Varve's own `Producer`, `Consumer` and `Admin`; `url` for the command line's `--broker`. */
   readonly varve: Endpoint;
-  /** What `definitions` has that was not taken over, a sentence each. */
+  /** The parts of `definitions` that were not applied, one sentence for each. */
   readonly skipped: string[];
 }

@@ -17,7 +17,7 @@ export type Reply =
   | { readonly id: number; readonly error: { readonly code: ErrorCode; readonly message: string } }
   | { readonly broker: number; readonly event: NodeEvent };
 
-/** The value of 'start'. */
+/** The worker's reply to a 'start' request. */
 export interface Started {
   readonly endpoints: Record<string, Endpoint>;
   readonly methods: (keyof Controls)[];

@@ -10,7 +10,7 @@ import { whenCached } from './object-cache.js';
 import { type ObjectName, parseKey } from './remote-log.js';
 import type { RemoteReader } from './remote-reader.js';
 
-/** @param reader of the committed remote log, as the leader of `term` knows it */
+/** @param reader a reader of the committed remote log, as the leader of `term` knows it */
 export async function garbageAmong(keys: readonly string[], reader: RemoteReader, term: number): Promise<string[]> {
   const { since, start, objects: roots } = reader.remote;
   const garbage: string[] = [];

@@ -13,14 +13,14 @@ import type { TimedStore } from './timed-store.js';
 
 /** How long a loaded range waits for its reader, and counts as in use after a read. */
 const IN_USE_MS = 2000;
-/** A reader looks twice, to end its long poll and to read. The range, or the failure, stays for this long in between. */
+/** How long a range, or its failure, stays cached between a reader's two lookups: one to end its long poll, and one to read. */
 const SECOND_LOOK_MS = 100;
 const IDLE_MS = 30_000;
-/** A failure is reported no sooner, since clients ask again at once. */
+/** A failure is reported no sooner than this, since clients ask again at once. */
 const FAILURE_PAUSE_MS = 500;
 const MAX_WAIT_MS = 10_000;
 const MAX_LOADS = 64;
-/** Read-ahead leaves the rest of the cache to readers that wait. */
+/** The fraction of the cache that read-ahead may fill. The rest is left to waiting readers. */
 const READ_AHEAD_SHARE = 0.75;
 const SLOT_BYTES = 2048;
 
@@ -51,7 +51,7 @@ class Slot {
   state: 'waiting' | 'loading' | 'loaded' | 'failed' = 'waiting';
   /** The decoded range, or the error. */
   value: unknown;
-  /** A reader has asked for it, as opposed to read-ahead. */
+  /** Whether a reader has asked for the range, as opposed to read-ahead. */
   isWanted = false;
   usedAt: number;
   keepUntil = 0;
@@ -70,7 +70,7 @@ export class ObjectCache {
   readonly store: TimedStore;
   readonly #limitBytes: () => number;
   readonly #slots = new Map<string, Slot>();
-  /** Oldest first. */
+  /** The loads that wait for room in the cache, oldest first. */
   readonly #waiting = new Set<Slot>();
   #bytes = 0;
   #loads = 0;
@@ -103,7 +103,7 @@ export class ObjectCache {
     return slot.value as T;
   }
 
-  /** Loads a range if that takes no room from a reader. @returns false if there is none */
+  /** Loads a range if that takes no room from a reader. @returns false if there is no room */
   prefetch(range: ObjectRange<unknown>): boolean {
     if (this.#slots.has(idOf(range))) return true;
     const unusedSince = this.#now - IN_USE_MS;
@@ -188,7 +188,7 @@ export class ObjectCache {
     const { location } = this.store;
     const bytes = await this.store.get(key, position, length).catch((error: VarveError) => {
       if (error.code !== 'OBJECT_NOT_FOUND') throw error;
-      // Retriable, because a replica that lags may ask for what the leader has just deleted.
+      // The error is retriable, because a replica that lags may ask for what the leader has just deleted.
       const why =
         'it is missing. Check that all nodes have the same --object-store, and that no lifecycle rule deletes objects';
       throw unavailable(location, `read ${key}`, why);
@@ -208,7 +208,7 @@ export class ObjectCache {
     slot.settle();
   }
 
-  /** Runs only while the cache holds anything. */
+  /** Starts the cache's timer, which runs only while the cache holds anything. */
   #watch(): void {
     if (this.#timer !== undefined) return;
     this.#timer = this.store.environment.after(SECOND_LOOK_MS, () => {

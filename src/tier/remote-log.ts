@@ -11,20 +11,20 @@
 import { invariant } from '../errors.js';
 import type { Log } from '../log/log.js';
 
-/** The objects that a page lists. */
+/** How many objects an index page lists. */
 export const FANOUT = 16;
 const VERSION = 1;
 
 /** What an object's key says of it. */
 export interface ObjectName {
-  /** 0: a segment. Otherwise a page, which lists objects of the level below. */
+  /** The object's level: 0 for a segment, and otherwise an index page, which lists objects of the level below. */
   readonly level: number;
-  /** It holds the raw offsets [base, end). */
+  /** The object holds the raw offsets [base, end). */
   readonly base: number;
   readonly end: number;
-  /** The term of the leader that uploaded it. */
+  /** The term of the leader that uploaded the object. */
   readonly term: number;
-  /** Random for each attempt, so that a late `put` never replaces a recorded object. */
+  /** A random value for each upload attempt, so that a late `put` never replaces a recorded object. */
   readonly nonce: string;
 }
 
@@ -33,7 +33,7 @@ export interface RemoteObject extends ObjectName {
   readonly owner: string;
   readonly denseBase: number;
   readonly denseEnd: number;
-  /** The bytes of the batches before it, from an arbitrary origin, and of its own. */
+  /** The total bytes of the batches before this object, from an arbitrary origin. The next field is the size of its own batches. */
   readonly place: number;
   readonly bytes: number;
   /** The range and CRC of a segment's index, or of a whole page. */
@@ -41,7 +41,7 @@ export interface RemoteObject extends ObjectName {
   readonly indexBytes: number;
   readonly indexCrc: number;
   readonly maxTimestamp: number;
-  /** The time from which retention counts its age. */
+  /** The time from which retention counts the object's age. */
   readonly writtenAt: number;
   readonly firstEpoch: number;
   readonly lastEpoch: number;
@@ -67,7 +67,7 @@ export interface PartitionId {
   readonly partition: number;
 }
 
-/** The stored order. */
+/** The fields in the order in which they are stored. */
 // biome-ignore format: a list
 const FIELDS = [
   'level', 'base', 'end', 'term', 'nonce', 'owner', 'denseBase', 'denseEnd', 'place', 'bytes', 'indexAt', 'indexBytes', 'indexCrc',
@@ -119,7 +119,7 @@ export function encodeRemoteLog(remote: RemoteLog): string {
   return JSON.stringify({ version: VERSION, ...remote, objects: rowsOf(remote.objects) });
 }
 
-/** @param text has passed a CRC check */
+/** @param text the encoded remote log, which has passed a CRC check */
 export function decodeRemoteLog(text: string): RemoteLog {
   const { version, objects, ...fields } = JSON.parse(text);
   invariant(version === VERSION, `a remote log has version ${version}, which needs a later feature level`);
@@ -160,7 +160,7 @@ export function keyOf(id: PartitionId, object: ObjectName & { readonly owner: st
   return `${partitionPrefix(id, owner)}${name}.${level === 0 ? 'segment' : `page${level}`}`;
 }
 
-/** Undefined for a key that Varve has not made. */
+/** Parses an object's key; undefined for a key that Varve has not made. */
 export function parseKey(key: string): ObjectName | undefined {
   const match = /\/(\d{20})-(\d+)-(\d+)-([0-9a-f]+)\.(?:segment|page(\d+))$/.exec(key);
   if (match === null) return undefined;

@@ -15,7 +15,7 @@ import {
   type SegmentIndex,
 } from './segment-object.js';
 
-/** At 50 ms for each request, this sustains several hundred MB/s. */
+/** The read-ahead window. At 50 ms for each request, it sustains several hundred MB/s. */
 const READ_AHEAD_BYTES = 8 * BLOCK_BYTES;
 const READ_AHEAD_OBJECTS = 32;
 
@@ -26,12 +26,12 @@ export interface RemoteBlock extends BlockEntry, BlockData, Omit<SegmentIndex, '
 }
 
 interface LoadedBlock extends BlockData {
-  /** How far to read ahead of it; 0 once that is done. */
+  /** How far to read ahead of this block; 0 once that is done. */
   aheadBytes: number;
 }
 
 export interface RemoteOffset {
-  /** Dense. */
+  /** The dense offset, which does not count hidden control batches. */
   readonly offset: number;
   readonly timestamp: number;
   readonly epoch: number;
@@ -93,7 +93,7 @@ export class RemoteReader {
     const { aheadBytes } = block.loaded;
     block.loaded.aheadBytes = 0;
     if (next >= block.end) this.#cache.release(this.#blockRange(block.object, block, 0));
-    // A failure shows again when the reader gets there.
+    // Ignore a read-ahead failure: it shows again when the reader gets there.
     if (aheadBytes > 0) this.#readAhead(block, aheadBytes, limit).catch(() => {});
   }
 
@@ -140,7 +140,7 @@ export class RemoteReader {
       const object = await whenCached(() => this.find(({ end }) => end > next));
       if (object === undefined || object.place >= lastPlace) return;
       if (!this.#cache.prefetch(this.#indexRange(object, decodeIndex))) return;
-      // Not awaited, so that the indexes of small objects load side by side.
+      // Do not await the load, so that the indexes of small objects load concurrently.
       loadBlocks(object).catch(() => {});
       next = object.end;
     }

@@ -35,16 +35,16 @@ const PIECE_BYTES = 512 * 1024;
 const VERSION = 1;
 
 export interface BlockEntry {
-  /** It holds the raw offsets [base, end). The first batch may begin lower. */
+  /** The block holds the raw offsets [base, end). Its first batch may begin lower. */
   readonly base: number;
   readonly end: number;
-  /** From here on it has only Raft's batches and empty ones. */
+  /** From this offset on, the block has only Raft's control batches and empty ones. */
   readonly recordsEnd: number;
   readonly position: number;
   readonly batchBytes: number;
   readonly bytes: number;
   readonly crc: number;
-  /** Without control batches; −1 if there are no others. */
+  /** The block's largest timestamp, ignoring control batches; −1 if it has no others. */
   readonly maxTimestamp: number;
 }
 
@@ -52,7 +52,7 @@ interface StoredIndex {
   readonly version: number;
   readonly blocks: readonly BlockEntry[];
   readonly hidden: HiddenRow;
-  /** From that of the record before the first one, if it is known. */
+  /** The leader epochs, starting with that of the record before the segment, if it is known. */
   readonly epochs: readonly EpochStart[];
 }
 
@@ -64,7 +64,7 @@ export interface SegmentIndex {
 
 export interface BlockData {
   readonly batches: Buffer;
-  /** By first offset, in raw offsets. */
+  /** The aborted transactions, in raw offsets, sorted by first offset. */
   readonly aborted: readonly (AbortedRange & { readonly lastOffset: number })[];
 }
 
@@ -131,7 +131,7 @@ export async function segmentObjectOf(
 
 function bodyOf(log: Log, blocks: readonly BlockEntry[], index: Buffer, environment: Environment): ObjectBody {
   const indexAt = blocks.at(-1)!.position + blocks.at(-1)!.bytes;
-  /** A store's reads need not end at blocks, so the next one often begins in this. */
+  /** Cache the last block: the store's reads need not end at block boundaries, so the next one often begins in it. */
   let last: { readonly block: BlockEntry; readonly bytes: Promise<Buffer> } | undefined;
   const read = async (position: number, length: number): Promise<Buffer> => {
     const bytes = Buffer.allocUnsafe(length);
@@ -149,7 +149,7 @@ function bodyOf(log: Log, blocks: readonly BlockEntry[], index: Buffer, environm
   return { size: indexAt + index.length, read };
 }
 
-/** Checks the copy, since a mapped page may be lost at any time. */
+/** Copies a block and checks the copy, since a mapped page may become unreadable at any time. */
 async function copyBlock(log: Log, block: BlockEntry, environment: Environment): Promise<Buffer> {
   const bytes = Buffer.allocUnsafe(block.bytes);
   let at = 0;

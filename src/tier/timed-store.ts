@@ -5,9 +5,9 @@ import { type Environment, type Timer, turn } from '../environment.js';
 import { VarveError } from '../errors.js';
 import { type ObjectBody, type ObjectStore, unavailable } from '../objects/object-store.js';
 
-/** Below the 30 s after which clients give up, so that they learn the cause. */
+/** The read timeout is below the 30 s after which clients give up, so that they learn the cause. */
 const READ_TIMEOUT_MS = 15_000;
-/** For an upload or a listing, this counts from its last progress. */
+/** The write timeout. For an upload or a listing, it counts from the last progress. */
 const WRITE_TIMEOUT_MS = 60_000;
 const KEYS_PER_DELETE = 1000;
 

@@ -40,7 +40,7 @@ export class AmqpChannel {
     this.#heardAt = this.#sentAt = this.#now;
   }
 
-  /** Connects to one of these nodes, does the work and drops the connection; again after each outage. */
+  /** Connects to one of these nodes, does the work and drops the connection. Starts over after each outage. */
   static use(
     client: ModelClient,
     nodeIds: readonly number[],
@@ -87,7 +87,7 @@ export class AmqpChannel {
     if (this.#unconfirmed.length > 0) throw new Outage('no confirm');
   }
 
-  /** @returns undefined if none came in time */
+  /** @returns undefined if no delivery came in time */
   async delivery(timeoutMs: number): Promise<Delivered | undefined> {
     await this.#readUntil(() => this.#deliveries.length > 0, timeoutMs);
     return this.#deliveries.shift();

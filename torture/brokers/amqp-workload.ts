@@ -107,7 +107,7 @@ class AmqpWorkload implements Workload {
     return `an answer (${this.#clients.map(({ name, lastOutage }) => `${name}: ${lastOutage}`).join('; ')})`;
   }
 
-  /** Declarations, a confirm, a timer, a dead letter, a delivery and a transaction, in both shards. */
+  /** Exercises declarations, a confirm, a timer, a dead letter, a delivery and a transaction, in both shards. */
   probe(healthyIds: readonly number[]): Promise<void> {
     return AmqpChannel.use(this.#client('probe'), healthyIds, async (channel) => {
       const [first, second] = ['expiring', 'dead'].map((name) => `${name} ${++this.#lastId}`) as [string, string];
@@ -141,7 +141,7 @@ class AmqpWorkload implements Workload {
     });
   }
 
-  /** Bursts without waiting for confirms. Each connection is a new producer. */
+  /** Publishes in bursts, without waiting for confirms. Each connection is a new producer. */
   #publish(client: ModelClient): Promise<void> {
     const [world, checker, { random }] = [this.#world, this.#checker, client];
     return this.#use(client, async (channel) => {

@@ -23,7 +23,7 @@ interface Send {
   readonly producer: string;
   readonly partition: number;
   readonly value: string;
-  /** The offset, or the error's code. */
+  /** The acknowledged offset, or the error's code. */
   outcome?: number | string;
 }
 
@@ -177,7 +177,7 @@ class ClientsWorkload implements Workload {
     this.#world.count('commits');
   }
 
-  /** The group reads and commits beyond these offsets. */
+  /** Makes the group read and commit beyond these offsets. */
   async #catchUp(client: ModelClient, ids: readonly number[], offsets: readonly number[]): Promise<void> {
     const isDone = async ({ positions }: Consumer): Promise<boolean> =>
       positions.filter(({ partition, offset }) => offset > offsets[partition]!).length === PARTITIONS.length;

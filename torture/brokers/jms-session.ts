@@ -11,7 +11,7 @@ export class ErrorResponse extends Outage {}
 export interface Outgoing {
   readonly destination: Destination;
   readonly text: string;
-  /** Rises with each message of a client, and stays the same when the message is sent again. */
+  /** A sequence number that rises with each message of a client, and stays the same when the message is sent again. */
   readonly sequence: number;
   readonly delayMs?: number | undefined;
   readonly expiration?: number | undefined;
@@ -54,7 +54,7 @@ export abstract class JmsSession {
     this.connection = connection;
   }
 
-  /** These encode requests for `request`, and take their id from `lastId`. */
+  /** This and the following methods encode requests for `request`, and take their id from `lastId`. */
   abstract connect(clientId: string | undefined): Buffer;
   abstract subscribe(consumer: number, subscription: Subscription, prefetch: number): Buffer;
   abstract send(message: Outgoing, transaction?: number): Buffer;
@@ -74,7 +74,7 @@ export abstract class JmsSession {
     while (this.#unanswered.size > 0) await this.#read(1000);
   }
 
-  /** @returns undefined if none has come; @throws Outage */
+  /** @returns undefined if no message has come @throws Outage */
   async receive(): Promise<Incoming | undefined> {
     if (this.inbox.length === 0) await this.#read(1000);
     return this.inbox.shift();

@@ -83,7 +83,7 @@ export class JmsWorkload implements Workload {
       : `an answer (${outages})`;
   }
 
-  /** A subscription, a transaction over several queues, a scheduled message and an acknowledgement. */
+  /** Exercises a subscription, a transaction over several queues, a scheduled message and an acknowledgement. */
   probe(healthyIds: readonly number[]): Promise<void> {
     const work = async (session: JmsSession): Promise<void> => {
       const destination: Destination = { type: 'topic', name: `probe${++this.#lastId}` };
@@ -98,7 +98,7 @@ export class JmsWorkload implements Workload {
     return this.#use(this.#client(`probe${++this.#lastId}`), work, healthyIds);
   }
 
-  /** Bursts of sends. Without failover, each connection is a new producer. */
+  /** Sends in bursts. Without failover, each connection is a new producer. */
   #produce(client: ModelClient): Promise<void> {
     const [world, checker, { random }] = [this.#world, this.#checker, client];
     const unanswered = new Set<Outgoing>();

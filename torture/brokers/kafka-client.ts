@@ -11,7 +11,7 @@ import { BatchBuilder, decodeBatch, readBatchHeader } from '../../src/main.js';
 import { type ModelClient, type ModelConnection, Outage } from './model-client.js';
 
 const REQUEST_MS = 1500;
-/** A node whose clock has jumped back would refuse records of the present. */
+/** How far in the past records are dated: a node whose clock has jumped back would refuse records of the present. */
 const RECORD_AGE_MS = 12 * 3_600_000;
 const NAMES = new Map(Object.entries(Errors).map(([name, code]) => [code as number, name as ErrorName]));
 const RETRIABLE: readonly ErrorName[] = [
@@ -153,7 +153,7 @@ export class KafkaClient {
 export class KafkaProducer {
   identity = { producerId: -1, producerEpoch: -1 };
   readonly transactionalId: string | null;
-  /** Transaction version 2 (KIP-890). */
+  /** Whether the producer uses transaction version 2 (KIP-890), which bumps the epoch with each transaction. */
   readonly bumpsEpoch: boolean;
   readonly #client: KafkaClient;
   readonly #coordinator: Route;
@@ -170,7 +170,7 @@ export class KafkaProducer {
     return { transactionalId: this.transactionalId!, ...this.identity };
   }
 
-  /** Called again, it aborts the transaction and takes a new epoch (KIP-360). */
+  /** Initializes the producer. A second call aborts the open transaction and takes a new epoch (KIP-360). */
   async init(transactionTimeoutMs: number): Promise<void> {
     const request = { ...this.#fields, transactionTimeoutMs };
     this.#continueAs(await this.#client.call(this.#coordinator, apis.InitProducerId, 5, request));

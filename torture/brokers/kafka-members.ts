@@ -15,7 +15,7 @@ export abstract class Member {
   memberId = '';
   /** The member epoch, or the classic protocol's generation. */
   epoch = 0;
-  /** The partitions that it consumes, with their positions once they are known. */
+  /** The partitions that the member consumes, with their positions once they are known. */
   readonly owned = new Map<number, number | undefined>();
   readonly coordinator: { readonly keyType: 0; readonly key: string };
   protected readonly client: KafkaClient;
@@ -44,7 +44,7 @@ export abstract class Member {
     return { ...this.claim, topics: [{ name, partitions: [{ partitionIndex, committedOffset }] }] };
   }
 
-  /** Waits for open transactions (KIP-447). */
+  /** Fetches the committed offset, waiting for open transactions (KIP-447). */
   async committed(partition: number): Promise<number> {
     const { groupId, topic: name } = this.subscription;
     const request = { groupId, requireStable: true, topics: [{ name, partitionIndexes: [partition] }] };

@@ -18,7 +18,7 @@ const PIPELINE = { groupId: 'pipeline', topic: 'input', partitions: PARTITIONS.l
 const CHANGELOG: TopicPartition = ['changelog', 0];
 const RESULTS: readonly TopicPartition[] = [...PARTITIONS.map((each) => ['output', each] as const), CHANGELOG];
 const TRANSACTION_MS = 6000;
-/** More than the nodes' clocks differ without a jump. */
+/** An upper bound on the difference between the nodes' clocks, unless one has jumped. */
 const SKEW_MS = 1000;
 /** All nodes share one rack, so that the output is also read from followers. */
 const RACK = 'a';
@@ -296,7 +296,7 @@ class KafkaWorkload implements Workload {
     }
   }
 
-  /** Ends when no transaction is open. */
+  /** Reads an output partition, and ends when no transaction is open. */
   async #readOutput(client: KafkaClient, partition: number, working: Promise<unknown>): Promise<void> {
     let isComplete = false;
     working.then(

@@ -43,7 +43,11 @@ export class ModelConnection {
     this.#stream.write(bytes);
   }
 
-  /** One caller at a time. @returns undefined if no frame came in time; @throws Outage after the last frame */
+  /**
+   * Waits for the next frame; only one caller may wait at a time.
+   * @returns undefined if no frame came in time
+   * @throws Outage after the last frame
+   */
   async poll(timeoutMs: number): Promise<Buffer | undefined> {
     const deadline = this.#environment.monotonic() + timeoutMs;
     while (this.#frames.length === 0) {

@@ -164,7 +164,7 @@ class MqttWorkload implements Workload {
     let sequence = 0;
     return this.#write(name, async (client) => {
       const session = await Session.open(client, world.nodeIds, {});
-      // Order holds within a connection.
+      // Message order is guaranteed only within a connection.
       const stream = `${name}c${sequence}`;
       for (let left = 1 + client.random.below(10); left > 0 && !world.isStopped; left--) {
         const burst = Array.from({ length: 1 + client.random.below(4) }, () => `${stream}-${sequence++}`);

@@ -26,7 +26,7 @@ export const openWireWorkload: WorkloadFactory = (world) =>
 class OpenWireSession extends JmsSession {
   readonly #owner = { connectionId: `ID:${this.client.name}`, sessionId: 1 };
   readonly #id = { type: 'ConnectionId', value: this.#owner.connectionId } as const;
-  /** The broker's sequence of each dispatch. Those that are still in the inbox have not been seen. */
+  /** The broker's sequence number of each dispatch. Dispatches that are still in the inbox have not been seen. */
   readonly #sequences: number[] = [];
 
   connect(clientId: string | undefined): Buffer {

@@ -138,7 +138,7 @@ export class QueueClient {
     this.isDone = true;
   }
 
-  /** One stream of messages. It is numbered, and stops being ordered after a failure. */
+  /** Publishes one numbered stream of messages. After a failure, its order is no longer checked. */
   async #publish(): Promise<void> {
     const [{ random }, { ledger }] = [this.#world, this.#cluster];
     const stream = this.#cluster.newId();
@@ -180,7 +180,7 @@ export class QueueClient {
     return this.engine!.decide(this.#queues.get('half')!, ticket, isCommitted(text) ? 'commit' : 'rollback');
   }
 
-  /** One consumer, or one `get`. */
+  /** Consumes from a queue with one consumer, or with one `get`. */
   async #consume(name: Name): Promise<void> {
     const { random } = this.#world;
     const queue = this.#queues.get(name)!;

@@ -61,7 +61,7 @@ class QueueWorkload implements Workload, QueueCluster {
     return this.#world.nodeIds.flatMap((id) => this.#clientOn(id)?.engine ?? []);
   }
 
-  /** Clients call this at the start of an operation, which is when targeted faults strike. */
+  /** Returns a new id. Clients call this at the start of an operation, which is when targeted faults strike. */
   newId(): number {
     this.#world.sending();
     return ++this.#lastId;

@@ -24,7 +24,7 @@ export interface Delivered {
   readonly reconsumeTimes: number;
 }
 
-/** Assumes IPv4 host addresses. */
+/** Decodes the messages in a response. Assumes IPv4 host addresses. */
 export function deliveredIn({ body }: Command): Delivered[] {
   const messages: Delivered[] = [];
   for (let at = 0; at < body.length; at += body.readInt32BE(at)) {

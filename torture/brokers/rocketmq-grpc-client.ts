@@ -92,7 +92,7 @@ export class GrpcClient {
     this.#settings = settings;
   }
 
-  /** The next call goes to any node. */
+  /** Drops the connection, so that the next call goes to any node. */
   disconnect(): void {
     this.#connection?.close();
   }

@@ -49,7 +49,7 @@ interface Sent {
   readonly attempts: Set<number>;
   /** The latest delivery, while it is unsettled. */
   hold?: { readonly attempt: number; readonly until: number } | undefined;
-  /** A consumer has asked to acknowledge it. */
+  /** A consumer has asked to acknowledge the message. */
   isConsumed?: boolean;
   confirmedAt?: number;
   isDead?: boolean;
@@ -71,7 +71,7 @@ async function receive(client: GrpcClient, more: Wire<'ReceiveRequest'> = {}): P
   return responses.flatMap(({ message }) => message?.system ?? []);
 }
 
-/** @returns whether it was confirmed */
+/** @returns whether the acknowledgement was confirmed */
 async function acknowledge(
   client: GrpcClient,
   { receipt }: Wire<'System'>,
@@ -102,7 +102,7 @@ class RocketmqGrpcWorkload implements Workload {
     openQueues(node, { shards: 1 }).catch(() => {});
     const checks = { transactionTimeoutMs: CHECK_MS, transactionCheckIntervalMs: CHECK_MS, transactionCheckMax: 1000 };
     const { broker } = await listenWithoutHttp2(node, { ...options, ...checks, autoCreateTopics: true });
-    // With the default of 16, no message would run out of attempts.
+    // With the default of 16 retries, no message would run out of attempts.
     broker.groups.configure(group.name, { isOrdered: false, maxRetries: 2 }).catch(() => {});
   }
 

@@ -69,7 +69,7 @@ async function sendHalf(client: RocketmqClient, queue: Queue, text: string): Pro
   return { producerGroup: PRODUCERS, commitLogOffset, tranStateTableOffset: receipt.text('queueOffset') };
 }
 
-/** @param more the default is a pull that neither waits nor commits */
+/** @param more further request fields; by default the pull neither waits nor commits */
 async function pull(client: RocketmqClient, queue: Queue, queueOffset: number, more: Fields = {}) {
   const fields = { ...queue, consumerGroup: GROUP, queueOffset, maxMsgNums: 8, sysFlag: 0, ...more };
   const response = await client.call(Request.Pull, fields, '', [Status.PullNotFound, Status.PullRetryImmediately]);
@@ -172,7 +172,7 @@ class RocketmqWorkload implements Workload {
   async #produce(client: RocketmqClient, everyMs: number, step: (queue: Queue, text: () => string) => Promise<void>) {
     const { name, random } = client.model;
     let count = 0;
-    // The consumer fails once for each "!".
+    // The consumer fails a message once for each "!" in its text.
     const text = (): string => `${name}-${count++}${random.chance(0.12) ? random.pick(['!', '!!']) : ''}`;
     while (!this.#world.isStopped) {
       await client.retry(() => {
@@ -255,7 +255,7 @@ class RocketmqWorkload implements Workload {
     stayRegistered().catch((error) => this.#world.fail(error));
   }
 
-  /** After each outage it joins again, and continues from the group's offset. */
+  /** Consumes a queue. After each outage the consumer joins again, and continues from the group's offset. */
   #consume(queue: Queue): Promise<void> {
     const client = this.#client(`${queue.topic}-${queue.queueId}`);
     const named = { ...queue, consumerGroup: GROUP };

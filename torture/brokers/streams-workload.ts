@@ -20,7 +20,7 @@ const STREAM = tableOf({ 'x-queue-type': Field.text('stream') });
 const EXPIRING = tableOf({ 'x-message-ttl': Field.long(0), 'x-dead-letter-exchange': Field.text('hash') });
 const REPORTED: ReadonlySet<unknown> = new Set(['DISK_FULL', 'DISK_FAILED']);
 
-/** Order is guaranteed only within a path. */
+/** How a message reaches a stream. Order is guaranteed only within one path. */
 type Path = 'direct' | 'dead' | 'transaction';
 
 export const streamsWorkload: WorkloadFactory = (world) => new StreamsWorkload(world);
@@ -95,7 +95,7 @@ class StreamsWorkload implements Workload {
     await channel.call('queue.bind', { queue: 'expiring', exchange: 'amq.fanout' });
   }
 
-  /** Bursts without waiting for confirms. Each connection is a new producer. */
+  /** Publishes in bursts, without waiting for confirms. Each connection is a new producer. */
   #publish(client: ModelClient): Promise<void> {
     const [world, { random }] = [this.#world, client];
     return this.#use(client, async (channel) => {

@@ -131,7 +131,7 @@ class TierWorkload implements Workload {
 
   async #send({ random }: ModelClient, producer: Producer, partition: number): Promise<void> {
     const value = `${this.#sent++}`;
-    // Out of order, and far from the nodes' clocks.
+    // Timestamps are deliberately out of order, and far from the nodes' clocks.
     const timestamp = 1000 * this.#sent + random.below(20_000);
     const { offset } = await producer.send({ topic: TOPIC, partition, value, timestamp }).catch(outage);
     this.#models[partition]!.note(offset, value, timestamp);
@@ -250,7 +250,7 @@ class TierWorkload implements Workload {
     }
   }
 
-  /** One kind of trouble at a time, with calm in between. */
+  /** Injects faults into the object store, one kind at a time, with pauses in between. */
   async #disturbStore(admin: Admin): Promise<void> {
     const [world, store, provider] = [this.#world, this.#store, this.#provider];
     const { random } = provider;
@@ -267,7 +267,7 @@ class TierWorkload implements Workload {
       if (operation !== 'put') return 'hang';
       const transfer = admin.transferLeadership(TOPIC, Number(key.split('/')[2]), random.pick(world.nodeIds));
       const count = (): void => world.count('transfers during uploads');
-      // The target may be no voter.
+      // The transfer's target may not be a voter.
       transfers.push(transfer.then(count, (error) => outage(error, 'INVALID_ARGUMENT')).catch(ignoreOutage));
       transfers.at(-1)!.catch((error) => world.fail(error));
       return 'hang';
@@ -339,7 +339,7 @@ function outage(error: unknown, also?: string): never {
   throw isExpected ? new Outage(error.message) : error;
 }
 
-/** For a repeated request, where this code says that an earlier attempt has worked. */
+/** Returns an error handler for a repeated request, which ignores the code that means an earlier attempt succeeded. */
 function unlessDone(code: string): (error: VarveError) => void {
   return (error) => (error.code === code ? undefined : outage(error));
 }

@@ -13,13 +13,13 @@ export interface World {
   readonly now: number;
   /** The clocks of a majority of the nodes have jumped, and the cluster's time may have followed them. */
   readonly haveClocksJumped: boolean;
-  /** Undefined while the node is down. For checks and waiting, not for the load. */
+  /** A running node; undefined while it is down. For checks and waiting, not for the load. */
   node(id: number): Node | undefined;
   /** A process on a machine of its own, whose links can be cut. */
   client(name: string): ModelClient;
-  /** Call it just before a write: faults aim at that moment. */
+  /** Call this just before a write: targeted faults strike at that moment. */
   sending(): void;
-  /** Counts something for the coverage table. Count 0 to declare it; 'acknowledged' is the run's headline. */
+  /** Counts an event for the coverage table. A count of 0 declares the event; 'acknowledged' is the run's headline figure. */
   count(what: string, times?: number): void;
   note(line: string): void;
   fail(error: unknown): void;
@@ -36,8 +36,8 @@ export interface Workload {
   /** What `run` is waiting for, should it never end. */
   waitsFor(): string;
   /**
-   * A new client's round trip through every part of the broker, retried until it works. It runs after `run`, first on a healthy
-   * cluster, and then just after a node that is not among these has frozen.
+   * Makes a new client's round trip through every part of the broker, retried until it works. It runs after `run`, first on a healthy
+   * cluster, and then just after a node outside `healthyIds` has frozen.
    */
   probe(healthyIds: readonly number[]): Promise<void>;
 }

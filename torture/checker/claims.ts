@@ -8,7 +8,7 @@ import type { Transactions } from './transactions.js';
 
 /** A claim that a record was acknowledged at this offset, but never read. */
 export const ACKNOWLEDGED = 0;
-/** Read at this offset. */
+/** A claim that a record was read at this offset. */
 export const SEEN = 1;
 /** A claim that is implied by a read of another record of the same batch. */
 export const EXPECTED = 2;
@@ -74,7 +74,7 @@ export class Claims {
     if (begin > (this.#lastValue.get(key) ?? Number.NEGATIVE_INFINITY)) this.#lastValue.set(key, begin);
   }
 
-  /** Call once, after all claims are added. */
+  /** Sorts the claims. Call it once, after all are added. */
   sort(): void {
     this.#order = Uint32Array.from({ length: this.offset.length }, (_, i) => i);
     const compare = (a: number, b: number): number =>

@@ -58,7 +58,7 @@ export class OffsetPages {
   #latest: Int32Array | undefined;
   #latestNumber = -1;
 
-  /** −1 where nothing was set. */
+  /** The value at an offset; −1 where nothing was set. */
   get(offset: number): number {
     const page = this.#page(Math.floor(offset / PAGE));
     return page === undefined ? -1 : (page[offset % PAGE] as number);
@@ -102,7 +102,7 @@ export class RunningMaximum {
     this.#lines.push(line);
   }
 
-  /** −1 if nothing was added. */
+  /** The maximum so far; −1 if nothing was added. */
   get latest(): number {
     return this.#values.at(-1) ?? -1;
   }

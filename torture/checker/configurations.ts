@@ -40,7 +40,7 @@ export class Configurations {
     }
   }
 
-  /** Whether the partition ever had other voters than these. */
+  /** Whether the partition ever had voters other than `voters`. */
   haveOthers(partition: Partition, voters: readonly string[]): boolean {
     const text = [...voters].sort().join();
     const memberships = [...(this.#memberships.get(partition)?.values() ?? [])];

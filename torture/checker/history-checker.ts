@@ -39,7 +39,7 @@ export interface Verdict {
   readonly sends: { readonly ok: number; readonly failed: number; readonly unknown: number };
   /** Records whose sends all have an unknown outcome, and how many of them were read. */
   readonly unknown: { readonly records: number; readonly read: number };
-  /** No anomaly. */
+  /** Whether no anomaly was found. */
   readonly clean: boolean;
   readonly counts: Readonly<Partial<Record<AnomalyName, number>>>;
   readonly anomalies: readonly Anomaly[];

@@ -8,7 +8,7 @@ import type { Name, Outcome, Send } from './operation.js';
 import { ACKS_ALL, type PermittedLoss } from './permitted-loss.js';
 import type { ResolvedSettings } from './settings.js';
 
-/** Numbers names in order of appearance. */
+/** Assigns numbers to names, in order of appearance. */
 export class Names {
   readonly #numbers = new Map<string, number>();
   readonly #names: string[] = [];
@@ -44,15 +44,15 @@ export class Sends {
   readonly producer = new Integers();
   readonly begin = new Numbers();
   readonly time = new Numbers();
-  /** −1: no offset. */
+  /** Each send's acknowledged offset; −1 if it has none. */
   readonly offset = new Numbers();
-  /** −1: not known. */
+  /** Each send's leader epoch; −1 if unknown. */
   readonly epoch = new Integers();
   readonly node = new Integers();
   readonly acks = new Integers();
   readonly outcome = new Integers();
   readonly attempts = new Integers();
-  /** −1: not idempotent, no transaction. */
+  /** Each send's producer id; −1 if it is not idempotent. In the transaction column, −1 means no transaction. */
   readonly producerId = new Integers();
   readonly producerEpoch = new Integers();
   readonly sequence = new Integers();
@@ -79,7 +79,7 @@ export class Records {
   readonly send = new Integers();
   /** The record's index in that send. */
   readonly index = new Integers();
-  /** −1: no key. */
+  /** Each record's key; −1 if it has none. */
   readonly key = new Integers();
   readonly timestamp = new Numbers();
   /** The offset of the first read; −1: never read. */

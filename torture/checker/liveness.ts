@@ -13,7 +13,7 @@ export class Liveness {
   readonly #state: HistoryState;
   readonly #stuckMs: number;
   readonly #attemptsMax: number;
-  /** Undefined while a fault is active. */
+  /** Since when no fault has been active; undefined while one is. */
   #healthySince: number | undefined = Number.NEGATIVE_INFINITY;
   #healLine = 0;
   readonly #failing = new Map<string, Failing>();
@@ -37,7 +37,7 @@ export class Liveness {
     this.#healLine = line;
   }
 
-  /** `what` is a plural noun for messages. */
+  /** Records an operation's outcome. `what` names the kind of operation in messages, as a plural noun. */
   add(what: string, partition: Partition, outcome: Outcome, begin: number, time: number, line: number): void {
     const key = `${partition.number} ${what}`;
     if (outcome === 'ok') {

@@ -181,7 +181,7 @@ const REQUIRED = new Map(
   [...FIELDS].map(([op, fields]) => [op, Object.keys(fields).filter((key) => fields[key]!.required)]),
 );
 
-/** Undefined if the line is valid. */
+/** What is wrong with a history line; undefined if it is valid. */
 export function faultOfOperation(line: unknown): string | undefined {
   if (typeof line !== 'object' || line === null || Array.isArray(line)) return `${shown(line)} is not an object`;
   const given = line as Readonly<Record<string, unknown>>;

@@ -4,10 +4,10 @@
  */
 import type { FlushMode } from './settings.js';
 
-/** A string or an integer; 1 and "1" are equal. */
+/** A name in a history: a string or an integer; 1 and "1" are equal. */
 export type Name = string | number;
 
-/** Default `ok`. `failed`: certainly no effect. `unknown`: may take effect, even later. */
+/** An operation's outcome, by default `ok`. `failed`: it certainly had no effect. `unknown`: it may take effect, even later. */
 export type Outcome = 'ok' | 'failed' | 'unknown';
 
 /** Completion time and start time (default: the same), in milliseconds of one clock. */

@@ -17,7 +17,7 @@ export interface Promised {
   readonly epoch: number;
   /** The node that answered; undefined: not known. */
   readonly node: string | undefined;
-  /** −1: unknown. */
+  /** The record's offset; −1 if unknown. */
   readonly offset: number;
 }
 

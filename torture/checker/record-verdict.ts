@@ -11,7 +11,7 @@ export class RecordVerdict {
   readonly #claims: readonly Claims[];
   /** Records already reported, or whose loss is permitted. */
   readonly #isSettled: Uint8Array;
-  /** Keys `record offset` where later polls returned another record. */
+  /** The keys "record offset" of the places where later polls returned another record. */
   readonly #replaced = new Set<string>();
 
   constructor(state: HistoryState, transactions: Transactions, claims: readonly Claims[]) {
@@ -482,7 +482,7 @@ export class RecordVerdict {
     });
   }
 
-  /** Why the loss of a record is permitted that was read, and so committed, by `seenTime`. */
+  /** Why it is permitted to lose a record that had been read, and so committed, by `seenTime`. */
   #permitsVisible(record: number, offset: number, seenTime: number): PermitReason | undefined {
     const { sends, records, permittedLoss, partitions } = this.#state;
     const partition = partitions[records.partition.at(record)] as Partition;

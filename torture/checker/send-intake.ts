@@ -13,7 +13,7 @@ export class SameValueError extends Error {
   }
 }
 
-/** Returns the number of the send. @throws SameValueError */
+/** Adds a send to the tables, and returns its number. @throws SameValueError */
 export function takeSend(state: HistoryState, send: Send, partition: Partition, line: number): number {
   const { sends } = state;
   const values = send.values ?? [send.value as Name];

@@ -17,7 +17,7 @@ export class SendOrder {
     this.#fence(`${this.#state.producerIds.number(producerId)}`, time, producerEpoch, line);
   }
 
-  /** Call for each send when its line is read. */
+  /** Registers a send. Call this when its line is read. */
   addSend(send: number): void {
     const { sends } = this.#state;
     if (sends.producerId.at(send) < 0 || sends.outcome.at(send) !== OK || sends.acks.at(send) === 0) return;
@@ -85,7 +85,7 @@ export class SendOrder {
         sends.begin.at(a) - sends.begin.at(b) ||
         a - b,
     );
-    // The highest-placed send among earlier ones, and among simultaneous ones, which are unordered.
+    // Track the send with the highest offset among earlier sends, and among simultaneous ones, which are unordered.
     let highest = -1;
     let tied = -1;
     for (const [place, send] of order.entries()) {

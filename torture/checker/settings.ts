@@ -6,7 +6,7 @@ export type FlushMode = 'sync' | 'async' | 'none';
 export interface ResolvedSettings {
   readonly flush: FlushMode;
   readonly flushMs: number;
-  /** If undefined, checks that need a majority are skipped. */
+  /** The partition's replicas. If undefined, checks that need a majority are skipped. */
   readonly replicas: readonly string[] | undefined;
   readonly compacted: boolean;
   readonly dense: boolean;

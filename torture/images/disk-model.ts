@@ -23,7 +23,7 @@ export class ModelFile {
   durable: Buffer;
   /** Unsynced changes, in order. */
   changes: DataChange[] = [];
-  /** The number of changes before `changes`. */
+  /** The number of changes that preceded `changes`, and are no longer pending. */
   settled = 0;
 
   constructor(durable: Buffer) {
@@ -44,8 +44,8 @@ export class ModelFile {
 }
 
 /**
- * A sync of a file's first `length` bytes is not credited with a write beyond them, nor with anything after that. Length 0 means
- * the whole file.
+ * How many pending changes a sync of a file's first `length` bytes covers: none from the first write beyond that length on. Length 0
+ * means the whole file.
  */
 function coveredChanges(node: ModelNode, length: number): number {
   if (length === 0 || !(node instanceof ModelFile)) return node.changes.length;
@@ -53,7 +53,7 @@ function coveredChanges(node: ModelNode, length: number): number {
   return beyond < 0 ? node.changes.length : beyond;
 }
 
-/** If `owned`, `bytes` may be modified in place. */
+/** Applies a change to a file's bytes. If `owned`, `bytes` may be modified in place. */
 export function applied(bytes: Buffer, change: DataChange, owned: boolean): Buffer {
   if (change.do === 'truncate') return resized(bytes, change.size);
   if (change.do === 'extend') return change.size > bytes.length ? resized(bytes, change.size) : bytes;

@@ -27,13 +27,13 @@ export type Action =
 
 /** A note of the workload, stored in the trace as JSON. */
 export type Note =
-  /** Noted before the call. */
+  /** An action is submitted. This is noted before the call. */
   | { readonly note: 'submit'; readonly seq: number; readonly log: string; readonly action: Action }
   /** The call failed without effect. */
   | { readonly note: 'refused'; readonly seq: number }
-  /** Everything up to this one was acknowledged as durable. */
+  /** Every action up to this one was acknowledged as durable. */
   | { readonly note: 'ack'; readonly seq: number }
-  /** Noted before the call. */
+  /** The high watermark is advanced. This is noted before the call. */
   | { readonly note: 'watermark'; readonly log: string; readonly offset: number }
   /** A checkpoint that began at this high watermark has completed. */
   | { readonly note: 'floor'; readonly log: string; readonly offset: number }
@@ -67,7 +67,7 @@ export class LogHistory {
 export class History {
   readonly logs = new Map<string, LogHistory>();
   acked = 0;
-  /** Changes whenever a note changes what must be recovered. */
+  /** A counter that changes whenever a note changes what must be recovered. */
   version = 0;
 
   add(note: Note): void {

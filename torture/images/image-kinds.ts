@@ -37,12 +37,12 @@ export const IMAGE_KINDS = [
 
 export type ImageKind = (typeof IMAGE_KINDS)[number];
 
-/** Path → bytes; directories end with '/'. */
+/** A disk image, as a map from path to bytes. Directory paths end with '/'. */
 export type Image = ReadonlyMap<string, Buffer>;
 
 const TORN_BYTES: Partial<Record<ImageKind, number>> = { 'torn-8': 8, 'torn-512': 512, 'torn-4096': 4096 };
 
-/** Undefined if the model has no unsynced change that this kind needs. */
+/** Builds a crash image; undefined if the model has no unsynced change that this kind needs. */
 export function makeImage(model: DiskModel, kind: ImageKind, random: Random): Image | undefined {
   const files = unsyncedFiles(model);
   const writes = files.flatMap((file) => file.changes.map((change) => ({ file, change })));
@@ -173,7 +173,7 @@ function materialize(model: DiskModel, content: Content, names: Names): Image {
   return image;
 }
 
-/** Includes unlinked files. */
+/** The files with unsynced changes, including unlinked ones. */
 function unsyncedFiles(model: DiskModel): ModelFile[] {
   const files = new Set<ModelFile>();
   for (const directory of model.directories()) {

@@ -11,7 +11,7 @@ export interface ImagesPlan {
   /** Images per operation and seed. */
   readonly images: number;
   readonly operations: readonly Operation[];
-  /** Default: all. */
+  /** The kinds of image to build. Default: all. */
   readonly kinds?: readonly ImageKind[];
   /** No operation starts after this much time. */
   readonly budgetMs: number;

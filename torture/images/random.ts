@@ -7,7 +7,7 @@ export function seeded(...seed: readonly (number | string)[]): Random {
   return new Prng(hash(seed.join('/')));
 }
 
-/** FNV-1a. */
+/** The FNV-1a hash. */
 function hash(text: string): number {
   let state = 0x811c9dc5;
   for (let i = 0; i < text.length; i++) state = Math.imul(state ^ text.charCodeAt(i), 0x01000193);

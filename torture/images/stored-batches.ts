@@ -8,7 +8,7 @@ import type { BatchMark } from './history.js';
 
 const TABLES = crcTables();
 
-/** Eight tables: eight bytes per step. */
+/** Builds eight CRC tables, so that eight bytes are processed per step. */
 function crcTables(): Uint32Array[] {
   const tables = Array.from({ length: 8 }, () => new Uint32Array(256));
   for (let byte = 0; byte < 256; byte++) {

@@ -24,7 +24,7 @@ export interface Case {
   readonly logs: readonly LogSpec[];
   readonly options?: Partial<StoreOptions> | undefined;
   readonly history: History;
-  /** A boot id other than the crashed one signals a power cut. */
+  /** The boot id to open with. One that differs from the crashed process's signals a power cut. */
   readonly bootId: string;
   /** Records the open and the state that the logs expose. */
   readonly trace?: Trace;

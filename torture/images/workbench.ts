@@ -20,7 +20,7 @@ const MIB = 1024 * KIB;
 const TIMESTAMP = 1_700_000_000_000;
 const READ_BYTES = 8 * MIB;
 
-/** Minimum sizes, to keep images small, and no timers. */
+/** Store options with minimum sizes, to keep images small, and no timers. */
 export const STORE_OPTIONS: Partial<StoreOptions> = {
   create: true,
   clusterId: 'images',
@@ -78,7 +78,7 @@ export class Workbench {
     return new BenchLog(this, spec.name, log, spec.options.replicated ?? false);
   }
 
-  /** Also notes the high watermarks that recovery must restore. */
+  /** Writes a checkpoint, and notes the high watermarks that recovery must restore. */
   async checkpoint(...logs: readonly BenchLog[]): Promise<void> {
     const seq = this.#seq;
     const floors = logs.map((log) => [log.name, log.highWatermark] as const);
@@ -242,7 +242,7 @@ export class BenchLog {
     });
   }
 
-  /** A control batch that the log makes, or one that a leader made. */
+  /** Appends a control batch, made either by the log itself or by a leader. */
   control(made: 'here' | 'by-a-leader'): void {
     const log = this.#log;
     if (log === undefined) return;

@@ -178,7 +178,7 @@ export const WORKLOADS: readonly Workload[] = [
         if (random.below(3) > 0) await logs[0]!.flush();
         if (round % 5 === 4) await bench.checkpoint(...logs);
       }
-      // Larger than a journal file.
+      // These appends are larger than a journal file.
       logs[0]!.append(...sizes(random, 2, 100 * KIB));
       await logs[0]!.flush();
     },

@@ -21,7 +21,7 @@ export interface Batch {
   readonly start: number;
   readonly end: number;
   readonly epoch: number;
-  /** Stands for the records. */
+  /** A value that stands for the batch's records. */
   readonly value: unknown;
   readonly configuration?: Configuration;
   /** The batch covers its offsets but has no records: they were corrupted, and deleted before the repair. */
@@ -47,7 +47,7 @@ export interface Reset {
 interface Image {
   readonly last: Stored | undefined;
   readonly reset: Reset;
-  /** The image results from a truncation or reset, whose durability is not reported. */
+  /** Whether this snapshot results from a truncation or reset, whose durability is not reported. */
   readonly isCut: boolean;
 }
 
@@ -78,9 +78,9 @@ export class Replica {
   #image: Image = { last: undefined, reset: NO_RESET, isCut: false };
   #issued: Image[] = [];
   #disk = this.#image;
-  /** The number of oldest images that a restart cannot return to unless power is lost. */
+  /** The number of oldest log snapshots that a restart cannot return to unless power is lost. */
   #kept = 0;
-  /** A fault has destroyed the log's bytes from this offset on since it last ran. */
+  /** A fault has destroyed the log's bytes from this offset on since the replica last ran. */
   #destroyedFrom = Number.POSITIVE_INFINITY;
   /** The first record that is not deleted; it may lie inside a batch. */
   start = 0;
@@ -94,9 +94,9 @@ export class Replica {
   led = 0;
   /** The latest known incarnation of each peer. */
   readonly met = new Map<NodeId, number>();
-  /** This replica's log end when it learned of that incarnation. */
+  /** For each peer, this replica's log end when it learned of the peer's latest incarnation. */
   readonly metEnd = new Map<NodeId, number>();
-  /** Abstaining since this durable term. */
+  /** The durable term since which the replica abstains; undefined if it does not. */
   forgot: number | undefined;
   /**
    * Set while the abstention that follows discarding the log may not be durable. After a crash the old log may return, ending
@@ -113,7 +113,7 @@ export class Replica {
   mustForget = false;
   /** The highest offset possibly acknowledged before the crash. The replica must recover up to it, or abstain. */
   acknowledged = 0;
-  /** Abstaining: the log end that the leader of `term` reported to this incarnation. */
+  /** While the replica abstains: the log end that the leader of `term` reported to this incarnation. */
   told: { readonly term: number; readonly end: number } | undefined;
 
   get end(): number {
@@ -244,7 +244,7 @@ export class Replica {
     this.#states.splice(0, at + 1);
   }
 
-  /** @param kept the page cache still has the log up to here, if the power does not fail before the next start */
+  /** @param kept the offset up to which the page cache still has the log, if the power does not fail before the next start */
   crash(kept: number): void {
     this.up = false;
     this.leads = false;

@@ -19,8 +19,8 @@ import {
 export type Step = { readonly node: NodeId } & (
   | ({ readonly did: 'start' } & Found)
   /**
-   * `written`: how far the page cache has the log, if that is less than all of it; kill -9 leaves that much. `acknowledged`: how far
-   * it may have acknowledged the log, if that is not the same.
+   * The node crashes. `written`: how much of the log the page cache has, if less than all; kill -9 leaves that much. `acknowledged`: how
+   * much the node may have acknowledged, if that differs.
    */
   | { readonly did: 'crash'; readonly power: boolean; readonly written?: number; readonly acknowledged?: number }
   /** While the node is down, it loses unsynced data and, with `from`, its last file's content from that offset on. */
@@ -412,7 +412,10 @@ export class ReplicatedLogModel {
     this.#acknowledged.set(key, Math.max(this.#acknowledged.get(key) ?? 0, counted));
   }
 
-  /** True if the leader has stepped down: its log of that term is unknown and no longer matters. */
+  /**
+   * Whether the replica's log equals its leader's up to `end`. Also true if the leader has stepped down: its log of that term is unknown
+   * and no longer matters.
+   */
   #agreesWithLeader(replica: Replica, end: number): boolean {
     const leader = this.#replica(this.#leaders.get(replica.term)!);
     if (!leader.leads || leader.term !== replica.term || end <= leader.start || end <= replica.start) return true;

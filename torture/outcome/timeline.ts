@@ -8,7 +8,7 @@ import type { Operation } from '../checker/operation.js';
 
 /** Time covered by one entry of `acknowledged`. */
 export const BUCKET_MS = 250;
-/** Longer than the polling interval of a healthy node. */
+/** A gap between a node's answers counts as silence beyond this, which is longer than the polling interval of a healthy node. */
 const ANSWER_GAP_MS = 1000;
 
 export type ReplicaSample = Pick<PartitionStatus, 'topic' | 'partition' | 'role' | 'term' | 'logEnd' | 'highWatermark'>;
@@ -111,7 +111,7 @@ export class Timeline {
     return news;
   }
 
-  /** @param ms by the clock of the history */
+  /** @param ms the time, by the clock of the history */
   mark(anomaly: string, ms: number): void {
     this.#anomalies ??= {};
     const kinds = entryOf<string[]>(this.#anomalies, Math.floor(this.#at(ms) / BUCKET_MS), () => []);

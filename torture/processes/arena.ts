@@ -22,7 +22,7 @@ export interface Arena {
   readonly cluster: ProcessCluster;
   readonly history: HistoryRecorder;
   readonly workload: Load;
-  /** Set in broker runs that include a fault in PROBED. */
+  /** The prober. Set only in broker runs that include a fault in PROBED. */
   readonly prober?: Prober | undefined;
   /** Counts what happened, for the report: `kills`, say. */
   readonly count: (what: string, times?: number) => void;
@@ -59,7 +59,7 @@ export interface Nemesis<A = Arena> {
   readonly needsClocks?: boolean;
   /** The victims lose stored records. */
   readonly takesRecords?: boolean;
-  /** Leaves everything running and connected. */
+  /** Injects the fault, and leaves everything running and connected afterwards. */
   readonly strike: (arena: A, strike: Strike) => Promise<void>;
 }
 
@@ -85,13 +85,13 @@ export async function crashed(
   await faulted(history, fault, nodes, async () => {
     await action();
     for (const id of nodes) cluster.trap(id).clear();
-    // The openings so far describe the previous crash, so record them first.
+    // The logs' recovery reports so far describe the previous crash, so record them first.
     recordOpenings(cluster, history, nodes);
     for (const id of nodes) cluster.keptEnds(id).crashed(fault === 'kill');
   });
 }
 
-/** @throws RunError correctness: a log was shorter than its node had said */
+/** @throws RunError correctness: a recovered log was shorter than its node had reported */
 export function recordOpenings(cluster: ProcessCluster, history: HistoryRecorder, nodes: readonly number[]): void {
   for (const node of nodes) {
     for (const opening of cluster.takeOpenings(node)) {

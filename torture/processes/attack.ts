@@ -68,7 +68,7 @@ export interface NotApplied {
 }
 
 export interface AttackReport {
-  /** The executed steps, possibly with a few more. */
+  /** The plan of the executed steps, possibly with a few more. */
   readonly plan: Plan;
   readonly tally: Tally;
   /** Event counts. */
@@ -77,7 +77,7 @@ export interface AttackReport {
   readonly permitted: readonly Permitted[];
   readonly waits?: WaitReport;
   readonly tookMs: number;
-  /** Where its history, logs and data are, if they were kept. */
+  /** The folder with the run's history, logs and data, if they were kept. */
   readonly folder?: string;
   readonly failure?: Failure;
 }
@@ -104,7 +104,7 @@ class Attack {
   #tally = new Tally();
   #permitted: readonly Permitted[] = [];
   #waits: Waits | undefined;
-  /** Steps started. */
+  /** The number of steps started. */
   #steps = 0;
   /** Set when the file system of the run's folder was full as the run failed. */
   #outOfSpace: string | undefined;

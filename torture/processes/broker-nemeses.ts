@@ -12,10 +12,10 @@ import { checkUnchanged, persist } from './load/probes.js';
 import { type BackupContents, checkRestored } from './load/restore-checker.js';
 import { SESSION_TIMEOUT_MS } from './load/waits.js';
 
-/** Long enough for sessions to expire, and for a client that waits for the node to exceed its limit. */
+/** How long an outage lasts: long enough for sessions to expire, and for a client that waits for the node to exceed its limit. */
 export const OUTAGE_MS = 12_000;
 const HOUR_S = 3600;
-/** By then a restored node has released what the original's sessions held. */
+/** After this long, a restored node has released what the original's sessions held. */
 const QUIET_MS = SESSION_TIMEOUT_MS + 2000;
 
 export const BROKER_NEMESES = {

@@ -9,7 +9,7 @@ import type { WaitReport } from './load/waits.js';
 export interface CampaignPlan {
   readonly first: number;
   readonly last: number;
-  /** Times that each seed is played. */
+  /** How many times each seed is run. */
   readonly repeat: number;
   /** No run starts after this much time. */
   readonly budgetMs: number;

@@ -4,7 +4,7 @@ import { Prng } from '../../harness/prng.js';
 import { faulted, type Nemesis } from './arena.js';
 import { CLOCK_NOTICED_MS } from './injection/faked-clock.js';
 
-/** Less than a day, after which producers that wrote nothing are forgotten: a retry may be stored twice then, as documented. */
+/** The largest clock shift. It is less than a day, after which idle producers are forgotten and a retry may be stored twice, as documented. */
 const SHIFT_MAX_S = 12 * 3600;
 
 export const CLOCK_NEMESES = {

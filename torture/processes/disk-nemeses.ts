@@ -17,10 +17,10 @@ import { LOSS_OF_ONE_NODE } from './rot-nemeses.js';
 
 const run = promisify(execFile);
 const RECORDS_BETWEEN = 100;
-/** Less than the node keeps in reserve. */
+/** The most free space that a filled disk is left with: less than the node keeps in reserve. */
 const FREE_BYTES_MAX = 1024 * 1024;
 const FILL_ATTEMPTS = 5;
-/** A longer outage also takes the space that the node has freed to carry on. */
+/** An outage longer than this also fills the space that the node has freed to carry on. */
 const REFILL_MS = 4000;
 
 export const DISK_NEMESES = {

@@ -9,7 +9,7 @@ import { others } from './network-nemeses.js';
 import { memoryBytes } from '../../harness/process-cost.js';
 
 const MIB = 1024 * 1024;
-/** 128 MiB for frames that clients have not finished, and 256 MiB for everything else. */
+/** The memory limit of a node: 128 MiB for frames that clients have not finished, and 256 MiB for everything else. */
 const MEMORY_BYTES_MAX = (128 + 256) * MIB;
 const SAMPLE_MS = 100;
 const STALLED_CONSUMERS = 8;

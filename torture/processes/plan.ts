@@ -14,15 +14,15 @@ export interface PlanOptions {
   readonly level: Level;
   /** The number of faults. */
   readonly strikes: number;
-  /** Default: 3 or 5, by seed. A single node suffers every fault meant for a minority. */
+  /** The number of nodes. Default: 3 or 5, by seed. A single node suffers every fault meant for a minority. */
   readonly nodes?: number;
   /** Partitions per topic. Default: 1 to 4, by seed. */
   readonly partitions?: number;
   /** Records per second over all producers. */
   readonly records: number;
-  /** Default: all faults of the level. */
+  /** The faults to choose from. Default: all faults of the level. */
   readonly nemeses?: readonly NemesisName[];
-  /** Default: ext4. */
+  /** The file system of the nodes' disks. Default: ext4. */
   readonly fileSystem?: FileSystem;
   /** Cut links by dropping packets instead of in a proxy. Allows only faults that do nothing else. */
   readonly dropsPackets?: boolean;
@@ -67,7 +67,7 @@ const TWO_AT_ONCE = 0.2;
 
 export function planOf(seed: number, options: PlanOptions): Plan {
   const random = new Prng(seed);
-  // Drawn even if an option overrides them, so that later draws stay the same.
+  // Draw these values even if an option overrides them, so that later draws stay the same.
   const drawn = { nodes: random.pick([3, 3, 5]), partitions: 1 + random.below(4) };
   const { nodes = drawn.nodes, partitions = drawn.partitions } = options;
   const names = options.nemeses ?? nemesesOf(options.level);
@@ -92,7 +92,7 @@ export interface Needs {
   readonly hasDisks: boolean;
   readonly isThin: boolean;
   readonly hasClocks: boolean;
-  /** Applies only to brokers. */
+  /** Whether the run needs probes, which applies only to brokers. */
   readonly hasProbes: boolean;
 }
 

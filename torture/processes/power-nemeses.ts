@@ -78,7 +78,10 @@ async function cutPower(arena: Arena, nodes: readonly number[]): Promise<void> {
   else count(nodes.length === length ? 'power cuts of all nodes' : 'power cuts of some nodes');
 }
 
-/** A replica that lost records abstains until it has caught up. The next cut must not make those a majority. */
+/**
+ * Restarts nodes after a power cut. A replica that lost records abstains until it has caught up, and the next cut must not make such
+ * replicas a majority.
+ */
 export async function restart(arena: Arena, nodes: readonly number[]): Promise<void> {
   const { cluster, history } = arena;
   const begin = history.now;

@@ -5,7 +5,7 @@ import { type Arena, type BasicArena, caughtAt, crashed, faulted, type Nemesis }
 import { killAtCall, MOMENTS } from './injection/kill-at-call.js';
 import type { Strike } from './plan.js';
 
-/** Shorter than an election timeout, so paused nodes notice nothing. */
+/** A pause that is shorter than an election timeout, so that the paused nodes notice nothing. */
 export const BLINK_MS = 150;
 
 export const PROCESS_NEMESES = {

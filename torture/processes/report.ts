@@ -34,7 +34,7 @@ export function notAppliedLines({ notApplied }: Campaign): string[] {
   return [...new Set(lines)].map((line) => `not applied (${lines.filter((other) => other === line).length}×) ${line}`);
 }
 
-/** The details needed for a replay come first. */
+/** The report of a failed run. The details needed for a replay come first. */
 export function attackFailureText({ plan, failure, folder, tally }: FailedAttack, version: string): string {
   const { seed, nodes, partitions, options } = plan;
   return [
@@ -55,7 +55,7 @@ export function attackFailureText({ plan, failure, folder, tally }: FailedAttack
   ].join('\n');
 }
 
-/** Lists every option, so that the plan survives changes of defaults. */
+/** The command that replays a run. It lists every option, so that the plan survives changes of defaults. */
 export function attackReplayLine({ seed, options, nodes, partitions }: Plan): string {
   const { level, strikes, records, nemeses, fileSystem, dropsPackets = false, patienceMs } = options;
   const flags = [`--strikes ${strikes}`, `--records ${records}`, `--nodes ${nodes}`, `--partitions ${partitions}`];

@@ -5,7 +5,7 @@ import { type Damage, damageFile, damageSealedFile, keepOldFile } from './inject
 import { restart } from './power-nemeses.js';
 
 const DAMAGE_MAX = 4;
-/** A file that is picked may be empty. */
+/** How many files are tried at most, since a picked file may be empty. */
 const PICKS_MAX = 10;
 const RECORDS_BETWEEN = 100;
 

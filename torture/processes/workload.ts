@@ -48,7 +48,7 @@ export class Workload implements Load {
   /** Called when a client meets an error that no fault explains. */
   onBroken: (error: Error) => void = () => {};
 
-  /** @param recordsPerSecond of all producers together, while the cluster keeps up */
+  /** @param recordsPerSecond the rate of all producers together, while the cluster keeps up */
   constructor(cluster: ProcessCluster, history: HistoryRecorder, random: Prng, recordsPerSecond: number) {
     this.#cluster = cluster;
     this.#history = history;
@@ -233,7 +233,7 @@ class LoadProducer {
 
 /** Reads all partitions of a topic, and writes down what it is given. */
 class Reader {
-  /** Set only if the topic never loses records that were read. */
+  /** Commits the reader's offsets. Set only if the topic never loses records that were read. */
   readonly positions: PositionKeeper | undefined;
   readonly #name: string;
   readonly #topic: TopicName;

@@ -15,7 +15,7 @@ import type { DeadLetterReason, QueueSettings } from '../../src/queue/main.js';
 export interface ModelMessage {
   offset: number;
   seq: number;
-  /** 0: not delayed. */
+  /** When the message's delay ends; 0 if it is not delayed. */
   due: number;
   expiresAt: number;
   failures: number;
@@ -23,7 +23,7 @@ export interface ModelMessage {
   readonly bodySize: number;
   priority: number;
   readonly group: number;
-  /** "session/consumer" */
+  /** Who holds the message, as "session/consumer". */
   holder: string | undefined;
   deadline: number;
   isPinned: boolean;
@@ -63,7 +63,7 @@ export interface ModelConsumer extends ConsumerSettings {
 export class ModelQueue {
   messages: ModelMessage[] = [];
   consumers: ModelConsumer[] = [];
-  /** "offset reason", since the last comparison. */
+  /** The dead letters since the last comparison, each as "offset reason". */
   readonly deadLetters: string[] = [];
   readonly settings: QueueSettings;
   readonly ownerSession: number | undefined;

@@ -16,7 +16,7 @@ import { reasonOf } from '../../src/queue/shard/letter-outbox.js';
 import type { ShardState } from '../../src/queue/shard/shard-state.js';
 import { type ModelMessage, ModelQueue, type Origin } from './queue-model.js';
 
-/** Undefined if the model predicts no answer. */
+/** The model's answer to a command; undefined if it predicts none. */
 export type Answer = boolean | number | 'UNKNOWN_QUEUE' | 'QUEUE_FULL' | undefined;
 
 interface Published {
@@ -69,7 +69,7 @@ export class ShardModel {
     this.#deliver();
   }
 
-  /** @param engine before it has applied the command; @returns the answer, for commands that answer true, false or a ticket */
+  /** @param engine the real state before it has applied the command @returns the answer, for commands that answer true, false or a ticket */
   apply(command: ShardCommand, entry: Entry, engine: ShardState): Answer {
     this.#origin = { now: this.#now, version: entry.version, session: entry.session!.id };
     this.#waiting(command, engine);

@@ -22,23 +22,23 @@ export const FAULTS = Object.freeze([
   /** A clean shutdown. */
   'stop',
   'pause',
-  /** SIGSTOP for two to four election timeouts. */
+  /** A node is paused with SIGSTOP for two to four election timeouts. */
   'long-pause',
   'partition',
-  /** One direction of a link. */
+  /** One direction of a link is cut. */
   'one-way-cut',
   'slow-link',
-  /** Reset connections, and a firewall that refuses new ones. */
+  /** Connections are reset, and a firewall refuses new ones. */
   'reset',
   'slow-disk',
-  /** One EIO. */
+  /** One disk call fails with EIO. */
   'disk-error',
   'disk-full',
   /** A wall clock jumps by up to an hour. */
   'clock-jump',
   /** A cut between a client and a node. */
   'client-cut',
-  /** This and the next two strike only while other replicas have all the data. */
+  /** A node loses its disk. This fault and the next two strike only while other replicas have all the data. */
   'disk-lost',
   'bit-rot',
   'file-lost',
@@ -55,7 +55,7 @@ export const FAULTS = Object.freeze([
 ] as const);
 /** A kind of fault of the simulator. */
 export type Fault = (typeof FAULTS)[number];
-/** How often each kind struck. */
+/** How often each kind of fault was injected. */
 export type FaultCounts = Record<Fault, number>;
 
 /** Probability that two faults strike together. */
@@ -64,7 +64,7 @@ const TOGETHER = 0.2;
 const AIMED = 0.5;
 /** Time from a client to the disks of all nodes and back. */
 const UNDER_WAY_MS = 4;
-/** Share of the clusters that may lose records in which a node stays away for longer than the operator waits. */
+/** Among the clusters that may lose records, the fraction in which a node stays away for longer than the operator waits. */
 const LEFT_BEHIND = 0.25;
 const LEFT_BEHIND_MS = 35_000;
 /** About as long as a node takes to open its store. */
@@ -413,7 +413,7 @@ export class ClusterFaults {
     const { process } = node.machine;
     process?.pause();
     this.#standsStill(node, ms, () => {
-      // `heal` has ended this pause, and a later one is not ours to end.
+      // If `heal` has already ended this pause, do not resume: the process may be in a later pause.
       if (!this.#isOver) process?.resume();
     });
   }

@@ -83,7 +83,7 @@ function must(holds: boolean, what: () => string): asserts holds {
   if (!holds) throw new Error(what());
 }
 
-/** One partition over all nodes. */
+/** Checks the safety invariants of one partition across all nodes. */
 export class PartitionReferee {
   readonly name: string;
   readonly #history: SimHistory;
@@ -170,7 +170,7 @@ export class PartitionReferee {
   /** Batches from this offset on were appended on the node so recently that reads do not verify them. */
   freshFrom(node: number): number {
     const seen = this.#replicas[node - 1]!;
-    // The node's clock may run slow.
+    // Allow a margin, since the node's clock may run slow.
     seen.appends = seen.appends.filter(({ time }) => time > this.#history.now - 1.1 * FRESH_MS);
     return Math.min(...seen.appends.map(({ from }) => from));
   }
@@ -272,7 +272,7 @@ export class PartitionReferee {
       () => `${who}: durable ${durable} ≤ ${log.written} ≤ end ${end}`,
     );
     if (start > this.#deletableTo) {
-      // A deletion takes along the hidden batches that follow it.
+      // A deletion also removes the hidden batches that follow it.
       const isAsked = toDense(this.losses > 0 ? seen.batches : this.committed, start) <= this.#deletableToDense;
       must(isAsked || this.#hasRetention, () => `${who}: starts at ${start}; nobody asked to delete what lies below`);
       if (isAsked) this.#history.add({ op: 'delete-records', partition: this.name, offset: start, outcome: 'unknown' });
@@ -313,7 +313,7 @@ export class PartitionReferee {
     }
   }
 
-  /** Election safety. */
+  /** Records an election, and checks election safety: at most one leader per term. */
   elected(node: number, incarnation: string, term: number): void {
     this.happened.elections++;
     const who = `node ${node} (${incarnation.slice(0, 6)})`;
@@ -570,7 +570,7 @@ export class PartitionReferee {
   }
 
   /**
-   * State-machine safety.
+   * Checks state-machine safety up to a replica's high watermark.
    * @param isNew the replica has just restarted, and may have missed an unclean recovery
    */
   #committedTo(who: string, seen: SeenReplica, to: number, isNew: boolean): void {

@@ -69,17 +69,17 @@ const KEYED = {
 } as const;
 const LOG_LINES = 80;
 const CLIENTS = 2;
-/** Every partition has an idempotent producer, and in some clusters a transactional one; these are the others. */
+/** The kinds of additional producers. Every partition also has an idempotent producer, and in some clusters a transactional one. */
 const KINDS: readonly ProducerKind[] = ['idempotent', 'plain-all', 'plain-1', 'plain-0'];
 const FLUSH_MODES: readonly FlushMode[] = ['sync', 'sync', 'sync', 'async', 'none'];
-/** Long intervals: frequent heartbeats would take half of a run's time and find little. */
+/** The heartbeat intervals to choose from. They are long, since frequent heartbeats would take half of a run's time and find little. */
 const HEARTBEATS_MS = [200, 300, 400, 500] as const;
-/** The minimum that a node accepts. */
+/** Heartbeat intervals per election timeout: the minimum that a node accepts. */
 const HEARTBEATS_PER_ELECTION = 5;
 
 /** The options of a simulated run. */
 export interface SimulationOptions {
-  /** Clients of this broker's protocol are the load. Default: the log's own. */
+  /** The broker protocol whose clients make the load. Default: the log's own clients. */
   readonly workload?: string;
   /** Duration of the fault phase, after which everything is healed. Default 60,000. */
   readonly simulatedMs: number;
@@ -87,9 +87,9 @@ export interface SimulationOptions {
   readonly faultEveryMs: number;
   /** Batches per second over all producers, without faults; the seed may halve or double it. Default 16. */
   readonly appendsPerSecond: number;
-  /** 1 to 9. Default: 3 or 5, by seed. */
+  /** The number of nodes, 1 to 9. Default: 3 or 5, by seed. */
   readonly nodes?: number;
-  /** 1 to 100. Default: 1 to 3, by seed. */
+  /** The number of partitions, 1 to 100. Default: 1 to 3, by seed. */
   readonly partitions?: number;
   /** Client processes; each has one producer per partition. Default 2. */
   readonly clients?: number;
@@ -136,7 +136,7 @@ export class ClusterSimulation {
   readonly #history: SimHistory;
   readonly #flush: FlushMode;
   #operator!: SimOperator;
-  /** Set in clusters with transactions. */
+  /** The read-committed consumer. Set only in clusters with transactions. */
   #reader: CommittedReader | undefined;
   #topics!: SimTopics;
   readonly #faults: ClusterFaults;
@@ -271,7 +271,7 @@ export class ClusterSimulation {
     this.#addClients(peers, partitions, dice.chance(0.6), convertsAtMs);
   }
 
-  /** Throws if a check or a node fails. */
+  /** Runs the simulation. Throws if a check or a node fails. */
   async run(): Promise<SimulationReport> {
     for (const node of this.#nodes) node.start();
     for (const client of [...this.#producers, ...this.#consumers, this.#operator, this.#topics]) {

@@ -17,7 +17,7 @@ const MAX_BYTES = [1, 100_000, 1_000_000] as const;
 
 interface Cursor {
   readonly place: Place;
-  /** A dense offset. */
+  /** The consumer's position, as a dense offset. */
   offset: number;
   /** The referee's count of losses when the cursor last moved. */
   losses: number;

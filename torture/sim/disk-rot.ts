@@ -45,7 +45,7 @@ interface StoredBatch {
 /** Corruption this close to the log end could be taken for a torn write. */
 const YOUNG_OFFSETS = 60;
 const HEADER_BYTES = 61;
-/** Base offset, length, leader epoch and magic. */
+/** The header bytes before the CRC: base offset, length, leader epoch and magic. */
 const BYTES_BEFORE_CRC = 17;
 /** Directory and base offset: what a repaired or compacted file has in common with the one that it replaces. */
 const segmentOf = (path: string): string => /^(.*\/\d{20})[^/]*\.log$/.exec(path)?.[1] ?? '';
@@ -142,17 +142,17 @@ export class DiskRot {
       batch.path !== last.path || (batch.from < durable && !isRepairable(batch));
     const tail = batches.slice(batches.findLastIndex(mustStay) + 1);
     if (tail.length === 0) return false;
-    // Mostly near the end, where the unsynced batches are.
+    // Choose a position mostly near the end, where the unsynced batches are.
     const { path, position, from } = random.pick(tail.slice(-random.pick([1, 5, tail.length])));
     if (position === 0) removeDurably(node, path);
     else node.machine.fileSystem.shorten(path, position + random.below(HEADER_BYTES));
-    // Not in the history as corruption, which a log must report: an unsynced tail may just be missing.
+    // Do not record this in the history as corruption, which a log must report: an unsynced tail may just be missing.
     this.#ranges.push({ node, partition, path: undefined, file: path, from, to: end, isTail: true });
     this.#noteLostTail(node, partition, from);
     return true;
   }
 
-  /** The node runs, and knows of no damage in the partition. */
+  /** Called when the node runs and knows of no corruption in the partition. */
   sound(node: SimNode, partition: number): void {
     const isOver = (range: Range): boolean =>
       range.isTail === true && range.node === node && range.partition === partition;
@@ -185,7 +185,7 @@ export class DiskRot {
     node.lostTail(partition, from);
   }
 
-  /** The node is down. @returns false when no file may be lost now */
+  /** Deletes a segment file of a node that is down. @returns false when no file may be lost now */
   loseFile(node: SimNode, random: Prng): boolean {
     const partition = random.below(this.#places.length);
     const batches = this.#batchesOf(node, partition);

@@ -23,7 +23,7 @@ export interface SimEvent {
   isCancelled: boolean;
 }
 
-/** Two lanes of 32 bits. */
+/** The hash of a run's events, computed in two lanes of 32 bits. */
 export class TraceHash {
   #a = 0x811c9dc5;
   #b = 0x9e3779b9;

@@ -18,7 +18,7 @@ export class SeededFailpoints {
   readonly decide = (name: string, probability: number): boolean => {
     let isActive = this.#active.get(name);
     if (isActive === undefined) {
-      // Seeded by name, so that adding or reordering failpoints does not affect the others.
+      // Seed each failpoint by its name, so that adding or reordering failpoints does not affect the others.
       isActive = new Prng(
         [...name].reduce((hash, letter) => Math.imul(hash ^ letter.charCodeAt(0), 0x01000193), this.#seed),
       ).chance(ACTIVE);

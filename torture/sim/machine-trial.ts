@@ -20,7 +20,7 @@ import { TrialSession } from './trial-session.js';
 const shortly = (data: unknown): string => inspect(data, { breakLength: Number.POSITIVE_INFINITY }).slice(0, 100);
 
 export const TRIAL_TOPIC = 'machine';
-/** Small, so that machines are restored from snapshots, and sessions expire, now and then. */
+/** The settings of the machine under test. They are small, so that machines are restored from snapshots, and sessions expire, now and then. */
 export const TRIAL_SETTINGS = { snapshotBytes: 4 * 1024, sessionTimeoutMs: 2000 };
 const CLIENTS = 3;
 const ANSWER_MS = 5000;
@@ -41,7 +41,7 @@ export interface TrialClient<Machine extends StateMachine> {
   isStopped(): boolean;
   /** Simulated milliseconds since 1970, by this client's clock. */
   now(): number;
-  /** In simulated milliseconds: a real timer would make the run depend on the machine. */
+  /** Sleeps in simulated milliseconds. A real timer would make the run nondeterministic. */
   sleep(ms: number): Promise<void>;
   /**
    * Sends a command to the leader.
@@ -65,7 +65,7 @@ export interface MachineTrial<Machine extends StateMachine> {
   create(): Machine;
   /** Runs one client. It must return soon after `isStopped`. */
   client(client: TrialClient<Machine>): Promise<void>;
-  /** Default 3. */
+  /** The number of clients. Default 3. */
   readonly clients?: number;
   /** Checks a replica's state after each change. */
   check?(machine: Machine): void;

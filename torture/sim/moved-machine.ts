@@ -98,7 +98,7 @@ export class MovedMachine {
   #lastId = 0;
   /** Positions below this one were answered. */
   #answered = 0;
-  /** Node ids; empty until the topic has a leader. */
+  /** The ids of the nodes that should hold the replicas; empty until the topic has a leader. */
   #wanted: readonly number[] = [];
   #isStopped = false;
 
@@ -144,7 +144,7 @@ export class MovedMachine {
     return this.#wanted.length === REPLICAS && this.#isPlaced;
   }
 
-  /** Empty when everything has settled. */
+  /** What the simulation is still waiting for; empty when everything has settled. */
   get waitsFor(): string {
     if (!this.#isPlaced) return `a leader, and the voters ${this.#wanted}`;
     for (const { id, node } of this.#options.nodes()) {
@@ -188,7 +188,7 @@ export class MovedMachine {
     return isSettled && sameMembers(configuration.voters, this.#members);
   }
 
-  /** Considers only the wanted voters: a deposed leader may still show an older membership. */
+  /** The highest term among the wanted voters only: a deposed leader may still show an older membership. */
   get #highestTerm(): number {
     const nodes = this.#options.nodes().filter(({ id }) => this.#wanted.includes(id));
     return Math.max(...nodes.map(({ node }) => (node && replicaOn(node))?.term ?? 0));

@@ -13,12 +13,12 @@ export interface SeenBatch {
   /** A hidden batch has no dense offset. */
   readonly isHidden: boolean;
   readonly hiddenBelow: number;
-  /** −1: no idempotent producer. */
+  /** The batch's producer id; −1 if the producer is not idempotent. */
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly sequence: number;
   readonly isTransactional: boolean;
-  /** Set for transaction markers. */
+  /** How the transaction ended. Set only for transaction markers. */
   readonly result: TransactionResult | undefined;
   /** Identifies this batch together with all before it. */
   readonly identity: number;

@@ -149,7 +149,7 @@ export class SimClient {
       return connection;
     } catch (error) {
       this.#connections.delete(id);
-      // Nothing was sent.
+      // The request was never sent.
       const { code, message } = error as VarveError;
       throw new VarveError(code === 'TIMEOUT' ? 'CONNECTION_LOST' : code, message);
     }
@@ -221,7 +221,7 @@ export class SimProducer {
     this.#options = options;
   }
 
-  /** A transaction is open again if its marker was lost in an unclean recovery. */
+  /** Whether the producer has nothing in progress. A transaction counts as open again if its marker was lost in an unclean recovery. */
   get isIdle(): boolean {
     return this.#hasEnded && !this.#place.referee.hasOpenTransaction(this.#options.id);
   }
@@ -230,7 +230,7 @@ export class SimProducer {
     return this.#options.kind === 'idempotent' || this.#options.kind === 'transactional';
   }
 
-  /** Batches in flight still complete. */
+  /** Stops sending. Batches in flight still complete. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -405,7 +405,7 @@ export class SimConsumer {
   readonly #client: SimClient;
   readonly #place: Place;
   readonly #name: string;
-  /** A raw offset. */
+  /** The consumer's position, as a raw offset. */
   offset = 0;
   fetches = 0;
   #rewindTo = Number.POSITIVE_INFINITY;

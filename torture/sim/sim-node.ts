@@ -63,14 +63,14 @@ export class SimNode {
     this.#watches = watcher.watchesOf?.(this) ?? [];
   }
 
-  /** Undefined unless the node is serving. */
+  /** The running node; undefined unless it is serving. */
   get node(): Node | undefined {
     return this.#node;
   }
 
   /** The data directory's id; '' if absent or unknown. */
   directory = '';
-  /** Applies from the next start. */
+  /** The unclean recovery setting, which applies from the node's next start. */
   uncleanRecovery: 'never' | 'longest-log' = 'never';
 
   /** Whether the process exists, even if it is not serving yet. */

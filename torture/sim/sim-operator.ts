@@ -69,7 +69,7 @@ export class SimOperator {
     this.isIdle = true;
   }
 
-  /** The call is not awaited, since the process may die without an answer. */
+  /** Starts converting a topic to dense offsets. The call is not awaited, since the process may die without an answer. */
   #convert({ topic }: Place): void {
     const { random, history } = this.#client.context;
     if (history.now < this.#options.convertsAtMs || this.happened['conversions to dense offsets'] > 0) return;
@@ -99,7 +99,7 @@ export class SimOperator {
       await this.#client.request(leader, FrameType.DeleteRecords, [topic, partition, dense]);
       this.happened.deletions++;
     } catch (error) {
-      // A stale leader has a lower high watermark.
+      // Tolerate OFFSET_OUT_OF_RANGE: a stale leader has a lower high watermark.
       if ((error as VarveError).code !== 'OFFSET_OUT_OF_RANGE') checkPassing(error);
       outcome = 'unknown';
     }
@@ -200,7 +200,7 @@ export class SimOperator {
     this.#ask(place, what, 'membership changes', () => leader.changeMembership(wanted));
   }
 
-  /** The call is not awaited, since the process may die without an answer. */
+  /** Sends a request to the leader. The call is not awaited, since the process may die without an answer. */
   #ask({ referee }: Place, what: string, kind: 'transfers' | 'membership changes', act: () => Promise<void>): void {
     const refused = (error: unknown): void => {
       if (!(error instanceof VarveError)) throw error;

@@ -30,7 +30,7 @@ export class SimStream implements ByteStream {
   readonly remoteAddress: string;
   readonly remotePort: number;
   timeout = 0;
-  /** Brokers put the port into message ids. */
+  /** The local port, which brokers put into message ids. */
   localPort = 0;
   bytesRead = 0;
   bytesWritten = 0;

@@ -51,7 +51,7 @@ interface Topic {
 
 const NAMES = ['x', 'y'];
 const MAX_PARTITIONS = 3;
-/** Three replicas leave a majority when one disk is lost. */
+/** The replication factor: three replicas leave a majority when one disk is lost. */
 const REPLICAS = 3;
 const EVERY_MS = 1500;
 const SETTLING_MS = 300;
@@ -65,7 +65,7 @@ const PASSING: ReadonlySet<string> = new Set([
   'CLOSED',
   'DISK_FULL',
   'DISK_FAILED',
-  // Returned by a node that has not learned of the topic yet.
+  // A node that has not learned of the topic yet returns this error.
   'UNKNOWN_TOPIC',
   'UNKNOWN_PARTITION',
 ]);
@@ -253,7 +253,7 @@ export class SimTopics {
     return values;
   }
 
-  /** 0: unknown. */
+  /** The id of the partition's leader; 0 if it is unknown. */
   async #leaderOf({ name, topicId }: Topic, partition: number): Promise<number> {
     const { client, nodes, random } = this.#options;
     try {

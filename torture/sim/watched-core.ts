@@ -28,7 +28,7 @@ import type { Batch, Configuration as ModelConfiguration, NodeId } from '../mode
 import { numberOf, ReplicatedLogModel, type Step } from '../model/replicated-log.js';
 import type { PartitionReferee } from './cluster-referee.js';
 
-/** A step without its node, for each kind of step. */
+/** A step of the model without its `node` field. */
 type Unnamed<T> = T extends unknown ? Omit<T, 'node'> : never;
 
 const READ_BYTES = 1024 * 1024;
@@ -41,7 +41,7 @@ const configurationOf = ({ voters, outgoing }: Configuration): ModelConfiguratio
   outgoing: outgoing.map(identity),
 });
 
-/** One partition over all nodes, as the model has it. */
+/** The reference model of one partition across all nodes. */
 export class ModelledPartition {
   /** The initial voters, filled in when the cluster first starts. */
   readonly #initialVoters: { voters: readonly NodeId[]; outgoing: readonly NodeId[] } = { voters: [], outgoing: [] };
@@ -98,7 +98,7 @@ export class ModelledPartition {
 /** How a process ended. After a disk failure only durable data is certain to survive. */
 export type End = 'closed' | 'killed' | 'disk-failed' | 'power';
 
-/** One replica, over all its cores and processes. */
+/** Reports one replica to the model, across all its Raft cores and processes. */
 export class ReplicaWatch {
   readonly #partition: ModelledPartition;
   #log: Log | undefined;
@@ -198,7 +198,7 @@ export class ReplicaWatch {
     this.#observe({ did: 'meet', peer: identity(peer) });
   }
 
-  /** An operator has allowed unclean recovery. */
+  /** Called when an operator has allowed unclean recovery. */
   allowed(): void {
     this.#observe({ did: 'by-logs' });
   }

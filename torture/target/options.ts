@@ -2,7 +2,7 @@
 import type { Permitted } from '../checker/anomaly.js';
 import type { FailureKind } from '../outcome/outcome.js';
 
-/** `varve torture --help` describes each. Partitions, power cuts and `full` need root. */
+/** A kind of fault for a target; `varve torture --help` describes each. Partitions, power cuts and `full` need root. */
 export type TargetFault =
   | 'kill'
   | 'kill-all'
@@ -18,11 +18,11 @@ export type TargetFault =
 
 /** The flags of `varve torture --target`. */
 export interface TargetOptions {
-  /** Default: the target's first. */
+  /** The name of the target's setting to test. Default: the target's first. */
   readonly setting?: string | undefined;
-  /** Fixes the faults, but not the timing. Default: random. */
+  /** The seed, which fixes the faults but not their timing. Default: random. */
   readonly seed?: number | undefined;
-  /** Default: all faults. */
+  /** The kinds of fault to inject. Default: all. */
   readonly only?: readonly TargetFault[] | undefined;
   /** The number of faults. Default: one of each. */
   readonly strikes?: number | undefined;

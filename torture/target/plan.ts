@@ -54,7 +54,7 @@ async function impossibleOf(faults: readonly TargetFault[], nodes: number): Prom
   const cleanup = new Cleanup();
   try {
     const network = hasNetwork && nodes > 1 ? whyNoPackets() : undefined;
-    // A Ctrl-C makes that synchronous probe fail, and must reach the cleanup's handler.
+    // Yield briefly: a Ctrl-C makes the synchronous probe above fail, and must reach the cleanup's signal handler.
     if (network !== undefined) await delay(10);
     const disks = hasDisks ? await whyNoLoopDevices(cleanup.folder(), cleanup) : undefined;
     return faults.flatMap((fault) => {

@@ -108,7 +108,7 @@ class TargetRun {
     return { ...report, failure: { kind, message: `${message}\n${problem}`.trim() } };
   }
 
-  /** The node is the one that the client was connected to, not the leader that the checker's `node` means. */
+  /** Drops `node` from a send: here it is the node that the client was connected to, while the checker takes it for the leader. */
   #record({ node, note, ...send }: Sent): void {
     const { acks = 'all', ordered = true, once = true } = this.#plan.promises;
     if (send.outcome === 'ok') this.#timeline.sample(node, { partitions: [] });

@@ -313,7 +313,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** The twin has no mappings that wait for garbage collection. */
+  /** Does nothing: the simulated disk has no mappings that wait for garbage collection. */
   reclaim(): void {}
 
   createSegment(path: string, { reserveBytes }: SegmentOptions): TwinSegment {
@@ -356,7 +356,7 @@ export class TwinDisk implements Disk {
     return this.#segment(path, file, reserveBytes, size, true);
   }
 
-  /** The twin's views are ordinary memory and pin no mappings. */
+  /** The simulated disk's views are ordinary memory and pin no mappings. */
   stats(): SegmentStats {
     const open = [...this.#segments];
     return {
@@ -403,7 +403,7 @@ export class TwinDisk implements Disk {
     });
   }
 
-  /** On a full disk the file is given up. */
+  /** Writes a temporary file, which is abandoned on a full disk. */
   async #writeTemporary(path: string, file: TwinFile, bytes: Uint8Array): Promise<void> {
     try {
       await this.#writeUnreferenced(path, file, 0, bytes);
@@ -435,7 +435,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** False when the file does not exist. */
+  /** Changes a file. Returns false if it does not exist. */
   async #change(
     path: string,
     isNew: boolean,

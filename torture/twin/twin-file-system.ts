@@ -78,8 +78,8 @@ class TwinVolatileFile implements VolatileFile {
 
 export class TwinFileSystem {
   /**
-   * A segment reserves addresses for its whole size, which takes two of the 65,530 mappings of a Linux process. False: it is copied
-   * as it grows, so older views miss damage that is done to it later.
+   * Whether a segment reserves addresses for its whole size, which takes two of the 65,530 mappings of a Linux process. If false, it is
+   * copied as it grows, so older views miss damage that is done to it later.
    */
   reservesAddresses = true;
   readonly #root: TwinDirectory;
@@ -97,7 +97,7 @@ export class TwinFileSystem {
     this.#root = root;
   }
 
-  /** Undefined when there is nothing; throws ENOTDIR when a file stands where a directory should. */
+  /** Looks up a path; undefined if it does not exist. Throws ENOTDIR when a file stands where a directory should. */
   find(path: string, syscall: string): TwinNode | undefined {
     let node: TwinNode | undefined = this.#root;
     for (const name of partsOf(path)) {
@@ -108,7 +108,7 @@ export class TwinFileSystem {
     return node;
   }
 
-  /** Throws ENOENT, ENOTDIR, EISDIR. */
+  /** Looks up a file. Throws ENOENT, ENOTDIR, EISDIR. */
   file(path: string, syscall: string): TwinFile {
     const node = this.find(path, syscall);
     if (node === undefined) throw new TwinSystemError('ENOENT', syscall);
@@ -123,7 +123,7 @@ export class TwinFileSystem {
     return node;
   }
 
-  /** Throws EEXIST. */
+  /** Creates a file. Throws EEXIST if the path exists. */
   createFile(path: string): TwinFile {
     return this.#add(path, new TwinFile(), 'open');
   }

@@ -61,7 +61,7 @@ export class TwinFile {
   #size = 0;
   /** Trailing bytes that occupy no disk space. */
   #released = 0;
-  /** From here on all bytes are zero. */
+  /** All bytes from this position on are zero. */
   #zeroFrom = 0;
   #sequence = 0;
   #writes: Write[] = [];
@@ -71,7 +71,7 @@ export class TwinFile {
 
   static durable(content: Uint8Array): TwinFile {
     const file = new TwinFile();
-    // Not a Buffer: its `slice` returns a view, which would not preserve overwritten bytes.
+    // Use a Uint8Array, not a Buffer, whose `slice` returns a view and would not preserve overwritten bytes.
     file.bytes = new Uint8Array(content.buffer, content.byteOffset, content.length);
     file.#size = content.length;
     file.#zeroFrom = content.length;

@@ -1,4 +1,4 @@
-/** The journal writer's files and clock in the twin: each file call is one event of the scheduler. */
+/** The journal writer's files and clock on the simulated disk: each file call is one event of the scheduler. */
 import type { JournalHandle, JournalHost } from '../../src/disk/journal-host.js';
 import { VarveError } from '../../src/errors.js';
 import type { TwinFile } from './twin-file.js';

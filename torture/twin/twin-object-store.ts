@@ -40,7 +40,7 @@ export class TwinObjectStore implements ObjectStore {
   readonly #environment: Environment;
   readonly #hanging: (() => void)[] = [];
 
-  /** @param environment one that outlives the nodes, or a call would end with its caller's process */
+  /** @param environment must outlive the nodes, or a call would end with its caller's process */
   constructor(environment: Environment, location = 'memory://objects') {
     this.#environment = environment;
     this.location = location;

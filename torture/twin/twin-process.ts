@@ -37,7 +37,7 @@ export interface TwinCall {
 }
 
 export interface TwinScheduler {
-  /** Milliseconds; only differences count. */
+  /** The current time in milliseconds; only differences count. */
   now(): number;
   /** Runs `task` once, later: never inside this call. When, and in which order among other calls, is the scheduler's choice. */
   complete(call: TwinCall, task: () => void): void;
@@ -99,7 +99,7 @@ export class TwinProcess {
     });
   }
 
-  /** Covers what was written before it began. A failure leaves its pages lost. */
+  /** Syncs what was written to the file before the sync began. After a failure those pages are lost. */
   async syncFile(path: string, file: TwinFile): Promise<void> {
     const mark = file.beginSync();
     try {

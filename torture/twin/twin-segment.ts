@@ -1,6 +1,6 @@
 /**
- * A segment file of the twin. It grows by the chunks of native/src/segment/mapped_segment.cc, so that files are equally long, and
- * all its views share the ArrayBuffer of the file's page cache.
+ * A segment file of the simulated disk. It grows by the chunks of native/src/segment/mapped_segment.cc, so that files are equally long,
+ * and all its views share the ArrayBuffer of the file's page cache.
  */
 import type { SegmentFile } from '../../src/disk/disk.js';
 import { noteMapped } from '../../src/disk/mapped-buffers.js';
@@ -152,7 +152,7 @@ export class TwinSegment implements SegmentFile {
     await this.syncNow();
   }
 
-  /** Also called by the journal, even after the engine has closed the segment. */
+  /** Syncs the segment. The journal calls this too, even after the engine has closed the segment. */
   async syncNow(): Promise<void> {
     this.syncedBytes = this.size;
     this.#process.health.check();

@@ -23,7 +23,7 @@ import type { Workspace } from '../../machine/workspace.js';
 import { BULK_RECORD_BYTES, compare, type Figures, MIB, SizedCluster, type Sizes, secondsOf, TOPIC } from './setup.js';
 
 const BUSY_PARTITIONS = 10;
-/** Longer than the time between two checkpoints. */
+/** The settling time, which exceeds the checkpoint interval. */
 const SETTLE_MS = 6000;
 
 export async function measureNode(sizes: Sizes, { folder, cleanup }: Workspace): Promise<void> {
@@ -86,7 +86,7 @@ export async function measureNode(sizes: Sizes, { folder, cleanup }: Workspace):
   console.log(`  after kill -9 with ${Math.round(freeBytes / MIB)} MiB free: ${outcome}`);
 }
 
-/** Seals name their partition, and only the scrubber reads them, so the copies have none. */
+/** The copies get no seal files: a seal names its partition, and only the scrubber reads it. */
 function clone(cluster: SizedCluster, source: LogState, partition: number): LogState {
   const row = { ...source, partition };
   const [from, to] = [cluster.directoryOf(source), cluster.directoryOf(row)];
@@ -176,7 +176,7 @@ async function checkpointed({ pid }: SizedCluster): Promise<void> {
   }
 }
 
-/** Watches the files between rounds: one that is replaced counts whole, and one that grows by its growth. */
+/** Measures the checkpoint bytes written, by comparing files between rounds: a replaced file counts in full, an appended one by its growth. */
 async function checkpointBytesDuring(
   { data }: SizedCluster,
   seconds: number,

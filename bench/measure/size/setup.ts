@@ -67,7 +67,7 @@ export class SizedCluster {
     await admin.close();
   }
 
-  /** Gives partition 0 these replicas. */
+  /** Reassigns partition 0 to the given nodes. */
   moveTo(nodes: readonly number[]): Promise<void> {
     return this.admin((admin) => admin.moveReplicas(TOPIC, 0, nodes));
   }

@@ -5,9 +5,11 @@
 namespace varve {
 namespace {
 
-// A log's share of a run counts towards a fixed threshold from this size on, or from a quarter of the threshold if less.
+// A log's bytes in a run count towards a fixed direct-flush threshold once they reach this size, or a quarter of the threshold if that is
+// less.
 constexpr uint64_t kShareBytes = uint64_t{24} << 10;
-// Appends up to the minimum share divided by this do not count, since direct flush costs a system call per append.
+// Appends no longer than a log's minimum share of a run divided by this do not count towards the threshold, since direct flush costs a
+// system call per append.
 constexpr uint64_t kShortPerShare = 6;
 
 }  // namespace
@@ -20,7 +22,7 @@ bool DirectFlush::continues_epoch(const PendingRecord& record) const {
 
 DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, size_t from, uint64_t awaited) {
   if (from == records.size()) return {from, {}};
-  // Tickets have no gaps.
+  // The tickets (sequence numbers) of pending records are consecutive.
   const uint64_t first = records[from].ticket;
   const bool is_awaited = first <= awaited;
   const size_t last = is_awaited ? std::min<uint64_t>(records.size(), from + (awaited - first) + 1) : records.size();
@@ -32,7 +34,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
   uint64_t run_bytes = 0;
   shares_.clear();
   for (; run.end < last && continues_epoch(records[run.end]); run.end++) {
-    // A run that took all that writers have in flight would leave the device idle until they have sent more.
+    // Directly flushing everything that writers have in flight would leave the device idle until they have sent more.
     if (min_bytes == kMeasured && run.end - from >= last - run.end && policy_.is_long(run_bytes, shares_.size())) break;
     const PendingRecord& record = records[run.end];
     if (record.length <= share_bytes / kShortPerShare || (!is_awaited && record.mode == FlushMode::none)) continue;
@@ -45,7 +47,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
     run_bytes += record.length;
     awaits_marks |= known.awaits_marks && record.mode == FlushMode::sync;
   }
-  // A record that cannot join a run is journalled alone.
+  // A record that cannot be part of a direct-flush run is journalled alone.
   if (run.end == from) return {from + 1, {}};
   if (min_bytes == kMeasured) {
     policy_.choose(shares_, awaits_marks, std::chrono::duration<double, std::milli>(Clock::now().time_since_epoch()).count());
@@ -66,7 +68,7 @@ void DirectFlush::note(const PendingRecord& record, bool log_awaits_marks) {
   known_[record.log] = {record.type == kStoredRecordType, record.epoch, record.generation, log_awaits_marks};
 }
 
-// A segment's later mark supersedes its earlier one. Marks of different segments keep their order.
+// A segment's later durable mark supersedes its earlier one. Marks of different segments keep their order.
 void DirectFlush::add_mark(const PendingRecord& record, Clock::time_point now) {
   if (!since_) since_ = now;
   const uint64_t end = record.position + record.length;

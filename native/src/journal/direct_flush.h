@@ -34,14 +34,15 @@ class DirectFlush {
   // A threshold value that lets `FlushPolicy` decide.
   static constexpr uint64_t kMeasured = UINT64_MAX;
 
-  // The minimum size of a direct run: if a caller waits for it, and if only the async bound or its size forces it out. 0: never.
+  // Takes the minimum size of a direct flush for two cases: a caller waits for the records, or only the async bound or their size forces
+  // them out. 0 disables direct flush.
   DirectFlush(uint64_t awaited_min_bytes, uint64_t relaxed_min_bytes)
       : awaited_min_bytes_(awaited_min_bytes), relaxed_min_bytes_(relaxed_min_bytes) {}
 
-  // In records[from, end), those of `direct_logs` are flushed directly and the rest are journalled.
+  // A run of pending records: in records[from, end), those of `direct_logs` are flushed directly and the rest are journalled.
   struct Run {
     size_t end = 0;
-    std::vector<uint32_t> direct_logs;  // sorted
+    std::vector<uint32_t> direct_logs;  // log numbers in ascending order
 
     bool is_direct(const PendingRecord& record) const {
       return std::binary_search(direct_logs.begin(), direct_logs.end(), record.log);
@@ -52,24 +53,24 @@ class DirectFlush {
 
   FlushPolicy& policy() { return policy_; }
 
-  // Call for every journalled record, in order.
+  // Tracks a journalled record. Call it for every one, in order.
   void note(const PendingRecord& record, bool log_awaits_marks = false);
-  // Call for each directly flushed record once its segment is synced.
+  // Adds a durable mark for a directly flushed record. Call it once the record's segment is synced.
   void add_mark(const PendingRecord& record, Clock::time_point now);
 
-  // The marks not yet written, as records in replay order.
+  // The durable marks not yet written to the journal, as records in replay order.
   std::vector<PendingRecord> marks() const;
-  // Call once the result of `marks` has been written.
+  // Call once the records returned by `marks` have been written to the journal.
   void marks_written() {
     if (marks_.empty()) return;
     marks_.clear();
     last_mark_.clear();
   }
-  // All written marks are durable.
+  // Call once all marks written to the journal have been synced.
   void marks_durable() {
     if (marks_.empty()) since_.reset();
   }
-  // When the oldest mark that is not durable was made.
+  // When the oldest mark that is not yet synced to the journal was created.
   std::optional<Clock::time_point> oldest_mark() const { return since_; }
 
  private:
@@ -78,7 +79,7 @@ class DirectFlush {
     int32_t epoch;
     uint64_t generation;
     uint64_t segment_base_offset;
-    uint64_t position;  // after the last durable byte
+    uint64_t position;  // segment position after the last durable byte
     int64_t last_offset;
     int64_t hw_floor;
   };
@@ -88,18 +89,18 @@ class DirectFlush {
     int32_t epoch = 0;
     uint64_t generation = 0;
     bool awaits_marks = false;
-    size_t share = 0;  // its place in `shares_`, if the entry there names this log
+    size_t share = 0;  // the log's index in `shares_`, valid if the entry there names this log
   };
 
   bool continues_epoch(const PendingRecord& record) const;
 
   const uint64_t awaited_min_bytes_;
   const uint64_t relaxed_min_bytes_;
-  std::vector<Known> known_;  // by log
+  std::vector<Known> known_;  // indexed by log number
   std::vector<LogShare> shares_;
   FlushPolicy policy_;
   std::vector<Mark> marks_;
-  std::unordered_map<uint32_t, size_t> last_mark_;  // by log, in `marks_`
+  std::unordered_map<uint32_t, size_t> last_mark_;  // index in `marks_` of each log's last mark
   std::optional<Clock::time_point> since_;
 };
 

@@ -7,21 +7,22 @@ namespace varve {
 namespace {
 
 constexpr double kAveragedSamples = 16;
-// The time of a group up to this size is the latency of an fsync.
+// The time to sync a journal group up to this size is taken as the bare fsync latency.
 constexpr uint64_t kSmallGroupBytes = 32 << 10;
 // A segment's fsync costs at least as much as this many bytes: it writes the last page again, and the inode.
 constexpr double kSegmentMinBytes = 24 << 10;
-// Only direct flushes measure a segment's cost. So that a bad estimate is not final, it halves in this time per sample.
+// Only direct flushes measure the cost of a segment's fsync. So that a bad estimate is not permanent, it decays with this half-life per
+// sample.
 constexpr double kHalfLifeMs = 1000;
 // Only journal groups measure a byte's cost, so one direct flush in this many leaves a quarter of its logs to the journal.
 constexpr uint64_t kFlushesPerProbe = 32;
-// The bytes of a long run take this many times as long as its fsyncs.
+// A direct flush counts as long if writing its bytes takes this many times as long as its fsyncs.
 constexpr double kLongRunFactor = 8;
 
 // Direct flush begins only with a run of this size. Without a backlog, long times come from a busy CPU or from other programs.
 constexpr uint64_t kBacklogBytes = 256 << 10;
 constexpr double kBalanceMaxMs = 200;
-// One run's saving or loss counts up to this, and up to the time since the run before.
+// The time that one direct flush saves or loses is capped at this, and at the time since the previous run.
 constexpr double kRunMaxMs = 25;
 // Direct flush must save this fraction of the elapsed time.
 constexpr double kMinSavedPart = 0.01;
@@ -38,7 +39,7 @@ void FlushPolicy::Average::add(double new_bytes, double new_files, double new_ms
 
 void FlushPolicy::on_journal_sync(uint64_t bytes, double ms) {
   const auto size = static_cast<double>(bytes);
-  // The latency falls quickly and rises slowly: waiting behind other writes is a cost of bytes.
+  // The fsync latency estimate falls quickly and rises slowly, since waiting behind other writes belongs to the per-byte cost.
   if (fsync_ms_ == 0) {
     fsync_ms_ = ms;
   } else if (ms < fsync_ms_) {
@@ -46,7 +47,7 @@ void FlushPolicy::on_journal_sync(uint64_t bytes, double ms) {
   } else if (bytes <= kSmallGroupBytes) {
     fsync_ms_ += std::min(ms - fsync_ms_, fsync_ms_) / 32;
   }
-  // The smaller a group, the less its time says about bytes.
+  // Small journal groups get less weight, since their time says little about the per-byte cost.
   if (bytes > kSmallGroupBytes) groups_.add(size, 1, ms, size / std::max(size, groups_.bytes));
 }
 
@@ -59,7 +60,7 @@ void FlushPolicy::on_direct_flush(uint64_t bytes, size_t segments, double ms) {
 
 double FlushPolicy::byte_ms() const {
   const auto of = [this](const Average& writes) { return std::max(0.0, writes.ms - fsync_ms_) / std::max(1.0, writes.bytes); };
-  // During direct flush, its measurements are the newer ones, and an upper bound on a byte's cost.
+  // While direct flush is active, its measurements are the more recent, and an upper bound on the per-byte cost.
   return is_direct_ && flush_count_ > 0 ? std::min(of(groups_), of(flushes_)) : of(groups_);
 }
 
@@ -80,7 +81,7 @@ void FlushPolicy::choose(std::vector<LogShare>& shares, bool awaits_marks, doubl
   const double elapsed_ms = now_ms - std::exchange(chosen_at_ms_, now_ms);
   const double per_byte = byte_ms();
   const double per_segment = segment_ms();
-  // One more segment costs less than the average one, since they share the file system's commit.
+  // Syncing one more segment costs less than the average, since the fsyncs share the file system's commit.
   std::erase_if(shares, [&](const LogShare& share) { return static_cast<double>(share.bytes) * per_byte <= per_segment / 2; });
   uint64_t bytes = 0;
   for (const LogShare& share : shares) bytes += share.bytes;
@@ -98,7 +99,7 @@ void FlushPolicy::choose(std::vector<LogShare>& shares, bool awaits_marks, doubl
   }
 
   if (flush_count_ % kFlushesPerProbe == kFlushesPerProbe - 1) shares.resize(shares.size() - (shares.size() + 2) / 4);
-  // Logs change over a few at a time, so that no run waits for the dirty pages of all of them.
+  // Logs switch to direct flush a few at a time, so that no flush waits for the dirty pages of all of them.
   uint64_t older_bytes = 0;
   std::erase_if(shares, [&](const LogShare& share) {
     return share.older_bytes > share.bytes && std::exchange(older_bytes, older_bytes + share.older_bytes) > bytes;

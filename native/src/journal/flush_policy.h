@@ -16,11 +16,11 @@
 
 namespace varve {
 
-// One log's part of a run.
+// One log's part of a run of pending records.
 struct LogShare {
   uint32_t log;
   uint64_t bytes;
-  uint64_t older_bytes;  // journalled before and still dirty, so the segment's fsync would write them too
+  uint64_t older_bytes;  // bytes journalled earlier and still dirty, which the segment's fsync would write too
 };
 
 class FlushPolicy {
@@ -31,7 +31,7 @@ class FlushPolicy {
   void on_direct_flush(uint64_t bytes, size_t segments, double ms);
   // Whether a direct flush of this size spends nearly all of its time on bytes, so that a longer one would gain little.
   bool is_long(uint64_t bytes, size_t segments) const;
-  // Leaves in `shares` those that are to be flushed directly.
+  // Leaves in `shares` only the logs that are to be flushed directly.
   void choose(std::vector<LogShare>& shares, bool awaits_marks, double now_ms);
 
  private:

@@ -12,7 +12,7 @@
 namespace varve {
 namespace {
 
-// Relaxed records are written when this much is pending.
+// Records that need no immediate fsync are written to the journal when this many bytes are pending.
 constexpr uint64_t kWriteBytes = uint64_t{4} << 20;
 
 // Stored records up to this length are copied at submission, while they are in the CPU cache; by the time the group is built,
@@ -127,7 +127,7 @@ void Journal::unplug() {
   wake_.notify_one();
 }
 
-// The record keeps its segment, which a direct flush may sync instead.
+// Copies a short record's bytes into the queue. The record keeps its segment, which a direct flush may sync instead.
 std::optional<Failure> Journal::copy_short(PendingRecord& record) {
   const bool is_short = record.segment && record.length <= kCopiedBytes;
   if (!is_short || queue_copies_.size() + record.length > kCopiesMaxBytes) return std::nullopt;
@@ -239,7 +239,7 @@ bool Journal::work_is_due(Clock::time_point now) {
   return mark_is_due || sync_ticket_ > durable_ticket_ || taken_next_ < taken_.size() || queue_bytes_ >= kWriteBytes;
 }
 
-// False when the thread is to end.
+// Waits until there is work. Returns false if the journal thread is to exit.
 bool Journal::wait_for_work() {
   std::unique_lock lock(mutex_);
   while (!abandoned_ && !work_is_due(Clock::now())) {
@@ -331,13 +331,13 @@ void Journal::drop_used_copies() {
   }
 }
 
-// Valid until the next `collect`.
+// Returns a record's payload, which is valid until the next `collect`.
 const uint8_t* Journal::payload_of(const PendingRecord& record) const {
   if (record.copy_at != PendingRecord::kNotCopied) return taken_copies_.data() + record.copy_at;
   return record.segment ? record.segment->base() + record.position : record.payload.get();
 }
 
-// One step: a direct flush, or a group and its sync.
+// Performs one step of the journal thread: a direct flush, or writing and syncing a group.
 std::optional<Failure> Journal::commit() {
   if (health_->failed()) return health_->failure();
   const auto mark = mark_deadline();
@@ -391,7 +391,8 @@ std::optional<Failure> Journal::flush_directly() {
   return std::nullopt;
 }
 
-// Leaves `done` false without a failure if a file cannot be opened now. The records are then journalled instead.
+// Fsyncs the records' segments. If a file cannot be opened now, it leaves `done` false without a failure, and the records are journalled
+// instead.
 std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> records, bool& done) {
   struct Range {
     MappedSegment* segment;
@@ -425,7 +426,7 @@ std::optional<Failure> Journal::sync_segments(std::span<const PendingRecord> rec
   return std::nullopt;
 }
 
-// Runs on any of the syncers' threads.
+// Fsyncs one segment. Runs on any thread of the `syncers_` pool.
 std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t stored_bytes) {
   const auto began = Clock::now();
   segment.note_direct_flush();

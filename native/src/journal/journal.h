@@ -50,12 +50,12 @@ struct JournalConfig {
   uint64_t first_file_number = 0;
   uint64_t start_lsn = 0;
   uint32_t previous_checksum = 0;
-  uint64_t file_bytes = 0;  // a multiple of the block size, at least two blocks
+  uint64_t file_bytes = 0;  // size of a journal file: a multiple of the block size, at least two blocks
   uint64_t max_group_bytes = 0;
   uint64_t async_max_ms = 0;
   uint64_t async_max_bytes = 0;
   uint64_t direct_flush_bytes = 0;          // DirectFlush's threshold for awaited batches
-  uint64_t relaxed_direct_flush_bytes = 0;  // its threshold for other batches
+  uint64_t relaxed_direct_flush_bytes = 0;  // DirectFlush's threshold for batches that no caller awaits
   uint64_t direct_mark_max_ms = 0;
   std::vector<std::string> spare_files;
 };
@@ -95,9 +95,10 @@ class Journal {
   std::optional<Failure> start();
 
   uint32_t register_log(const LogIdentity& identity);
-  // Takes the next ticket. The record's log must be registered.
+  // Submits a record and assigns it the next ticket. The record's log must be registered.
   std::optional<Failure> submit(PendingRecord&& record, uint64_t& ticket);
-  // Between these two calls, `sync` records do not wake a sleeping thread, so they share one fsync instead of the first taking its own.
+  // Between `plug` and `unplug`, `sync` records do not wake a sleeping journal thread, so they share one fsync instead of the first
+  // taking its own.
   void plug() { is_plugged_ = true; }
   void unplug();
   // Requests a sync of everything submitted, and returns the last ticket.
@@ -110,7 +111,7 @@ class Journal {
   void stop_waiting() { files_.stop_waiting(); }
   JournalProgress progress() const;
   JournalCounters counters() const;
-  // Any thread. Whether much submitted data is not durable yet.
+  // Whether much submitted data is not durable yet. May be called from any thread.
   bool has_backlog() const { return has_backlog_.load(std::memory_order_relaxed); }
 
   // Asks the thread to write and sync what is pending and to end; progress() tells when it has.
@@ -129,7 +130,7 @@ class Journal {
   void note_arrival() { arrivals_.fetch_add(1, std::memory_order_relaxed); }
   std::optional<Failure> copy_short(PendingRecord& record);
 
-  // Journal thread.
+  // The methods below run on the journal thread.
   void run();
   std::optional<Failure> open_first_file();
   bool wait_for_work();
@@ -162,9 +163,9 @@ class Journal {
   const std::function<void()> notify_;
   JournalFiles files_;
   Thread thread_;
-  std::atomic<uint64_t> current_file_;  // its header is on disk
+  std::atomic<uint64_t> current_file_;  // number of the current journal file, whose header is on disk
 
-  // Submitting thread only.
+  // The fields below are used only by the submitting thread.
   uint64_t last_ticket_ = 0;
   size_t log_count_ = 0;
   bool is_plugged_ = false;
@@ -186,23 +187,23 @@ class Journal {
   uint64_t submitted_ticket_ = 0;
   std::atomic<uint64_t> arrivals_{0};  // counts records, flushes and stops; polled without the mutex
   std::atomic<bool> has_backlog_{false};
-  uint64_t sync_ticket_ = 0;      // everything up to it is to be synced
-  uint64_t requested_ticket_ = 0;  // callers wait for everything up to it
+  uint64_t sync_ticket_ = 0;      // all records up to this ticket are to be synced
+  uint64_t requested_ticket_ = 0;  // callers wait for all records up to this ticket
   uint64_t durable_ticket_ = 0;
   uint64_t durable_payload_bytes_ = 0;
   JournalCounters counters_;
 
-  // Journal thread only.
+  // The fields below are used only by the journal thread.
   std::vector<PendingRecord> taken_;
   std::vector<uint8_t> taken_copies_;
   size_t taken_next_ = 0;
   uint64_t collected_ticket_ = 0;
-  uint64_t awaited_ticket_ = 0;  // requested_ticket_ when it was collected
-  uint64_t due_ticket_ = 0;     // the oldest such request not yet durable; later ones do not delay it
+  uint64_t awaited_ticket_ = 0;  // the value of requested_ticket_ at the last `collect`
+  uint64_t due_ticket_ = 0;     // the oldest awaited ticket not yet durable; later requests do not delay it
   DirectFlush direct_;
   Parallel syncers_{"varve-flush"};
   DirectFlush::Run run_;        // the run that `taken_next_` is in; past when run_.end ≤ taken_next_
-  uint64_t journal_ticket_ = 0; // no further direct flush takes records up to it
+  uint64_t journal_ticket_ = 0; // records up to this ticket are journalled, never flushed directly
   std::vector<LogIdentity> known_logs_;
   JournalGroup group_;
   AlignedBuffer block_;
@@ -211,7 +212,7 @@ class Journal {
   bool may_linger_ = false;
   int linger_credit_ = 0;
   Clock::time_point synced_at_{};
-  bool file_is_fresh_ = false;  // its header goes with the next group
+  bool file_is_fresh_ = false;  // the current file's header is written with the next group
   // The previous file, until its end block is written.
   struct LeftFile {
     JournalFile file;
@@ -221,7 +222,7 @@ class Journal {
   std::optional<LeftFile> left_;
   uint64_t lsn_;
   uint64_t durable_lsn_;
-  double unsynced_write_ms_ = 0;  // spent writing the groups from `durable_lsn_` on
+  double unsynced_write_ms_ = 0;  // time spent writing the groups from `durable_lsn_` on
   uint32_t checksum_;
   uint64_t written_ticket_ = 0;
   uint64_t written_payload_bytes_ = 0;

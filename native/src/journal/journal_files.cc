@@ -91,7 +91,7 @@ std::optional<Failure> JournalFiles::lengthen(const JournalFile& file, uint64_t 
   }
 }
 
-// Returns true if this changes `space`.
+// Records whether the journal is waiting for a file. Returns true if that changes the result of `space`.
 bool JournalFiles::set_taking(bool taking) {
   const std::lock_guard lock(mutex_);
   taking_ = taking;

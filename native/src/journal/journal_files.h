@@ -25,7 +25,7 @@ namespace varve {
 enum class JournalSpace : uint32_t {
   enough,
   lacking,  // no space for the next file yet; retrying
-  waiting,  // no space, and the journal is blocked
+  waiting,  // no disk space for the next file, and the journal is blocked
   no_descriptor,  // the next file cannot be opened; retrying
 };
 
@@ -78,13 +78,13 @@ class JournalFiles {
 
   mutable std::mutex mutex_;
   std::condition_variable changed_;
-  std::set<std::string> spares_;  // the oldest is taken first
+  std::set<std::string> spares_;  // names of reusable journal files; the oldest is taken first
   State state_ = State::idle;
   uint64_t number_ = 0;
   JournalFile ready_;
   Failure failure_{FailureCode::disk_failed, ""};
   bool stop_waiting_ = false;
-  // The last attempt found no space, and is being retried.
+  // The last attempt to prepare a file found no disk space, and is being retried.
   bool lacks_space_ = false;
   bool taking_ = false;
   // `lengthen` waits for space.

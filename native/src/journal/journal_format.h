@@ -49,12 +49,13 @@
 namespace varve {
 
 constexpr size_t kJournalBlockBytes = 4096;
-constexpr uint32_t kFileMagic = 0x4c415756;   // "VWAL"
-constexpr uint32_t kGroupMagic = 0x50524756;  // "VGRP"
-constexpr uint32_t kFileEndMagic = 0x444e4556;  // "VEND"
+constexpr uint32_t kFileMagic = 0x4c415756;   // "VWAL" in little-endian ASCII
+constexpr uint32_t kGroupMagic = 0x50524756;  // "VGRP" in little-endian ASCII
+constexpr uint32_t kFileEndMagic = 0x444e4556;  // "VEND" in little-endian ASCII
 constexpr uint16_t kJournalVersion = 1;
 constexpr uint16_t kStoredRecordType = 1;
-// A header without payload: everything up to `position` of the segment, and so up to `last offset`, is durable there.
+// A durable mark is a record header without payload: everything up to `position` of the segment, and so up to `last offset`, is durable
+// in the segment.
 constexpr uint16_t kDurableMarkRecordType = 6;
 
 using Identity = std::array<uint8_t, 16>;
@@ -125,7 +126,7 @@ constexpr uint64_t padded_to_block(uint64_t bytes) {
 // Writes the header's 4096 bytes, CRC included, to `block`.
 void encode_file_header(JournalFileHeader header, uint8_t* block);
 
-// Writes the end's 4096 bytes, checksum included, to `block`.
+// Writes the 4096 bytes of a file's end block, checksum included, to `block`.
 void encode_file_end(JournalFileEnd end, const Identity& directory_id, uint8_t* block);
 
 // The seed of a group's checksum.

@@ -9,7 +9,7 @@
 namespace varve {
 namespace {
 
-// Copied and hashed in pieces of this size, so that hashing finds them in the nearest cache.
+// Payloads are copied and hashed in pieces of this size, so that hashing finds them in the nearest CPU cache.
 constexpr uint64_t kPieceBytes = 16 << 10;
 // Payloads are scattered over many mappings, so this many are prefetched at a time.
 constexpr size_t kPrefetchAhead = 8;

@@ -28,7 +28,7 @@ struct PendingRecord {
   uint32_t log = 0;
   uint16_t type = kStoredRecordType;
   FlushMode mode = FlushMode::sync;
-  bool is_flushed = false;  // durable in its segment: a mark stands for it in the journal
+  bool is_flushed = false;  // the record is durable in its segment, so the journal gets only a mark
   int32_t epoch = 0;
   uint64_t generation = 0;
   uint64_t segment_base_offset = 0;
@@ -37,10 +37,10 @@ struct PendingRecord {
   int64_t last_offset = 0;
   int64_t hw_floor = 0;
   uint64_t ticket = 0;
-  // Where the bytes are; durable marks have none.
-  SegmentRef segment;                  // stored records: in its mapping at `position`
-  size_t copy_at = kNotCopied;         // short stored records: also among the journal's copies
-  std::unique_ptr<uint8_t[]> payload;  // all others
+  // Where the record's bytes are; durable marks have none.
+  SegmentRef segment;                  // for stored records: the bytes are in this segment's mapping at `position`
+  size_t copy_at = kNotCopied;         // for short stored records: the offset of their copy in the journal's buffer
+  std::unique_ptr<uint8_t[]> payload;  // the bytes of records that are not stored in a segment
 
   static constexpr size_t kNotCopied = SIZE_MAX;
 };
@@ -62,10 +62,10 @@ class JournalGroup {
 
   bool empty() const { return records_.empty(); }
   size_t record_count() const { return records_.size(); }
-  // Length in the file, without a file header.
+  // The group's length in the file, without a file header.
   uint64_t padded_bytes() const { return padded_to_block(content_bytes_); }
 
-  // False when the group is full (never when it is empty).
+  // Whether the record fits into the group. An empty group accepts any record.
   bool accepts(const PendingRecord& record) const;
   // Merges a stored record into its log's previous one if it continues it in the same segment, epoch and generation, and no other
   // kind of record came between. Replay then has fewer records. `payload` must stay valid until `clear`.
@@ -73,7 +73,7 @@ class JournalGroup {
 
   // Encodes the group. Fails when a page of a segment that it takes bytes from could not be read: zeros may stand in for it.
   std::optional<Failure> seal(const GroupPlace& place);
-  // Whole blocks, at an address fit for O_DIRECT; valid until the next `seal`.
+  // The encoded group as whole blocks, aligned for O_DIRECT; valid until the next `seal`.
   std::span<uint8_t> bytes() { return {staging_.data(), staged_bytes_}; }
   uint32_t checksum() const { return checksum_; }
 
@@ -109,7 +109,7 @@ class JournalGroup {
   uint64_t content_bytes_ = sizeof(JournalGroupHeader);
   std::vector<Member> records_;
   std::vector<Piece> pieces_;
-  std::vector<Tail> tails_;  // by log
+  std::vector<Tail> tails_;  // indexed by log number
   uint64_t group_ = 1;
   size_t barrier_ = 0;  // records before this index accept no merges
   AlignedBuffer staging_;

@@ -7,7 +7,7 @@
 namespace varve {
 namespace {
 
-constexpr size_t kScanStride = 6;  // SCAN_STRIDE in src/disk/batch-scan.ts
+constexpr size_t kScanStride = 6;  // Must match SCAN_STRIDE in src/disk/batch-scan.ts.
 
 // crc32c(bytes, start, end, seed)
 Napi::Value crc32c_call(Call& call) {

@@ -1,4 +1,4 @@
-// The journal for JavaScript.
+// JavaScript bindings of the journal.
 #include <algorithm>
 #include <utility>
 
@@ -9,7 +9,7 @@
 namespace varve {
 namespace {
 
-// Keeps the arithmetic of clocks and files far from overflow.
+// This limit keeps the arithmetic on times and file sizes far from overflow.
 constexpr uint64_t kMaxMilliseconds = uint64_t{1} << 31;
 constexpr uint64_t kMaxFileBytes = uint64_t{1} << 40;
 constexpr uint64_t kMaxGroupBytes = uint64_t{1} << 30;
@@ -55,7 +55,7 @@ Napi::Value open_journal(Call& call) {
   return {};
 }
 
-// For the functions whose first argument is a store with an open journal.
+// Wraps a binding whose first argument is a store with an open journal.
 template <Napi::Value (*function)(Call&, Store&, Journal&)>
 Napi::Value with_journal(Call& call) {
   auto* handle = call.handle<StoreHandle>("store");

@@ -1,4 +1,4 @@
-// Segments for JavaScript.
+// JavaScript bindings of mapped segments.
 #pragma once
 
 #include <memory>
@@ -20,7 +20,7 @@ struct SegmentHandle : Handle {
     segment = SegmentRef();
   }
 
-  SegmentRef segment;  // empty once closed
+  SegmentRef segment;  // empty once the segment is closed
   const MappedSegment::Mark mark;
   const std::string path;
   const std::shared_ptr<Store> store;

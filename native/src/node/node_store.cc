@@ -99,7 +99,7 @@ Napi::Value Store::run_read(Work work) {
   });
 }
 
-// The threads are stopped once their jobs have run, because each of these has a promise to settle.
+// Closing stops the threads only after their jobs have run, because each job has a promise to settle.
 Napi::Value Store::close() {
   closing_ = true;
   ends_reads_ = true;
@@ -233,7 +233,7 @@ Napi::Value close_store(Call& call) {
   return handle->store->close();
 }
 
-// storeFailed(store) → the error that latched it, or undefined
+// storeFailed(store) → the error that made the store fail, or undefined
 Napi::Value store_failed(Call& call) {
   auto* handle = call.handle<StoreHandle>("store");
   if (call.failed()) return {};

@@ -46,7 +46,7 @@ class Store : public std::enable_shared_from_this<Store> {
   Napi::Value run_read(Work work);
   // Like `run`, on a pool of threads, since recovery waits for the disk on many files. The pool also frees deleted files.
   Napi::Value run_recovery(Work work);
-  // Long reads poll this between chunks.
+  // Whether pending reads should stop. Long reads poll this between chunks.
   bool ends_reads() const { return ends_reads_.load(std::memory_order_relaxed); }
   // Runs a short job that makes appends cheaper; nobody waits for it.
   void prepare(Background::Job job) { preparer_.post(std::move(job)); }
@@ -99,14 +99,14 @@ class Store : public std::enable_shared_from_this<Store> {
   Napi::Env::CleanupHook<void (*)(Store*), Store> cleanup_hook_;
   Wakeup* settled_wakeup_ = nullptr;
   Wakeup* journal_wakeup_ = nullptr;
-  std::shared_ptr<Store> self_;  // until the store has ended
+  std::shared_ptr<Store> self_;  // keeps the store alive until it has ended
 
   std::mutex mutex_;
   std::vector<Settled> settled_;
 
   std::atomic<bool> ends_reads_{false};
 
-  // Environment's thread only.
+  // Used only on the JavaScript thread.
   bool closing_ = false;
   size_t promises_ = 0;
   uint64_t awaited_ticket_ = 0;

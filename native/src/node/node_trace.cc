@@ -1,4 +1,4 @@
-// Traces for JavaScript (src/disk/trace.ts).
+// JavaScript bindings of file call traces (src/disk/trace.ts).
 #include <utility>
 
 #include "node/node_store.h"

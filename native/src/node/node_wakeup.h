@@ -17,16 +17,16 @@ class Wakeup {
     return new Wakeup(env, name, std::move(handler));
   }
 
-  // Any thread. The call fails only while the environment is going down, when nobody listens any more.
+  // Schedules the handler from any thread. The call fails only during environment teardown, when nobody listens any more.
   void wake() {
     if (!pending_.exchange(true, std::memory_order_acq_rel)) function_.NonBlockingCall();
   }
 
-  // Environment's thread only.
+  // Sets whether the wakeup keeps the process alive. Call it only on the JavaScript thread.
   void hold(bool held) {
     if (std::exchange(held_, held) != held) held ? function_.Ref(env_) : function_.Unref(env_);
   }
-  // No handler runs afterwards. No native thread may call `wake` any more.
+  // Releases the wakeup. Its handler never runs afterwards, and no native thread may call `wake` any more.
   void release() {
     handler_ = nullptr;
     function_.Release();

@@ -8,7 +8,7 @@
 namespace varve {
 namespace {
 
-constexpr size_t kLengthPrefixBytes = 12;  // base offset and batch length
+constexpr size_t kLengthPrefixBytes = 12;  // size of a batch's base offset and length fields
 constexpr size_t kCrcFromByte = 21;
 
 bool all_zero(const uint8_t* bytes, size_t length) {

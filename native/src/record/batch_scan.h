@@ -19,7 +19,7 @@ namespace varve {
 constexpr size_t kBatchHeaderBytes = 61;
 constexpr int64_t kMaxOffset = (int64_t{1} << 53) - 1;
 
-// The order is part of the interface to src/disk/addon.ts.
+// Why a scan ended. The order of the values is part of the interface to src/disk/addon.ts.
 enum class ScanEnd : uint32_t { complete, short_tail, malformed, bad_crc, out_of_order };
 
 struct ScannedBatch {

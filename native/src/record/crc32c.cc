@@ -33,7 +33,7 @@ namespace {
 
 constexpr uint32_t kPolynomial = 0x82f63b78;  // reflected: bit 31 is the coefficient of x^0
 
-// ---- table ----
+// ---- table-based implementation ----
 
 using Tables = std::array<std::array<uint32_t, 256>, 8>;
 
@@ -74,7 +74,7 @@ uint32_t compute_table(const void* data, size_t length, uint32_t seed) {
   return ~crc;
 }
 
-// ---- hardware ----
+// ---- hardware implementation ----
 
 #if defined(VARVE_CRC_HARDWARE)
 
@@ -169,7 +169,7 @@ VARVE_CRC_TARGET uint32_t compute_hardware(const void* data, size_t length, uint
 
 #endif
 
-// ---- choice ----
+// ---- choice of implementation ----
 
 constexpr Crc32cImplementation kImplementations[] = {
     {"table", compute_table},

@@ -34,7 +34,7 @@ struct Reader {
     return true;
   }
 
-  // A length and its bytes; −1 is null.
+  // Skips a length-prefixed field; a length of −1 means null.
   bool field(bool is_nullable) {
     int64_t length = 0;
     return varint(32, length) && ((is_nullable && length == -1) || skip(length));

@@ -10,7 +10,7 @@
 
 #include "segment/sigbus_guard.h"
 
-// Linux 5.14; older kernels say EINVAL, and pages are then touched one by one, or by the append itself.
+// MADV_POPULATE_READ needs Linux 5.14. Older kernels return EINVAL, and pages are then touched one by one, or by the append itself.
 #ifndef MADV_POPULATE_READ
 #define MADV_POPULATE_READ 22
 #define MADV_POPULATE_WRITE 23
@@ -30,7 +30,8 @@ constexpr uint64_t kBehindPieceBytes = uint64_t{256} << 10;
 constexpr size_t kTouchToBytes = size_t{128} << 10;
 // Without prefaulted pages, pwrite is faster from about this length on.
 constexpr size_t kCallFromBytes = size_t{32} << 10;
-// Replaces both limits when appends alternate between segments, since prefaulting them all costs more CPU than it saves.
+// Replaces kTouchToBytes and kCallFromBytes when appends alternate between segments, since prefaulting them all costs more CPU than it
+// saves.
 constexpr size_t kScatteredBytes = size_t{8} << 10;
 // A store through the mapping dirties a whole folio, up to 2 MiB, which each direct flush would write again. pwrite dirties only
 // its own blocks. So this many appends after a direct flush use pwrite, however short.
@@ -117,7 +118,7 @@ std::optional<Failure> MappedSegment::create(std::string path, uint64_t reserve_
                                              SegmentWriter writer) {
   SegmentRef segment(new MappedSegment(std::move(path), std::move(context)));
   segment->writer_ = writer;
-  // The address space comes first, so that its failure leaves no file behind.
+  // Reserve the address space first, so that a failure to do so leaves no file behind.
   if (auto failure = segment->reserve_for_writing(reserve_bytes)) return failure;
   FileDescriptor file;
   if (const int error = segment->context_->files().open(segment->path_, O_RDWR | O_CREAT | O_EXCL, file); error != 0) {
@@ -358,7 +359,7 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
   if (is_written_by_call(length, prefers_call ? 0 : is_scattered ? kScatteredBytes : kCallFromBytes)) {
     const auto failure = file_.use(file);
     if (!failure) return write(file.descriptor(), source, length);
-    // The mapping needs no descriptor.
+    // If the file cannot be opened, the append can go through the mapping, which needs no descriptor.
     if (writer_ == SegmentWriter::pwrite) return failure;
   }
   std::memcpy(base_ + size_, source, length);
@@ -470,7 +471,7 @@ void MappedSegment::touch(uint64_t position, uint64_t length, const std::functio
   for (uint64_t at = position / page_bytes() * page_bytes(); at < end && !stop(); at += kPopulatePieceBytes) {
     uint8_t* const from = view_base_ + at;
     const uint64_t bytes = std::min(kPopulatePieceBytes, round_up(end - at, page_bytes()));
-    // Asks for the piece as a whole; populating alone would read it a few pages at a time.
+    // Ask the kernel to read the whole range at once; populating alone would read it a few pages at a time.
     if (!is_scan) (void)madvise(from, bytes, MADV_WILLNEED);
     if (madvise(from, bytes, MADV_POPULATE_READ) != 0) read_pages(from, bytes);
   }
@@ -487,7 +488,7 @@ bool MappedSegment::request_write_behind() {
 
 void MappedSegment::write_behind(const Pause& pause) {
   behind_posted_.store(false);
-  // A failure is latched.
+  // The result can be ignored, since a failure is recorded in the store's health.
   (void)write_back_paced(behind_target_.load(), kBehindPieceBytes, pause);
 }
 

@@ -39,7 +39,7 @@ namespace varve {
 
 class MappedSegment;
 
-// A counted reference for the engine. The segment is fully usable while one exists.
+// A counted reference to a segment, held by the engine. The segment is fully usable while one exists.
 class SegmentRef {
  public:
   SegmentRef() = default;
@@ -84,21 +84,21 @@ enum class SegmentWriter : uint32_t { mapped, pwrite, cheaper };
 class MappedSegment {
  public:
   static constexpr uint64_t kMinChunkBytes = uint64_t{64} << 10;
-  static constexpr uint64_t kReopenedChunkBytes = uint64_t{4} << 10;  // a restart appends one batch to every log
+  static constexpr uint64_t kReopenedChunkBytes = uint64_t{4} << 10;  // small, because a restart appends one batch to every log
   static constexpr uint64_t kMaxChunkBytes = uint64_t{16} << 20;
-  static constexpr uint64_t kPaddingBytes = uint64_t{64} << 10;  // whole pages, however large these are
+  static constexpr uint64_t kPaddingBytes = uint64_t{64} << 10;  // a multiple of every supported page size
   static constexpr uint64_t kMaxReserveBytes = uint64_t{1} << 40;
 
-  // Set once a page could not be read or written; outlives the segment.
+  // A flag that is set once a page could not be read or written. It outlives the segment.
   using Mark = std::shared_ptr<std::atomic<bool>>;
 
-  // The file must not exist, and does not when this fails.
+  // Creates a segment. Its file must not exist yet, and is not left behind on failure.
   static std::optional<Failure> create(std::string path, uint64_t reserve_bytes, std::shared_ptr<SegmentContext> context,
                                        SegmentRef& out, SegmentWriter writer = SegmentWriter::cheaper);
   // How to treat a file's bytes beyond the size that it is opened with.
   enum class Tail {
-    cut,   // truncate them before mapping
-    keep,  // keep them, since they may still be mapped; appends overwrite them
+    cut,   // truncate the extra bytes before mapping the file
+    keep,  // keep the extra bytes, since they may still be mapped; appends overwrite them
   };
 
   static std::optional<Failure> open_writable(std::string path, uint64_t reserve_bytes, uint64_t size,
@@ -110,9 +110,9 @@ class MappedSegment {
   MappedSegment(const MappedSegment&) = delete;
   MappedSegment& operator=(const MappedSegment&) = delete;
 
-  // The path at opening, regardless of renames.
+  // The file's path when it was opened, regardless of later renames.
   const std::string& path() const { return path_; }
-  // Where the engine reads and writes.
+  // The start of the mapping through which the engine reads and writes.
   uint8_t* base() const { return writable_ ? base_ : view_base_; }
   uint64_t size() const { return size_; }
   uint64_t reserve_bytes() const { return reserve_bytes_; }
@@ -148,7 +148,7 @@ class MappedSegment {
   // Called with the duration of each piece written back. Returns false to stop.
   using Pause = std::function<bool(std::chrono::nanoseconds)>;
 
-  // The appending thread. True when a job that calls `write_behind` should be posted.
+  // Returns true if a job that calls `write_behind` should be posted. Call it on the appending thread.
   bool request_write_behind();
   // Background: writes full pages back in small pieces, so that a sync finds little to do. It makes nothing durable.
   void write_behind(const Pause& pause);
@@ -167,7 +167,7 @@ class MappedSegment {
   // Like `sync`, but in one piece.
   std::optional<Failure> sync_now(uint64_t stored_bytes);
 
-  // The engine appends no more. The mappings stay while references do.
+  // Declares that the engine appends no more. The mappings stay as long as references exist.
   void close() { closed_.store(true, std::memory_order_relaxed); }
   void file_renamed(const std::string& to) { file_.rename(to); }
 
@@ -199,52 +199,52 @@ class MappedSegment {
   void left_by_engine();
   void release();
 
-  std::atomic<uint32_t> references_{1};  // one per view, plus one for all SegmentRefs
+  std::atomic<uint32_t> references_{1};  // reference count: one per view, plus one for all SegmentRefs
   std::atomic<uint32_t> users_{0};
   const std::string path_;
   const std::shared_ptr<SegmentContext> context_;
   const Mark mark_ = std::make_shared<std::atomic<bool>>(false);
   PooledFile file_;
   uint8_t* base_ = nullptr;
-  uint64_t reserved_ = 0;  // whole pages
+  uint64_t reserved_ = 0;  // reserved address space, rounded up to whole pages
   uint64_t reserve_bytes_ = 0;
   bool writable_ = false;
   SegmentWriter writer_ = SegmentWriter::cheaper;
-  bool registered_ = false;  // known to the SegmentContext
+  bool registered_ = false;  // the segment is registered with the SegmentContext
   std::atomic<bool> closed_{false};
   std::atomic<bool> ended_{false};
-  bool has_kept_tail_ = false;  // opened with Tail::keep; an older mapping may show those bytes
+  bool has_kept_tail_ = false;  // opened with Tail::keep, so an older mapping may show the bytes beyond the size
   int guard_slot_ = -1;
   uint64_t size_ = 0;
 
   std::mutex grow_mutex_;
-  uint64_t next_chunk_ = kMinChunkBytes;  // under grow_mutex_
-  std::atomic<uint64_t> allocated_{0};    // stores below it hit allocated space
+  uint64_t next_chunk_ = kMinChunkBytes;  // size of the next preallocation; guarded by grow_mutex_
+  std::atomic<uint64_t> allocated_{0};    // the file's blocks are allocated up to this position
 
   std::mutex view_mutex_;
   uint8_t* view_base_ = nullptr;
-  uint64_t view_mapped_ = 0;  // whole pages of the file; under view_mutex_
+  uint64_t view_mapped_ = 0;  // bytes of the file mapped in the view, in whole pages; guarded by view_mutex_
   int view_guard_slot_ = -1;
   uint64_t scan_from_ = 0;  // the range that consecutive calls of `touch` have covered
   uint64_t scan_to_ = 0;
   uint64_t read_ahead_to_ = 0;  // the kernel reads ahead in the view up to here
 
-  std::atomic<uint64_t> written_back_{0};  // changed under sync_mutex_; only a hint
+  std::atomic<uint64_t> written_back_{0};  // position up to which pages were written back; changed under sync_mutex_, and only a hint
   std::atomic<uint64_t> behind_target_{0};
   std::atomic<bool> behind_posted_{false};
   // The kernel reports a write-back error once per open file. So syncs are serialized, and each latches its error before the
   // next, which would otherwise succeed.
   std::mutex sync_mutex_;
-  bool entry_durable_ = false;  // journal's thread only
+  bool entry_durable_ = false;  // the file's directory entry is synced; used only by the journal thread
   std::atomic<uint64_t> prepare_target_{0};
   std::atomic<uint64_t> touch_target_{0};
   std::optional<std::chrono::steady_clock::time_point> requested_at_;  // time of the last `request_prepare`
-  uint64_t requested_size_ = 0;                                        // the size then
+  uint64_t requested_size_ = 0;                                        // the segment's size at the last `request_prepare`
   std::atomic<bool> prepare_posted_{false};
   std::atomic<bool> touches_{true};       // prefaulting pays off for appends like the last one
   std::atomic<uint64_t> touched_to_{0};   // pages from the end up to here are prefaulted
   std::atomic<uint32_t> direct_appends_left_{0};  // appends that still use pwrite after a direct flush
-  std::mutex populate_mutex_;  // no page is populated once the tail was released
+  std::mutex populate_mutex_;  // ensures that no page is populated once the tail was released
 };
 
 }  // namespace varve

@@ -44,12 +44,12 @@ class OpenFiles {
   Trace* const trace_;
   mutable std::mutex mutex_;
   size_t open_ = 0;
-  std::list<PooledFile*> idle_;  // open but unused, most recently used first
+  std::list<PooledFile*> idle_;  // files that are open but unused, most recently used first
 };
 
 class PooledFile {
  public:
-  // Keeps the descriptor open for its lifetime.
+  // Keeps the file's descriptor open for as long as this object lives.
   class Use {
    public:
     Use() = default;
@@ -79,10 +79,10 @@ class PooledFile {
   std::optional<Failure> identify(const FileDescriptor& file);
   // Like `identify`, and adds the newly opened descriptor to the pool.
   std::optional<Failure> adopt(FileDescriptor file);
-  // Any thread.
+  // Obtains the file's descriptor, reopening the file if necessary. May be called from any thread.
   std::optional<Failure> use(Use& out);
   void rename(std::string path);
-  // The file must not be in use.
+  // Closes the file, which must not be in use.
   void close();
 
   dev_t device() const { return device_; }
@@ -100,7 +100,7 @@ class PooledFile {
   dev_t device_ = 0;
   ino_t inode_ = 0;
   uint32_t number_ = 0;
-  // Under the mutex of `files_`. The descriptor does not change while there are users.
+  // The fields below are guarded by the mutex of `files_`. The descriptor does not change while it is in use.
   std::string path_;
   FileDescriptor file_;
   uint32_t users_ = 0;

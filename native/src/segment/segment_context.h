@@ -24,8 +24,8 @@ namespace varve {
 class MappedSegment;
 
 struct SegmentStats {
-  uint64_t mapped_segments = 0;  // including those that only views hold
-  uint64_t mapped_bytes = 0;     // total size of their files
+  uint64_t mapped_segments = 0;  // mapped segments, including those that only views hold
+  uint64_t mapped_bytes = 0;     // total file size of the mapped segments
   uint64_t open_files = 0;
   uint64_t held_mappings = 0;         // mappings that only views hold
   uint64_t pinned_deleted_bytes = 0;  // size of removed files that are still mapped
@@ -44,13 +44,13 @@ class SegmentContext {
   Health& health() { return *health_; }
   OpenFiles& files() { return files_; }
 
-  // The appending thread. Whether the append before this one went to another segment.
+  // Records an append, and returns whether the previous one went to another segment. Call it on the appending thread.
   bool note_append(const MappedSegment& segment) {
     const MappedSegment* const before = std::exchange(last_appended_, &segment);
     return before != nullptr && before != &segment;
   }
 
-  // Any thread.
+  // Registers a newly mapped segment. May be called from any thread.
   void mapped(MappedSegment& segment, const std::string& path);
   void grown(uint64_t bytes) { mapped_bytes_.fetch_add(bytes, std::memory_order_relaxed); }
   void left_by_engine() { held_.fetch_add(1, std::memory_order_relaxed); }
@@ -75,13 +75,13 @@ class SegmentContext {
 
   const std::shared_ptr<Health> health_;
   OpenFiles files_;
-  const MappedSegment* last_appended_ = nullptr;  // never dereferenced
+  const MappedSegment* last_appended_ = nullptr;  // the segment of the last append; only compared, never dereferenced
   std::atomic<uint64_t> mapped_bytes_{0};
   std::atomic<uint64_t> held_{0};
 
   mutable std::mutex mutex_;
   ByPath by_path_;
-  std::unordered_map<MappedSegment*, const std::string*> names_;  // keys of by_path_; null once the file is removed
+  std::unordered_map<MappedSegment*, const std::string*> names_;  // each segment's key in by_path_; null once its file is removed
   std::unordered_set<MappedSegment*> removed_;
   std::vector<std::pair<uint8_t*, uint64_t>> left_mappings_;  // mappings of removed files, to unmap
   Background unmapper_{"varve-unmap"};

@@ -25,12 +25,12 @@ constexpr size_t kTableRanges = 4096;
 constexpr size_t kTables = kMaxRanges / kTableRanges;
 
 constinit std::atomic<Range*> tables[kTables] = {};
-constinit std::atomic<size_t> used{0};  // slots at and above it were never taken
+constinit std::atomic<size_t> used{0};  // slots at and above this index were never taken
 constinit uintptr_t page_bytes = 0;
 struct sigaction previous {};
 std::once_flag installed;
 
-// Never destroyed: segments may be unmapped while the process exits.
+// The slot table is never destroyed, since segments may be unmapped while the process exits.
 struct Slots {
   std::mutex mutex;
   std::vector<uint32_t> free;
@@ -71,7 +71,7 @@ bool cover_with_zeros(uintptr_t address) {
   if (!find(address, found)) return false;
   const int protection = found.writable ? PROT_READ | PROT_WRITE : PROT_READ;
   void* page = reinterpret_cast<void*>(address & ~(page_bytes - 1));
-  // The mark comes first: nobody may see the zeros without it.
+  // Set the mapping's error flag first, so that no reader sees the zeros without it.
   found.mark->store(true, std::memory_order_seq_cst);
   return mmap(page, page_bytes, protection, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) != MAP_FAILED;
 }

@@ -18,24 +18,24 @@ class Background {
   using Job = std::function<void()>;
 
   enum class Manner {
-    patient,  // never preempts a running thread when it wakes
-    prompt,   // a caller waits for the result
+    patient,  // the thread never preempts a running thread when it wakes
+    prompt,   // the thread runs jobs whose result a caller waits for
   };
 
   // The thread's `name` has at most 15 characters.
   explicit Background(const char* name, Manner manner = Manner::patient) : name_(name), manner_(manner) {}
   ~Background() { stop(); }
 
-  // 0 or an errno value. Idempotent.
+  // Starts the thread, and returns 0 or an errno value. Idempotent.
   int start();
   // The thread starts with the first job, at the latest; if it cannot, the job runs here. Jobs posted after `stop` are dropped.
   void post(Job job);
-  // Long jobs poll this between chunks.
+  // Whether the thread is stopping. Long jobs poll this between chunks.
   bool stopping() const { return stopping_.load(std::memory_order_relaxed); }
   // For jobs that write much: leaves the disk to others between two pieces. Returns early when the thread is to stop.
   void pause(std::chrono::nanoseconds time);
   void request_stop();
-  // Ends the job at hand, drops the others, joins. Idempotent.
+  // Ends the running job, drops the queued ones, and joins the thread. Idempotent.
   void stop();
 
  private:

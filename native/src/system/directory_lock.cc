@@ -31,7 +31,7 @@ std::optional<Failure> DirectoryLock::acquire(const std::string& directory) {
                                                       holder_of(file.get()) +
                                                       "; close it there, or use another directory"};
   }
-  // The process id is only for the message above, so a full disk is no reason to refuse.
+  // The process id only serves the error message of other openers, so failing to write it on a full disk is ignored.
   const std::string pid = std::to_string(::getpid()) + "\n";
   if (::ftruncate(file.get(), 0) == 0 && ::pwrite(file.get(), pid.data(), pid.size(), 0) < 0) {
     (void)::ftruncate(file.get(), 0);

@@ -12,7 +12,7 @@ namespace varve {
 
 class DirectoryLock {
  public:
-  // DIRECTORY_LOCKED names the directory and the process that holds it.
+  // Acquires the lock, or fails with DIRECTORY_LOCKED, which names the directory and the process that holds it.
   std::optional<Failure> acquire(const std::string& directory);
   void release() { file_.reset(); }
 

@@ -22,7 +22,7 @@ void spend(EmulatedDisk::Time& free_at, uint64_t amount, uint64_t per_second, Em
 }  // namespace
 
 void EmulatedDisk::install(const Limits& limits) {
-  // Never destroyed: a store's threads may outlive static destructors.
+  // The emulated disk is never destroyed, since a store's threads may outlive static destructors.
   static EmulatedDisk* const disk = new EmulatedDisk(limits);
   const std::lock_guard lock(disk->mutex_);
   disk->limits_ = limits;
@@ -30,7 +30,8 @@ void EmulatedDisk::install(const Limits& limits) {
 }
 
 void EmulatedDisk::wait_until(Time end) {
-  // One step towards each observation converges on the median. An update lost to another thread does no harm.
+  // The estimated wake-up latency moves one step towards each observation, which converges on the median. An update lost to another
+  // thread does no harm.
   static std::atomic<int> wake_up_us{50};
   const int early_us = wake_up_us.load(std::memory_order_relaxed);
   const Time alarm = end - std::chrono::microseconds(early_us);

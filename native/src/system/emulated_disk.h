@@ -25,7 +25,7 @@ class EmulatedDisk {
   using Time = Clock::time_point;
   using FileKey = size_t;
 
-  // 0 means no limit.
+  // The limits of the emulated disk; 0 means no limit.
   struct Limits {
     std::chrono::microseconds sync_latency{0};
     uint64_t operations_per_second = 0;
@@ -36,9 +36,9 @@ class EmulatedDisk {
     uint64_t bytes = 0;
   };
 
-  // Null in production.
+  // The installed emulated disk; null in production.
   static EmulatedDisk* installed() { return installed_.load(std::memory_order_acquire); }
-  // The first call must come before a store opens. Later ones change the limits.
+  // Installs the emulated disk. The first call must come before a store opens; later ones change the limits.
   static void install(const Limits& limits);
   static FileKey key(const std::string& path) { return std::hash<std::string>{}(path); }
   // Sleeps, and allows for the time that this machine takes to wake a thread.
@@ -47,7 +47,7 @@ class EmulatedDisk {
   explicit EmulatedDisk(const Limits& limits) : limits_(limits) {}
 
   void write_cached(FileKey file, uint64_t position, uint64_t length);
-  // These three return the time at which the call would end.
+  // `write_direct`, `write_back` and `sync` return the time at which the emulated call would end.
   Time write_direct(FileKey file, uint64_t length, Time began, Clock::duration real_time = {});
   Time write_back(FileKey file, uint64_t position, uint64_t length, Time now);
   Time sync(FileKey file, Time now);
@@ -73,7 +73,7 @@ class EmulatedDisk {
   Totals totals_;
   Time operations_free_at_;
   Time bytes_free_at_;
-  // A file is forgotten at its fsync.
+  // Files with unsynced writes. An fsync removes the file's entry.
   std::unordered_map<FileKey, File> files_;
 };
 

@@ -24,7 +24,7 @@ const char* failure_code_name(FailureCode code);
 
 // A system call that failed: DISK_FULL for a lack of space or of file descriptors, else DISK_FAILED.
 Failure system_failure(const char* syscall, const std::string& path, int error_number);
-// For writes and syncs, whose failure is final whatever the reason.
+// The failure of a write or sync, which is final whatever the reason.
 Failure final_failure(const char* syscall, const std::string& path, int error_number);
 
 }  // namespace varve

@@ -18,7 +18,7 @@ class Health {
  public:
   explicit Health(std::shared_ptr<Trace> trace = nullptr) : trace_(std::move(trace)) {}
 
-  // Null unless the store was opened with one.
+  // The store's trace; null unless the store was opened with one.
   Trace* trace() const { return kTraceable ? trace_.get() : nullptr; }
 
   bool failed() const { return failed_.load(std::memory_order_acquire); }

@@ -16,7 +16,7 @@ namespace varve {
 
 class Parallel {
  public:
-  static constexpr size_t kThreads = 128;  // including the caller's
+  static constexpr size_t kThreads = 128;  // maximum number of threads, including the caller's
 
   explicit Parallel(const char* name) {
     for (size_t i = 1; i < kThreads; i++) helpers_.emplace_back(name, Background::Manner::prompt);
@@ -35,7 +35,7 @@ class Parallel {
     const size_t count;
     const std::function<void(size_t)>& work;
     std::atomic<size_t> next{0};
-    // Guarded by the mutex.
+    // The helper counts are guarded by the mutex.
     size_t woken_helpers = 0;
     size_t finished_helpers = 0;
   };

@@ -29,7 +29,7 @@ int retry(Call call) {
   return result == 0 ? 0 : errno;
 }
 
-// As `retry`. On an emulated disk it returns no earlier than `ends_at(disk, now)`.
+// Like `retry`, but on an emulated disk it returns no earlier than `ends_at(disk, now)`.
 template <typename EndsAt, typename Call>
 int on_device(EndsAt ends_at, Call call) {
   EmulatedDisk* const disk = EmulatedDisk::installed();

@@ -40,10 +40,10 @@ class FileDescriptor {
 
   int get() const { return fd_; }
   bool valid() const { return fd_ >= 0; }
-  // Null unless the store is traced. `number` identifies the file in the trace.
+  // The store's trace; null unless the store is traced. `number` identifies the file in the trace.
   Trace* trace() const { return kTraceable ? trace_ : nullptr; }
   uint32_t number() const { return number_; }
-  // Names the file to an emulated disk.
+  // The key that identifies the file to an emulated disk.
   size_t key() const { return key_; }
   void reset();
 
@@ -104,7 +104,7 @@ int sync_data(const FileDescriptor& file);
 // Like sync_data, for the file mapped at [address, address + length). Write-back errors are reported through the mapping's open
 // file. `number` identifies the file in the trace.
 int sync_mapping(const std::string& path, void* address, size_t length, Trace* trace, uint32_t number);
-// For a directory, this also syncs its entries.
+// Fsyncs a file with its metadata. For a directory, this also syncs its entries.
 int sync_all(const FileDescriptor& file);
 
 }  // namespace varve

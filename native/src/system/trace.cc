@@ -257,7 +257,7 @@ uint64_t Trace::injected() const {
   return injected_;
 }
 
-// ---- under the mutex ----
+// ---- functions that need the mutex held ----
 
 int Trace::ask_locked(TraceKind kind, const std::string& relative) {
   calls_++;

@@ -54,14 +54,14 @@ const char* trace_kind_name(TraceKind kind);
 
 struct TraceEvent {
   TraceKind kind = TraceKind::note;
-  bool directory = false;     // the sync is one of a directory
+  bool directory = false;     // the synced file is a directory
   bool asked = false;         // sync_begin: the thread had called `may_sync`, which returned true
-  uint32_t file = 0;          // 0: none, or a directory
+  uint32_t file = 0;          // the file's number in the trace; 0 for none or a directory
   uint32_t sync = 0;          // begin and end of a sync have the same number
-  int error = 0;              // errno; of a sync's end and of a fault
-  uint64_t position = 0;      // truncate: the new size
-  uint64_t length = 0;        // sync: length of the covered prefix; 0: the whole file
-  std::string path;           // relative to the data directory; '' for the directory itself
+  int error = 0;              // errno of a finished sync or an injected fault
+  uint64_t position = 0;      // file position; for a truncate, the new size
+  uint64_t length = 0;        // for a sync: the length of the covered prefix, or 0 for the whole file
+  std::string path;           // path relative to the data directory; '' for the directory itself
   std::string text;           // rename: the new path; fault: name of the call that failed; note: its text
   std::vector<uint8_t> bytes;  // the data of a write or store, unless all zero
 };
@@ -69,11 +69,11 @@ struct TraceEvent {
 // Says which file calls fail, and how. A new fault replaces the previous one.
 struct TraceFault {
   static constexpr int kShortWrite = -1;
-  int error = 0;              // errno, or kShortWrite: half of the bytes are written
+  int error = 0;              // the errno to inject, or kShortWrite to write half of the bytes
   uint64_t call = 0;          // the nth matching call from now on fails, from 1; 0: none
   bool repeat = false;        // later calls fail too; with EINTR every other one, since it is retried
   uint32_t kinds = 0;         // bits of TraceKind (sync_begin: syncs of files and directories)
-  std::string path;           // only calls on paths that contain this
+  std::string path;           // only calls on paths that contain this text fail
 };
 
 class Trace {
@@ -103,13 +103,13 @@ class Trace {
   uint32_t record(TraceEvent event);
 
   void note(std::string text);
-  // This thread asked whether it may sync.
+  // Records that this thread asked whether it may sync.
   void asked_to_sync(bool may);
-  // The store accepts nothing from here on.
+  // Records that the store has failed, and accepts nothing from here on.
   void latched(std::string reason);
   std::vector<TraceEvent> take();
   void set_fault(TraceFault fault);
-  // Calls that could have been made to fail so far, and those that were.
+  // How many calls so far were eligible for an injected fault, and how many got one.
   uint64_t calls() const;
   uint64_t injected() const;
 
@@ -121,7 +121,7 @@ class Trace {
 
   int sync_by(uint32_t file, uint64_t length, const std::function<int()>& call);
 
-  // All under the mutex.
+  // The caller of the methods below must hold the mutex.
   int ask_locked(TraceKind kind, const std::string& relative);
   uint32_t record_locked(TraceEvent&& event);
   std::string relative(const std::string& path) const;
@@ -132,8 +132,8 @@ class Trace {
   mutable std::mutex mutex_;
   std::string prefix_;
   std::vector<TraceEvent> events_;
-  std::map<std::string, uint32_t> files_;  // by relative path
-  std::vector<Node> nodes_;                // by number − 1
+  std::map<std::string, uint32_t> files_;  // file numbers by relative path
+  std::vector<Node> nodes_;                // indexed by file number − 1
   uint32_t syncs_ = 0;
   TraceFault fault_;
   uint64_t matching_calls_ = 0;

@@ -54,7 +54,7 @@ export function listenStomp(node: Node, options: StompOptions = {}): Promise<Act
   }));
 }
 
-/** @param protocolOf its connections report the work that goes on after their sockets have closed */
+/** @param protocolOf builds the protocol, whose connections report the work that continues after their sockets have closed */
 async function listenJms(
   node: Node,
   options: ListenerOptions,

@@ -26,19 +26,19 @@ import { SessionQueues } from './session-queues.js';
 import { EXCHANGE } from './topics.js';
 
 const MAX_RETAINED_PACKET_BYTES = 2 ** 20;
-/** How often a node asks for takeovers whose notice it may have missed. */
+/** How often a node polls for takeovers of client ids whose notice it may have missed. */
 const POLL_MS = 1000;
 /** How long a new connection waits for the old one to end. */
 const EVICTION_MS = 1000;
 const RETRY_MS = 2000;
-/** Each limit is logged at most this often. */
+/** A client's hitting a limit is logged at most this often for each limit. */
 const LOG_MS = 10_000;
 /** The memory of a subscription on the node of its client, besides its binding. */
 const FILTER_BYTES = 512;
 
-/** A connection that has its client id. */
+/** A connection that holds its MQTT client id. */
 export interface Member {
-  /** Resolves when it has given back all that it held. */
+  /** Ends the connection, and resolves when it has released all that it held. */
   end(reason: VarveError): Promise<void>;
 }
 
@@ -55,10 +55,10 @@ export class Broker {
   readonly signal: AbortSignal;
   readonly #loggedAt = new Map<string, number>();
   readonly #evictions: Channel<number, void>;
-  /** The members and their holders, by connection. */
+  /** The connections that hold a client id, each with its node's state machine session, by connection number. */
   readonly #members = new Map<number, { readonly member: Member; readonly holder: number }>();
   #session: MachineSession<MqttMachine> | undefined;
-  /** The id of this node's machine session, once it has had a connection. */
+  /** The id of this node's state machine session, once the node has had a connection. */
   #holder: number | undefined;
 
   private constructor(node: Node, exchanges: ExchangeAccess, maxRetainedBytes: number) {
@@ -81,7 +81,8 @@ export class Broker {
   static async open(node: Node, maxRetainedBytes: number): Promise<Broker> {
     const topic = { machine: MACHINE_KIND, offsets: 'sparse', maxBatchBytes: 2 * MAX_RETAINED_PACKET_BYTES } as const;
     const [exchanges] = await Promise.all([openExchanges(node), ensureInternalTopic(node.cluster, TOPIC, topic)]);
-    // A subscriber must be able to connect, in order to drain a full disk. The engine keeps measuring it.
+    // Reserve disk space for MQTT's state, since a subscriber must be able to connect in order to drain a full disk. The engine keeps
+    // measuring the space.
     await node.keepHeadroom([TOPIC]);
     return new Broker(node, exchanges, maxRetainedBytes);
   }
@@ -125,7 +126,7 @@ export class Broker {
   async join(member: Member, client: Client, isClean: boolean, expiryMs: number, will?: Will): Promise<Connected> {
     const { environment } = this.node;
     const [command, claim] = [['connect', client.key, isClean, expiryMs, will] as const, client.claimOf(isClean)];
-    // An idle machine session learns of its expiry only now.
+    // An idle state machine session learns of its expiry only when it is used, so retry.
     const policy = { when: isTransient, timeoutMs: RETRY_MS, signal: this.signal };
     const connected = await retry(environment, policy, async () => {
       const [answer, session] = [this.submit(claim ? [...command, claim] : command), this.#session];
@@ -161,7 +162,7 @@ export class Broker {
     }
   }
 
-  /** Never rejects: if the command fails, so has the machine session, which takes its connections with it. */
+  /** Releases a client id. Never rejects: if the command fails, so has the node's state machine session, which ends its connections too. */
   async leave(client: string, connection: number, expiryMs: number, sendsWill: boolean): Promise<void> {
     await this.submit(['disconnect', client, connection, expiryMs, sendsWill]).catch(() => {});
     this.#members.delete(connection);
@@ -176,7 +177,7 @@ export class Broker {
     return (await this.submit(['retain', key, packet, ttlMs, this.maxRetainedBytes, willOf])) === true;
   }
 
-  /** Call it while the topology is current. @returns a promise only if `pace` did */
+  /** Routes a message to queues. Call it while the topology is current. @returns a promise only if `pace` returned one */
   route(
     vhost: string,
     clientId: string,

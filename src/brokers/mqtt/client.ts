@@ -8,7 +8,7 @@ import type { Receiver } from './send-window.js';
 import { type Decoded, Reason, MqttError } from './packets.js';
 import { EXCHANGE } from './topics.js';
 
-/** Keeps the name of the session's queue within AMQP's 255 bytes. */
+/** The client id limit, which keeps the name of the session's queue within AMQP's 255 bytes. */
 const MAX_CLIENT_ID_BYTES = 233;
 /** From this feature level, the replicated state records the owners of sessions and wills. */
 const OWNERS_LEVEL = 6;
@@ -20,7 +20,7 @@ export class Client implements Receiver {
   readonly fail: (error: unknown) => void;
   readonly id: string;
   readonly vhost: string;
-  /** The name of its session's queue, which also stands for the client in the replicated state. */
+  /** The name of the session's queue, which also identifies the client in the replicated state. */
   readonly key: string;
   readonly version: number;
   readonly receiveMaximum: number;
@@ -45,7 +45,7 @@ export class Client implements Receiver {
     this.fail = fail;
     this.id = clientId || `varve-${node.environment.randomBytes(16).toString('base64url')}`;
     this.vhost = prefix !== '' && node.access.virtualHost(prefix) !== undefined ? prefix : DEFAULT_VHOST;
-    // RabbitMQ's name, so that its permissions and policies apply.
+    // The queue is named as in RabbitMQ, so that RabbitMQ's permissions and policies apply.
     this.key = qualifyName(this.vhost, `mqtt-subscription-${this.id}qos1`);
     this.version = protocolVersion!;
     this.receiveMaximum = receiveMaximum;
@@ -104,7 +104,7 @@ export class Client implements Receiver {
     };
   }
 
-  /** Also works after the connection was closed because its user was removed. */
+  /** Whether the client may still publish. It also works after the connection was closed because its user was removed. */
   mayStillPublish(): boolean {
     const { access } = this.transport;
     if (!this.#node.access.isCurrent) return true;
@@ -115,7 +115,7 @@ export class Client implements Receiver {
     return this.transport.access.allows(operation, { type: 'queue', name: queue });
   }
 
-  /** What it takes to declare a queue, bind it and consume from it. */
+  /** Whether the client has the rights to declare a queue, bind it and consume from it. */
   maySubscribe(): boolean {
     const onQueue = (['admin', 'produce', 'consume'] as const).every((operation) => this.#may(operation, 'queue'));
     return onQueue && this.#may('consume', 'exchange');

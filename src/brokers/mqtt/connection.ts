@@ -1,4 +1,4 @@
-/** One MQTT connection, from its CONNECT to the moment when it has given back its messages and its client id. */
+/** One MQTT connection, from its CONNECT until it has released its messages and its client id. */
 import type { IConnectPacket, IDisconnectPacket, Packet } from 'mqtt-packet';
 import { isTransient, type Node, VarveError } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
@@ -13,15 +13,15 @@ import { Subscriptions } from './subscriptions.js';
 
 const CONNECT_TYPE = 1;
 const PUBLISH_TYPE = 3;
-/** The listener counts this much for every unanswered packet. */
+/** The listener charges this many bytes for every unanswered packet. */
 const COVERED_BYTES = 4096;
 /** The timeout for the CONNECT, and again for a quorum. */
 const CONNECT_MS = 10_000;
 /** How long a CONNACK waits for the will of the client's last connection. Its messages wait for as long as that takes. */
 const WILL_MS = 2000;
-/** Unrequested PINGRESPs to a throttled client, in 1.5 times its keep-alive. */
+/** How many unrequested PINGRESPs a throttled client gets within 1.5 times its keep-alive. */
 const PONGS_PER_TIMEOUT = 6;
-/** MQTT 3's return codes, by reason. For other reasons it has none. */
+/** MQTT 3's CONNACK return codes, by MQTT 5 reason code. Other reasons have no equivalent. */
 const RETURN_CODES: Readonly<Record<number, number>> = {
   [Reason.unsupportedVersion]: 1,
   [Reason.invalidClientId]: 2,
@@ -36,7 +36,7 @@ const RETURN_CODES: Readonly<Record<number, number>> = {
 export interface Host {
   readonly node: Node;
   readonly settings: MqttSettings;
-  /** A connection stays here until it has been released. */
+  /** The listener's connections, each of which stays here until it has been released. */
   readonly connections: Set<MqttConnection>;
   broker(): Promise<Broker>;
 }
@@ -85,7 +85,7 @@ export class MqttConnection implements FrameHandler, Member {
       return bytes;
     } catch (error) {
       this.#fail(error);
-      // The byte is discarded.
+      // Consume one byte, which is discarded.
       return 1;
     }
   }
@@ -135,7 +135,10 @@ export class MqttConnection implements FrameHandler, Member {
     return this.#released;
   }
 
-  /** Call it about once a second. While the broker has packets to answer, it may not be reading. */
+  /**
+   * Checks the connection; call it about once a second. While the broker has packets to answer, it may not be reading, so silence means
+   * nothing.
+   */
   check(now: number, hasAccessChanged: boolean): void {
     if (this.#transport.closed) return;
     try {
@@ -199,7 +202,7 @@ export class MqttConnection implements FrameHandler, Member {
 
   #alone(work: () => Promise<void>): Promise<void> {
     this.#transport.pause();
-    // Deferred, so that `#command` is set if the work closes the connection.
+    // The work is deferred, so that `#command` is already set if it closes the connection.
     this.#command = Promise.resolve()
       .then(work)
       .catch(this.#fail)
@@ -226,14 +229,15 @@ export class MqttConnection implements FrameHandler, Member {
     await topology.whenCurrent();
     // Without this check, anybody could end another's session.
     if (topology.queue(client.key) !== undefined) client.require(clean ? 'admin' : 'consume', 'queue');
-    // Existing sessions drain their queues, and one that leaves nothing behind can remove retained messages.
+    // Existing sessions drain their queues, and a session that leaves nothing behind can remove retained messages, so the memory alarm
+    // refuses only other sessions.
     else if (node.memory.alarm !== undefined && (expiryMs > 0 || will !== undefined))
       throw new MqttError(Reason.quotaExceeded, `new sessions are refused: ${node.memory.alarm}`, 'OVERLOADED');
     if (transport.closed) return;
     const connected = await broker.join(this, client, clean, expiryMs, will);
     const wills = connected.hasPendingWill ? broker.whenWillsPublished(client) : undefined;
     const [publisher, subscriptions] = [new Publisher(broker, client, wills), new Subscriptions(broker, client)];
-    // A will counts from the CONNACK on.
+    // A will takes effect only from the CONNACK on.
     const session = { broker, client, connected, publisher, subscriptions, expiryMs, sendsWill: false, isEmpty: false };
     this.#session = session;
     if (wills !== undefined) await Promise.race([wills, broker.pause(WILL_MS)]);
@@ -259,7 +263,7 @@ export class MqttConnection implements FrameHandler, Member {
     this.#write({ cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent, properties: told });
   }
 
-  /** The socket closes last, so a client that waits for that finds all of this done when it connects again. */
+  /** The socket closes last, so a client that waits for the close finds its disconnect fully processed when it connects again. */
   #disconnect({ reasonCode = Reason.success, properties }: IDisconnectPacket, session: Session): Promise<void> {
     const seconds = properties?.sessionExpiryInterval;
     if (seconds && session.expiryMs === 0)
@@ -301,7 +305,7 @@ export class MqttConnection implements FrameHandler, Member {
     const why = fits ? { properties: { reasonString } } : {};
     if (isOpen) this.#write({ cmd: 'disconnect', reasonCode: reason, ...why });
     else {
-      // A CONNACK has neither of these codes.
+      // These two reason codes are not valid in a CONNACK.
       const isForeign = reason === Reason.shuttingDown || reason === Reason.sessionTakenOver;
       this.#write({ cmd: 'connack', reasonCode: isForeign ? busy : reason, sessionPresent: false, ...why });
     }

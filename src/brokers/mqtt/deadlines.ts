@@ -14,7 +14,7 @@ export class Deadlines<Item> {
     return this.#heap[0]?.time ?? Infinity;
   }
 
-  /** An item that is due at Infinity is not kept. */
+  /** Sets an item's deadline. An item that is due at Infinity is not kept. */
   set(item: Item, time: number): void {
     this.delete(item);
     if (time < Infinity) this.#settle({ item, time }, this.#heap.length);
@@ -28,7 +28,7 @@ export class Deadlines<Item> {
     if (at < this.#heap.length) this.#settle(last, at);
   }
 
-  /** Removes those that are due. Items with the same time come in any order. */
+  /** Removes and yields the items that are due. Items with the same time come in any order. */
   *takeDue(now: number): Iterable<Item> {
     while (this.next <= now) {
       const { item } = this.#heap[0]!;
@@ -37,7 +37,7 @@ export class Deadlines<Item> {
     }
   }
 
-  /** Moves a free place up or down to where the slot belongs. */
+  /** Sifts a hole in the heap up or down to where the slot belongs. */
   #settle(slot: Slot<Item>, free: number): void {
     const heap = this.#heap;
     const timeAt = (place: number): number => heap[place]?.time ?? Infinity;

@@ -25,7 +25,7 @@ export interface Diverted {
 }
 
 export class DirectDelivery {
-  /** This node's subscribers, by the id of their queue. They must not throw. */
+  /** The callbacks of this node's subscribers, by the id of their queue. They must not throw. */
   readonly receivers = new Map<number, (message: DirectMessage) => void>();
   readonly mailboxes: Mailboxes = { bytes: 0, waiting: new Set() };
   readonly relay: Relay;
@@ -45,7 +45,7 @@ export class DirectDelivery {
     topology.watch((change) => 'entry' in change && this.#note(change.entry, change.type === 'entry-added'));
   }
 
-  /** Sends a message to those of its queues' sessions that get it from memory. */
+  /** Delivers a message from memory to those of its target sessions that use direct delivery. */
   divert(routed: readonly RoutedMessage[], message: MqttMessage, publisher: string): Diverted {
     const [first, ...delayed] = routed;
     const byNode = new Map<number, number[]>();

@@ -6,10 +6,10 @@ import { unpack } from './messages.js';
 import { EXCHANGE } from './topics.js';
 
 const IDLE_MS = 500;
-/** The interval for deleting queues that a former leader left, or that were declared just after their session had ended. */
+/** The interval for deleting queues that a former leader left behind, or that were declared just after their session had ended. */
 const SWEEP_MS = 10_000;
 const AT_ONCE = 256;
-/** How long a will waits for a node that gets it from memory. A node that is silent for longer loses its connections. */
+/** How long a will waits for a node to which it is delivered from memory. A node that is silent for longer loses its connections. */
 const RELAY_MS = 5000;
 
 export function runDuties(broker: Broker): void {
@@ -89,7 +89,7 @@ async function publishWill(broker: Broker, will: PendingWill, pacer: Pacer): Pro
       await broker.store(routed);
       if (relayed.length > 0) await Promise.race([Promise.all(relayed), broker.pause(RELAY_MS)]);
     } catch (error) {
-      // It would be refused for ever, and keep the wills of other clients waiting.
+      // An invalid will is dropped: it would be refused forever, and keep the wills of other clients waiting.
       if ((error as VarveError).code !== 'INVALID_ARGUMENT') throw error;
       broker.counts.dropped++;
       report(broker, error as Error);

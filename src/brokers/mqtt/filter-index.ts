@@ -11,7 +11,7 @@ const NONE: readonly never[] = [];
 export class FilterIndex<Item extends { readonly filter: string }> {
   size = 0;
   readonly #items = new Map<string, readonly Item[]>();
-  /** How many items have each shape, such as `x/+/x/#`. That of a filter without wildcards is empty. */
+  /** How many items have each filter shape, such as `x/+/x/#`. A filter without wildcards has the empty shape. */
   readonly #shapes = new Map<string, number>();
 
   add(item: Item): void {
@@ -19,7 +19,7 @@ export class FilterIndex<Item extends { readonly filter: string }> {
     this.#count(item, 1);
   }
 
-  /** @param item one that is in the index */
+  /** @param item an item that is in the index */
   delete(item: Item): void {
     const others = this.get(item.filter).filter((each) => each !== item);
     if (others.length > 0) this.#items.set(item.filter, others);

@@ -19,7 +19,7 @@ export const mqttMachines: NonNullable<NodeOptions['machines']> = {
 
 /** A running MQTT listener. */
 export interface MqttListener extends RunningListener {
-  /** Resolves when it can serve clients, which takes a quorum. */
+  /** Resolves when the listener can serve clients, which takes a quorum. */
   readonly ready: Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** Where the replicated state of MQTT is, and what is done to it without a listener. */
+/** The topic that holds MQTT's replicated state, and the operations on that state that need no listener. */
 import type { Node } from '../../main.js';
 import type { MqttMachine } from './machine.js';
 

@@ -9,13 +9,13 @@ import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } fr
 import { Deadlines } from './deadlines.js';
 import { type RetainedMessage, RetainedMessages, type RetainedPage, type RetainedQuery } from './retained.js';
 
-/** After a takeover, the will waits so long for the old connection's node, which may have received a DISCONNECT. */
+/** After a takeover, the will waits this long for the old connection's node, which may have received a DISCONNECT. */
 const EVICTION_MS = 1000;
-/** Wakes are at least this far apart, so that timers share their entries in the log. */
+/** The state machine's timer wake-ups are at least this far apart, so that timers share their entries in the log. */
 const WAKE_MS = 250;
-/** Beyond this, wills are published without their delay. */
+/** When delayed wills take more memory than this, wills are published without their delay. */
 const MAX_WAITING_WILL_BYTES = 64 * 2 ** 20;
-/** Beyond this, connections with a will are refused. Due wills pile up while disks are full, and none is dropped. */
+/** When wills take more memory than this, connections with a will are refused. Due wills pile up while disks are full, and none is dropped. */
 const MAX_WILL_BYTES = 2 * MAX_WAITING_WILL_BYTES;
 /** Memory that a will takes besides its packet. */
 const WILL_OVERHEAD_BYTES = 1024;
@@ -34,7 +34,7 @@ export interface Will {
 
 /** The user that claims a client id. From feature level 6. */
 export interface Claim {
-  /** Empty for an anonymous client. */
+  /** The user's name; empty for an anonymous client. */
   readonly user: string;
   /** The user may take the client id from another user. */
   readonly mayTake: boolean;
@@ -43,13 +43,13 @@ export interface Claim {
 }
 
 export interface Session {
-  /** The name of its queue, which has the virtual host and the client id in it. */
+  /** The name of the session's queue, which contains the virtual host and the client id. */
   readonly client: string;
-  /** The stamp of the session's first connection. */
+  /** The sequence number (stamp) of the session's first connection. */
   readonly id: number;
-  /** The stamp of the session's latest connection. */
+  /** The sequence number (stamp) of the session's latest connection. */
   readonly connection: number;
-  /** Undefined while no client is connected. */
+  /** The state machine session of the client's node; undefined while no client is connected. */
   holder: SessionInfo | undefined;
   expiryMs: number;
   expiresAt: number;
@@ -62,9 +62,9 @@ export interface Session {
 export interface PendingWill extends Will {
   readonly client: string;
   readonly connection: number;
-  /** 0 once it is to be published. */
+  /** When the will is due; 0 once it is to be published. */
   dueAt: number;
-  /** It waits for its delay, and is dropped if the session is resumed. */
+  /** Whether the will waits for its delay, in which case it is dropped if the session is resumed. */
   isDelayed: boolean;
 }
 
@@ -92,15 +92,15 @@ export type MqttCommand =
   | readonly ['delete-vhost', vhost: string]
   | readonly ['clear-retained'];
 
-/** 'owned': the client id belongs to another user. */
+/** The result of a command. 'owned' means that the client id belongs to another user. */
 export type MqttResult = Connected | boolean | 'owned';
 
 /** The machine's answer to each kind of query. */
 export interface Answers {
-  /** The holder's connections that were taken over and have not ended. Undefined: the holder itself has ended. */
+  /** The connections of a node's session that were taken over and have not ended; undefined if that session itself has ended. */
   evicted(holder: number): number[] | undefined;
   hasPendingWill(client: string): boolean;
-  /** The latest stamp; 0 if nothing is retained. */
+  /** The latest sequence number (stamp); 0 if no message is retained. */
   retainedStamp(): number;
   retained(query: RetainedQuery): RetainedPage;
 }
@@ -116,25 +116,25 @@ type Part =
 export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, Part> {
   sessions = new Map<string, Session>();
   retained = new RetainedMessages();
-  /** On the leader: a will is due, or this client's session has ended. Not replicated. */
+  /** Called on the leader when a will is due, or the given client's session has ended. Not replicated. */
   onWork: (client?: string) => void = () => {};
   /** Pending wills by client, oldest first. */
   #wills = new Map<string, PendingWill[]>();
   #willBytes = 0;
-  /** Evicted connections, by holder. */
+  /** Connections that were taken over, by the state machine session of their node. */
   #evicted = new Map<number, Set<number>>();
   #stamp = 0;
   #wakeAt = Infinity;
   #wokeAt = 0;
-  // The rest is derived from the state.
+  // The fields below are derived from the replicated state.
   #sessionBytes = 0;
   #sessionExpiries = new Deadlines<Session>();
   #willDelays = new Deadlines<PendingWill>();
-  /** The clients whose first will is due. Those that have connected again are waiting for it. */
+  /** The clients whose first will is due. Clients that have reconnected are waiting for its publication. */
   #due = { connected: new Set<string>(), gone: new Set<string>() };
 
   apply(command: MqttCommand, entry: Entry): MqttResult {
-    // Stamps follow the time, so that a restored backup gives no stamp that a queue already has.
+    // Stamps follow the time, so that a restored backup never issues a stamp that a queue already has.
     this.#stamp = Math.max(this.#stamp + 1, entry.time);
     switch (command[0]) {
       case 'connect':
@@ -171,12 +171,12 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     return this.#sessionBytes + this.#willBytes + this.retained.bytes;
   }
 
-  /** True on any replica, however far behind, only if the session has ended for good. */
+  /** Whether a session has ended. On any replica, however far behind, this is true only if it has ended for good. */
   hasEnded(client: string, session: number): boolean {
     return session <= this.#stamp && this.sessions.get(client)?.id !== session;
   }
 
-  /** At most one of each client, so that its wills keep their order. */
+  /** Yields the due wills, at most one per client so that a client's wills keep their order. */
   *dueWills(): Iterable<PendingWill> {
     for (const clients of [this.#due.connected, this.#due.gone])
       for (const client of clients) yield this.#wills.get(client)![0]!;
@@ -207,7 +207,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   }
 
   async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
-    // Stays 0 until the restore ends, so that `hasEnded` is false for the sessions that are still to come.
+    // The stamp stays 0 until the restore ends, so that `hasEnded` is false for the sessions that are still to come.
     this.#stamp = 0;
     let stamp = 0;
     [this.sessions, this.#wills, this.#willBytes, this.retained] = [new Map(), new Map(), 0, new RetainedMessages()];

@@ -15,12 +15,12 @@ export interface DirectMessage {
   /** The publisher's client id. */
   readonly publisher: string;
   readonly receivedAt: number;
-  /** Set by the first mailbox that keeps it, and shared by the others. */
+  /** The message's copy, made by the first mailbox that keeps it and shared by all other mailboxes. */
   kept?: KeptMessage;
 }
 
 interface KeptMessage extends Omit<DirectMessage, 'message' | 'kept'> {
-  /** A copy: the message itself is a view of all that arrived with it. */
+  /** A copy of the packet, since the original is a view of everything that arrived with it. */
   readonly packet: Uint8Array;
   mailboxes: number;
 }
@@ -79,7 +79,7 @@ export class Mailbox {
     return { message: unpack(packet), publisher, receivedAt };
   }
 
-  /** @returns how many messages it had */
+  /** @returns how many messages the mailbox held */
   clear(): number {
     let count = 0;
     for (; !this.isEmpty; count++) this.#shift();

@@ -43,7 +43,7 @@ export interface Sending {
   readonly dup?: boolean;
   readonly messageId?: number;
   readonly subscriptionIds?: number[];
-  /** How long it has been stored. */
+  /** How long the message has been stored. */
   readonly ageMs?: number;
 }
 
@@ -137,10 +137,10 @@ export function publisherOf({ annotations }: AmqpMessage): string | undefined {
   return annotations['mqtt-client']?.toString();
 }
 
-/** @returns undefined if no topic stands for its routing key */
+/** @returns undefined if no MQTT topic corresponds to the message's routing key */
 export function fromAmqp(message: AmqpMessage): MqttMessage | undefined {
   const { body: payload, ttlMs, contentType, correlationId, annotations } = message;
-  // Dead-lettering may have changed these two.
+  // Dead-lettering may have changed the routing key and the expiry, so they come from the AMQP message.
   const topic = topicOf(message.routingKey);
   const messageExpiryInterval = ttlMs && Math.floor(ttlMs / 1000);
   if (!isTopic(topic)) return undefined;

@@ -15,13 +15,13 @@ const LIMITS = {
   maxSessionExpiryMs: [86_400_000, 0xffff_ffff * 1000],
 } as const;
 
-/** Options of `listenMqtt`. Give every node the same. */
+/** Options of `listenMqtt`, which should be the same on every node. */
 export interface MqttOptions extends ListenerOptions, WebSocketOptions {
-  /** Default: four times the node's `maxConnections`, since devices are many and mostly idle. */
+  /** The listener's connection limit. Default: four times the node's `maxConnections`, since devices are many and mostly idle. */
   readonly maxConnections?: number;
   /** The largest packet. Default and maximum: 16 MiB. */
   readonly maxPacketBytes?: number;
-  /** The memory of all retained messages, on each of their replicas. Default 64 MiB. */
+  /** The memory limit for all retained messages, on each of their replicas. Default 64 MiB. */
   readonly maxRetainedBytes?: number;
   /** The longest time for which a session outlives its connection; with MQTT 3, the time of every persistent one. Default: a day. */
   readonly maxSessionExpiryMs?: number;

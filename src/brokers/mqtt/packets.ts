@@ -32,14 +32,14 @@ export const Reason = {
   sharedSubscriptionsNotSupported: 0x9e,
 } as const;
 
-/** The limit of any packet but a PUBLISH. */
+/** The size limit of any packet but a PUBLISH. */
 const MAX_HEAD_BYTES = 256 * 1024;
 const MAX_PROPERTIES = 1024;
 /** The decoded size of a user property or a filter, however short. */
 const ITEM_BYTES = 256;
 const PUBLISH_TYPE = 3;
 
-/** Ends a connection. Clients of MQTT 5 are told the reason and the message. */
+/** An error that ends a connection. Clients of MQTT 5 are told the reason and the message. */
 export class MqttError extends VarveError {
   readonly reason: number;
 
@@ -70,7 +70,7 @@ declare class Parser {
   _parseProperties(): object;
 }
 
-// The codec's cache of all 16-bit numbers takes 8 MiB.
+// The codec's cache of all 16-bit numbers is disabled, because it takes 8 MiB.
 codec.writeToStream.cacheNumbers = false;
 
 class StrictParser extends (codec.parser().constructor as typeof Parser) {
@@ -159,7 +159,7 @@ export function encode(packet: Packet, protocolVersion: number): Buffer {
   return codec.generate(packet, { protocolVersion });
 }
 
-/** A copy of a packet whose Remaining Length (§1.5.5) includes so many bytes that are sent after it. */
+/** Copies a packet, adding `bytes` that are sent after it to its Remaining Length (§1.5.5). */
 export function lengthened(packet: Buffer, bytes: number): Buffer {
   const rest = packet.subarray(packet.findIndex((byte, at) => at > 0 && byte < 0x80) + 1);
   const head = [packet[0]!];

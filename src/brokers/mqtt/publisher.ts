@@ -8,7 +8,7 @@ import { type MqttMessage, messageOf } from './messages.js';
 import { type Decoded, encode, Reason, MqttError } from './packets.js';
 
 export const MAX_TOPIC_ALIAS = 16;
-/** How often a message that waits for disk space, memory, a will or a quorum looks again. */
+/** The polling interval of a message that waits for disk space, memory, a will or a quorum. */
 const WAIT_MS = 100;
 /** The work of sending a message from memory to one subscriber. */
 const DIRECT_STEPS = 8;
@@ -26,7 +26,7 @@ export class Publisher {
   /** Publishing waits for earlier wills, or a late "offline" would overwrite the "online" that the client publishes now. */
   #awaitsWills: boolean;
 
-  /** @param wills whether those of the client's earlier connections have been published, if there are any */
+  /** @param wills resolves with whether the wills of the client's earlier connections were published, if there are any */
   constructor(broker: Broker, client: Client, wills: Promise<boolean> | undefined) {
     this.#awaitsWills = wills !== undefined;
     void wills?.then((arePublished) => (this.#awaitsWills = !arePublished));
@@ -53,7 +53,8 @@ export class Publisher {
       .then((reasonCode) => {
         if (reasonCode === Reason.quotaExceeded && qos === 0) this.#broker.counts.dropped++;
         if (qos === 0) return;
-        // MQTT 3 has no negative answer. After a disconnect the client would send it again and again, to all other subscribers too.
+        // MQTT 3 has no negative acknowledgement. After a disconnect the client would resend the message again and again, to all other
+        // subscribers too.
         if (reasonCode === Reason.quotaExceeded && version !== 5) {
           const why = 'a queue is full, or there is no room for a retained message';
           return this.#broker.warn(
@@ -62,7 +63,8 @@ export class Publisher {
             `a message to ${JSON.stringify(message.topic)} gets no PUBACK: ${why}`,
           );
         }
-        // QoS 2 of MQTT 3, whose clients cannot be told the maximum. Subscribers are granted QoS 1, which allows a repeat.
+        // A PUBREC answers QoS 2 from MQTT 3 clients, which cannot be told the maximum QoS. Subscribers are granted QoS 1, which allows a
+        // repeat.
         transport.write(encode({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId!, reasonCode }, version));
       })
       .catch(fail);
@@ -90,7 +92,7 @@ export class Publisher {
     return stored;
   }
 
-  /** @returns undefined if it cannot be retained */
+  /** @returns undefined if the message cannot be retained */
   async #routeLater(message: MqttMessage): Promise<RoutedMessage[] | undefined> {
     const earlier = this.#routed;
     const lacksRoom =
@@ -108,7 +110,7 @@ export class Publisher {
 
   async #whenUnblocked(message: MqttMessage): Promise<void> {
     await this.#whenRoutable(message);
-    // This is deferred, or a new message could overtake those that have waited.
+    // Unblocking is deferred, or a new message could overtake those that have waited.
     this.#client.transport.environment.nextTurn(() => (this.#unblocked = undefined));
   }
 

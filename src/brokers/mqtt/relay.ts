@@ -6,11 +6,11 @@ import { type Channel, type Environment, type Node, Pacer } from '../../main.js'
 
 /** The size of a piece of a message, and of a batch before its last piece. A request between nodes may have 4 MiB. */
 const BATCH_BYTES = 2 ** 20;
-/** With so many unanswered bytes for a node, publishers are slowed down, and then messages are dropped. */
+/** The limits on unacknowledged bytes to one node, at which publishers are slowed down, and then messages are dropped. */
 const IN_FLIGHT_BYTES = { slow: 4 * 2 ** 20, drop: 32 * 2 ** 20 };
-/** A node that answers nothing for this long slows nobody down. */
+/** A node that has not answered for this long no longer slows publishers down. */
 const PATIENCE_MS = 500;
-/** What a piece counts as besides its bytes, and each of its subscribers, so that their work is bounded too. */
+/** The overhead charged for each piece of a message and for each of its subscribers, so that their work is bounded too. */
 const OVERHEAD_BYTES = { piece: 256, queue: 64 };
 
 /** @param queues the ids of the subscribers' queues */
@@ -42,7 +42,7 @@ export class Relay {
     this.#environment = node.environment;
     this.#receive = receive;
     this.#onDropped = onDropped;
-    // Pieces from before a restart must not fit later ones.
+    // Serial numbers start at random, so that message pieces from before a restart do not fit later ones.
     this.#serial = node.environment.randomBytes(6).readUIntBE(0, 6);
     this.#channel = node.channel('mqtt-relay');
     const pacer = new Pacer(node.environment);
@@ -73,7 +73,7 @@ export class Relay {
     return peer.wait.done;
   }
 
-  /** Resolves when the node has handed on what it was sent so far, or that has failed. */
+  /** Resolves when the node has delivered what it was sent so far, or that has failed. */
   whenAnswered(node: number): Promise<void> | undefined {
     return this.#peers.get(node)?.answered;
   }

@@ -20,9 +20,9 @@ export interface RetainedMessage {
 export interface RetainedQuery {
   readonly vhost: string;
   readonly filter: string;
-  /** Messages with a later stamp are left out. */
+  /** Retained messages with a later sequence number (stamp) are left out. */
   readonly stamp: number;
-  /** The `next` of the previous page. */
+  /** Where to continue: the `next` value of the previous page. */
   readonly from: string | undefined;
 }
 
@@ -37,13 +37,13 @@ export class RetainedMessages {
   /** When each key expires. */
   readonly #expiries = new Deadlines<string>();
 
-  /** Replaces the message of its topic. @returns false if all would then exceed `maxBytes`, and nothing has changed */
+  /** Replaces the retained message of a topic. @returns false, and changes nothing, if all retained messages would then exceed `maxBytes` */
   set(message: RetainedMessage, maxBytes: number): boolean {
     const at = this.#indexOf(message.key);
     const old = this.all[at]?.key === message.key ? this.all[at] : undefined;
     const more = sizeOf(message) - (old === undefined ? 0 : sizeOf(old));
     if (more > 0 && this.bytes + more > maxBytes) return false;
-    // A copy, or it would keep its whole batch in memory.
+    // Store a copy of the packet, since a view would keep its whole batch in memory.
     this.all.splice(at, old === undefined ? 0 : 1, { ...message, packet: new Uint8Array(message.packet) });
     this.bytes += more;
     this.#expiries.set(message.key, message.expiresAt);
@@ -60,7 +60,7 @@ export class RetainedMessages {
     for (const message of this.all.splice(from, to - from)) this.#forget(message);
   }
 
-  /** @returns when the next one expires */
+  /** @returns when the next retained message expires */
   expire(now: number): number {
     const keys = [...this.#expiries.takeDue(now)];
     if (keys.length < MANY) for (const key of keys) this.delete(key);

@@ -5,7 +5,7 @@ import type { BrokerConnection } from '../shared/kit.js';
 import type { Broker } from './broker.js';
 import { type MqttMessage, publishParts, type Sending } from './messages.js';
 
-/** Unsettled deliveries of a session, of either QoS. */
+/** The limit on a session's unsettled deliveries, of either QoS. */
 const PREFETCH = 256;
 const MAX_PACKET_ID = 65_535;
 
@@ -46,7 +46,7 @@ export class SendWindow {
   async consume(queue: Queue, onDelivery: (delivery: Delivery) => void, fail: (error: unknown) => void): Promise<void> {
     this.#consumer = await this.#broker.engine.consume(queue, {
       prefetch: PREFETCH,
-      // An imported queue lacks the setting.
+      // An imported queue lacks the single-active-consumer setting, so the consumer asks for it.
       single: !queue.settings.singleActiveConsumer,
       origin: { client: this.#transport.identity, tag: this.#transport.name },
       beforeDelivery: () => this.#hasRoom || this.adjust(),

@@ -10,7 +10,7 @@ import { Reason, MqttError, takenOver } from './packets.js';
 import { EXCHANGE } from './topics.js';
 
 const ADOPTION_PREFIX = 'mqtt/session/';
-/** The messages of an imported queue that one transaction moves. */
+/** How many messages of an imported queue one transaction moves. */
 const MERGE_MESSAGES = 100;
 /** After these errors, what is left of an imported queue waits for the next connection. */
 const MERGE_OBSTACLES = [
@@ -33,9 +33,12 @@ export class SessionQueues {
   readonly #exchanges: ExchangeAccess;
   readonly #engine: QueueEngine;
   readonly #nodeId: number;
-  /** Owns the queues of sessions that end with their connection. */
+  /** The owner of the queues of sessions that end with their connection. */
   readonly #owner: QueueOwner;
-  /** A new connection gets no message before the old one has given back all of its own, so their order holds. */
+  /**
+   * The settings of session queues. They give a new connection no message before the old one has released all of its own, which preserves
+   * the order.
+   */
   readonly #settings: QueueSettings;
 
   constructor(exchanges: ExchangeAccess, nodeId: number) {

@@ -17,15 +17,15 @@ import { Reason, MqttError } from './packets.js';
 import { directNodeOf } from './session-queues.js';
 import { EXCHANGE, isFilter, routingKeyOf, topicOf } from './topics.js';
 
-/** A session's bindings are loaded, and deleted, in one turn of the event loop. */
+/** The limit on a session's subscriptions, since its bindings are loaded and deleted in one turn of the event loop. */
 const MAX_SUBSCRIPTIONS = 20_000;
-/** Each shape of filter costs a lookup for every message. */
+/** The limit on filter shapes (patterns of wildcard levels), since each costs a lookup for every message. */
 const MAX_SHAPES = 1000;
 /** The work of adding or removing a binding, and how many are under way at once. */
 const BINDINGS = { steps: 50, atOnce: 500 };
 /** The work of sending a message that has waited in memory. */
 const SEND_STEPS = 16;
-/** How often the queue of a client that cannot keep up is looked at, and from how many messages it is emptied. */
+/** How often the queue of a client that cannot keep up is checked, and the number of messages at which it is purged. */
 const SHED = { intervalMs: 5000, messages: 50_000 };
 /** Retain Handling (§3.8.3.1). */
 const [ALWAYS, IF_NEW] = [0, 1];
@@ -91,7 +91,10 @@ export class Subscriptions {
     return this.outbox.close();
   }
 
-  /** Call it about once a second. Messages of other protocols are stored even for a client that takes all others from memory. */
+  /**
+   * Purges the queue of a client that cannot keep up; call it about once a second. Messages of other protocols are stored even for a
+   * client that gets all others from memory.
+   */
   shed(now: number): void {
     const isLossy = (): boolean =>
       this.#isDirect && this.#reliableCount === 0 && !this.#isSubscribing && !this.outbox.isOpen;
@@ -102,7 +105,7 @@ export class Subscriptions {
       if ((ready > SHED.messages || readyBytes > MAX_BACKLOG_BYTES) && isLossy())
         this.#onDropped(await engine.purge(queue));
     };
-    // If the queue is out of reach, the consumer learns of it.
+    // Errors are ignored: if the queue is unreachable, its consumer is told.
     engine
       .stats(queue)
       .then(purgeIfLong)
@@ -276,7 +279,7 @@ export class Subscriptions {
     }
   }
 
-  /** @returns false if it is not for the client */
+  /** @returns false if the message is not for this client */
   #forward(delivery: Delivery): boolean {
     const { exchanges, counts } = this.#broker;
     const stored = exchanges.read(delivery.queue, delivery.message);
@@ -300,7 +303,8 @@ export class Subscriptions {
   ): (Sending & { readonly ageMs: number }) | undefined {
     const matching = this.#all.matching(message.topic).map(({ options }) => options);
     const wanting = matching.filter((options) => !options['no-local'] || publisher() !== this.#client.id);
-    // Without a match it is from before an UNSUBSCRIBE, or from a binding that an operator made. But AMQP's wildcards also match `$`.
+    // A message that matches no subscription is from before an UNSUBSCRIBE, or from a binding that an operator made. But AMQP's wildcards
+    // also match topics that begin with `$`.
     if (wanting.length === 0 && (matching.length > 0 || message.topic.startsWith('$'))) return undefined;
     const qos = wanting.length > 0 && wanting.every((options) => options.qos === 0) ? 0 : message.qos;
     const retain = message.retain && wanting.some((options) => options['retain-as-published']);
@@ -328,7 +332,7 @@ export class Subscriptions {
   }
 }
 
-/** As `Promise.all`, but waits for all the work before it rejects, so that none outlives the session. */
+/** Like `Promise.all`, but waits for all the work before it rejects, so that none outlives the session. */
 async function allFinished(work: readonly unknown[]): Promise<void> {
   await Promise.allSettled(work);
   await Promise.all(work);

@@ -1,14 +1,14 @@
 /** Topic names and filters (MQTT 5 §4.7), and the routing keys that stand for them on `amq.topic`. */
 
 export const EXCHANGE = 'amq.topic';
-/** The limit of a routing key. */
+/** The length limit of a topic, which is that of a routing key. */
 export const MAX_TOPIC_BYTES = 255;
 
 const SWAPPED: Readonly<Record<string, string>> = { '/': '.', '.': '/', '+': '*', '*': '+' };
 
 /**
- * Without control characters and non-characters (§1.5.4). Clients such as mosquitto's close their connection at those, and would get
- * the message again and again.
+ * Whether the text is free of control characters and non-characters (§1.5.4). Clients such as mosquitto's close their connection at
+ * those, and would get the message again and again.
  */
 export function isPlainText(text: string): boolean {
   return !/[\p{Control}\p{Noncharacter_Code_Point}]/u.test(text);
@@ -40,7 +40,10 @@ export function prefixOf(filter: string): string {
   return filter.replace(/\/?#$|\+.*/s, '');
 }
 
-/** The separators trade places, and so do the wildcards for one level. No two topics or filters have the same key. */
+/**
+ * Converts a topic or filter to a routing key by swapping the separators, and the single-level wildcards. No two topics or filters have
+ * the same key.
+ */
 export function routingKeyOf(topic: string): string {
   return topic.replace(/[/.]|(?<=^|\/)[+*](?=\/|$)/g, (sign) => SWAPPED[sign]!);
 }

@@ -10,7 +10,7 @@ export class DualConnection implements FrameHandler {
   #handler: FrameHandler;
   #isDecided = false;
 
-  /** @param remoting holds back the first byte until the broker is open, and `grpc` with it */
+  /** @param remoting the remoting handler, which holds back the first byte until the broker is open, and thereby delays `grpc` too */
   constructor(transport: BrokerConnection, remoting: FrameHandler, grpc: () => Service) {
     this.#transport = transport;
     this.#handler = remoting;

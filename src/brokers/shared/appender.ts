@@ -14,12 +14,12 @@ import {
 } from '../../main.js';
 
 const TIMEOUT_MS = 30_000;
-/** Calls share a batch up to this size. */
+/** Append calls share a batch up to this size. */
 const SHARED_BATCH_BYTES = 256 * 1024;
 const RETRY_PAUSE_MS = 20;
 /** A partition remembers this many batches of a producer. */
 const WINDOW = 5;
-/** For so long after its last batch, a partition is taken to know a producer. */
+/** For this long after a producer's last batch, a partition is assumed to know the producer. */
 const KNOWN_MS = 10_000;
 const SEQUENCES = 2 ** 31;
 
@@ -81,7 +81,7 @@ export class IdempotentAppender implements Appender {
   /** The last batch of the queue, while `append` may add to it. */
   #open: { readonly builder: BatchBuilder; readonly stored: Promise<number> } | undefined;
 
-  /** @param timeoutMs for how long a batch is repeated */
+  /** @param timeoutMs how long a batch is retried */
   constructor(partition: Partition, node: Node, timeoutMs: number) {
     this.#timeoutMs = timeoutMs;
     this.#partition = partition;
@@ -132,7 +132,10 @@ export class IdempotentAppender implements Appender {
     return `${this.#partition.topic}-${this.#partition.index}`;
   }
 
-  /** Refuses what the leader would, since its refusal would also fail the other calls in the batch. @returns the topic's limit */
+  /**
+   * Refuses records that the leader would refuse, since its refusal would also fail the other calls in the batch.
+   * @returns the topic's batch size limit
+   */
   #maxBytesFor(records: readonly RecordInput[]): number {
     if (!Array.isArray(records) || records.length === 0)
       throw new VarveError('INVALID_ARGUMENT', 'append takes an array of one or more records: [{ key, value }, …]');
@@ -168,7 +171,7 @@ export class IdempotentAppender implements Appender {
     // A partition takes any sequence from a producer that it does not know, so a second batch could overtake the first.
     const window = this.#node.environment.monotonic() - producer.appendedAt < KNOWN_MS ? WINDOW : 1;
     while (this.#inFlight.length < Math.min(window, this.#queue.length)) {
-      // If a condition fails, the next batch takes over its sequence.
+      // If a conditional append fails, the next batch takes over its sequence number.
       if (this.#inFlight.length > 0 && this.#queue[this.#inFlight.length - 1]!.expectedOffset !== undefined) return;
       const batch = this.#queue[this.#inFlight.length]!;
       if (batch.bytes === undefined) {
@@ -225,7 +228,10 @@ export class IdempotentAppender implements Appender {
     if (this.#node.environment.monotonic() > this.#queue[0]!.deadline) throw error;
   }
 
-  /** Fails the batches that were sent or have waited too long. Their sequences are lost, so the others need a new producer. */
+  /**
+   * Fails the batches that were sent or have waited too long. Their sequence numbers are lost, so the remaining batches need a new
+   * producer id.
+   */
   #giveUp(error: unknown): void {
     const now = this.#node.environment.monotonic();
     const message = `${this.#name}: the records may or may not be stored; last error: ${(error as Error).message}`;

@@ -30,7 +30,7 @@ export interface SaslExchange {
   step(token: Buffer): Promise<Buffer>;
 }
 
-/** Passwords that wait to be hashed, for some milliseconds each. */
+/** The limit on passwords that wait to be hashed, which takes some milliseconds each. */
 const MAX_WAITING = 1024;
 
 export class Authenticator {
@@ -47,7 +47,7 @@ export class Authenticator {
   #lastDerivation: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
-  /** @param passwords by user name, in addition to the node's users */
+  /** @param passwords passwords by user name, in addition to the node's users */
   constructor(security: BrokerSecurity, passwords: Readonly<Record<string, string>> | undefined) {
     this.#security = security;
     this.#ownUsers = passwords && new Map(Object.entries(passwords).map(([name, password]) => [name, { password }]));
@@ -96,7 +96,7 @@ export class Authenticator {
     const user = this.user(name);
     const proof = createHmac('sha256', this.#secret).update(`password ${name}\0${password}`).digest();
     const proved = user && this.#proved.get(user);
-    // Where the user is not admitted, a quick refusal would tell that the password is right.
+    // Skip the cache if the user may not log in from this address: a quick refusal would reveal that the password is right.
     if (proved !== undefined && timingSafeEqual(proof, proved) && isAdmitted(user, from)) return;
     const [mechanism = 'SCRAM-SHA-256'] = Object.keys(user?.scram ?? {}) as ScramMechanism[];
     const { salt, iterations, storedKey } = await this.#credential(name, mechanism);
@@ -171,7 +171,7 @@ export class Authenticator {
     return exchange;
   }
 
-  /** For an unknown user: a credential that no password matches, with a salt that stays the same, as a real one does. */
+  /** A user's SCRAM credential. An unknown user gets one that no password matches, with a stable salt like a real one. */
   async #credential(name: string, mechanism: ScramMechanism): Promise<ScramCredential> {
     const user = this.user(name);
     const salt = createHmac('sha256', this.#secret).update(`${mechanism} ${name}`).digest().subarray(0, SALT_BYTES);
@@ -182,7 +182,10 @@ export class Authenticator {
     return derived[mechanism];
   }
 
-  /** One at a time: the threads that hash passwords also do the store's file operations. @throws VarveError OVERLOADED */
+  /**
+   * Derives one credential at a time, since the threads that hash passwords also do the store's file operations.
+   * @throws VarveError OVERLOADED
+   */
   async #derive(...args: Parameters<typeof deriveCredential>): Promise<ScramCredential> {
     if (this.#waiting >= MAX_WAITING) throw new VarveError('OVERLOADED', 'too many logins at once');
     this.#waiting++;

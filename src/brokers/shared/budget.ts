@@ -1,4 +1,4 @@
-/** A limit on the bytes that connections hold together. Those who find no room wait in order. */
+/** A limit on the bytes that connections hold together. Connections that find no room wait in order. */
 
 /** A connection that holds at most this part of the limit does not wait for those that hold more, unless the budget is overdrawn. */
 const LIGHT_PART = 1 / 64;
@@ -8,9 +8,9 @@ const OVERDRAWN_FACTOR = 1.5;
 interface Pool {
   readonly maxBytes: number;
   usedBytes: number;
-  /** Waiting takers, keyed by callback. */
+  /** The requests that wait for memory, keyed by callback. */
   readonly waiting: Map<() => void, { readonly share: Budget; readonly bytes: number; readonly mayExceed: boolean }>;
-  /** The one taker that is beyond the limit. */
+  /** The one request that was allowed to exceed the limit. */
   debtor: (() => void) | undefined;
 }
 
@@ -19,13 +19,13 @@ export class Budget {
   #usedBytes = 0;
   #peakBytes = 0;
 
-  /** @param limit in bytes, or the budget whose limit this one shares */
+  /** @param limit a limit in bytes, or another budget whose limit this one shares */
   constructor(limit: number | Budget) {
     this.#pool =
       limit instanceof Budget ? limit.#pool : { maxBytes: limit, usedBytes: 0, waiting: new Map(), debtor: undefined };
   }
 
-  /** Counts only this share. */
+  /** The bytes held through this budget alone, without others that share its limit. */
   get usedBytes(): number {
     return this.#usedBytes;
   }

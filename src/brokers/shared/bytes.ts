@@ -3,12 +3,12 @@
 export const EMPTY: Buffer = Buffer.alloc(0);
 
 const NAME_BYTES_MAX = 255;
-/** Recently read names. They repeat, and comparing an ASCII one is cheaper than decoding and hashing it. */
+/** A cache of recently read names. Names repeat, and comparing an ASCII one is cheaper than decoding and hashing it. */
 const recent: string[] = Array<string>(1024).fill('');
 
 /** Checks every length against the bytes that remain. */
 export abstract class ByteReader {
-  // Assigned only in the constructor: a field initializer would store `undefined` first, which makes every access slower.
+  // The fields are assigned only in the constructor: a field initializer would store `undefined` first, which makes every access slower.
   declare readonly buffer: Buffer;
   declare offset: number;
   declare end: number;
@@ -61,14 +61,14 @@ export abstract class ByteReader {
     return this.int32() >>> 0;
   }
 
-  /** Rounds beyond 2^53. */
+  /** Reads a signed 64-bit integer, rounding values beyond 2^53. */
   int64(): number {
     const high = this.int32();
     const low = this.int32();
     return high === 0 && low >= 0 ? low : high * 2 ** 32 + (low >>> 0);
   }
 
-  /** Rounds beyond 2^53. */
+  /** Reads an unsigned 64-bit integer, rounding values beyond 2^53. */
   uint64(): number {
     return this.uint32() * 2 ** 32 + this.uint32();
   }
@@ -111,11 +111,11 @@ export abstract class ByteReader {
 /** Writes into a growing slab, which successive outputs share. Integers are signed or unsigned, and wrap around. */
 export class ByteWriter {
   protected buffer: Buffer = EMPTY;
-  /** A subclass may lower it, to give back what it reserved and did not use. */
+  /** The end of the written bytes. A subclass may lower it, to give back what it reserved and did not use. */
   protected end = 0;
-  /** Bytes before it were taken. */
+  /** The start of the bytes that `take` has not returned yet. */
   #start = 0;
-  /** Each view belongs `at` bytes after `#start`. */
+  /** Long byte arrays that were not copied. Each belongs `at` bytes after `#start`. */
   #views: { readonly at: number; readonly view: Uint8Array }[] = [];
   #viewBytes = 0;
   readonly #slabBytes: number;
@@ -180,7 +180,7 @@ export class ByteWriter {
     return this;
   }
 
-  /** Writes no length. */
+  /** Writes text without a length prefix. */
   text(value: string, bytes: number = Buffer.byteLength(value), encoding: BufferEncoding = 'utf8'): this {
     const at = this.reserve(bytes);
     const written = this.buffer.write(value, at, bytes, encoding);
@@ -212,7 +212,7 @@ export class ByteWriter {
     return taken;
   }
 
-  /** As `take`, without copying long byte arrays. No part is empty. */
+  /** Like `take`, without copying long byte arrays. No part is empty. */
   takeParts(): Buffer[] {
     const views = this.#views;
     if (views.length === 0) return this.length === 0 ? [] : [this.take()];
@@ -230,7 +230,7 @@ export class ByteWriter {
     return parts;
   }
 
-  /** May replace `buffer`, so call it first. @returns where the bytes go */
+  /** Reserves room for bytes. It may replace `buffer`, so call it before using that. @returns the position for the bytes */
   protected reserve(length: number): number {
     if (this.end + length > this.buffer.length) this.#grow(length);
     this.end += length;

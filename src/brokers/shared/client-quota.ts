@@ -10,11 +10,14 @@ import type { Meters, Share } from './meters.js';
 /** The direction of the bytes that a quota counts. */
 export type QuotaKind = 'produce' | 'consume';
 
-/** Shorter waits would cost a timer and a round of replication for every few messages. */
+/** The shortest throttling wait. Shorter ones would cost a timer and a round of replication for every few messages. */
 const MIN_WAIT_MS = 20;
-/** A new connection waits for its meter's debt, or reconnecting would escape it; but not for so long that its requests time out. */
+/**
+ * A new connection inherits the throttling that its client still owes, or reconnecting would escape it; but only up to this long, so that
+ * its requests do not time out.
+ */
 const MAX_INHERITED_MS = 10_000;
-/** Longer waits take several timers. */
+/** The longest single timer; longer waits take several. */
 const MAX_TIMER_MS = 3_600_000;
 /** Kafka's name for a client without a login. */
 const ANONYMOUS = 'ANONYMOUS';
@@ -22,14 +25,14 @@ const LIMITS = { produce: 'produceBytesPerSecond', consume: 'consumeBytesPerSeco
 
 interface Client {
   readonly name: string;
-  /** Replaced by each login. */
+  /** The client's access rights, which each login replaces. */
   readonly access: ClientAccess;
   readonly identity: ClientIdentity;
 }
 
 interface Flow {
   readonly share: Share;
-  /** When the connection may go on. Undefined before its first message. */
+  /** When the connection's throttling ends. Undefined before its first message. */
   until: number | undefined;
   waiting: { readonly done: Promise<void>; readonly end: () => void } | undefined;
 }
@@ -41,7 +44,7 @@ export class ClientQuota {
   readonly #counters: { throttledMs: number };
   readonly #onOverrun: () => void;
   readonly #flows: Record<QuotaKind, Flow | undefined> = { produce: undefined, consume: undefined };
-  /** Whom `#flows` and `#connections` were looked up for. */
+  /** The client identity for which `#flows` and `#connections` were looked up. */
   #access: ClientAccess | undefined;
   #name = '';
   #connections: Share | undefined;
@@ -59,7 +62,7 @@ export class ClientQuota {
     meters.clients.add(this);
   }
 
-  /** False while the cluster has no quotas. */
+  /** Whether the cluster has any quotas. */
   get isActive(): boolean {
     return !this.#meters.isEmpty;
   }
@@ -106,7 +109,7 @@ export class ClientQuota {
     return this.waitMs(kind) === 0 ? Promise.resolve() : this.#flows[kind]!.waiting!.done;
   }
 
-  /** Infinity without a quota. */
+  /** The quota's rate limit; Infinity without a quota. */
   bytesPerSecond(kind: QuotaKind): number {
     return this.#flowOf(kind)?.share.value ?? Number.POSITIVE_INFINITY;
   }

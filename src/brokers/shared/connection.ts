@@ -33,11 +33,14 @@ export const UNTIL_NUL = Number.POSITIVE_INFINITY;
 /** A protocol's side of one connection. An exception or a rejection closes the connection. */
 export interface FrameHandler {
   /**
-   * The whole length of the frame that starts at `head[0]`. After 0 it is asked again when more has arrived, up to `maxFrameBytes`.
-   * Infinity means that the next NUL after `head` ends the frame.
+   * Returns the whole length of the frame that starts at `head[0]`. After a result of 0 it is called again when more has arrived, up to
+   * `maxFrameBytes`. Infinity means that the next NUL after `head` ends the frame.
    */
   frameBytes(head: Buffer): number;
-  /** The handler may keep the frame. If it returns a promise, the frame and what is charged count until that settles. */
+  /**
+   * Handles a frame, which the handler may keep. If it returns a promise, the frame and the memory charged for it count until that
+   * settles.
+   */
   onFrame(frame: Buffer, budget: RequestBudget): unknown;
   /**
    * True if nothing refers to the frame that starts with `head` once `onFrame` has returned and its promise has resolved. Its memory
@@ -45,15 +48,15 @@ export interface FrameHandler {
    */
   borrows?(head: Buffer): boolean;
   /**
-   * The quota that the frame which starts with `head` waits for, if any. Without this, reading stops only after a message that should
+   * The quota, if any, that the frame starting with `head` waits for. Without this method, reading stops only after a message that should
    * have waited.
    */
   quotaOf?(head: Buffer): QuotaKind | undefined;
-  /** A frame is too long. The connection closes after what is written here. */
+  /** Called when a frame is too long. The connection closes after sending whatever this method writes. */
   onOversized?(bytes: number): void;
-  /** The listener is closing. The connection closes after what is written here. */
+  /** Called when the listener is closing. The connection closes after sending whatever this method writes. */
   onShutdown?(): void;
-  /** Called once. No frame follows, and writes are dropped. */
+  /** Called once when the connection has closed. No frame follows, and writes are dropped. */
   onClose(): void;
 }
 
@@ -63,7 +66,7 @@ export interface Protocol {
   readonly name: string;
   /** The largest frame. Before a login, the limit is 64 KiB. */
   readonly maxFrameBytes: number;
-  /** For messages above 16 MiB: multiplies what a connection may retain and leave unsent. Default 1. */
+  /** Multiplies the memory that a connection may retain and leave unsent, for protocols with messages above 16 MiB. Default 1. */
   readonly memoryFactor?: number;
   /** Frames carry their own credentials, so a client's first one may be of any size. */
   readonly signsFrames?: boolean;
@@ -83,22 +86,25 @@ export interface Protocol {
 export interface ConnectionHost extends Resources {
   readonly environment: Environment;
   readonly protocol: Protocol;
-  /** As in `BrokerConnection.listener`. */
+  /** The listener's name, as in `BrokerConnection.listener`. */
   readonly name: string;
   readonly options: ResolvedListenerOptions;
   readonly security: BrokerSecurity;
   readonly authenticator: Authenticator;
   readonly counters: WorkCounters & { refusals: number; throttledMs: number };
   onAuthenticationFailed(connection: BrokerConnection, error: VarveError): void;
-  /** The broker's side is closing a connection, because of this error. */
+  /** Called when the broker closes a connection because of an error. */
   onError(connection: BrokerConnection, error: unknown): void;
 }
 
-/** Borrowed memory comes in powers of two from 64 KiB, and the budget counts only the frame's length. */
+/**
+ * The range of frame sizes that use pooled buffers. Those come in powers of two from 64 KiB, and the budget counts only the frame's
+ * length.
+ */
 const BORROWED_BYTES = { min: 16 * 1024, max: 8 * 1024 * 1024 };
-/** Charged for each unanswered frame on top of its length, so that their number is limited too. */
+/** Bytes charged for each unanswered frame on top of its length, so that the number of frames is limited too. */
 const FRAME_OVERHEAD_BYTES = 4096;
-/** The work of a frame whose handler counts none. */
+/** The work steps charged for a frame whose handler counts none. */
 const FRAME_STEPS = 8;
 /** Time for a closing connection's last bytes. */
 const LINGER_MS = 1000;
@@ -145,7 +151,7 @@ export class BrokerConnection {
   /** For operators: what the client calls itself, and its virtual host. The protocol sets them. */
   name = '';
   vhost: string | null = null;
-  /** The protocol counts its messages here. */
+  /** The client's quota, against which the protocol counts its messages. */
   readonly quota: ClientQuota;
   readonly #socket: InPlaceSocket;
   readonly #host: ConnectionHost;
@@ -163,9 +169,9 @@ export class BrokerConnection {
   /** Received bytes that are not yet part of a frame. */
   #unread = EMPTY;
   #partial: PartialFrame | undefined;
-  /** Null once the first bytes have shown that the client does not use WebSocket. */
+  /** The WebSocket tunnel; null once the first bytes have shown that the client does not use WebSocket. */
   #tunnel: WebSocketTunnel | null | undefined;
-  /** What is charged for the tunnel's messages until they are frames. */
+  /** Bytes charged for WebSocket messages that have not been split into frames yet. */
   #tunnelBytes = 0;
   #unansweredBytes = 0;
   #pauses = 0;
@@ -204,7 +210,7 @@ export class BrokerConnection {
     // Frames that arrived before the end are still delivered, after a pause too.
     socket.allowHalfOpen = true;
     socket.once('end', () => this.#onEnd());
-    // 'close' follows.
+    // Errors are handled by the 'close' event that follows.
     socket.on('error', () => {});
     socket.once('close', () => {
       this.close();
@@ -227,7 +233,7 @@ export class BrokerConnection {
     return (this.#tokenLogin?.endsAt ?? Number.POSITIVE_INFINITY) - this.environment.monotonic();
   }
 
-  /** How operators see the client. */
+  /** The client's identity, as shown to operators. */
   get identity(): ClientIdentity {
     const commonName = /^CN=(.*)$/m.exec(this.certificate?.subject ?? '')?.[1];
     return {
@@ -239,7 +245,7 @@ export class BrokerConnection {
     };
   }
 
-  /** Allows nothing before authentication, and is replaced by a login. */
+  /** The client's access rights. They allow nothing before authentication, and a login replaces them. */
   get access(): ClientAccess {
     return this.#access;
   }
@@ -264,12 +270,12 @@ export class BrokerConnection {
     return this.#output.whenWritable();
   }
 
-  /** As `writable`, and the client's quota allows another message. */
+  /** Whether the connection is `writable`, and the client's quota allows another message. */
   get mayDeliver(): boolean {
     return this.#output.writable && this.quota.waitMs('consume') === 0;
   }
 
-  /** Also resolves when the socket closes. */
+  /** Resolves when `mayDeliver` is true, or the socket closes. */
   async whenMayDeliver(): Promise<void> {
     while (!this.mayDeliver) await (this.writable ? this.quota.whenDue('consume') : this.whenWritable());
   }
@@ -279,7 +285,10 @@ export class BrokerConnection {
     return this.#isThrottled;
   }
 
-  /** For what outlives a request, such as an open transaction: `charge` it and `release` it. It ends with the connection. */
+  /**
+   * The memory budget for state that outlives a request, such as an open transaction: `charge` and `release` it. It ends with the
+   * connection.
+   */
   get retained(): RequestBudget {
     this.#retained ??= new RequestBudget(
       { ...this.#account, pool: this.#host.retained, bytes: 0 },
@@ -289,14 +298,14 @@ export class BrokerConnection {
     return this.#retained;
   }
 
-  /** For a request that the handler has put together from several frames: it counts as an unanswered frame until `answer` settles. */
+  /** Serves a request that the handler has assembled from several frames. It counts as an unanswered frame until `answer` settles. */
   serve(bytes: number, answer: (budget: RequestBudget) => Promise<unknown>): void {
     const budget = new RequestBudget(this.#account);
     this.#pacer.add(FRAME_STEPS);
     this.#holdUntil(answer(budget), bytes, budget);
   }
 
-  /** As `RequestBudget.pace`, for work outside a request, such as deliveries. */
+  /** Like `RequestBudget.pace`, for work outside a request, such as deliveries. */
   pace(steps: number): Promise<void> | undefined {
     return this.#pacer.pace(steps);
   }
@@ -346,7 +355,7 @@ export class BrokerConnection {
   loginWithSecret(user: string, isSignedWith: (secret: string) => boolean): void {
     const found = this.#host.authenticator.user(user);
     const { password, signingSecret = password } = (isAdmitted(found, this.remote.host) && found) || {};
-    // Checked for an unknown user too, so that the answer takes as long.
+    // The signature is checked for an unknown user too, so that the answer takes as long.
     if (isSignedWith(signingSecret ?? '') && signingSecret !== undefined) {
       if (user !== this.#user) this.#logIn(user);
       return;
@@ -412,7 +421,7 @@ export class BrokerConnection {
     this.#deliver();
   }
 
-  /** After a `write` of its header: a body whose frames are made as the socket takes them. Not for WebSocket. @internal */
+  /** Writes a body whose frames are built as the socket takes them, after a `write` of its header. Not for WebSocket. @internal */
   writeFramed(body: FramedBody): void {
     if (!this.#closed) this.#output.addBody(body);
   }
@@ -442,7 +451,7 @@ export class BrokerConnection {
     this.#retained?.end();
     this.quota.close();
     this.#host.preLogin.set(this, 0);
-    // Borrowed memory does not go back: the socket may still read into it.
+    // A pooled buffer is not returned to its pool, since the socket may still read into it.
     this.#partial?.release();
     this.#partial?.settle();
     this.#partial = undefined;
@@ -461,7 +470,7 @@ export class BrokerConnection {
     }
   }
 
-  /** For the listener: closes the connection with the protocol's farewell. @internal */
+  /** Closes the connection with the protocol's shutdown message. Called by the listener. @internal */
   shutDown(): void {
     try {
       if (!this.#closed) this.#handler.onShutdown?.();
@@ -582,7 +591,7 @@ export class BrokerConnection {
 
   #mayRead(): boolean {
     if (this.#closed || this.#pauses > 0 || this.#partial?.isWaiting) return false;
-    // A frame that has its memory is read to the end, so that it gives the memory back.
+    // A frame whose memory is already reserved is read to the end, so that the memory is released.
     if (this.#partial !== undefined) return true;
     const input = this.#input;
     const limit = this.isAuthenticated ? this.#host.options.maxConnectionBytes : SMALL_FRAME_BYTES;
@@ -628,7 +637,7 @@ export class BrokerConnection {
     return false;
   }
 
-  /** A frame waits before it takes memory, which other clients may need meanwhile. */
+  /** A frame waits for its quota before it reserves memory, which other clients may need meanwhile. */
   #hasQuota(): boolean {
     const kind =
       this.#partial === undefined && this.isAuthenticated ? this.#handler.quotaOf?.(this.#unread) : undefined;
@@ -665,7 +674,7 @@ export class BrokerConnection {
     return this.isAuthenticated || signsFrames ? maxFrameBytes : Math.min(maxFrameBytes, SMALL_FRAME_BYTES);
   }
 
-  /** @returns as `FrameHandler.frameBytes` @throws VarveError PROTOCOL_ERROR, FRAME_TOO_LARGE */
+  /** @returns the frame's length, like `FrameHandler.frameBytes` @throws VarveError PROTOCOL_ERROR, FRAME_TOO_LARGE */
   #measure(head: Buffer, limit: number): number {
     const bytes = this.#handler.frameBytes(head);
     if (!(bytes >= 0)) throw new VarveError('PROTOCOL_ERROR', 'a frame has no valid length');
@@ -711,7 +720,7 @@ export class BrokerConnection {
     return new VarveError('FRAME_TOO_LARGE', `a frame of ${bytes} bytes exceeds the limit of ${limit}`);
   }
 
-  /** Deferred, so that it does not run inside another connection's call. */
+  /** Delivery is deferred, so that it does not run inside another connection's call. */
   readonly #onRoom = (): void => queueMicrotask(() => this.#deliver());
 
   #dispatch(frame: Buffer, partial?: PartialFrame): void {

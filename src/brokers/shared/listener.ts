@@ -40,14 +40,14 @@ export class BrokerListener {
   readonly #node: Node;
   readonly #host: ConnectionHost;
   #server: StreamServer | undefined;
-  /** By both ends' addresses, which is all that a TLS socket has in common with its TCP socket. Oldest first. */
+  /** The clients, oldest first, keyed by both ends' addresses, which is all that a TLS socket has in common with its TCP socket. */
   readonly #clients = new Map<string, Client>();
   /** Clients that had not authenticated when last looked at. Oldest first. */
   readonly #unauthenticated = new Set<Client>();
   /** Connections that came before the node knew the cluster's users and ACLs. They are not read. */
   readonly #early = new Set<BrokerConnection>();
   readonly #cleanups: (() => void)[] = [];
-  /** Counts by error code. */
+  /** Error counts by error code. */
   readonly #errors = new Map<string, number>();
   readonly #loggedAt = new Map<string, number>();
   /** Byte totals cover closed connections only. */
@@ -180,7 +180,7 @@ export class BrokerListener {
     if (client !== undefined) this.#serve(client, socket);
   }
 
-  /** @returns undefined if it was refused */
+  /** @returns undefined if the socket was refused */
   #accept(socket: InPlaceSocket): Client | undefined {
     socket.on('error', () => {});
     if (socket.remoteAddress === undefined || !this.#isServing) return void socket.destroy();
@@ -317,7 +317,7 @@ export class BrokerListener {
       help,
       samples: [[value, { listener }]],
     });
-    // The first port reports the memory of all.
+    // A protocol's first port reports the memory of all its ports.
     const memory = (name: string, help: string, value: number): Metric => ({
       ...metric(name, help, value),
       ...(listener !== protocol.name && { samples: [] }),

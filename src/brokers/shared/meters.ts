@@ -6,26 +6,26 @@
  */
 import { type Environment, invariant, type Node, type QuotaLimits } from '../../main.js';
 
-/** An idle client saves up the bytes of this much time. */
+/** An idle client accumulates a burst allowance of this much time at its quota's rate. */
 const BURST_MS = 1000;
-/** Clients choose their own ids. Beyond this number, those without a meter share one for each stored quota. */
+/** The limit on quota meters, since clients choose their own ids. Beyond it, clients without a meter share one for each stored quota. */
 export const MAX_METERS = 32_768;
-/** One more than a stored name may have. */
+/** Names are cut to this length, which is one more than a stored quota's name may have. */
 const NAME_LENGTH = 256;
 
 /** The limit that applies to a client. */
 export interface Share {
   readonly value: number;
-  /** The same for all clients that count together. */
+  /** The meter's key, which is the same for all clients that are counted together. */
   readonly key: string;
-  /** The same for all clients of the stored quota. */
+  /** The stored quota's key, which is the same for all clients that it applies to. */
   readonly quotaKey: string;
 }
 
 export class Meters {
-  /** The cluster has no quotas. */
+  /** Whether the cluster has no quotas. */
   isEmpty = true;
-  /** Called when the stored quotas have changed. */
+  /** The clients to notify when the stored quotas have changed. */
   readonly clients = new Set<{ onQuotasChanged(): void }>();
   readonly environment: Environment;
   readonly #node: Node;
@@ -45,7 +45,10 @@ export class Meters {
     return this.#paidAt.size;
   }
 
-  /** As in Kafka, clients count together if they agree in the names that their quota has, a default included. */
+  /**
+   * Finds a client's limit. As in Kafka, clients are counted together if they agree in the names (user, client id) that their quota
+   * specifies, including a default.
+   */
   shareOf(limit: keyof QuotaLimits, user: string, clientId: string): Share | undefined {
     const quota = this.#node.quotas.state.find(limit, user, clientId);
     if (quota === undefined) return undefined;
@@ -80,7 +83,7 @@ export class Meters {
     else this.#connections.set(key, count);
   }
 
-  /** A meter with its whole burst saved up is the same as none. */
+  /** A meter that has accumulated its whole burst allowance is equivalent to none, so it can be dropped. */
   #hasRoom(now: number): boolean {
     if (this.#paidAt.size >= MAX_METERS && now - this.#sweptAt >= BURST_MS) {
       this.#sweptAt = now;

@@ -22,7 +22,7 @@ export interface ListenerOptions {
   readonly allowAnonymous?: boolean;
   /** Clients must log in, although there is no users file: the users are those that the cluster stores. Default: false. */
   readonly requireLogin?: boolean;
-  /** Default: the node's `maxConnections`. */
+  /** The listener's connection limit. Default: the node's `maxConnections`. */
   readonly maxConnections?: number;
   /** Time from accepting a connection to the end of TLS handshake and authentication. Default 10,000. */
   readonly authenticationTimeoutMs?: number;
@@ -31,8 +31,9 @@ export interface ListenerOptions {
   /** Bytes of one connection's unanswered requests at which it is no longer read. Default: the node's `clientMaxInflightBytes`. */
   readonly maxConnectionBytes?: number;
   /**
-   * The limit for the requests of all connections together, and again for what those inflate to, for what connections keep between
-   * requests, and for unsent responses. Default: 96 MiB each, shared by all listeners of the node that do not set this.
+   * The memory limit for the requests of all connections together. The same limit applies separately to what requests inflate to, to what
+   * connections keep between requests, and to unsent responses. Default: 96 MiB each, shared by all listeners of the node that do not set
+   * this.
    */
   readonly maxTotalBytes?: number;
   /** Further ports of the same broker, for clients in other networks. Give every node the same names. */
@@ -44,7 +45,10 @@ export interface ListenerOptions {
  * to those of the first port, whose memory it shares.
  */
 export interface NamedListenerOptions extends Omit<ListenerOptions, 'maxTotalBytes' | 'listeners'> {
-  /** Up to 32 of a-z, 0-9 and "-". With `external`, a Kafka listener is `kafka.external` in advertised addresses and metrics. */
+  /**
+   * The port's name: up to 32 of a-z, 0-9 and "-". With `external`, a Kafka listener is `kafka.external` in advertised addresses and
+   * metrics.
+   */
   readonly name: string;
 }
 

@@ -10,13 +10,13 @@ import type { UnsentBodies } from './unsent-bodies.js';
 
 export const BODY_BYTES = 64 * 1024;
 const SLICE_BYTES = 1024 * 1024;
-/** The rest of a slice is written when the socket has room, which no pacer sees. */
+/** Shared bodies are sent in slices of this size, because the rest of a slice is written when the socket has room, which no pacer sees. */
 const SHARED_SLICE_BYTES = 256 * 1024;
 /** The work of writing a slice, in a pacer's steps. */
 const SLICE_STEPS = 100;
-/** A body's frames exist only while they are in a slice, and each takes memory. */
+/** The limit on pieces in one slice. A body's frames exist only while they are in a slice, and each takes memory. */
 const SLICE_PIECES = 64;
-/** What each further connection is charged for a body. TLS copies the slice that it sends, so this is also the size of that. */
+/** Bytes charged to each further connection that sends a shared body. TLS copies the slice that it sends, so this is also its slice size. */
 const SHARER_BYTES = { plain: 16 * 1024, encrypted: 64 * 1024 };
 /** The memory of a buffer object. A smaller buffer counts as this much. */
 const MIN_BUFFER_BYTES = 128;
@@ -24,7 +24,7 @@ const JOINED_BYTES = 64 * 1024;
 /** Unsent bytes from which the connection is not writable. */
 const HIGH_WATER_BYTES = 1024 * 1024;
 
-/** Each node has one for all writes of shared bodies, so that a broadcast delays neither heartbeats nor other clients. */
+/** Each node has one pacer for all writes of shared bodies, so that a broadcast delays neither heartbeats nor other clients. */
 const pacers = new WeakMap<Environment, Pacer>();
 
 /** A body as it is sent. The pieces are views of it, and the protocol's framing between them. */
@@ -38,7 +38,7 @@ export interface FramedBody {
 interface QueuedBody extends FramedBody {
   readonly sliceBytes: number;
   readonly sharerBytes: number;
-  /** Not yet given to the socket: the rest of the current piece, and the length with all later ones. */
+  /** The part of the body not yet given to the socket: the rest of the current piece, and its length together with all later pieces. */
   piece: Buffer | undefined;
   leftBytes: number;
 }
@@ -129,7 +129,7 @@ export class Output {
     this.#added(bytes, sharerBytes);
   }
 
-  /** Latin-1. Short texts in a row are joined, which costs less than a buffer for each. */
+  /** Adds Latin-1 text. Consecutive short texts are joined, which costs less than a buffer for each. */
   addText(text: string): void {
     if (text.length === 0 || this.#isDiscarded) return;
     const last = this.#queue.at(-1);
@@ -228,7 +228,8 @@ export class Output {
     this.#sentBytes += bytes;
     this.#release(chargedBytes, endedBodies);
     while (this.#marks.length > 0 && this.#marks[0]!.atBytes <= this.#sentBytes) this.#marks.shift()!.done();
-    // What the rest of this turn of the event loop adds goes out together, and a large response does not hold the loop.
+    // Send the rest in the next event-loop turn, so that whatever this turn still adds goes out together, and a large response does not
+    // block the loop.
     this.#environment.nextTurn(this.#sendRest);
     if (this.#bytes < HIGH_WATER_BYTES) this.#wake();
     this.#onSent();
@@ -239,7 +240,7 @@ export class Output {
     if (this.#isSending) this.#send();
   };
 
-  /** The byte that was taken only showed that there is room. */
+  /** Called when the budget has room. The one byte that was reserved only served to detect that. */
   readonly #onRoom = (): void => {
     this.#budget.add(-1);
     this.#wake();

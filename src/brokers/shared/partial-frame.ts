@@ -1,11 +1,11 @@
 /**
- * The memory of a frame that has not arrived whole. It grows with the bytes that come, so a declared length holds next to nothing.
- * To spare the copies, a client that has logged in gets all of it at once while few others have such an advance.
+ * The memory of a frame that has not arrived whole. It grows with the bytes that arrive, so a declared length reserves next to nothing.
+ * To avoid copies, a client that has logged in gets all of the memory in advance, as long as few other clients have done so.
  */
 import type { FrameMemory } from '../../main.js';
 import type { Budget } from './budget.js';
 
-/** The limit before authentication. Frames up to this size never wait for memory. */
+/** The frame size limit before authentication. Frames up to this size never wait for memory. */
 export const SMALL_FRAME_BYTES = 64 * 1024;
 const FIRST_BYTES = 1024;
 const GROWTH = 4;
@@ -66,8 +66,8 @@ export class PartialFrame {
   }
 
   /**
-   * @param heldBytes what else the connection holds
-   * @returns how many of the bytes it took: none while it waits for memory
+   * @param heldBytes other memory that the connection holds
+   * @returns how many bytes of the chunk were consumed: none while the frame waits for memory
    */
   fill(chunk: Buffer, heldBytes: number): number {
     if (this.filledBytes === this.#buffer.length) {
@@ -87,14 +87,14 @@ export class PartialFrame {
     return copied;
   }
 
-  /** The frame is whole, or given up. */
+  /** Call when the frame is complete or abandoned. */
   release(): void {
     if (this.isWaiting) this.#budget.cancel(this.#onTaken);
     this.#advances?.release(this.maxBytes);
     this.#budget.release(this.#takenBytes);
   }
 
-  /** The frame is answered, or given up: another may exceed the budget. */
+  /** Call when the frame is answered or abandoned, so that another frame may exceed the budget. */
   settle(): void {
     this.#budget.cancel(this.#onTaken);
   }
@@ -109,7 +109,7 @@ export class PartialFrame {
     const { filled } = this;
     this.#takenBytes = bytes;
     if (bytes === this.maxBytes) this.borrowed = this.#lender?.take(bytes);
-    // Not from Node's pool: a chunk that shares this memory was read in place.
+    // Avoid Node's buffer pool, so that a chunk which shares this memory is known to have been read in place.
     this.#buffer = this.borrowed?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes);
     filled.copy(this.#buffer);
   }

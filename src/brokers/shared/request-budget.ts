@@ -18,7 +18,7 @@ export interface Account {
   readonly pool: Budget;
   readonly pacer: Pacer;
   readonly counters: { refusals: number };
-  /** The total that they have charged. */
+  /** The total bytes that the connection's budgets have charged. */
   bytes: number;
 }
 

@@ -8,7 +8,7 @@ const MIB = 2 ** 20;
 /** The size of each of the four budgets. With all of them full, a node stays within 768 MiB. */
 export const DEFAULT_TOTAL_BYTES = 96 * MIB;
 const ADVANCE_BYTES = 24 * MIB;
-/** Large frames before a login wait beyond the first limit, and connections are closed beyond the second. */
+/** The memory limits for clients that have not logged in: large frames wait beyond the first, and connections are closed beyond the second. */
 const PRE_LOGIN_BYTES = { frames: 8 * MIB, all: 32 * MIB };
 
 export interface Resources {
@@ -22,7 +22,7 @@ export interface Resources {
   readonly unsentBodies: UnsentBodies;
   /** The budget that replaces `input` for clients that have not logged in. */
   readonly preLoginInput: Budget;
-  /** The part of `input` that was taken before its bytes came. */
+  /** The part of `input` that was reserved before its bytes arrived. */
   readonly advances: Budget;
   readonly preLogin: PreLoginMemory;
   readonly frameMemory: FrameMemory;
@@ -52,7 +52,7 @@ export class PreLoginMemory {
 
 const ofNode = new WeakMap<Node, Resources>();
 
-/** @param totalBytes gives the listener four budgets of its own */
+/** @param totalBytes if set, the listener gets its own four budgets of this size */
 export function resourcesOf(node: Node, totalBytes: number | undefined): Resources {
   const shared = ofNode.get(node) ?? {
     ...budgets(() => DEFAULT_TOTAL_BYTES),

@@ -12,7 +12,7 @@ export const SALT_BYTES = 16;
 const CLIENT_FIRST = /^([ny],(?:a=([^,]+))?,)(n=([^,]+),r=([\x21-\x2b\x2d-\x7e]+)(?:,.*)?)$/s;
 const CLIENT_FINAL = /^(c=([^,]+),r=([^,]+)(?:,.*)?),p=([^,]+)$/s;
 
-/** Looks like a user's credential to a client, but no password matches it. */
+/** A credential that looks real to a client, but that no password matches. */
 export function unmatchableCredential(mechanism: ScramMechanism, salt: Buffer): ScramCredential {
   const key = createHash(HASHES[mechanism]).update(randomBytes(32)).digest();
   return { iterations: DEFAULT_ITERATIONS, salt, storedKey: key, serverKey: key };
@@ -63,7 +63,7 @@ export function failed(reason: string): VarveError {
   return new VarveError('AUTHENTICATION_FAILED', `Authentication failed: ${reason}`);
 }
 
-/** The same error as for an unknown user, so that clients cannot find out which users exist. */
+/** The error for a wrong password. It is the same as for an unknown user, so that clients cannot find out which users exist. */
 export function wrongPassword(): VarveError {
   return failed('invalid user name or password');
 }

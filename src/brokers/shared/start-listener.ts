@@ -8,22 +8,25 @@ const FINISH_MS = 2000;
 
 /** A broker's open port. */
 export interface RunningListener {
-  /** The port that it is bound to. */
+  /** The port that the listener is bound to. */
   readonly port: number;
   /** The address that the node advertises, and that clients are told to connect to. */
   readonly address: Address;
-  /** Closes its connections, gives back what they held, and leaves the node running. It also closes when the node stops. Idempotent. */
+  /**
+   * Closes the listener's connections, releases what they held, and leaves the node running. The listener also closes when the node
+   * stops. Idempotent.
+   */
   close(): Promise<void>;
 }
 
 /** A broker, as `startListener` runs it. */
 export interface BrokerService<State> {
   readonly protocol: Protocol;
-  /** The machines that it needs, under the name of their export: `{ amqpMachines }`. */
+  /** The state machines that the broker needs, under the name of their export: `{ amqpMachines }`. */
   readonly needs?: Readonly<Record<string, object>>;
   /** Runs before the port is opened. */
   prepare?(): Promise<void>;
-  /** Runs once the port is open, and again while it fails with an error that may pass. */
+  /** Opens the broker's state once the port is open, and is retried while it fails with a transient error. */
   open?(address: Address): Promise<State>;
   /** The event that reports a failure of `open`. Default: `NAME-unavailable`. */
   readonly unavailableEvent?: string;

@@ -6,7 +6,10 @@ export interface StoredTopic {
   readonly topicId: string;
 }
 
-/** Also finds a static topic that got a new id when a backup was restored. Undefined: it is deleted, or the view is behind. */
+/**
+ * Finds a topic by its stored id, even a static one that got a new id when a backup was restored. Undefined if it is deleted, or the view
+ * is behind.
+ */
 export function storedTopic(view: ClusterView, { topic, topicId }: StoredTopic): TopicView | undefined {
   const named = view.topic(topic);
   return named?.topicId === topicId || named?.properties['formerIds']?.includes(topicId) ? named : undefined;

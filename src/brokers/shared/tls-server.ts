@@ -8,7 +8,7 @@ import type { Address, BrokerSecurity, ServerTlsOptions, StreamServer } from '..
 export type SecureSocket = TLSSocket;
 
 export interface TlsEvents {
-  /** Before the handshake. @returns false if the socket was refused */
+  /** Called before the TLS handshake. @returns false if the socket was refused */
   admit(socket: Socket): boolean;
   onSecured(socket: SecureSocket): void;
   onHandshakeFailed(socket: Socket, code: string | undefined): void;
@@ -33,7 +33,7 @@ export async function listenTls(
   const unwatch = security.watchCertificates(files, (pem) => tls.setSecureContext({ ...pem, ...context }));
   tls.on('secureConnection', events.onSecured);
   tls.on('tlsClientError', ({ code }: NodeJS.ErrnoException, socket) => {
-    // A port check connects and hangs up.
+    // ECONNRESET is not reported, since a port check connects and hangs up.
     if (code !== 'ECONNRESET') events.onHandshakeFailed(socket, code);
     socket.destroy();
   });

@@ -10,7 +10,7 @@ export class UnsentBodies {
     this.#budget = budget;
   }
 
-  /** Call `release` afterwards. @returns whether another connection holds it already */
+  /** Holds a body until `release` is called. @returns whether another connection holds it already */
   hold(body: Buffer): boolean {
     if (this.#count(body, 1) > 1) return true;
     this.#budget.add(body.length);

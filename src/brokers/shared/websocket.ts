@@ -30,7 +30,7 @@ export interface WebSocketOptions {
 
 /** How a protocol travels over WebSocket. None of its connections may begin with the letter G. */
 export interface WebSocketProtocol {
-  /** The values of `Sec-WebSocket-Protocol` that it accepts, best first. */
+  /** The values of `Sec-WebSocket-Protocol` that the protocol accepts, in order of preference. */
   readonly subprotocols: readonly string[];
   /** Each `write` is one message: a text message if this is set and each of its buffers is UTF-8, else a binary one. */
   readonly prefersText: boolean;
@@ -38,7 +38,7 @@ export interface WebSocketProtocol {
   admits(origin: string): boolean;
 }
 
-/** For `Protocol.webSocket`. @param name of the listener; @throws VarveError INVALID_CONFIG */
+/** Builds a `Protocol.webSocket`. @param name the listener's name @throws VarveError INVALID_CONFIG */
 export function webSocketProtocol(
   name: string,
   { allowedOrigins }: WebSocketOptions,
@@ -69,7 +69,7 @@ export function isHttpRequest(first: Buffer): boolean {
   return first[0] === FIRST_BYTE;
 }
 
-/** The connection under a tunnel. */
+/** The underlying connection of a WebSocket tunnel. */
 export interface TunnelEnds {
   send(bytes: Buffer): void;
   /** The client has closed the WebSocket. */
@@ -77,11 +77,11 @@ export interface TunnelEnds {
   close(reason: unknown): void;
 }
 
-/** What is used of `ws`, which must not appear in the public types. */
+/** The part of the `ws` library's socket that is used here, since `ws` must not appear in the public types. */
 interface Socket {
   readonly readyState: number;
   readonly OPEN: number;
-  /** No event tells of the fragments of an unfinished message. */
+  /** A private field of `ws`, read because no event reports the fragments of an unfinished message. */
   readonly _receiver?: { readonly _fragments: readonly Buffer[] };
   close(code: number): void;
 }
@@ -100,7 +100,7 @@ export class WebSocketTunnel {
   readonly #pongs: Buffer[] = [];
   /** Bytes received since the last chunk that completed a message, without pings and pongs. */
   #pendingBytes = 0;
-  /** Includes pings, pongs and the overhead of the chunks: a fragment of one byte keeps its whole chunk alive. */
+  /** The memory of the unfinished message, including pings, pongs and chunk overhead: a fragment of one byte keeps its whole chunk alive. */
   #heldBytes = 0;
 
   constructor(protocol: WebSocketProtocol, maxMessageBytes: number, ends: TunnelEnds) {
@@ -122,7 +122,7 @@ export class WebSocketTunnel {
     this.#wire.once('close', () => ends.onEnd());
   }
 
-  /** The memory of the unfinished request or message. It may be one chunk more. */
+  /** The memory of the unfinished request or message, to within one chunk. */
   get heldBytes(): number {
     return this.#heldBytes + CHUNK_OVERHEAD_BYTES * (this.#socket?._receiver?._fragments.length ?? 0);
   }

@@ -1,4 +1,4 @@
-/** From a broker's settings in flags and file to the options of its listener. */
+/** Converts a broker's settings from flags and the configuration file to the options of its listener. */
 import type { ListenerOptions } from '../../brokers/shared/options.js';
 import { VarveError } from '../../errors.js';
 import { flagOf } from './table.js';

@@ -5,7 +5,10 @@ import type { Node, NodeOptions } from '../../main.js';
 /** How the value of a setting is read from a flag or the configuration file. */
 export type SettingKind = 'switch' | 'address' | 'path' | 'integer' | 'size' | 'duration' | 'names';
 
-/** `tls.certFile` is `--kafka-tls-cert-file`, and `certFile` under `tls` under `kafka` in the file. */
+/**
+ * A listener's setting. For example, `tls.certFile` is the flag `--kafka-tls-cert-file`, and `certFile` under `tls` under `kafka` in the
+ * file.
+ */
 export type ListenerSetting = readonly [option: string, kind: SettingKind, help: string];
 
 export interface RunningListener {
@@ -27,7 +30,7 @@ export interface BrokerRow {
   readonly name: string;
   /** Names the listener's clients, for help texts. */
   readonly clients: string;
-  /** Options of `listen`, besides `LISTENER_SETTINGS`. */
+  /** The broker's own options of `listen`, besides `LISTENER_SETTINGS`. */
   readonly settings: readonly ListenerSetting[];
   /** The flags that `varve dev` adds to its nodes for this listener. */
   readonly devFlags: readonly string[];
@@ -36,18 +39,19 @@ export interface BrokerRow {
 
 /** A broker on the library, as `runBroker` takes it. */
 export interface BrokerProgram<Settings extends object = object> {
-  /** The name of its protocol, flags and section of the configuration file: `redis` gives `--redis-listen` and `redis.listen`. */
+  /** The name of the broker's protocol, flags and section of the configuration file: `redis` gives `--redis-listen` and `redis.listen`. */
   readonly name: string;
-  /** The state machines that it needs, as in `Node.start`. */
+  /** The state machines that the broker needs, as in `Node.start`. */
   readonly machines?: NodeOptions['machines'];
   /**
-   * Its own settings: `maxKeys` is `--redis-max-keys`. A switch is read as a boolean, an address as `{ host, port }`, a size in bytes,
-   * a duration in milliseconds, and names as an array.
+   * The broker's own settings: `maxKeys` is `--redis-max-keys`. A switch is read as a boolean, an address as `{ host, port }`, a size in
+   * bytes, a duration in milliseconds, and names as an array.
    */
   readonly settings?: { readonly [Name in keyof Settings]: { readonly kind: SettingKind; readonly help: string } };
   /**
-   * Returns the result of `startListener(node, options, …)`. The cluster may have no majority yet, so leave what needs one to the
-   * service's `open`. @param settings those of its own that were given
+   * Starts the broker, and returns the result of `startListener(node, options, …)`. The cluster may have no majority yet, so leave work
+   * that needs one to the service's `open`.
+   * @param settings the broker's own settings that were given
    */
   start(
     node: Node,
@@ -193,7 +197,7 @@ export const LISTENER_SETTINGS: readonly ListenerSetting[] = [
   ['maxTotalBytes', 'size', 'the size of each memory budget for clients (default: 96MiB, shared by all listeners)'],
 ];
 
-/** `--kafka-tls-cert-file` for `tls.certFile`. */
+/** The flag of a broker's option, such as `--kafka-tls-cert-file` for `tls.certFile`. */
 export function flagOf(broker: string, option: string): string {
   return `--${broker}-${option.replaceAll('.', '-').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }

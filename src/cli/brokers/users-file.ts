@@ -47,7 +47,7 @@ function read(path: string): string {
   return readSettingsFile(path, { isSecret: true, what: 'the users file' });
 }
 
-/** Keeps comments. The failsafe schema keeps a name or password such as `007` as it was typed. */
+/** Parses the users file for editing, keeping its comments. The failsafe schema keeps a name or password such as `007` as it was typed. */
 function edit(text: string, path: string): { document: Document; users: YAMLMap } {
   if (text.trim() !== '') parseUsers(text, path);
   const document: Document = parseDocument(text, { schema: 'failsafe' });

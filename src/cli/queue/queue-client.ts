@@ -12,7 +12,7 @@ import { FrameType } from '../../rpc/protocol.js';
 type Name = keyof AdminRequests;
 type Response<N extends Name> = Promise<Awaited<ReturnType<AdminRequests[N]>>>;
 
-/** Longer than the engine waits for a leader. */
+/** The timeout of a change, which is longer than the queue engine waits for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
 const PROBE_TIMEOUT_MS = 10_000;
 const QUEUE_LISTENERS = ['amqp', 'openwire', 'stomp', 'mqtt'];
@@ -57,7 +57,7 @@ export class QueueClient {
     return responseOf(reply) as Awaited<Response<N>>;
   }
 
-  /** Never retried. */
+  /** Sends a request that changes something, and is therefore never retried. */
   async change<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
     const node = await this.read('node');
     await this.#cluster.lookFor(node);

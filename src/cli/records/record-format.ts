@@ -10,7 +10,7 @@ type Field = (record: ConsumerRecord) => Uint8Array | string | number;
 
 const EMPTY = Buffer.alloc(0);
 
-/** Null prints as nothing, and has length -1. */
+/** The template fields of a key or value. Null prints as nothing, and has length -1. */
 function bytesFields(letter: string, name: 'key' | 'value'): Record<string, Field> {
   return {
     [`%${letter}`]: (record) => record[name] ?? EMPTY,

@@ -15,12 +15,15 @@ const LINE_FEED = 0x0a;
 /** A JSON line may also name a partition. */
 export type LineRecord = RecordInput & { readonly partition?: number };
 
-/** Shells pass '\t' on as two characters. They mean a tab unless the line holds them; undefined while it holds neither. */
+/**
+ * Resolves a key separator as typed. Shells pass '\t' on as two characters, which mean a tab unless the line contains them literally.
+ * Undefined while the line contains neither.
+ */
 export function typedSeparator(typed: string, line: Buffer): string | undefined {
   return [typed, typed.replaceAll('\\t', '\t')].find((separator) => line.includes(separator));
 }
 
-/** Up to the first separator is the key; a line without one is a record without a key. */
+/** Parses a plain line. The text up to the first separator is the key; a line without one is a record without a key. */
 export function fromPlain(line: Buffer, separator: string | undefined): RecordInput {
   const at = separator === undefined ? -1 : line.indexOf(separator);
   if (at < 0) return { value: line };
@@ -49,11 +52,11 @@ export function jsonBytes(bytes: Uint8Array | null): JsonBytes {
   return isUtf8(buffer) ? buffer.toString() : { base64: buffer.toString('base64') };
 }
 
-/** Where a record of `varve consume --json` was stored. */
+/** The fields of `varve consume --json` that say where a record was stored. */
 const PLACE = ['topic', 'partition', 'offset', 'epoch'];
 const FIELDS = ['key', 'value', 'headers', 'timestamp'];
 
-/** Undefined for a blank line. @throws VarveError INVALID_ARGUMENT with what is wrong */
+/** Parses a JSON line; undefined for a blank one. @throws VarveError INVALID_ARGUMENT with what is wrong */
 export function fromJson(line: Line): LineRecord | undefined {
   const fields = parseJsonLine(line) as Record<string, unknown> | null | undefined;
   if (fields === undefined) return undefined;

@@ -3,7 +3,7 @@ import Table from 'cli-table3';
 
 /** A column is not wrapped to fewer characters: a table that is still too wide is left to the terminal. */
 const COLUMN_MIN = 12;
-/** A border and the padding on both sides. */
+/** The width of a cell's border and its padding on both sides. */
 const CELL_FRAME = 3;
 
 export class FittedTable extends Table {

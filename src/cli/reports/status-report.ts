@@ -55,7 +55,7 @@ export function renderChange(status: NodeStatus, before: NodeStatus, lines: numb
   return [...head, table.toString(), ...(rest > 0 ? [`and ${rest} more`] : [])].join('\n');
 }
 
-/** Borders, and the names of the columns. */
+/** The lines that a table's borders and column names take. */
 const TABLE_FRAME_LINES = 4;
 
 /** The node's identity and warnings. */
@@ -79,8 +79,10 @@ function headOf(status: NodeStatus, title: string): string[] {
   ];
 }
 
-/** The first and the last column are text, the others numbers or as short. */
-/** @param Kind the watch counts its lines, so its rows must not wrap */
+/**
+ * Creates a table with text columns left-aligned, and the others right-aligned.
+ * @param Kind the table class; `--watch` counts the lines, so its rows must not wrap
+ */
 function newTable(columns: readonly string[], Kind: typeof Table = Table): Table.Table {
   const isText = (name: string): boolean => ['partition', 'flush', 'role'].includes(name);
   return new Kind({
@@ -116,7 +118,7 @@ export function remarksOf(
     stopped && `stopped: ${stopped}`,
     isReplaced && `this data directory is not a member: add it with "varve node replace ${nodeId}"`,
     throttled && 'throttled',
-    // Not shown for a node that is no longer a replica.
+    // The warning is not shown for a node that is no longer a replica.
     forgetful && isIn && 'may have lost unflushed data: not counted in quorums until it has caught up with a leader',
     health === 'damaged' && `${damaged.length} corrupted ranges: cannot lead until repaired from a peer`,
     health === 'suspect' && 'a read failed; verifying the log',

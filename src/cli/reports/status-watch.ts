@@ -17,7 +17,7 @@ export interface WatchOptions {
   readonly fetch: () => Promise<NodeStatus>;
   readonly output: WatchOutput;
   readonly intervalMs: number;
-  /** One object a line instead of a table. */
+  /** Print one JSON object per line instead of a table. */
   readonly json: boolean;
   readonly signal: AbortSignal;
 }
@@ -27,7 +27,7 @@ const OTHER_SCREEN = '\u001b[?1049h';
 const FIRST_SCREEN = '\u001b[?1049l';
 const FROM_THE_TOP = '\u001b[H\u001b[J';
 
-/** Resolves when it is aborted. @throws VarveError if a retry cannot help, such as a wrong certificate */
+/** Watches a node's status until the signal is aborted. @throws VarveError if a retry cannot help, such as a wrong certificate */
 export async function watchStatus({ fetch, output, intervalMs, json, signal }: WatchOptions): Promise<void> {
   const isScreen = output.isTTY === true && !json;
   let before: NodeStatus | undefined;
@@ -52,7 +52,7 @@ export async function watchStatus({ fetch, output, intervalMs, json, signal }: W
   }
 }
 
-/** Counters restart with the process. */
+/** Renders one status. Rates need an earlier status of the same process, since counters restart with it. */
 function look(status: NodeStatus, before: NodeStatus | undefined, rows: number): string {
   return renderChange(status, before?.incarnation === status.incarnation ? before : status, rows);
 }

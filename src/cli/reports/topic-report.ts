@@ -57,7 +57,7 @@ export function newTable(head: string[], colAligns: ('left' | 'right')[]): Fitte
   return new FittedTable({ head, style: { head: [], border: [], compact: true }, colAligns });
 }
 
-/** A Kafka client's topic has a value for nearly every setting, most of them the defaults. */
+/** Leaves out default settings, since a Kafka client's topic has a value for nearly every setting. */
 function unusual(settings: object): object {
   const defaults = effectiveSettings({});
   return Object.fromEntries(Object.entries(settings).filter(([name, value]) => value !== defaults[name]));

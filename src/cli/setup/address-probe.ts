@@ -12,7 +12,7 @@ export interface Probe {
   readonly certificate?: X509Certificate | undefined;
 }
 
-/** @param tls undefined: do not try a handshake */
+/** @param tls the TLS options; undefined skips the handshake */
 export async function probe(
   { host, port }: Address,
   tls: SecureContextOptions | undefined,

@@ -11,7 +11,7 @@ export interface Authority {
 
 export interface Subject {
   readonly commonName: string;
-  /** DNS names and IP addresses. With any, the certificate also serves a server. */
+  /** DNS names and IP addresses. If there are any, the certificate is also valid for a server. */
   readonly hosts: readonly string[];
 }
 
@@ -92,7 +92,7 @@ async function sign(
     signingAlgorithm: ALGORITHM,
     extensions: [
       ...extensions,
-      // Strict verifiers, such as Python's, require both.
+      // Strict verifiers, such as Python's, require both the subject and the authority key identifier.
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(publicKeyOf(signer)),
     ],

@@ -36,7 +36,7 @@ export interface Endpoint extends Probe {
   readonly address: Address;
 }
 
-/** A node that did not answer has no status. */
+/** The results of asking every node. A node that did not answer has no status. */
 export interface Survey {
   readonly cluster: ClusterDescription;
   readonly endpoints: readonly Endpoint[];
@@ -195,7 +195,7 @@ function judgeAddresses({ endpoints }: Survey): readonly Finding[] {
         `${claim}, which this machine cannot reach (${error})`,
         `${advice} Check DNS and firewalls.`,
       );
-    // Clients of these protocols are sent to one particular node. The others may share a load balancer.
+    // Varve's and Kafka's clients are routed to one particular node. Other protocols may share a load balancer.
     const isRouted = [NATIVE_LISTENER, 'kafka'].includes(protocol!);
     return isRouted && first.node !== node ? failure('addresses', `${claim}, as node ${first.node} does`, advice) : [];
   });
@@ -274,7 +274,7 @@ function judgeDisks(statuses: readonly NodeStatus[]): Finding[] {
   return [...faults, ...latencies.filter(({ level }, i) => i === 0 || level !== 'ok')];
 }
 
-/** Bucket i counts latencies below 2^i × 16 µs; this is the middle of the median's. */
+/** Estimates the median latency as the middle of its bucket. Bucket i counts latencies below 2^i × 16 µs. */
 function medianMs(buckets: readonly number[]): number {
   let left = buckets.reduce((sum, count) => sum + count, 0) / 2;
   const bucket = buckets.findIndex((count) => {

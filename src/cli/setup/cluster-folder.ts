@@ -49,7 +49,7 @@ export interface FolderOptions {
 export class ClusterFolder {
   /** Paths written, relative to the folder. */
   readonly written: string[] = [];
-  /** The shared files of which hosts' folders got a new version. */
+  /** The shared files that were updated in the hosts' folders. */
   readonly updated = new Set<string>();
   /** Hosts' copies of shared files that may have been edited there, and were kept. */
   readonly differing: string[] = [];
@@ -61,7 +61,7 @@ export class ClusterFolder {
     this.#options = options;
   }
 
-  /** Undefined for a new cluster. @throws VarveError INVALID_CONFIG if the folder holds something else */
+  /** Reads the folder's cluster layout; undefined for a new cluster. @throws VarveError INVALID_CONFIG if the folder holds something else */
   readLayout(): Layout | undefined {
     if (!this.#has(LAYOUT_FILE)) {
       const names = existsSync(this.#root) ? readdirSync(this.#root) : [];
@@ -81,7 +81,7 @@ export class ClusterFolder {
       )
         return layout;
     } catch {
-      // Reported below, like invalid contents.
+      // An unreadable layout file is reported below, like one with invalid contents.
     }
     throw invalid(`${join(this.#root, LAYOUT_FILE)} is damaged: restore it from a copy`);
   }
@@ -157,7 +157,7 @@ export class ClusterFolder {
     try {
       if (new X509Certificate(ca.certificate).checkPrivateKey(createPrivateKey(ca.key))) return ca;
     } catch {
-      // The cause is dropped, since it may quote the key.
+      // The error's cause is dropped, since it may quote the private key.
     }
     throw invalid(`${keyFile} is not the key of ca.pem: restore both from a copy`);
   }
@@ -172,7 +172,7 @@ export class ClusterFolder {
     await this.#certify(ca, `admin/${ADMIN}`, { commonName: ADMIN, hosts: [] });
     const { newPassword } = this.#options;
     if (newPassword) {
-      // A folder of an earlier release has no record of the version that is about to be replaced.
+      // A folder of an earlier release has no record of the shared files' current version, so record it before it is replaced.
       await this.#recordSharedFiles();
       rmSync(join(this.#root, 'admin/password'), { force: true });
     }
@@ -217,7 +217,7 @@ export class ClusterFolder {
     try {
       writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true });
     } catch (error) {
-      // The next run would keep a truncated file.
+      // Remove a partly written file, which the next run would otherwise keep.
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') rmSync(path, { force: true });
       throw error;
     }

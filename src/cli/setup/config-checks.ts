@@ -21,7 +21,7 @@ export interface LocalNode {
   readonly maxConnections: number;
 }
 
-/** The result has no `node` if the node would not start. */
+/** Checks a configuration file. The result has no `node` if the node would not start. */
 export async function checkConfig(file: string): Promise<{ node?: LocalNode; findings: Finding[] }> {
   try {
     const settings = nodeSettings(readConfigFile(file));

@@ -113,7 +113,7 @@ function targetOf(flags: DoctorFlags, hasBroker: boolean, node: LocalNode | unde
   return { brokers, tls: tlsOf(flags).tls ?? node?.options.tls, timeoutMs: flags.timeout };
 }
 
-/** A service has other limits than this shell, so those of the node's process count if it runs here. */
+/** A service has other resource limits than this shell, so the limits of the node's process are checked if it runs here. */
 function checkLimits(
   { file, options, maxConnections }: LocalNode,
   statuses: readonly NodeStatus[],

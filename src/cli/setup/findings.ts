@@ -3,9 +3,9 @@ import type { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 
 export interface Finding {
-  /** A failure stops a node or a client, or puts data at risk, today. */
+  /** The finding's severity. A failure stops a node or a client, or puts data at risk, today. */
   readonly level: 'ok' | 'warning' | 'failure';
-  /** A stable name, for scripts. */
+  /** The check's stable name, for scripts. */
   readonly check: string;
   readonly message: string;
   readonly advice?: string;
@@ -37,7 +37,7 @@ export function judgeFsync(where: string, medianMs: number): Finding {
   return warning('fsync', message, 'Every durable write waits for it. Use an SSD that nothing else keeps busy.');
 }
 
-/** No finding unless the certificate is invalid now or expires soon. */
+/** Checks a certificate's validity period. There is no finding unless it is invalid now or expires soon. */
 export function judgeValidity(what: string, { validFrom, validTo }: X509Certificate): Finding[] {
   const renew = 'Renew it. "varve cluster init --renew" does so for all but the CA, if that command made them.';
   const days = Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS);

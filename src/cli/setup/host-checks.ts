@@ -39,7 +39,7 @@ const COPY_ON_WRITE = new Map([
   [0x2fc1_2fc1, 'ZFS'],
 ]);
 
-/** @param directory need not exist yet */
+/** @param directory the data directory, which need not exist yet */
 export function checkDisk(directory: string): Finding[] {
   let existing = resolve(directory);
   while (!existsSync(existing)) existing = dirname(existing);
@@ -119,7 +119,7 @@ export function judgeLimits(whose: string, limits: string, neededFiles: number):
   return orOk('limits', files, findings);
 }
 
-/** @param range the text of ip_local_port_range @param reserved that of ip_local_reserved_ports */
+/** @param range the text of ip_local_port_range @param reserved the text of ip_local_reserved_ports */
 export function judgePorts(ports: readonly number[], range: string, reserved: string): Finding[] {
   const within = (port: number, text: string): boolean => {
     const [low, high = low] = text
@@ -136,7 +136,7 @@ export function judgePorts(ports: readonly number[], range: string, reserved: st
   return [warning('ports', message, 'Choose another port, or add it to the sysctl net.ipv4.ip_local_reserved_ports.')];
 }
 
-/** Empty if it cannot be read. */
+/** Reads a file of /proc; empty if it cannot be read. */
 export function readProc(name: string): string {
   try {
     return readFileSync(`/proc/${name}`, 'utf8');
@@ -187,13 +187,13 @@ function checkSharedMemory(): Finding {
   }
   if (!IN_MEMORY.has(statfsSync('/dev/shm').type))
     return warning('shm', '/dev/shm is not in memory', 'Mount a tmpfs there.');
-  // Container engines name their mount "shm". A pod's outlives its containers.
+  // Container engines name their mount "shm". In Kubernetes, a pod's shared memory outlives its containers.
   if (mount?.startsWith('shm ') && process.env['KUBERNETES_SERVICE_HOST'] === undefined)
     return warning('shm', `/dev/shm ends with this container: ${risk}`, 'Run the container with --ipc=host.');
   return ok('shm', '/dev/shm is writable');
 }
 
-/** No finding if systemd cannot be asked. */
+/** Checks that the clock is synchronized. There is no finding if systemd cannot be asked. */
 async function checkTimeService(): Promise<Finding[]> {
   const query = promisify(execFile)('timedatectl', ['show', '--value', '--property=NTPSynchronized'], {
     timeout: 5000,

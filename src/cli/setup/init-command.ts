@@ -50,7 +50,7 @@ const TLS_PORTS: Readonly<Record<string, number>> = {
 const METRICS_PORT = 9464;
 const DEFAULT_DATA = '/var/lib/varve';
 const MAX_NODES_PER_HOST = 64;
-/** The longest validity that Apple's TLS clients accept. */
+/** The default validity of certificates: the longest that Apple's TLS clients accept. */
 const DEFAULT_DAYS = 825;
 
 const standardPort = (listener: string): number => TLS_PORTS[listener] ?? PROTOCOLS[listener]!.port;
@@ -114,7 +114,7 @@ function addHosts(text: string, previous: unknown = []): string[] {
   const hosts = [...(previous as string[])];
   for (const item of parseList(text)) {
     const host = parseHost(item).toLowerCase().replace(/\.$/, '');
-    // The name goes into certificates and a folder name.
+    // The host name is validated because it goes into certificates and a folder name.
     const isName = /^\w[\w-]*(\.\w[\w-]*)*$/.test(host) && !/^[\d.]+$/.test(host);
     if (isWildcard(host) || host.includes('%') || (isIP(host) === 0 && !isName))
       throw invalidValue('host', item, 'a name or an IP address that other machines can reach');
@@ -170,7 +170,7 @@ function layoutOf(hosts: readonly string[], flags: InitFlags, known: Layout | un
 }
 
 async function init(hosts: readonly string[], flags: InitFlags): Promise<void> {
-  // The other subcommands of `varve cluster` need neither the X.509 library nor a node.
+  // Imported lazily: the other subcommands of `varve cluster` need neither the X.509 library nor a node.
   const { ClusterFolder, differenceOf } = await import('./cluster-folder.js');
   const { checkBrokers } = await import('../node-command.js');
   const folder = new ClusterFolder(flags.out, {

@@ -21,7 +21,10 @@ export interface Layout extends ClusterSettings {
   readonly hosts: readonly (readonly string[])[];
   /** Further names in every node's certificate. */
   readonly names?: readonly string[];
-  /** Missing in the folders of earlier releases, whose added hosts must behave like their first ones. */
+  /**
+   * Whether ACLs cover ActiveMQ's virtual topics. Missing in the folders of earlier releases, whose added hosts must behave like their
+   * first ones.
+   */
   readonly virtualTopicAcls?: boolean;
 }
 
@@ -68,7 +71,7 @@ export function planNodes({ clusterId, data, nodesPerHost, ports, hosts, names =
   return nodes;
 }
 
-/** To scp, the colons of an IPv6 address would end a host name. */
+/** The name of a host's folder. It has no colons, since scp would take those of an IPv6 address for the end of a host name. */
 export function hostFolder(host: string): string {
   return `hosts/${host.replaceAll(':', '_')}`;
 }

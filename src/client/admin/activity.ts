@@ -37,7 +37,7 @@ export interface ConsumerDescription extends ConsumerActivity {
   readonly node: number;
 }
 
-/** How busy a topic, a queue or a connection is. A rate is null if it has begun, or changed its leader, during the measurement. */
+/** How busy a topic, a queue or a connection is. A rate is null if the object was created, or changed its leader, during the measurement. */
 export interface Rates {
   /** The kind of object measured. */
   readonly type: 'topic' | 'queue' | 'connection';
@@ -78,7 +78,7 @@ export async function closeConnection(cluster: ClusterClient, id: string): Promi
   return responseOf(await cluster.requestNode(target.node, FrameType.ChannelCall, header)) as boolean;
 }
 
-/** Several nodes may report one member. */
+/** Lists group members without duplicates, since several nodes may report the same one. */
 export async function listMembers(cluster: ClusterClient, group: string | undefined): Promise<MemberActivity[]> {
   const members = (await activityOf(cluster, 'members'))
     .map(([each]) => each)
@@ -86,7 +86,7 @@ export async function listMembers(cluster: ClusterClient, group: string | undefi
   return [...new Map(members.map((each) => [JSON.stringify([each.protocol, each.group, each.id]), each])).values()];
 }
 
-/** Every node that serves AMQP reports the whole list. */
+/** Lists exchanges or bindings. Every node that serves AMQP reports the whole list. */
 export async function listRouting<Kind extends 'exchanges' | 'bindings'>(
   cluster: ClusterClient,
   kind: Kind,

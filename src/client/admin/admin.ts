@@ -96,7 +96,7 @@ export interface RecoverOptions {
 
 /** Options of `Admin.recoverPartitions`. */
 export interface RecoverPartitionsOptions extends Partial<RecoverOptions> {
-  /** Default: all topics. */
+  /** The topic whose partitions are recovered. Default: all topics. */
   readonly topic?: string;
 }
 
@@ -358,7 +358,7 @@ export class Admin {
   }
 
   /**
-   * As `recoverUnclean`, for every offline partition of a topic or of the cluster. Without `allow` it is a dry run.
+   * Like `recoverUnclean`, for every offline partition of a topic or of the cluster. Without `allow` it is a dry run.
    * @returns one result for each offline partition
    * @throws VarveError INVALID_ARGUMENT, UNKNOWN_TOPIC, CONNECTION_LOST, CLOSED
    */
@@ -420,7 +420,7 @@ export class Admin {
   }
 
   /**
-   * As `forgetPositions`, for a group of any protocol, which must exist.
+   * Deletes the committed offsets of a group of any protocol, like `forgetPositions`. The group must exist.
    * @throws VarveError UNKNOWN_GROUP, GROUP_IN_USE, INVALID_ARGUMENT, TIMEOUT, CLOSED
    */
   async deleteGroup(name: string, options: GroupOptions = {}): Promise<void> {
@@ -483,7 +483,10 @@ export class Admin {
     return (await activityOf(this.#cluster, 'transactions')).map(([transaction]) => transaction);
   }
 
-  /** Watches all topics, queues and connections for this long. @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED, TIMEOUT, CLOSED */
+  /**
+   * Measures the rates of all topics, queues and connections over `intervalMs`.
+   * @throws VarveError INVALID_ARGUMENT, NOT_AUTHORIZED, TIMEOUT, CLOSED
+   */
   async measureRates(intervalMs = 1000): Promise<Rates[]> {
     return measureRates(this.#cluster, checkOffset('intervalMs', intervalMs));
   }
@@ -532,7 +535,7 @@ export class Admin {
     await queueShards(this.#cluster, checkOffset('shards', shards));
   }
 
-  /** Disconnects. */
+  /** Closes the client's connections. */
   async close(): Promise<void> {
     this.#cluster.close();
   }

@@ -19,7 +19,7 @@ import { invalid } from '../../arguments.js';
 export interface NodeShare {
   readonly replicas: number;
   readonly leaders: number;
-  /** A node of an earlier release reports none for the partitions that it leads. */
+  /** The size of the node's replicas. A node of an earlier release reports no size for the partitions that it leads. */
   readonly bytes: number;
 }
 
@@ -29,7 +29,7 @@ export interface BalanceMove {
   readonly partition: number;
   /** The partition's voters before the move, with the preferred leader first. */
   readonly from: readonly number[];
-  /** Its voters afterwards. The first one leads, and is the preferred leader. */
+  /** The partition's voters after the move. The first one leads, and is the preferred leader. */
   readonly to: readonly number[];
   /** Bytes to copy to the new replicas. */
   readonly bytes: number;
@@ -45,7 +45,7 @@ export interface BalancePlan {
     readonly after: NodeShare;
   }[];
   readonly moves: readonly BalanceMove[];
-  /** How many partitions would go offline with one rack. */
+  /** How many partitions would go offline if one rack failed. */
   readonly atRisk: { readonly before: number; readonly after: number };
   /** Partitions that stay as they are, and why. */
   readonly skipped: readonly { readonly topic: string; readonly partition: number; readonly reason: string }[];
@@ -61,12 +61,12 @@ export interface SurveyedPartition extends PlacedPartition {
   readonly leader: number;
 }
 
-/** Nodes answer at different moments, so a partition whose leader changes may be in no answer. */
+/** How often the nodes are surveyed at most. They answer at different moments, so a partition whose leader changes may be in no answer. */
 const SURVEYS = 5;
 const SURVEY_PAUSE_MS = 500;
 const PARALLEL_QUESTIONS = 32;
 
-/** @returns the plan and its nodes @throws VarveError CHANGE_FAILED if one is down; INVALID_ARGUMENT, TIMEOUT, CLOSED */
+/** @returns the plan and its nodes @throws VarveError CHANGE_FAILED if a node is down; INVALID_ARGUMENT, TIMEOUT, CLOSED */
 export async function planBalance(
   cluster: ClusterClient,
   { exclude = [] }: BalancePlanOptions,
@@ -100,7 +100,7 @@ export async function planBalance(
     partitions.push({
       ...{ topic, partition, leader: status.leader, bytes: status.sizeBytes ?? 0, isInternal, isFixed: reason !== '' },
       replicas: voters.map(({ id }) => id),
-      // Every node follows the controller's log.
+      // Learners of internal logs are ignored, since every node follows the controller's log.
       learners: isInternal ? [] : learners.filter((member) => hasMember(nodes, member)).map(({ id }) => id),
     });
   }
@@ -152,7 +152,7 @@ async function findGrowing(cluster: ClusterClient, led: readonly PartitionStatus
   return growing;
 }
 
-/** Returns '' if the partition may be moved. */
+/** Why a partition cannot be moved; '' if it can. */
 function whyFixed(
   { membership }: PartitionStatus,
   nodes: readonly NodeDescription[],
@@ -168,7 +168,7 @@ function whyFixed(
   return isGrowing ? 'it is still gaining replicas: balance again when it has them' : '';
 }
 
-/** Pure. @param racks also covers the excluded nodes */
+/** Computes a balance plan without side effects. @param racks the rack of each node, including the excluded ones */
 export function makePlan(
   nodes: readonly Pick<NodeDescription, 'id' | 'rack'>[],
   partitions: readonly SurveyedPartition[],

@@ -31,7 +31,10 @@ export interface BalanceOptions extends BalancePlanOptions, ManyMovesOptions {
 }
 
 export const MAX_PARALLEL = 64;
-/** Another plan follows if replicas have changed under the last one, as they do when the copies of an interrupted run end. */
+/**
+ * The maximum number of plans in one run. A new plan follows if replicas have changed under the last one, as when the copies of an
+ * interrupted run finish.
+ */
 const PLANS = 3;
 /** After an abort, moves go on until their leaders have begun the copy, which they then finish by themselves. */
 const ABORT_GRACE_MS = 1000;

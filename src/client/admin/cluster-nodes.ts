@@ -40,7 +40,7 @@ export async function addNode(
   if (unchecked !== undefined) onUnchecked?.(unchecked);
 }
 
-/** Moves all replicas of a node to others. @param shrinkable topics that lose the replica if no other node can take it */
+/** Moves all replicas of a node to other nodes. @param shrinkable topics that lose the replica if no other node can take it */
 export async function drainNode(
   cluster: ClusterClient,
   node: number,
@@ -112,8 +112,8 @@ export async function removeNode(
 }
 
 /**
- * The cluster's and the brokers' internal topics grew with the cluster, and shrink with it. None does while another topic has
- * a replica on every node, since the removal fails then.
+ * The topics that may lose a replica: the cluster's and the brokers' internal topics, which grew with the cluster and shrink with it.
+ * There are none while another topic has a replica on every node, since the removal fails then.
  */
 async function shrinkableTopics(cluster: ClusterClient, node: number): Promise<Set<string>> {
   const growing = (await listTopics(cluster)).filter(

@@ -15,7 +15,7 @@ export interface GroupName {
   readonly protocol: string;
 }
 
-/** Older nodes run no brokers, and close the connection on a request for their groups. */
+/** The feature level that introduced brokers. Older nodes run none, and close the connection on a request for their groups. */
 const BROKERS_LEVEL = 4;
 /** Offsets per request. More might not fit in a frame header. */
 const OFFSETS_MAX = 2000;
@@ -41,7 +41,7 @@ export async function offsetsOf(cluster: ClusterClient, { name, protocol }: Grou
   return rows.map(([topic, partition, offset]) => ({ topic, partition, offset }));
 }
 
-/** @param topics those that the offsets were looked up in */
+/** @param topics the topics in which the offsets were looked up */
 export async function commitOffsets(
   cluster: ClusterClient,
   { name, protocol }: GroupName,

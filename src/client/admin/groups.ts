@@ -29,13 +29,13 @@ export interface GroupPartition extends TopicPartition {
 
 /** A consumer group. */
 export interface GroupDescription {
-  /** The `name` of its consumers, or Kafka's `group.id`. */
+  /** The group's name: the `name` of its consumers, or Kafka's `group.id`. */
   readonly name: string;
-  /** The protocol that its consumers speak: 'varve' for `Consumer`, or a broker's, such as 'kafka'. */
+  /** The protocol that the group's consumers speak: 'varve' for `Consumer`, or a broker's, such as 'kafka'. */
   readonly protocol: string;
   /** The group's lag, summed over its partitions; null if the lag of one is unknown. */
   readonly lag: number | null;
-  /** All partitions of the topics in which it has committed, by topic and number. */
+  /** All partitions of the topics in which the group has committed, sorted by topic and number. */
   readonly partitions: readonly GroupPartition[];
 }
 
@@ -47,11 +47,11 @@ export interface GroupOptions {
 
 /** Options of `Admin.resetGroup`. */
 export interface ResetGroupOptions extends GroupOptions {
-  /** The log start, the end, an offset, or the first record at or after a time (the end if there is none). */
+  /** Where to reset the offsets to: the log start, the end, an offset, or the first record at or after a time (the end if there is none). */
   readonly to: 'earliest' | 'latest' | number | { readonly time: number };
-  /** Default: every topic in which the group has committed. With a topic, the group need not exist yet. */
+  /** The topic to reset. Default: every topic in which the group has committed. With a topic, the group need not exist yet. */
   readonly topic?: string;
-  /** Needs `topic`. Default: all. */
+  /** The partition to reset, which needs `topic`. Default: all partitions. */
   readonly partition?: number;
   /** Only returns what would change. Default false. */
   readonly dryRun?: boolean;
@@ -67,12 +67,12 @@ export interface OffsetReset extends TopicPartition {
 
 type Committed = TopicPartition & { readonly offset: number | null };
 
-/** Lookups at a time: well below a connection's limit of requests in flight. */
+/** The limit on concurrent offset lookups, well below a connection's limit of requests in flight. */
 const PARALLEL = 128;
-/** Kafka's limit. Native groups have stricter rules. */
+/** Kafka's limit on the length of a group name. Native groups have stricter rules. */
 const NAME_BYTES_MAX = 32_767;
 
-/** @param names undefined: all */
+/** @param names the groups to describe; undefined for all */
 export async function describeGroups(
   cluster: ClusterClient,
   names: readonly string[] | undefined,
@@ -177,7 +177,7 @@ async function findGroup(
   return onlyGroup(required(name, found));
 }
 
-/** @param groups at least one, all of the same name; @throws VarveError INVALID_ARGUMENT if there are more */
+/** @param groups one or more groups of the same name @throws VarveError INVALID_ARGUMENT if there is more than one */
 export function onlyGroup<Group extends GroupName>(groups: readonly Group[]): Group {
   if (groups.length === 1) return groups[0]!;
   const protocols = groups.map(({ protocol }) => protocol).join(' and ');
@@ -211,7 +211,7 @@ function inAllPartitions(positions: readonly Committed[], topics: readonly Topic
   );
 }
 
-/** @param starts shared by all groups, so that a partition without a leader is waited for once */
+/** @param starts log start lookups shared by all groups, so that a partition without a leader is waited for only once */
 async function withLag(
   cluster: ClusterClient,
   committed: Committed,

@@ -19,7 +19,7 @@ const WRONG: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * @returns why it could not be checked: the node may start later, or be reachable only for its peers
+ * @returns why the node could not be checked: it may start later, or be reachable only for its peers
  * @throws VarveError one of `WRONG`; TIMEOUT, CLOSED
  */
 export async function checkNewNode(

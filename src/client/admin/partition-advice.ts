@@ -26,7 +26,7 @@ export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): stri
       );
     }
     if (state === 'damaged') advice.push(`node ${node} has a corrupted log and is repairing it from other replicas`);
-    // Every node follows the controller's log.
+    // A learner of the controller's log is normal, since every node follows that log.
     const isFollower = role === 'learner' && partition.topic === CONTROLLER_LOG.name;
     if (role !== 'voter' && state !== 'replaced' && !isFollower) {
       advice.push(
@@ -44,7 +44,7 @@ export function adviceFor(partition: Omit<PartitionDescription, 'advice'>): stri
   return advice;
 }
 
-/** @param expected according to the leader: see Expectation in cluster/control/replica-growth.ts */
+/** @param expected the replica growth that the leader expects: see Expectation in cluster/control/replica-growth.ts */
 export function growthAdvice(
   { topic, replicas }: Pick<PartitionDescription, 'topic' | 'replicas'>,
   [wanted, isAutomatic]: readonly [replicas: number, isAutomatic: boolean] = [0, false],
@@ -109,7 +109,7 @@ function isLonger(log: ReplicaDescription, other: ReplicaDescription): boolean {
   return log.lastEpoch > other.lastEpoch || (log.lastEpoch === other.lastEpoch && log.logEnd > other.logEnd);
 }
 
-/** Considers only the voters that answered. */
+/** The replica with the longest log, among the voters that answered. */
 export function longestLog(replicas: readonly ReplicaDescription[]): ReplicaDescription {
   return replicas
     .filter(({ role, state }) => role !== 'learner' && state !== 'stopped')

@@ -43,13 +43,13 @@ export interface ReplicaDescription {
   readonly state: ReplicaState;
   /** The topic's flush mode on this node, if known. It should be the same everywhere. */
   readonly flush: FlushMode | undefined;
-  /** Offset after its last record; −1: not known. */
+  /** The offset after the replica's last record; −1 if unknown. */
   readonly logEnd: number;
-  /** Leader epoch of its last record; −1: not known, or none. */
+  /** The leader epoch of the replica's last record; −1 if unknown, or there is none. */
   readonly lastEpoch: number;
   /** Records that the leader has and this replica has not; −1: not known. */
   readonly behind: number;
-  /** Why it is stopped or unreachable, or what its node lacks, such as disk space. Empty: none. */
+  /** Why the replica is stopped or unreachable, or what its node lacks, such as disk space. Empty if there is no problem. */
   readonly problem: string;
 }
 
@@ -57,7 +57,7 @@ export interface ReplicaDescription {
 export interface PartitionDescription {
   readonly topic: string;
   readonly partition: number;
-  /** Node id; 0: nobody leads at present. */
+  /** The leader's node id; 0 if there is no leader at present. */
   readonly leader: number;
   /** Leader epoch, 0 without a leader. */
   readonly epoch: number;
@@ -78,7 +78,7 @@ export interface PartitionDescription {
 
 const ANSWER_TIMEOUT_MS = 2000;
 
-/** What a node answered, or why it did not. Null: it has no replica. */
+/** A node's status of its replica, or why it did not answer. Null if the node has no replica. */
 type Answer =
   | {
       readonly directory: string;
@@ -105,7 +105,7 @@ export async function describePartition(
   return combine(topic, partition, answers);
 }
 
-/** Does not retry. */
+/** Asks one node about its replica, without retrying. */
 export async function askReplica(
   cluster: NodesOfCluster,
   node: number,

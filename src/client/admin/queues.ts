@@ -9,9 +9,9 @@ import { describeCluster, listTopics } from './topics.js';
 
 const CHANNEL = 'queue-admin';
 const NO_QUEUES = 'this cluster has no queues: start its nodes with a listener such as --amqp-listen';
-/** Longer than the engine waits for a leader. */
+/** The timeout of a change, which is longer than the queue engine waits for a leader. */
 const CHANGE_TIMEOUT_MS = 60_000;
-/** The request travels in the header of a frame. */
+/** The size limit of a message body, since the request travels in the header of a frame. */
 const BODY_BYTES = 512 * 1024;
 
 /** Options of `Admin.createQueue`. They are those of `QueueSettings`: docs/reference/queues.md. */
@@ -28,7 +28,7 @@ export interface CreateQueueOptions {
   readonly maxPriority?: number | undefined;
   /** A message is dead-lettered when this many deliveries have failed. */
   readonly maxDeliveries?: number | undefined;
-  /** An existing queue for its dead letters. Default: they are dropped. */
+  /** An existing queue that receives this queue's dead letters. Default: they are dropped. */
   readonly deadLetterQueue?: string | undefined;
 }
 
@@ -40,7 +40,7 @@ export interface QueuePublication {
   readonly headers?: Readonly<Record<string, string | number | boolean>> | undefined;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
-  /** 0 (default) to 255. */
+  /** The message's priority, from 0 (default) to 255. */
   readonly priority?: number | undefined;
   /** The message expires this long after it became ready. */
   readonly ttlMs?: number | undefined;
@@ -50,7 +50,7 @@ export interface QueuePublication {
 
 /** Finds a node that runs the engine, and asks it once. */
 export async function changeQueue<Answer>(cluster: ClusterClient, request: readonly unknown[]): Promise<Answer> {
-  // A cluster that has no queues would be asked until the timeout.
+  // Check that the cluster has queues, or it would be asked until the timeout.
   await cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
     if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
     throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES, { cause });
@@ -64,7 +64,7 @@ export async function changeQueue<Answer>(cluster: ClusterClient, request: reado
   ) as Answer;
 }
 
-/** @param shards the new total @returns the number of shards */
+/** @param shards the new total number of shards @returns the number of shards */
 export async function queueShards(cluster: ClusterClient, shards?: number): Promise<number> {
   const [topic] = await listTopics(cluster, [SHARD_TOPIC]);
   if (topic === undefined) throw new VarveError('UNKNOWN_QUEUE', NO_QUEUES);

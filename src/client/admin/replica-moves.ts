@@ -36,7 +36,10 @@ export interface MoveOptions {
   readonly signal?: AbortSignal;
 }
 
-/** One message can be this large, so at a lower rate a new replica would appear stalled. */
+/**
+ * The lowest throttle in bytes per second. One replication message can be this large, so at a lower rate a new replica would appear
+ * stalled.
+ */
 export const THROTTLE_MIN = 1024 * 1024;
 
 /** Polling backs off, since moving an empty partition takes milliseconds and a large one minutes. */
@@ -211,7 +214,7 @@ export async function inAllPartitions(
   return changed;
 }
 
-/** Each attempt takes up to 250 ms. */
+/** How often the leader's status is requested at most. Each attempt takes up to 250 ms. */
 const LEADER_ATTEMPTS = 100;
 
 /** Any replica answers DescribeReplica, so retry until the answer is the leader's. */

@@ -45,15 +45,15 @@ export interface NodeDescription {
   readonly directory: string;
   readonly host: string;
   readonly port: number;
-  /** Empty: not known. */
+  /** The node's rack; empty if unknown. */
   readonly rack: string;
-  /** The node that was asked is connected to it. */
+  /** Whether the node that answered is connected to this node. */
   readonly isUp: boolean;
-  /** The addresses that it advertises to clients, by listener name. */
+  /** The addresses that the node advertises to clients, by listener name. */
   readonly advertised: Readonly<Record<string, Address>>;
 }
 
-/** Whether one of these is the same node with the same data directory. */
+/** Whether one of the members is the same node with the same data directory. */
 export function hasMember(members: readonly NodeDirectory[], { id, directory }: NodeDirectory): boolean {
   return members.some((member) => member.id === id && member.directory === directory);
 }
@@ -92,7 +92,7 @@ export async function addPartitions(cluster: ClusterClient, name: string, partit
   await command(cluster, { type: 'add-partitions', topicId: await idOf(cluster, name), partitions });
 }
 
-/** @param names default: all @returns the topics that exist, sorted by name */
+/** @param names the topics to list; default: all @returns the topics that exist, sorted by name */
 export async function listTopics(cluster: ClusterClient, names?: readonly string[]): Promise<TopicSummary[]> {
   const rows = await allTopicPages(names ?? null, async (...request) => {
     const { header } = await cluster.requestAny('the list of topics', FrameType.DescribeTopics, request);
@@ -112,7 +112,7 @@ export async function describeTopics(cluster: ClusterClient, names: readonly str
   if (missing !== undefined) throw unknownTopic(missing);
   const known = new Map((await cluster.fetchMetadata()).topics.map((topic) => [topic.topicId, topic.partitions]));
   return topics.map(({ partitions: count, ...topic }) => {
-    // The node may not have heard of it yet.
+    // The answering node may not know the topic's partitions yet.
     const partitions = Array.from({ length: count }, (_, partition) => known.get(topic.topicId)?.[partition] ?? NOBODY);
     return { ...topic, partitions };
   });

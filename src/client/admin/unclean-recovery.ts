@@ -18,14 +18,14 @@ import {
 
 const PAUSE_MS = 200;
 const ANSWER_MS = 1000;
-/** Each recovery waits for an election. */
+/** Many partitions are recovered at once, since each recovery waits for an election. */
 const PARALLEL_RECOVERIES = 256;
 
 /** What unclean recovery did, or would do, with one offline partition. */
 export type RecoveryResult = TopicPartition &
   (
     | {
-        /** 'planned': a dry run; nothing was changed. */
+        /** What happened to the partition. 'planned' is the result of a dry run, which changes nothing. */
         readonly outcome: 'recovered' | 'planned';
         readonly leader: number;
         /** Acknowledged records from this offset on are lost, if there were any. */
@@ -71,7 +71,7 @@ export async function recoverPartitions(
   return results.filter((result) => result !== undefined);
 }
 
-/** A majority has lost nothing and one of them can lead, so an ordinary election is under way. */
+/** Whether a majority has lost nothing and one of its replicas can lead, so that an ordinary election is under way. */
 function canElect({ replicas }: PartitionDescription): boolean {
   const voters = replicas.filter(({ role }) => role === 'voter');
   const voting = voters.filter(({ state }) => state === 'following' || state === 'damaged');
@@ -80,7 +80,7 @@ function canElect({ replicas }: PartitionDescription): boolean {
 
 /**
  * @param without nodes not to wait for; records that only they have are lost
- * @throws VarveError CHANGE_FAILED when it is not needed, or not possible yet; TIMEOUT
+ * @throws VarveError CHANGE_FAILED if recovery is not needed, or not possible yet; TIMEOUT
  */
 export async function recoverUnclean(
   cluster: NodesOfCluster,

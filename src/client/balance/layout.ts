@@ -63,7 +63,7 @@ export class Layout {
   readonly slots: readonly Slot[];
   readonly #byId: ReadonlyMap<number, NodeLoad>;
 
-  /** @param partitions only fixed ones may have replicas on other nodes */
+  /** @param partitions the partitions, of which only immovable ones may have replicas outside `nodes` */
   constructor(nodes: readonly RackedNode[], partitions: readonly PlacedPartition[]) {
     this.nodes = nodes.map((node) => new NodeLoad(node));
     this.#byId = new Map(this.nodes.map((node) => [node.id, node]));
@@ -83,7 +83,7 @@ export class Layout {
   }
 }
 
-/** The first of those with the lowest cost; costs are compared element by element. */
+/** The first item with the lowest cost; costs are compared element by element. */
 export function cheapest<T>(items: Iterable<T>, costOf: (item: T) => readonly number[]): T | undefined {
   let best: { readonly item: T; readonly cost: readonly number[] } | undefined;
   for (const item of items) {

@@ -10,7 +10,7 @@
 import { Racks } from '../../controller/racks.js';
 import { cheapest, type Layout, type NodeLoad, type Slot } from './layout.js';
 
-/** Bytes change all the time, so nodes within this share of the mean, or this many bytes, are left alone. */
+/** Sizes change all the time, so nodes within this share of the mean size, or this many bytes, are left alone. */
 const TOLERANCE = { share: 0.1, bytes: 1024 * 1024 };
 /** Swapping two replicas may copy this many bytes per byte of imbalance that it removes. */
 const COPIED_PER_GAIN = 8;
@@ -90,7 +90,10 @@ class ReplicaPlan {
     return undefined;
   }
 
-  /** A large replica goes to a lighter node, and a small one comes back unless the counts allow for the difference. */
+  /**
+   * Plans moves that even out bytes: a large replica goes to a lighter node, and a small one comes back unless the replica counts allow
+   * for the difference.
+   */
   #forBytes(): Move[] | undefined {
     const { nodes } = this.#layout;
     const mean = nodes.reduce((sum, { bytes }) => sum + bytes, 0) / nodes.length;

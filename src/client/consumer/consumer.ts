@@ -58,7 +58,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #cluster: ClusterClient;
   readonly #group: GroupOffsets | undefined;
   readonly #isPipelined: boolean;
-  /** Undefined until it is known how many partitions the topic has. */
+  /** The partition readers; undefined until it is known how many partitions the topic has. */
   #readers: readonly PartitionReader[] | undefined;
   /** All partitions of the topic are read, also those that are added. */
   #isWholeTopic: boolean;
@@ -155,9 +155,9 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   }
 
   /**
-   * As `poll`, but whole batches as they are stored, for tools and proxies that decode (or don't) by themselves.
-   * Checksums are verified. The first batch may begin below the position; control batches are included, and so
-   * are the batches of `abortedTransactions`.
+   * Like `poll`, but returns whole batches as they are stored, for tools and proxies that decode them themselves or not at all. Checksums
+   * are verified. The first batch may begin below the position; control batches are included, and so are the batches of
+   * `abortedTransactions`.
    */
   fetchBatches(): Promise<TopicPartition & FetchedBatches> {
     return this.#exclusively(async () => {
@@ -267,7 +267,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     this.#wake?.();
   }
 
-  /** The next answer with records; undefined: there were none up to maxWaitMs, or reading was interrupted. */
+  /** The next fetch response with records; undefined if there were none within maxWaitMs, or reading was interrupted. */
   #nextRecords(): Promise<DecodedAnswer | undefined> {
     return this.#exclusively(async () => {
       for (;;) {
@@ -291,7 +291,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     });
   }
 
-  /** The next answer, an empty one when every partition had nothing up to maxWaitMs; undefined: reading was interrupted. */
+  /** The next fetch response, which is empty if no partition had anything within maxWaitMs; undefined if reading was interrupted. */
   async #next(): Promise<Answer | undefined> {
     const interruptions = this.#interruptions;
     const readers = await this.#assigned();
@@ -307,7 +307,8 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       }
       const fetched = reader.take();
       if (reader.isReading && fetched.batches.reduce((sum, { length }) => sum + length, 0) >= PIPELINE_BYTES) {
-        // Lets the next fetch leave before the caller works on these records. It is sent just after the first of these turns.
+        // Yield, so that the next fetch is sent before the caller works on these records. It goes out just after the first of these
+        // event-loop turns.
         await turn(this.#cluster.environment);
         await turn(this.#cluster.environment);
         if (!reader.isCurrent(fetched)) continue;
@@ -348,7 +349,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       this.#lookAgainAtMs = this.#cluster.environment.monotonic() + LOOK_AGAIN_MS;
     } else if (this.#isWholeTopic && this.#cluster.environment.monotonic() >= this.#lookAgainAtMs) {
       this.#lookAgainAtMs = this.#cluster.environment.monotonic() + LOOK_AGAIN_MS;
-      // The reads report an unreachable cluster.
+      // Errors are ignored here, since fetches report an unreachable cluster.
       this.#addPartitions().catch(() => {});
     }
     if (this.#readers?.length) return this.#readers;

@@ -18,7 +18,7 @@ const MAX_LATENCY_MS = 1000;
 class FetchWindow {
   size = 0;
   used = 0;
-  /** The number of pipelines that share it. */
+  /** The number of pipelines that share this window. */
   users = 0;
   #lowestMs = Number.POSITIVE_INFINITY;
 
@@ -29,19 +29,19 @@ class FetchWindow {
   }
 }
 
-/** Each consumer has its own links. */
+/** The fetch window of each node link. Consumers do not share links. */
 const windows = new WeakMap<NodeLink, FetchWindow>();
 
 interface Chain {
   readonly link: NodeLink;
   readonly window: FetchWindow;
-  /** Oldest first. */
+  /** The pending fetch responses, oldest first. */
   readonly replies: Promise<Reply>[];
 }
 
 export class FetchPipeline {
   readonly #options: FetchOptions;
-  /** Set while the partition has a backlog. */
+  /** The chain of pipelined fetches; set while the partition has a backlog. */
   #chain: Chain | undefined;
   #isClosed = false;
 

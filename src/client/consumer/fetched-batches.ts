@@ -27,7 +27,7 @@ export interface FetchedBatches {
   readonly logStart: number;
   /** Where the first open transaction begins, or else the high watermark. Missing if the leader is below feature level 4. */
   readonly lastStableOffset?: number;
-  /** With 'read_committed', if there are any: the transactions whose records have to be skipped, by first offset. */
+  /** With 'read_committed': the aborted transactions whose records have to be skipped, if any, sorted by first offset. */
   readonly abortedTransactions?: readonly AbortedRange[];
 }
 

@@ -8,7 +8,10 @@ import { type CommittedPositions, nameOf, type PlacedPosition } from '../committ
 import type { ConsumerPosition, SeekTarget, TopicPartition } from '../options.js';
 import type { PartitionReader } from './partition-reader.js';
 
-/** Each commit also repeats this many partitions, in turn, so that a takeover of idle ones or a deleted group is noticed. */
+/**
+ * Each commit also repeats this many unchanged partitions, round-robin, so that a takeover of idle partitions or a deleted group is
+ * noticed.
+ */
 const REPEATED_PARTITIONS = 8;
 
 /** Why a partition is read: it was named, it belongs to the topic, or it was added to the topic while that was being read. */
@@ -64,7 +67,7 @@ export class GroupOffsets {
     try {
       await this.commit([{ topic, partition, ...start }]);
     } catch (error) {
-      // The newer consumer stores its own start, and this one is told at its next commit.
+      // The consumer was fenced: the newer consumer stores its own start offset, and this one is told at its next commit.
       if (!(error instanceof VarveError) || error.code !== 'CONSUMER_FENCED') throw error;
     }
     return start;
@@ -82,7 +85,7 @@ export class GroupOffsets {
     );
   }
 
-  /** Commits the readers' positions, looking up those that were sought. @param assigned resolves when there are readers */
+  /** Commits the readers' positions, looking up the targets of seeks. @param assigned resolves when there are readers */
   async commitPositions(assigned?: Promise<unknown>): Promise<void> {
     let moved: [PartitionReader, number][] = [];
     const collect = async (): Promise<PlacedPosition[]> => {
@@ -99,7 +102,7 @@ export class GroupOffsets {
     for (const [reader, change] of moved) if (this.#moved.get(reader) === change) this.#moved.delete(reader);
   }
 
-  /** If every record that the reader gave is committed, the committed offset follows it across control batches. */
+  /** If every record that the reader delivered is committed, the committed offset follows the reader across control batches. */
   followControlBatches(reader: PartitionReader): void {
     const { topic, partition, position, recordsEnd } = reader;
     const offset = this.#offsets.get(reader);

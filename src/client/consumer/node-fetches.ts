@@ -30,10 +30,10 @@ interface Waiter {
   readonly reject: (error: unknown) => void;
 }
 
-/** After a reply of this size the node probably has more, and is asked before this one is processed. */
+/** After a fetch response of this size the node probably has more, so the next fetch is sent before this response is processed. */
 export const PIPELINE_BYTES = 256 * 1024;
 
-/** Each consumer has its own connections. */
+/** The shared fetch of each connection. Consumers do not share connections. */
 const byConnection = new WeakMap<Connection, NodeFetches>();
 
 /** @returns a reply in the format of Fetch; @throws VarveError as `NodeLink.request` */

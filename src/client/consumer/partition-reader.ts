@@ -34,7 +34,7 @@ interface Located {
 }
 
 export interface ReaderEvents {
-  /** A response or an error is ready for `take`. */
+  /** Called when a response or an error is ready for `take`. */
   onReady(): void;
   onMove(reader: PartitionReader): void;
 }
@@ -337,7 +337,7 @@ export class PartitionReader {
   }
 }
 
-/** Epoch of the last record below `nextOffset`. */
+/** The leader epoch of the last record below `nextOffset`. */
 function epochBehind({ batches, from, nextOffset }: Fetched): number {
   const last = batches.at(-1);
   if (last !== undefined) return epochAt(last, 0);

@@ -44,10 +44,10 @@ class Cursor {
   }
 }
 
-/** @param nextAnswer undefined: none for now */
+/** @param nextAnswer gives the next fetch response, or undefined if there is none for now */
 export function iterateRecords(isOpen: () => boolean, nextAnswer: () => Promise<DecodedAnswer | undefined>): Records {
   const cursor = new Cursor();
-  // A function of its own, so that the generator does not hold an answer while it waits for the next.
+  // This is a separate function, so that the generator does not hold one response while it waits for the next.
   const advance = async (): Promise<void> => {
     const answer = await nextAnswer();
     if (answer !== undefined) cursor.open(answer);

@@ -34,7 +34,7 @@ export interface ProducePart {
   readonly partition: number;
   readonly byteLength: number;
   readonly records: number;
-  /** One buffer per batch. They are reused once the request is answered: a transport must not keep them. */
+  /** One buffer per batch. The buffers are reused once the request is answered, so a transport must not keep them. */
   readonly buffers: readonly Buffer[];
 }
 
@@ -86,14 +86,14 @@ export type AccumulatorOptions = BatchingOptions & {
 interface Request {
   readonly parts: readonly SentPart[];
   readonly deadlineMs: number;
-  /** Batches still being compressed. */
+  /** The number of batches still being compressed. */
   unsealed: number;
 }
 
 /** The requests for one node. */
 interface NodeLane {
   readonly node: number;
-  /** Requests formed and not answered. */
+  /** Limits the produce requests that were built and not yet answered. */
   readonly window: RequestWindow;
   /** Requests formed and not sent yet: waiting for compression, in order. */
   readonly outbox: Request[];
@@ -126,7 +126,7 @@ export class Accumulator {
   readonly #settings: BatchSettings;
   readonly #topics = new Map<string, PartitionQueue[]>();
   readonly #lanes = new Map<number, NodeLane>();
-  /** Partitions with something unsent; those that waited longest first. */
+  /** Partitions with unsent records, those that have waited longest first. */
   #listed: PartitionQueue[] = [];
   #bufferedBytes = 0;
   #writable: { readonly promise: Promise<void>; readonly resolve: () => void } | undefined;
@@ -187,7 +187,7 @@ export class Accumulator {
     return true;
   }
 
-  /** As `tryAppend`, for a record whose room was reserved before: never refused for a full buffer. */
+  /** Like `tryAppend`, for a record whose room was reserved before, so it is never refused for a full buffer. */
   append(queue: PartitionQueue, record: RecordInput, callback: SendCallback, sinceMs?: number): void {
     if (this.#closed) throw new VarveError('CLOSED', 'the producer is closed');
     if (queue.closed.length === 1 && !this.#isFailing) this.#sendFull(queue);
@@ -198,7 +198,7 @@ export class Accumulator {
     if (lingerMs > 0 && this.#lingerTimer === undefined) this.#startLingerTimer(lingerMs);
   }
 
-  /** Counts bytes that wait outside (for the number of partitions of their topic, say) against the buffer. */
+  /** Counts records that wait outside the accumulator, such as for their topic's partition count, against the buffer. */
   reserve(bytes: number): void {
     this.#bufferedBytes += bytes;
   }
@@ -294,7 +294,7 @@ export class Accumulator {
     this.#listed = [];
     for (const queue of listed) {
       queue.listed = false;
-      // The queue is listed again when its responses arrive.
+      // A skipped partition is scheduled again when its responses arrive.
       if (queue.paused || queue.isFull) continue;
       queue.expire(expiredMs, this.#deliveryTimeoutMs, this.#transport.lastError);
       const waitMs = this.#waitMs(queue, nowMs);
@@ -322,8 +322,8 @@ export class Accumulator {
   };
 
   /**
-   * Sends a full batch from within `append`, so that the node works on it while a long loop of the application fills the next.
-   * Only if nothing is in its way, since no callback may run here; otherwise `#drain` takes it.
+   * Sends a full batch from within `append`, so that the node works on it while a long loop of the application fills the next. It does so
+   * only if nothing blocks the batch, since no callback may run here; otherwise `#drain` sends it.
    */
   #sendFull(queue: PartitionQueue): void {
     if (queue.paused || queue.isFull || this.#settings.producer?.id === -1) return;
@@ -401,7 +401,7 @@ export class Accumulator {
     for (const queue of served) if (queue.hasUnsent && !queue.listed) this.#list(queue);
   }
 
-  /** Takes due batches of the lane's candidates, up to the size of one frame. */
+  /** Builds a request from the due batches of a node's partitions, up to the size of one frame. */
   #formRequest(lane: NodeLane, served: PartitionQueue[], nowMs: number): void {
     const { candidates } = lane;
     const parts: SentPart[] = [];
@@ -415,7 +415,7 @@ export class Accumulator {
         const batch = queue.closed[0];
         if (batch === undefined) break;
         const isFirst = parts.length === 0 && batches.length === 0;
-        // A batch beyond the usual size travels alone, so that its refusal for size touches no other record.
+        // An oversized batch is sent alone, so that its refusal for size affects no other record.
         if (!isFirst && (batch.bytes > room || batch.isOversized)) {
           room = 0;
           break;
@@ -526,7 +526,8 @@ export class Accumulator {
     batch.finish(error, baseOffset);
     this.#isFailing = false;
     const encoded = batch.takeEncoded();
-    // After an unknown outcome the socket may still hold the bytes: they are left to the garbage collector.
+    // After an unknown outcome the socket may still hold the batch's bytes, so they are left to the garbage collector instead of being
+    // reused.
     if (encoded !== undefined && !batch.mayHaveLanded) this.#settings.buffers.give(encoded);
     this.#wakeIfWritable();
   };

@@ -22,9 +22,9 @@ const REMEMBERED_BATCHES = 5;
 const KNOWN_MS = 30_000;
 const EPOCHS = 2 ** 15;
 
-/** Shared by all partitions of a producer. */
+/** The producer id, shared by all partitions of a producer. */
 export interface ProducerIdentity {
-  /** −1: not known yet. */
+  /** The producer id; −1 until it is known. */
   id: number;
 }
 
@@ -49,12 +49,12 @@ export class BatchNumbers {
     return isKnown ? REMEMBERED_BATCHES : 1;
   }
 
-  /** Increases by one for each numbered batch. */
+  /** The ordinal of the next idempotent batch, which increases by one for each. */
   get nextOrdinal(): number {
     return this.#nextOrdinal;
   }
 
-  /** Numbers a batch that is about to be sent, unless it was numbered before. */
+  /** Assigns sequence numbers to a batch that is about to be sent, unless it already has them. */
   number(batch: ProducerBatch): void {
     if (batch.producer !== undefined) return;
     if (this.#id !== this.#producer.id) {
@@ -94,7 +94,7 @@ export class BatchNumbers {
     this.#answeredMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Bumps the epoch. If epochs are exhausted, the producer needs a new id. */
+  /** Bumps the producer epoch. If epochs are exhausted, the producer needs a new id. */
   restart(): void {
     if (this.#id !== this.#producer.id) return;
     if (this.#epoch + 1 === EPOCHS) {

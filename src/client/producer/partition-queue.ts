@@ -31,9 +31,9 @@ export interface SentPart {
   readonly queue: PartitionQueue;
   readonly topicId: string | undefined;
   readonly batches: readonly ProducerBatch[];
-  /** Grows with every part sent to the partition. */
+  /** The part's number, which grows with every part sent to the partition. */
   readonly sequence: number;
-  /** Set while the part waits, refused without effect, for the answers to the parts sent after it. */
+  /** The error with which the part was refused without effect. Set while the part waits for the responses to the parts sent after it. */
   refusal: VarveError | undefined;
 }
 
@@ -46,15 +46,15 @@ export interface BatchSettings {
   readonly batchRecords: number;
   readonly compression: Compression;
   readonly buffers: BatchBuffers;
-  /** Set for an idempotent producer. */
+  /** The producer's id; set only for an idempotent producer. */
   readonly producer: ProducerIdentity | undefined;
-  /** The largest batch that the topic takes; infinite: not known. */
+  /** The largest batch that a topic accepts; Infinity if unknown. */
   readonly maxBatchBytesOf: (topic: string) => number;
 }
 
-/** Buffers start at a power of two from here up to the size of the batch before. */
+/** A batch's buffer starts at a power of two between this size and that of the previous batch. */
 const INITIAL_BYTES_MIN = 1024;
-/** The builder keeps room for more than a record needs; without this a full batch would double its buffer. */
+/** Extra room in a batch's buffer. The builder reserves more than a record needs, so a full batch would otherwise double its buffer. */
 const BUILDER_SLACK_BYTES = 256;
 
 /** Codes after which the same bytes may be sent again: the request had no effect, and another try may succeed. */
@@ -71,17 +71,17 @@ export class PartitionQueue {
   open: ProducerBatch | undefined;
   /** Batches that are closed and not sent yet, oldest first. */
   readonly closed: ProducerBatch[] = [];
-  /** Waiting for metadata or for answers; nothing is sent meanwhile. */
+  /** Whether the partition waits for metadata or for responses; nothing is sent meanwhile. */
   paused = false;
-  /** Listed in the accumulator's list of partitions with something to send. */
+  /** Whether the partition is in the accumulator's list of partitions with something to send. */
   listed = false;
   /** The accumulator waits for the transport to say that trying again makes sense. */
   recovering = false;
-  /** The leader is distant, and the user has not set `batchBytes`. */
+  /** Whether batches may exceed the default size: the leader is distant, and the user has not set `batchBytes`. */
   mayGrowBatches = false;
-  /** Attempts since the last success. */
+  /** Send attempts since the last success. */
   attempts = 0;
-  /** Set while the partition has no known leader. */
+  /** Why the partition has no known leader; undefined if it has one. */
   whyNoLeader: string | undefined;
   /** Why the last attempt had no effect; the cause of a TIMEOUT. */
   lastRefusal: VarveError | undefined;
@@ -126,7 +126,7 @@ export class PartitionQueue {
     const oldest = this.#sent[0]?.batches[0];
     if (this.#numbers === undefined || oldest === undefined) return false;
     const next = this.closed[0]?.producer === undefined ? this.#numbers.nextOrdinal : this.closed[0].ordinal;
-    // Answered batches in between count too, since they push the oldest out of the log's last five.
+    // Answered batches in between count towards the window too, since they push the oldest batch out of the five that the log remembers.
     return next - oldest.ordinal >= this.#numbers.window;
   }
 
@@ -141,7 +141,7 @@ export class PartitionQueue {
 
   /**
    * Encodes a record into the open batch, and closes the batches that this fills.
-   * @returns bytes it takes
+   * @returns the record's encoded size
    * @throws VarveError BATCH_TOO_LARGE, INVALID_ARGUMENT: the record was not taken
    */
   append(record: RecordInput, callback: SendCallback, sinceMs?: number): number {
@@ -163,7 +163,7 @@ export class PartitionQueue {
     return after - before;
   }
 
-  /** At most five idempotent batches are in flight, so only larger ones can fill a long link. */
+  /** At most five idempotent batches are in flight, so only larger batches can fill a high-latency link. */
   #nextBatchBytes(): number {
     const { batchBytes, maxBatchBytesOf } = this.#settings;
     const limit = maxBatchBytesOf(this.topic);

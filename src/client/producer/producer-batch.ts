@@ -14,24 +14,24 @@ import { callbackOf, fulfillAll, promiseInto, type Resolve } from './send-promis
 
 export class ProducerBatch {
   readonly partition: number;
-  /** Monotonic time of its first record. */
+  /** The monotonic time of the batch's first record. */
   readonly createdAtMs: number;
   /** Bytes of the batch before compression; final once it is closed. */
   bytes = 0;
-  /** Bytes of its records, as counted against bufferBytes. */
+  /** Bytes of the batch's records, as counted against bufferBytes. */
   recordBytes = 0;
-  /** One record larger than batchBytes: it travels alone, so that its refusal for size touches no other record. */
+  /** The batch holds one record larger than batchBytes. It is sent alone, so that its refusal for size affects no other record. */
   isOversized = false;
   /** The batch's index among its partition's idempotent batches (batch-numbers.ts). */
   ordinal = -1;
-  /** Its request was refused as too large, so the batch is split before the retry. */
+  /** The batch's request was refused as too large, so the batch is split before the retry. */
   isTooLarge = false;
-  /** A request that held it got no answer: the log may have it, and a socket may still hold its bytes. */
+  /** A request with this batch got no response: the log may have the batch, and a socket may still hold its bytes. */
   mayHaveLanded = false;
-  /** Why it could not be encoded (its compression failed). */
+  /** Why the batch could not be encoded (its compression failed). */
   sealError: VarveError | undefined;
 
-  /** One per record. Invariant: the first `#sends` are the `resolve` of a promise, and the others are callbacks. */
+  /** One callback per record. Invariant: the first `#sends` entries are the `resolve` of a promise, and the rest are ordinary callbacks. */
   readonly #callbacks: (SendCallback | Resolve)[] = [];
   #sends = 0;
   #topic = '';
@@ -87,7 +87,7 @@ export class ProducerBatch {
   }
 
   add(callback: SendCallback): void {
-    // Faster than `push`, which V8 does not inline here.
+    // Assigning by index is faster than `push`, which V8 does not inline here.
     this.#callbacks[this.#callbacks.length] = callback;
   }
 
@@ -110,7 +110,7 @@ export class ProducerBatch {
     return callbacks as SendCallback[];
   }
 
-  /** Takes the bytes: a Buffer at once, or a promise of one while they are being compressed. */
+  /** Sets the batch's encoded bytes: a Buffer at once, or a promise of one while they are being compressed. */
   seal(bytes: Buffer | Promise<Buffer>): void {
     if (Buffer.isBuffer(bytes)) {
       this.#encoded = bytes;
@@ -131,7 +131,7 @@ export class ProducerBatch {
     );
   }
 
-  /** The bytes, given up for reuse; undefined when they were never made or are still being made. */
+  /** Gives up the encoded bytes for reuse; undefined if they were never built or are still being built. */
   takeEncoded(): Buffer | undefined {
     const encoded = this.#encoded;
     this.#encoded = undefined;

@@ -33,13 +33,13 @@ interface WaitingRecord {
 }
 
 interface TopicState {
-  /** One per partition; empty until the metadata came. */
+  /** One queue per partition; empty until the metadata has arrived. */
   queues: readonly PartitionQueue[];
   /** Records waiting for the metadata of their topic or partition, in order. */
   waiting: WaitingRecord[];
   /** Settled once `waiting` has been placed or failed; never rejects. */
   loading: Promise<void> | undefined;
-  /** Where the last record without a key went. */
+  /** The partition of the last record without a key. */
   lastPartition: number;
 }
 
@@ -135,10 +135,9 @@ export class Producer {
   }
 
   /**
-   * As `send`, without a promise per record: the callback is called once, later, with an error or the offset (−1 under
-   * acks 0). Key, value and headers must not change until then.
-   * @returns false when the buffer is full: the record was not taken, the callback will not be called; see
-   * `whenWritable`
+   * Like `send`, without a promise per record: the callback is called once, later, with an error or the offset (−1 under acks 0). Key,
+   * value and headers must not change until then.
+   * @returns false when the buffer is full: the record was not taken, the callback will not be called; see `whenWritable`
    * @throws VarveError CLOSED, INVALID_ARGUMENT, INVALID_TOPIC, BATCH_TOO_LARGE: the record was not taken
    */
   enqueue(record: ProducerRecord, callback: SendCallback): boolean {
@@ -222,7 +221,7 @@ export class Producer {
     };
   }
 
-  /** Interceptors saw the record: they are also told that it was refused. */
+  /** Interceptors have seen the record, so they are also told if it is refused. */
   #takeOrTell(record: ProducerRecord, callback: SendCallback): void {
     try {
       this.#take(record, callback);
@@ -356,7 +355,7 @@ export class Producer {
     await Promise.all(Array.from(this.#topics, look));
   }
 
-  /** For records whose caller is no longer on the stack: what would be thrown goes to the callback. */
+  /** Places a record whose caller is no longer on the stack, passing any error to its callback instead of throwing. */
   #placeLate(topic: TopicState | undefined, record: ProducerRecord, callback: SendCallback, sinceMs: number): void {
     try {
       if (topic === undefined) this.#take(record, callback, sinceMs);

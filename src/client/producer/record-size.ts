@@ -5,9 +5,9 @@
 import { VarveError } from '../../errors.js';
 import type { RecordInput } from '../../record/types.js';
 
-/** Length, attributes, two deltas, key length, value length and header count, each at its longest. */
+/** A record's length, attributes, two deltas, key length, value length and header count, each at its longest. */
 const RECORD_OVERHEAD_MAX = 5 + 1 + 10 + 5 + 5 + 5 + 5;
-/** Two varints. */
+/** A header's two length varints, each at its longest. */
 const HEADER_OVERHEAD_MAX = 10;
 /** Strings up to this length are not measured. */
 const SHORT_STRING = 64;

@@ -8,9 +8,9 @@
 /** No further request goes to a congested node that has this many batches to answer. */
 const CONGESTED_BATCHES = 32;
 const QUEUEING = { factor: 2, ms: 5 };
-/** From this lowest latency on, the default windows would leave a link of 1 Gbit/s idle at times. */
+/** A node counts as distant if its lowest latency is at least this. The default windows would then leave a link of 1 Gbit/s idle at times. */
 const DISTANT_MS = 4;
-/** One more request per this much of the lowest latency fills about 4 Gbit/s. */
+/** The window grows by one request per this much of a node's lowest latency, which fills about 4 Gbit/s. */
 const MS_PER_REQUEST = 2;
 const MAX_ADDED_REQUESTS = 27;
 

@@ -33,7 +33,7 @@ export function promiseInto(list: (SendCallback | Resolve)[]): Promise<SendResul
   return promise;
 }
 
-/** Fulfills the promises of a batch's first `count` records. @param baseOffset −1: unknown */
+/** Fulfills the promises of a batch's first `count` records. @param baseOffset the first record's offset; −1 if unknown */
 export function fulfillAll(
   resolves: readonly Resolve[],
   count: number,

@@ -45,12 +45,12 @@ export class ClusterClock {
   readonly #machine: Environment;
   readonly #onEvent: (event: NodeEvent) => void;
   readonly #readings = new Map<NodeId, Reading>();
-  /** Undefined while the node starts. */
+  /** The peers whose clocks are compared; undefined while the node starts. */
   #peers: ReadonlyMap<NodeId, ClockPeer> | undefined;
   #timer: Timer | undefined;
   #own: number;
   #agreed: number;
-  /** A majority has been heard since the start. */
+  /** Whether a majority of the nodes has answered since this node started. */
   #isConfirmed = false;
   #isSkewed = false;
 
@@ -79,7 +79,10 @@ export class ClusterClock {
     this.#machine.cancel(this.#timer);
   }
 
-  /** Call it first on a new control connection: the answer then arrives before any vote that could make this node a leader. */
+  /**
+   * Asks a peer for its time. Call it first on a new control connection, so that the answer arrives before any vote that could make this
+   * node a leader.
+   */
   ask(peer: ClockPeer): void {
     if (this.#machine.testClock !== undefined) return;
     if (peer.featureLevel < BROKER_SAFETY_LEVEL || !peer.isUp('control')) return;
@@ -128,8 +131,8 @@ export class ClusterClock {
   }
 
   /**
-   * Advances the agreed time towards one that a log has reached. The earlier of two clocks may be wrong, and timers set by it
-   * would fire early once a third corrects it.
+   * Advances the agreed time towards a time that a log has reached. The earlier of two clocks may be wrong, and timers set by it would
+   * fire early once a third clock corrects it.
    */
   #observe(time: number): void {
     const floor = time - this.#machine.monotonic() - TOLERANCE_MS;

@@ -32,7 +32,7 @@ export class GroupClock {
   readonly #silenceTicks: number;
   #ticks = 0;
   readonly #awake = new Set<Replica>();
-  /** One for each peer that is connected. */
+  /** The groups that node-level heartbeats cover, for each connected peer. */
   readonly #rolls = new Map<NodeId, HeartbeatRoll>();
   readonly #alarms = new Map<Replica, number>();
   #nextAlarm = Number.POSITIVE_INFINITY;
@@ -47,12 +47,12 @@ export class GroupClock {
     return this.#awake.size;
   }
 
-  /** @param now monotonic, in milliseconds */
+  /** @param now the monotonic time in milliseconds */
   tick(now: number): void {
     this.#ticks++;
     for (const [id, roll] of this.#rolls) {
       this.#wakeIfSilent(roll);
-      // Counted in ticks, so that a stall of this process is not taken for the peer's.
+      // The peer's silence is counted in ticks, so that a stall of this process is not blamed on the peer.
       if (roll.silentFor(this.#ticks) >= 2 * this.#host.electionTicks) this.#host.links.get(id)!.dropSilent();
     }
     if (now >= this.#nextAlarm) this.#ring(now);
@@ -95,7 +95,7 @@ export class GroupClock {
     this.#nextAlarm = Math.min(this.#nextAlarm, time);
   }
 
-  /** Removes stale roll entries after a change of role, term or leader. */
+  /** Stops node-level heartbeats from covering a group under its former role, term or leader. */
   onLeadership(replica: Replica): void {
     for (const [id, roll] of this.#rolls) {
       if (replica.leader !== id || !roll.covers(replica)) roll.refuse(replica);
@@ -103,7 +103,7 @@ export class GroupClock {
     }
   }
 
-  /** There is a new control connection. */
+  /** Called when a peer has a new control connection. */
   connected({ id }: PeerLink): void {
     this.disconnected(id);
     this.#rolls.set(id, new HeartbeatRoll(this.#host.partitions, this.#ticks));
@@ -135,7 +135,7 @@ export class GroupClock {
       this.wake(replica);
       replica.leaderHeard(0);
     }
-    // The group's own next heartbeat will find out why it was refused.
+    // The group's own next heartbeat will find out why the peer refused to cover it with node-level heartbeats.
     for (const replica of refused) replica.peerUnreachable(id);
   }
 

@@ -25,7 +25,7 @@ import type { HeartbeatHeader } from '../../rpc/protocol.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { Replica } from '../replica/replica.js';
 
-/** Keeps the header of one frame far below its limit; what is left goes with the next one. */
+/** The limit on group changes in one heartbeat, which keeps the frame's header far below its limit. The rest go with the next heartbeat. */
 const MAX_CHANGES = 4096;
 
 interface Uncovered {
@@ -35,7 +35,7 @@ interface Uncovered {
 
 export class HeartbeatRoll {
   readonly #partitions: Pick<Partitions, 'find'>;
-  /** By group: the term in which this node leads, or follows the peer. */
+  /** For each group that node-level heartbeats cover, the term in which this node leads it (`#led`) or follows the peer (`#followed`). */
   readonly #led = new Map<Replica, number>();
   readonly #followed = new Map<Replica, number>();
   /** Groups added to or removed from `#led` since the peer was last told. */
@@ -53,12 +53,12 @@ export class HeartbeatRoll {
     this.#answeredAt = now;
   }
 
-  /** Groups on the roll that this node leads. */
+  /** The groups that this node leads, and that its heartbeats to the peer cover. */
   get led(): Iterable<Replica> {
     return this.#led.keys();
   }
 
-  /** Groups on the roll that the peer leads. */
+  /** The groups that the peer leads, and that its heartbeats cover. */
   get followed(): Iterable<Replica> {
     return this.#followed.keys();
   }
@@ -73,7 +73,7 @@ export class HeartbeatRoll {
     return now - this.#answeredAt;
   }
 
-  /** Adds a group that this node leads to the roll. @returns whether the peer has already been told */
+  /** Lets node-level heartbeats cover a group that this node leads. @returns whether the peer has already been told */
   speakFor(replica: Replica): boolean {
     if (this.#led.get(replica) === replica.term) return !this.#changed.has(replica);
     this.#led.set(replica, replica.term);
@@ -91,7 +91,7 @@ export class HeartbeatRoll {
     return this.#followed.get(replica) === replica.term;
   }
 
-  /** This node does not follow the peer in this group any more. */
+  /** Records that this node no longer follows the peer in this group. */
   refuse(replica: Replica): void {
     const term = this.#followed.get(replica);
     if (term === undefined) return;

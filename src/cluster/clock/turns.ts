@@ -16,7 +16,7 @@ export interface TurnsParts {
   readonly environment: Environment;
   readonly tickMs: number;
   readonly links: ReadonlyMap<unknown, PeerLink>;
-  /** @param now monotonic, in milliseconds */
+  /** @param now the monotonic time in milliseconds */
   readonly onTick: (now: number) => void;
 }
 
@@ -25,7 +25,7 @@ export class Turns {
   readonly #parts: TurnsParts;
   #dirty: Replica[] = [];
   #passScheduled = false;
-  /** Set during a pass or tick, which flushes its own output. */
+  /** Set while replicas are being processed or ticked, which flushes its own output. */
   #inTurn = false;
   #timer: Timer | undefined;
   #isStopped = false;
@@ -39,13 +39,13 @@ export class Turns {
     this.#timer = environment.after(tickMs, () => environment.nextTurn(() => this.#tick()));
   }
 
-  /** Stops ticking. Passes continue, so that replies caused by the shutdown are sent. */
+  /** Stops ticking. Replicas are still processed, so that replies caused by the shutdown are sent. */
   stop(): void {
     this.#isStopped = true;
     this.#parts.environment.cancel(this.#timer);
   }
 
-  /** The replica gets a pass at the end of this turn. */
+  /** Schedules the replica's pending work for the end of this event-loop turn. */
   schedule(replica: Replica): void {
     if (replica.scheduled) return;
     replica.scheduled = true;

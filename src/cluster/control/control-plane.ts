@@ -53,13 +53,13 @@ export interface ControlPlaneParts {
   port(): number;
   /** The cluster's initial voters; undefined until known. */
   initialVoters(): readonly Member[] | undefined;
-  /** A partition's leader, replicas or in-sync replicas may have changed. */
+  /** Called when a partition's leader, replicas or in-sync replicas may have changed. */
   onPartition(topicId: string, partition: number): void;
-  /** Nodes may have been added or removed, or have other addresses; or topics have changed. */
+  /** Called when nodes may have been added or removed, or have other addresses; or topics have changed. */
   onNodes(): void;
-  /** @see Controller.wasCurrent */
+  /** Called once the controller's state has caught up. @see Controller.wasCurrent */
   onCurrent(): void;
-  /** A partition was opened while the node runs. */
+  /** Called when a partition was opened while the node runs. */
   onOpened(replica: Replica): void;
   event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
   onFatal(error: unknown): void;
@@ -92,7 +92,7 @@ export class ControlPlane {
     this.#leaderships = new Leaderships(parts.self.id, isDeleted);
     this.positionsReplica = positionsReplica;
     const positionsLog = new ReplicaMachineLog(positionsReplica);
-    // The first call comes before there is a controller.
+    // The controller may be undefined, since the first call comes before it exists.
     const allowsParts = (): boolean => this.controller?.machine.version >= BOUNDED_STATE_LEVEL;
     this.positions = new RunningMachine(positionsLog, new PositionState(allowsParts), {}, parts.environment);
     const state = new ControllerState((topicId) => {
@@ -166,7 +166,7 @@ export class ControlPlane {
     return this.#topics.stop();
   }
 
-  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER: other nodes have it */
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER if only other nodes have the partition */
   replica(topic: string, partition: number): Replica {
     const internal = this.#internal.find(({ log }) => log.topic === topic && log.partition === partition);
     return internal ?? this.#topics.replica(topic, partition);
@@ -207,7 +207,7 @@ export class ControlPlane {
     return node === this.#parts.self.id || this.#parts.links.get(node)?.isUp('control') === true;
   }
 
-  /** @param names null: all topics; @throws VarveError UNKNOWN_TOPIC; NOT_LEADER: this node cannot tell yet */
+  /** @param names the topics; null for all @throws VarveError UNKNOWN_TOPIC; NOT_LEADER if this node cannot tell yet */
   metadata(names: readonly string[] | null, page?: MetadataPage): MetadataReplyHeader {
     const { options, partitions } = this.#parts;
     const nodes = this.nodes.map((node) => ({ id: node.id, ...this.addresses.listenersOf(node)[NATIVE_LISTENER]! }));
@@ -228,7 +228,7 @@ export class ControlPlane {
     return describeCluster(context, names, page);
   }
 
-  /** The partition is led by another node, which says that this one is not a member. */
+  /** Whether the partition is led by another node, which says that this node is not a member. */
   isElsewhere({ log, term, leader }: Replica): boolean {
     const told = this.#leaderships.of(log.topicId, log.partition);
     return leader === 0 && told !== undefined && !told.isMember && told.term >= term;
@@ -295,7 +295,7 @@ export class ControlPlane {
     this.#untold.add(replica);
   }
 
-  /** A message came for a partition that is not here. */
+  /** Called when a Raft message arrives for a partition that this node does not have. */
   invited(topicId: string, partition: number): void {
     this.#topics.invited(topicId, partition);
   }
@@ -335,12 +335,12 @@ export class ControlPlane {
     });
   }
 
-  /** Keeps handing over, since the replica may be re-elected at any time. */
+  /** Keeps transferring leadership away, since the replica may be re-elected at any time. */
   #leaveLead(replica: Replica, pauseMs = this.#parts.options.electionMs, attempt = 0): void {
     if (replica.stopped !== undefined) return;
     // Back off, or leadership would circle endlessly if the machines of all nodes have stopped.
     const nextMs = replica.isLeader ? Math.min(2 * pauseMs, LEAVE_PAUSE_MAX_MS) : pauseMs;
-    // Two nodes without a machine must not keep choosing each other.
+    // Two nodes whose state machines have stopped must not keep transferring leadership to each other.
     const nextAttempt = replica.isLeader ? attempt + 1 : attempt;
     void handOver([replica], attempt);
     this.#parts.environment.after(pauseMs, () => this.#leaveLead(replica, nextMs, nextAttempt)).unref();

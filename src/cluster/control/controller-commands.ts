@@ -105,7 +105,7 @@ const FIELDS: Readonly<Record<Type, Readonly<Record<string, Check>>>> = {
 };
 
 /**
- * @param from clients may send only the commands in FOR_CLIENTS
+ * @param from the sender; clients may send only the commands in FOR_CLIENTS
  * @throws VarveError PROTOCOL_ERROR if malformed; INVALID_TOPIC or INVALID_ARGUMENT for an invalid value
  */
 export function readCommand(value: unknown, from: 'client' | 'node'): ControllerCommand {
@@ -134,7 +134,7 @@ function checkFields(value: unknown, checks: Readonly<Record<string, Check>>): v
   for (const name of names) checks[name]!((value as Record<string, unknown>)[name]);
 }
 
-/** @param name of a user-supplied value. Without it, an out-of-range value is a protocol error */
+/** @param name the name of a user-supplied value. Without it, an out-of-range value is a protocol error */
 function integer(min: number, max: number, name?: string): Check {
   return (value) => {
     must(Number.isSafeInteger(value));
@@ -227,7 +227,7 @@ export function logOptionsOf(settings: TopicChanges): Partial<LogOptions> {
   return splitSettings(settings).log as Partial<LogOptions>;
 }
 
-/** Other objects, such as a Set, would decode from the log as a different type. */
+/** Accepts only plain objects: others, such as a Set, would decode from the log as a different type. */
 function mustBePlain(value: unknown): asserts value is object {
   must(typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype);
   const names = Object.keys(value);

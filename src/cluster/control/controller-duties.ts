@@ -52,15 +52,15 @@ export class ControllerDuties {
   #isCurrent = false;
   #timer: Timer | undefined;
   /**
-   * Topics whose configured settings have been in the state once. They are not resubmitted: a node started later may have newer
-   * ones.
+   * Topics whose configured settings have been in the controller's state once. They are not resubmitted, since a node started later may
+   * have newer ones.
    */
   readonly #told = new Set<string>();
   /** Configured topics that may still need a command. */
   readonly #unsettled: Set<ConfiguredTopic>;
-  /** Replicas led here whose membership may differ from the state. */
+  /** Replicas led here whose membership may differ from the controller's state. */
   readonly #led = new Set<Replica>();
-  /** Ids of topics with a state machine here, which the state may not know of. */
+  /** Ids of topics with a state machine on this node, which the controller's state may not know of. */
   readonly #machines = new Set<string>();
 
   constructor(parts: ControllerDutiesParts) {
@@ -116,7 +116,7 @@ export class ControllerDuties {
           await this.#parts.controller.submit(command);
           if (command.type === 'adopt-topic') this.#told.add(toldKey(command));
         }
-        // Last, because it is refused until all nodes support feature level 4.
+        // The addresses are advertised last, because that command is refused until all nodes support feature level 4.
         const advertise = this.#parts.addresses.advertiseCommand();
         if (advertise !== undefined) await this.#parts.controller.submit(advertise);
       } catch (error) {
@@ -158,7 +158,7 @@ export class ControllerDuties {
     if (nonMembers.length === 0 && learners.length === configuration.learners.length) return;
     replica.changeMembership({ voters, learners: [...learners, ...nonMembers] }).then(
       () => this.look(),
-      // Another change is in progress, or the leadership has moved.
+      // Retry later: another membership change is in progress, or the leadership has moved.
       () => this.#lookLater(),
     );
   }
@@ -174,7 +174,7 @@ export class ControllerDuties {
     if (JSON.stringify(known) !== JSON.stringify(node)) commands.push({ type: 'register-node', node });
     const members = initialVoters();
     if (members === undefined) return commands;
-    // Nodes that are down count too: queues and brokers change what they store and send at this level.
+    // Feature level 6 waits for nodes that are down too, since queues and brokers change what they store and send at that level.
     if (controller.replica.isLeader && !state.hasBegunLevel6) {
       if (controller.nodesBelow(BOUNDED_STATE_LEVEL).length === 0) commands.push({ type: 'begin-level-6' });
       else if (!state.hasBegunLevel5 && controller.nodesBelow(BROKER_SAFETY_LEVEL).length === 0)
@@ -210,7 +210,7 @@ export class ControllerDuties {
     }
     for (const replica of this.#led) {
       const { topicId } = replica.log;
-      // The state does not know the topic yet. Keep the replica for when it does.
+      // The controller's state does not know the topic yet. Keep the replica for when it does.
       if (replica.isLeader && state.topicOf(topicId) === undefined && !state.isDeleted(topicId)) continue;
       const placement = this.#placementOf(replica);
       if (placement === undefined) this.#led.delete(replica);
@@ -219,7 +219,7 @@ export class ControllerDuties {
     return commands;
   }
 
-  /** Returns undefined if no update is needed. */
+  /** The command that updates a partition's placement in the controller's state; undefined if no update is needed. */
   #placementOf({ log, term, isLeader, membership }: Replica): ControllerCommand | undefined {
     const { topicId, partition } = log;
     const { offset, configuration, committed } = membership;

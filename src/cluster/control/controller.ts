@@ -87,7 +87,7 @@ export class Controller {
       .map(({ id }) => id);
   }
 
-  /** Feature level 5 has begun, or is about to. */
+  /** Whether feature level 5 has begun, or is about to. */
   get isAtLevel5(): boolean {
     return this.state.hasBegunLevel5 || this.nodesBelow(BROKER_SAFETY_LEVEL).length === 0;
   }
@@ -103,7 +103,7 @@ export class Controller {
    *   CONNECTION_LOST, TIMEOUT, OUTCOME_UNKNOWN …: retriable
    */
   async submit(command: ControllerCommand): Promise<number | null> {
-    // Checked here too, because the leader may run an earlier release.
+    // The command is checked here too, because the controller's leader may run an earlier release.
     guardInternal(command, this.state, 'node');
     if (this.#leads) return this.#take(command);
     const link = this.#leader;
@@ -187,7 +187,7 @@ export class Controller {
     // An older node that is down now would come back and enforce nothing, or put queues on the wrong shards.
     if ((command.type === 'change-access' || command.type === 'add-shards') && !this.isAtLevel5)
       throw tooOld(BROKER_SAFETY_LEVEL, this.nodesBelow(BROKER_SAFETY_LEVEL));
-    // Level 6 waits for the nodes that are down too.
+    // Feature level 6 waits for the nodes that are down too.
     const old = this.state.hasBegunLevel6 ? [] : this.nodesBelow(BOUNDED_STATE_LEVEL);
     if (levelOf(command) === BOUNDED_STATE_LEVEL && old.length > 0) throw tooOld(BOUNDED_STATE_LEVEL, old);
     // Settings that are valid alone may conflict with the defaults.
@@ -248,7 +248,10 @@ export class Controller {
       );
   }
 
-  /** An older node keeps serving the partitions that it has, so it would show their raw offsets, also if it is down now. */
+  /**
+   * Refuses dense offsets while a node is too old for them. It keeps serving the partitions that it has, so it would show their raw
+   * offsets, even if it is down now.
+   */
   #checkMayBecomeDense(topicId: string): void {
     if (this.state.topicOf(topicId)?.settings['offsets'] === 'dense') return;
     const old = this.nodesBelow(PARTITION_API_LEVEL);

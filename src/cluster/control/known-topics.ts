@@ -31,7 +31,7 @@ export function unknownTopic(name: string): VarveError {
   return new VarveError('UNKNOWN_TOPIC', `topic "${name}" does not exist: create it with "varve topic create ${name}"`);
 }
 
-/** A change of one topic replaces its `KnownTopic` and no other. */
+/** The topics that a node knows. A change of one topic replaces its `KnownTopic` and no other. */
 export class KnownTopics {
   readonly #state: ControllerState;
   readonly #configured: ConfiguredTopics;
@@ -56,7 +56,7 @@ export class KnownTopics {
     return topic?.topicId === topicId ? topic : undefined;
   }
 
-  /** @param topicId undefined: any topic may have changed */
+  /** @param topicId the topic that changed; undefined if any may have */
   changed(topicId: string | undefined): void {
     if (topicId === undefined) this.#byName = undefined;
     else if (this.#byName !== undefined) this.#update(this.#nameOf(topicId) ?? '');

@@ -15,10 +15,10 @@ import type { Replica } from '../replica/replica.js';
 
 export interface LeaderBalanceParts {
   readonly environment: Environment;
-  /** 0: never. */
+  /** How long a peer must be connected before it gets its preferred leaderships back; 0 means never. */
   readonly afterMs: number;
   readonly partitions: { readonly replicas: readonly Replica[] };
-  /** How many partitions a node was given. */
+  /** Called with the number of leaderships that were transferred to a node. */
   onBalanced(node: NodeId, count: number): void;
 }
 
@@ -30,7 +30,7 @@ interface Presence {
   readonly attempts: WeakMap<Replica, number>;
 }
 
-/** Transfers can keep failing, if the target's replica is corrupted or its disk is slow. */
+/** The limit on attempts to transfer one leadership, which can keep failing if the target's replica is corrupted or its disk is slow. */
 const MAX_ATTEMPTS = 3;
 
 export class LeaderBalance {

@@ -23,7 +23,7 @@ export interface Leadership {
   readonly inSync: readonly NodeId[];
 }
 
-/** Keeps a frame's header far below its limit. */
+/** The limit on announcements in one frame, which keeps its header far below the size limit. */
 const MAX_ENTRIES = 4096;
 
 interface Listener {

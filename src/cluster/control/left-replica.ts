@@ -16,7 +16,7 @@ export interface LeftReplica {
   readonly term: number;
   readonly isLeader: boolean;
   readonly membership: Membership;
-  /** Every configuration in its log's history. */
+  /** Every Raft configuration in the history of the replica's log. */
   readonly configurations: readonly Configuration[];
 }
 

@@ -15,11 +15,11 @@ import type { PeerLink } from '../wire/peer-link.js';
 
 /** A partition's leader and replicas, as one node knows them. */
 export interface PartitionState {
-  /** 0: none is known, or this node is not connected to it. */
+  /** The leader's node id; 0 if none is known, or this node is not connected to it. */
   readonly leader: number;
   /** The leader epoch, which the leader writes into batches. */
   readonly epoch: number;
-  /** The preferred leader first; those that are still being added last. */
+  /** The replicas' node ids, with the preferred leader first and those that are still being added last. */
   readonly replicas: readonly number[];
   /** The leader, and the connected voters that have caught up with it within `replicaLagMs`. Empty without a leader. */
   readonly inSyncReplicas: readonly number[];
@@ -30,7 +30,7 @@ export interface MetadataContext {
   /** All nodes, including this one, with their client addresses. */
   readonly nodes: readonly PeerOptions[];
   readonly topics: ReadonlyMap<string, KnownTopic>;
-  /** False until the node has caught up after its start: existing topics may be missing. */
+  /** Whether this node knows all topics. False until it has caught up after its start. */
   readonly areAllKnown: boolean;
   readonly partitions: Partitions;
   readonly leaderships: Leaderships;
@@ -45,7 +45,7 @@ export interface MetadataPage {
   readonly mayKnow?: (topic: string) => boolean;
 }
 
-/** @param names null: all topics; @throws VarveError UNKNOWN_TOPIC; NOT_LEADER: this node cannot tell yet */
+/** @param names the topics; null for all @throws VarveError UNKNOWN_TOPIC; NOT_LEADER if this node cannot tell yet */
 export function describeCluster(
   context: MetadataContext,
   names: readonly string[] | null,
@@ -124,7 +124,10 @@ export function leadershipOf(
   return { leader, term, replicas, inSync: isLeader ? replica.inSyncReplicas : ofFollower };
 }
 
-/** Within one term, a former member without a leader has merely not heard of it, while a member without one has lost it. */
+/**
+ * Whether a leader's announcement is newer than the local replica's view. Within one term, a former member without a leader has merely
+ * not heard of one, while a member without one has lost it.
+ */
 function isLater(told: ToldLeadership, own: Replica): boolean {
   return told.term > own.term || (told.term === own.term && own.leader === 0 && !told.isMember);
 }

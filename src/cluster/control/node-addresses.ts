@@ -15,7 +15,7 @@ import { type Address, type PeerOptions, type ResolvedNodeOptions, resolveListen
 
 type Options = Pick<ResolvedNodeOptions, 'nodeId' | 'listen' | 'peers' | 'advertise'>;
 
-/** The end of a name such as `kafka.external`. */
+/** Matches the suffix of a named listener, such as `kafka.external`. */
 const NAMED = /\.[a-z][a-z0-9-]{0,31}$/;
 const MAX_ADVERTISED = 32;
 

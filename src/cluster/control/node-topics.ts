@@ -47,13 +47,13 @@ export interface NodeTopicsParts {
   saveState(): Promise<void>;
   /** @see ControlPlane.isElsewhere */
   isElsewhere(replica: Replica): boolean;
-  /** Every node is known to support dense offsets. */
+  /** Whether every node is known to support dense offsets. */
   isUpgraded(): boolean;
   /** @see Controller.isAtLevel5 */
   isAtLevel5(): boolean;
   /** Called for replicas opened after startup. */
   onOpened(replica: Replica): void;
-  /** These topics may have been created or deleted; undefined: any. */
+  /** Called when these topics may have been created or deleted; undefined means any topic. */
   onTopics(topicIds: readonly string[] | undefined): void;
   event(level: NodeEvent['level'], event: string, details: NodeEvent['details']): void;
   onFatal(error: unknown): void;
@@ -69,7 +69,7 @@ export class NodeTopics {
   /** Partitions that their leaders want here, by topic id and number. */
   readonly #invited = new Set<string>();
   #mustLook = false;
-  /** Some partitions can be neither opened nor deleted at present: no space, or no file descriptor. */
+  /** Why some partitions can be neither opened nor deleted at present: no space, or no file descriptor. */
   #lack: VarveError | undefined;
   #working: Promise<void> | undefined;
   #isOn = false;
@@ -91,7 +91,7 @@ export class NodeTopics {
     for (const log of this.#parts.store.listLogs()) this.#noteStored(log);
     const topicIds = this.#takePending();
     await this.#bring(topicIds);
-    // Replicas that were moved away, and settings, are yet to be looked at.
+    // The topics stay pending, since their moved replicas and their settings have yet to be checked.
     for (const topicId of topicIds) this.#pending.add(topicId);
     this.#isOn = true;
     // A single node commits the rest of the controller's log while it opens the partitions, so the state may have changed.
@@ -105,7 +105,7 @@ export class NodeTopics {
     await this.#working;
   }
 
-  /** The state has changed. @param topicId undefined: for any topic */
+  /** Called when the controller's state has changed. @param topicId the affected topic; undefined if any may be */
   changed(topicId: string | undefined): void {
     if (topicId === undefined) this.#isAllPending = true;
     else this.#pending.add(topicId);
@@ -118,7 +118,7 @@ export class NodeTopics {
     try {
       if (this.#isOn) this.#reconfigure([topicId]);
     } catch (error) {
-      // `#work` meets any other error again, and reports it.
+      // Other errors are ignored here, since `#work` meets them again and reports them.
       if (!(error instanceof VarveError) || error.code === 'INVARIANT_BROKEN') this.#parts.onFatal(error);
     }
   }
@@ -142,7 +142,7 @@ export class NodeTopics {
     this.changed(topicId);
   }
 
-  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER: other nodes have it */
+  /** @throws VarveError UNKNOWN_TOPIC, UNKNOWN_PARTITION; NOT_LEADER if only other nodes have the partition */
   replica(name: string, partition: number): Replica {
     const replica = this.#parts.partitions.find(this.topicIdOf(name, partition), partition);
     if (replica !== undefined) return replica;
@@ -232,7 +232,8 @@ export class NodeTopics {
     for (const log of topicIds.flatMap((topicId) => [...(this.#stored.get(topicId)?.values() ?? [])])) {
       if (state.isDeleted(log.topicId)) deleted.push(log);
     }
-    // Otherwise a crash could bring back a topic that seems to exist and has no logs, and they would be created again.
+    // Save the state before deleting logs. Otherwise a crash could bring back a topic that seems to exist and has no logs, which would be
+    // created again.
     if (deleted.length > 0) await this.#parts.saveState();
     for (const log of deleted) await this.#deleteIfPossible(log);
     const missing: (readonly [topic: KnownTopic, partition: number])[] = [];
@@ -242,7 +243,7 @@ export class NodeTopics {
         if (this.#isHere(topic, partition)) missing.push([topic, partition]);
       }
     }
-    // Opening mostly waits for the disk, and there may be thousands.
+    // Logs are opened in parallel, since opening mostly waits for the disk and there may be thousands.
     const areNew = missing.every(([{ topicId }, partition]) => !this.#stored.get(topicId)?.has(partition));
     await inParallel(missing, areNew ? PARALLEL_NEW_LOGS : PARALLEL_FILES, ([topic, partition]) =>
       this.#openIfPossible(topic, partition),
@@ -290,7 +291,7 @@ export class NodeTopics {
     const { log, isMachine, term } = replica;
     const placement = state.placementOf(log.topicId, log.partition);
     if (placement === undefined || log.end === 0) return undefined;
-    // Only a machine with a factory can be started again if the replica comes back.
+    // Only a state machine with a factory can be started again if the replica comes back.
     if (isMachine && state.topicOf(log.topicId)?.settings['machine'] === undefined) return undefined;
     // A later leader does not resubmit an unchanged placement to the controller, but does announce it to this node.
     const latest = this.#parts.isElsewhere(replica) ? { ...placement, term } : placement;

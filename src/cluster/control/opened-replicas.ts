@@ -6,7 +6,7 @@ import type { Member } from '../../raft/types.js';
 import type { Partitions } from '../replica/partitions.js';
 import type { ControlPlane } from './control-plane.js';
 
-/** The topic exists either way, and opening may be delayed for long, by a full disk for example. */
+/** The longest wait for replicas to open. The topic exists either way, and opening may be delayed for long, by a full disk for example. */
 const MAX_WAIT_MS = 5000;
 
 export interface OpenedReplicasOptions {
@@ -17,7 +17,7 @@ export interface OpenedReplicasOptions {
   readonly closing: AbortSignal;
 }
 
-/** @param command one that was committed; never rejects */
+/** Waits for the local replicas that a command created; never rejects. @param command a committed command */
 export async function whenOpened(options: OpenedReplicasOptions, command: ControllerCommand): Promise<void> {
   if (command.type !== 'create-topic' && command.type !== 'add-partitions') return;
   const { environment, self, partitions, plane, closing } = options;

@@ -36,7 +36,7 @@ export class ReassignmentDriver {
     this.#parts.environment.cancel(this.#timer);
   }
 
-  /** The controller's state has changed. Steps repeat while the cluster has any reassignment. */
+  /** Called when the controller's state has changed. Steps repeat while the cluster has any reassignment. */
   look(): void {
     const { environment, controller, onFatal } = this.#parts;
     if (!this.#isOn || this.#timer !== undefined || controller.state.reassignments.length === 0) return;

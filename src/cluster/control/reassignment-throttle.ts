@@ -9,10 +9,11 @@ import type { ReassignmentRecord } from '../../controller/reassignments.js';
 const CONFIG_TOPIC = '__consumer_offsets';
 
 /**
- * A node's rate is divided among the copies that may run at the same time. Leaders do not coordinate, so the sum may stay below it.
+ * A node's throttle rate is divided among the copies that may run at the same time. Leaders do not coordinate, so the sum may stay below
+ * the rate.
  * @param copies the number running on this leader
  * @param copiesMax the limit per leader
- * @returns bytes per second; 0: no limit
+ * @returns bytes per second; 0 for no limit
  */
 export function throttleOf(
   state: ControllerState,

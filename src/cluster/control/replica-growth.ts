@@ -21,11 +21,11 @@ import type { Replica } from '../replica/replica.js';
 import type { PeerLink } from '../wire/peer-link.js';
 import type { Controller } from './controller.js';
 
-/** Older nodes could not record a suspension. */
+/** The feature level from which replicas are added automatically. Older nodes could not record that this growth is suspended. */
 const GROWTH_LEVEL = 4;
 /** Partitions that one leader copies at the same time. */
 const PARALLEL_COPIES = 4;
-/** Collects the changes of many partitions into one step. */
+/** The delay that collects the changes of many partitions into one step. */
 const STEP_MS = 20;
 const RETRY_MS = 1000;
 /** Growth pauses this long after a failure, or after each request of an operator's move (several a second). */
@@ -81,8 +81,8 @@ export class ReplicaGrowth {
   }
 
   /**
-   * A topic without a target is expected to have more than one replica only if it got a single one for lack of nodes.
-   * @param nodes that can hold a replica. Default: all nodes of the cluster
+   * A topic without a target replication factor is expected to have more than one replica only if it got a single one for lack of nodes.
+   * @param nodes the number of nodes that can hold a replica. Default: all nodes of the cluster
    */
   expectationOf(log: LogPlace, nodes = this.#parts.links.size + 1): Expectation {
     const { state } = this.#parts.controller;
@@ -116,7 +116,7 @@ export class ReplicaGrowth {
     return [isDone, obstacle];
   }
 
-  /** 0: none. */
+  /** The topic's target replication factor; 0 if it has none. */
   #targetOf({ topic, topicId }: LogPlace): number {
     if (isInternalTopic(topic)) return DEFAULT_REPLICAS;
     return Number(this.#parts.controller.state.topicOf(topicId)?.settings['targetReplicas'] ?? 0);

@@ -73,7 +73,7 @@ export class Channel<Request = unknown, Response = unknown> {
     return this.#cluster.forwarder.silentMs(node);
   }
 
-  /** @param bytes may be kept @internal */
+  /** @param bytes the encoded request, which this method may keep @internal */
   async answer(bytes: Buffer, from: number): Promise<Buffer> {
     const where = `channel ${shown(this.#name)} on node ${this.#cluster.view.nodeId}`;
     if (this.#handler === undefined) throw new VarveError('CONNECTION_LOST', `${where} is not served`);

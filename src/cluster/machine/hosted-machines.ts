@@ -43,7 +43,7 @@ export class HostedMachines {
     this.#options = options;
   }
 
-  /** Call it before clients can write to the replica. */
+  /** Called when a replica is opened, before clients can write to it. */
   opened(replica: Replica): void {
     const kind = this.#options.plane.topicOf(replica.log.topicId)?.partitionSettings.machine;
     if (kind === undefined || replica.isMachine) return;
@@ -120,7 +120,7 @@ export class HostedMachines {
         if (this.#isConnected(session)) continue;
         const since = absentSince.get(session.id) ?? now;
         hosted.absentSince.set(session.id, since);
-        // If this fails, the next check or the next leader repeats it.
+        // If ending the session fails, the next check or the next leader repeats it.
         if (now - since >= sessionTimeoutMs) running.endSession([session.id, session.nonce]).catch(() => {});
       }
     }

@@ -36,7 +36,10 @@ const ARGUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([
   ['ask', ''],
 ]);
 
-/** Takes effect in call order, and has copied the bytes when it returns. @throws VarveError as `RunningMachine.submit` */
+/**
+ * Runs a call on a state machine. Calls take effect in order, and the bytes have been copied when this returns.
+ * @throws VarveError as `RunningMachine.submit`
+ */
 export async function callMachine(
   running: RunningMachine<AnyStateMachine>,
   operation: MachineOperation,
@@ -71,7 +74,7 @@ function answer(machine: AnyStateMachine, question: Buffer): Buffer {
   }
 }
 
-/** The checksum of a frame covers only its header. */
+/** Computes a checksum for a frame's body, since that of the frame covers only its header. */
 export function crcOf(bytes: Buffer): number {
   return crc32c(bytes, 0, bytes.length);
 }

@@ -33,7 +33,7 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
     );
   }
 
-  /** The node that leads, as far as this one knows; 0: none. */
+  /** The leader's node id, as far as this node knows; 0 if there is none. */
   get leader(): number {
     return this.route.partition.leader;
   }
@@ -49,10 +49,10 @@ export class MachineHandle<Machine extends AnyStateMachine = AnyStateMachine> {
   }
 
   /**
-   * Applies a command at most once, and resolves with its answer. Commands that are in flight together may be reordered by a
-   * leader change; a session prevents that.
-   * @param body stored beside the command as it is: see `Entry.body`
-   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, TIMEOUT: it was not applied; OUTCOME_UNKNOWN: it may have been
+   * Applies a command at most once, and resolves with its answer. Commands that are in flight together may be reordered by a leader
+   * change; a session prevents that.
+   * @param body bytes that are stored unchanged beside the command: see `Entry.body`
+   * @throws VarveError INVALID_ARGUMENT, BATCH_TOO_LARGE, TIMEOUT: the command was not applied; OUTCOME_UNKNOWN: it may have been
    */
   submit(command: CommandOf<Machine>, body?: Uint8Array): Promise<AnswerOf<Machine>> {
     return this.#batcher.addCommand(command, body) as Promise<AnswerOf<Machine>>;

@@ -81,7 +81,7 @@ export class MachineRoute implements BatchTarget {
     return isMember(replica.membership.configuration, this.self) ? machines.of(replica) : undefined;
   }
 
-  /** One attempt, wherever the leader is. */
+  /** Makes one attempt at a call, on whichever node is the leader. */
   async call(operation: MachineOperation, bytes: Buffer = NO_BYTES): Promise<MachineResult> {
     if (!this.#forwarded.isRemote) return this.callHere(operation, bytes);
     const { topic, index, topicId } = this.partition;

@@ -49,7 +49,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
       );
   }
 
-  /** Why it takes no more commands; undefined while it does. An expiry is noticed only by the next command. */
+  /** Why the session takes no more commands; undefined while it does. An expiry is noticed only by the next command. */
   get ended(): VarveError | undefined {
     return this.#ended;
   }
@@ -87,7 +87,7 @@ export class MachineSession<Machine extends AnyStateMachine = AnyStateMachine> {
     }
     this.#queue.push({ ...batch, bytes: Buffer.from(batch.bytes) });
     this.#batcher.hold(true);
-    // Otherwise the pump is about to send, or is waiting to retry.
+    // With no call in flight, the send loop is about to send, or is waiting to retry.
     if (this.#inFlight.length > 0) this.#send();
     this.#pumping ??= this.#pump();
   }

@@ -27,7 +27,7 @@ const ENFORCED_BY_RULE =
 
 /** Options of `node.access.change`. */
 export interface ChangeAccessOptions {
-  /** The client that asks for it, whom the caller has authorized. It is named in the log. Default: the node itself. */
+  /** The client that requests the change, which the caller has authorized. It is named in the node's log. Default: the node itself. */
   readonly by?: ClientAccess;
 }
 
@@ -60,7 +60,7 @@ export class ClusterAccess {
     this.look();
   }
 
-  /** False from the node's start until it knows all that was stored before. Admit no client until then. */
+  /** Whether the node knows all users and ACLs that were stored before its start. Admit no client until it does. */
   get isCurrent(): boolean {
     return this.#followed![2] && this.#loading === undefined;
   }
@@ -89,7 +89,10 @@ export class ClusterAccess {
     });
   }
 
-  /** Everything that was stored before this call, and this node's files and flags. @throws VarveError TIMEOUT */
+  /**
+   * Lists the users, rules, virtual hosts and policies that were stored before this call, and those of this node's files and flags.
+   * @throws VarveError TIMEOUT
+   */
   async describe(): Promise<AccessDescription> {
     await this.#catchUp();
     const { security } = this.#parts;
@@ -143,7 +146,7 @@ export class ClusterAccess {
     return this.#parts.security.grants.policyFor(vhost, name, target);
   }
 
-  /** @param names of the client that asks; undefined: one that no stored rule binds @internal */
+  /** @param names the principal names of the requesting client; undefined for a client that no stored rule applies to @internal */
   async store(wanted: readonly StoredChange[], names: readonly string[] | undefined): Promise<void> {
     const { cluster, onEvent } = this.#parts;
     await checkPatterns(wanted);
@@ -157,7 +160,7 @@ export class ClusterAccess {
     await Promise.all([this.#catchUp(), this.#spread()]);
   }
 
-  /** The controller's state may have changed. @internal */
+  /** Called when the controller's state may have changed. @internal */
   look(): void {
     const { controller, security } = this.#parts;
     const state = this.#state;
@@ -269,7 +272,7 @@ export class ClusterAccess {
   }
 }
 
-/** A change for the log, without secrets. */
+/** Describes an access change for the node's event log, without secrets. */
 function told(change: StoredChange): NodeEvent['details'] {
   const { type, secrets, credential, ...rest } = change as StoredChange & { secrets?: unknown; credential?: unknown };
   const setsPassword = (secrets ?? credential) !== undefined;

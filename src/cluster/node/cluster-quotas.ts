@@ -46,7 +46,7 @@ export class ClusterQuotas {
     checkQuotaChanges([change]);
   }
 
-  /** As this node knows it now. A restore replaces the object. @internal */
+  /** The quotas as this node knows them now. Restoring a snapshot replaces the object. @internal */
   get state(): Quotas {
     return this.#controller.state.quotas;
   }

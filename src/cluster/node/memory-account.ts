@@ -13,7 +13,7 @@ import type { Cluster } from '../partition/cluster.js';
 import type { MemoryUsage } from '../status.js';
 
 export const MEMORY_CHANNEL = 'varve-memory';
-/** Fractions of the limit. The room above the alarm is for commands under way, and for consuming. */
+/** The memory alarm's thresholds, as fractions of the limit. The room above the alarm is for commands in flight, and for consuming. */
 const ALARM = { from: 0.8, until: 0.75 };
 const SAMPLE_MS = 100;
 /** A report that is not repeated for this long no longer counts, so a frozen node blocks nobody. */
@@ -54,7 +54,10 @@ export class MemoryAccount {
     return this.#options.limitBytes();
   }
 
-  /** While any node of the cluster is near its limit: which one, and what holds its memory. Stored state must then not grow. */
+  /**
+   * Describes the memory alarm while any node of the cluster is near its limit: which node, and what holds its memory. Stored state must
+   * then not grow.
+   */
   get alarm(): string | undefined {
     return this.#worst?.alarm;
   }
@@ -104,7 +107,7 @@ export class MemoryAccount {
     channel.serve((report, from) => this.#note(from, report));
   }
 
-  /** @param now by the monotonic clock @internal */
+  /** @param now the monotonic time @internal */
   tick(now: number): void {
     if (now - this.#sampledAt < SAMPLE_MS) return;
     this.#sampledAt = now;

@@ -33,7 +33,7 @@ export interface LoadActivity {
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | null;
 }
 
-/** The kinds that need no broker. */
+/** The kinds of activity that the node reports itself, without a broker. */
 export interface OwnActivity {
   load: LoadActivity;
   leaders: LeaderActivity;
@@ -64,7 +64,7 @@ export class NodeActivity {
     return () => void this.#sources.delete(source);
   }
 
-  /** Call it once the session has set `onClose`. Clients in the node's own process are not listed. */
+  /** Lists a client's connection. Call it once the session has set `onClose`. Clients in the node's own process are not listed. */
   addClient(connection: Connection, certificate: PeerCertificate | undefined): void {
     if (!/:\d+$/.test(connection.remote)) return;
     const user = certificate?.names.join(', ') || null;

@@ -3,7 +3,7 @@ import type { Environment } from '../../environment.js';
 import type { NodeEvent } from '../../node-event.js';
 import type { Replica } from '../replica/replica.js';
 
-/** A full follower refuses every append that its leader repeats. */
+/** The minimum interval between equal warnings, since a follower with a full disk refuses every append that its leader repeats. */
 const REPEATED_WARNING_MS = 1000;
 
 export class NodeEvents {

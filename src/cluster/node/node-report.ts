@@ -152,9 +152,9 @@ export interface NodeFigures
 interface PartitionFigures {
   readonly total: number;
   readonly led: number;
-  /** Led here, and not all voters are following. */
+  /** Partitions led by this node in which not all voters are following. */
   readonly underReplicated: number;
-  /** No leader is known here. */
+  /** Partitions for which this node knows no leader. */
   readonly offline: number;
   /** Offline partitions that have only just lost their leader. */
   readonly electing: number;
@@ -162,7 +162,7 @@ interface PartitionFigures {
   readonly damaged: number;
   /** Replicas that have left replication. */
   readonly stopped: number;
-  /** Abstains until it has all of a leader's log again. */
+  /** Replicas that abstain from voting until they have all of a leader's log again. */
   readonly abstaining: number;
   /** The most uncommitted records in any log led here. */
   readonly uncommittedMax: number;

@@ -22,7 +22,7 @@ export interface NodeRuntime {
   readonly storage: NodeStorage;
   /** Creates a replica's Raft core. The simulator uses this to observe it. */
   readonly createCore: (options: RaftOptions, log: Log) => Raft;
-  /** The codecs for topics' compression. The simulator's use no threads. */
+  /** The codecs for topics' compression. The simulator's codecs use no threads. */
   readonly codecFor: typeof codecFor;
   /** The highest supported feature level. Tests change it to imitate other releases. */
   readonly featureLevel: number;

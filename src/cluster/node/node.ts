@@ -66,7 +66,7 @@ import { inOrder, statusPage } from './status-page.js';
 // Declared here because the lower layers cannot name this class.
 declare module '../machine-factories.js' {
   interface MachineContext {
-    /** The node that runs it, for its effects. The state must not depend on it. */
+    /** The node that runs the state machine, for its side effects. The state must not depend on the node. */
     readonly node: Node;
   }
 }
@@ -97,7 +97,7 @@ export class Node {
   readonly #load: ReturnType<NodeRuntime['createLoad']>;
   readonly #startedAt: number;
   #listener: Listener | undefined;
-  /** Undefined only while the node starts. */
+  /** The broker API's cluster; undefined only while the node starts. */
   #cluster: Cluster | undefined;
   #access: ClusterAccess | undefined;
   #quotas: ClusterQuotas | undefined;
@@ -140,7 +140,7 @@ export class Node {
     store.producerMemory.memoryLimitBytes = limitBytes;
     this.memory.track('producers', () => store.producerMemory.bytes);
     this.addMetrics(() => this.memory.metrics());
-    // A warning, since consumers must still connect to end the alarm.
+    // The memory alarm is only a readiness warning, since consumers must still connect to end it.
     this.#readiness.add(() => ({
       warnings: this.memory.alarm === undefined ? [] : [`memory alarm: ${this.memory.alarm}`],
     }));
@@ -341,7 +341,7 @@ export class Node {
     return this.#activity.add(source);
   }
 
-  /** From the sources of `addMetrics`. @internal */
+  /** The metrics from the sources of `addMetrics`. @internal */
   async addedMetrics(): Promise<Metric[]> {
     return (await Promise.all([...this.#metricSources].map((source) => source()))).flat();
   }

@@ -39,10 +39,10 @@ export interface PeersParts {
   readonly balance: LeaderBalance;
   readonly slowDisk: SlowDisk;
   readonly care: LogCare;
-  /** `founding` and `plane` are available once the links are started. */
+  /** `founding` (the initial voters) and `plane` (the control plane) are available once the links are started. */
   founding(): Founding;
   plane(): ControlPlane;
-  /** A control connection has begun or ended. */
+  /** Called when a control connection has begun or ended. */
   onLinks(): void;
   /** Whether the node has left replication. Peers are told of a failed disk. */
   isOut(): boolean;

@@ -13,7 +13,7 @@ export const PROBE_MS = 50;
 
 export type LoadFigures = Pick<NodeStatus, 'pid' | 'memory' | 'cpu' | 'eventLoopDelay' | 'garbageCollection'>;
 
-/** One for each node that runs on this heap. */
+/** The load monitors of all nodes that run on this heap. */
 const running = new Set<ProcessLoad>();
 
 export class ProcessLoad {
@@ -40,7 +40,7 @@ export class ProcessLoad {
     this.#collections.disconnect();
   }
 
-  /** The event loop's figures are since the last call. */
+  /** Returns the process's resource usage. The event-loop figures cover the time since the last call. */
   take(): LoadFigures {
     const { heapUsed, external, rss } = process.memoryUsage();
     const { user, system } = process.cpuUsage();
@@ -67,7 +67,10 @@ export class ProcessLoad {
   }
 }
 
-/** In milliseconds. The histogram holds the time between two probes, the period included. NaN: none yet. */
+/**
+ * Converts a probe interval to the event-loop delay in milliseconds. The histogram holds the time between two probes, including the
+ * period. NaN if there is no sample yet.
+ */
 export function lateness(nanoseconds: number): number {
   return Number.isFinite(nanoseconds) ? Math.max(0, nanoseconds / 1e6 - PROBE_MS) : 0;
 }

@@ -14,18 +14,18 @@ import type { Replica } from '../replica/replica.js';
 
 /** The result of a readiness check, as sentences for an operator. */
 export interface Readiness {
-  /** Why the node cannot serve. Any makes `/readyz` answer 503. */
+  /** Why the node cannot serve. Any reason makes `/readyz` answer 503. */
   readonly reasons?: readonly string[];
   /** What needs attention, although clients should still come to this node. */
   readonly warnings?: readonly string[];
 }
 
-/** See `Node.addReadinessCheck`. */
+/** A callback that reports a broker's readiness: see `Node.addReadinessCheck`. */
 export type ReadinessCheck = () => Readiness;
 
 /** The time allowed for an election, in election timeouts: it begins within two, and a split vote takes two more. */
 const ELECTION_GRACE = 5;
-/** A node that has just started has yet to open and advertise its listeners. */
+/** The time that a newly started node gets to open and advertise its listeners. */
 const LISTENER_GRACE_MS = 5000;
 /** Kafka's clients must reach each partition's leader, so a node without the listener also fails the other nodes' clients. */
 const NEEDED_ON_ALL_NODES = 'kafka';

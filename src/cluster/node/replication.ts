@@ -42,7 +42,7 @@ export interface ReplicationParts {
   readonly events: NodeEvents;
   isClosing(): boolean;
   onTick(now: number): void;
-  /** A peer has connected or disconnected. */
+  /** Called when a peer has connected or disconnected. */
   onLinks(): void;
   onFatal(error: unknown): void;
 }
@@ -59,7 +59,7 @@ export class Replication {
   readonly clock: GroupClock;
   readonly care: LogCare;
   readonly peers: Peers;
-  /** `open` sets these two. */
+  /** `open` sets `founding` and `plane`. */
   founding!: Founding;
   plane!: ControlPlane;
   diskFailure: VarveError | undefined;

@@ -21,7 +21,7 @@ export function inOrder<R extends Described>(replicas: readonly R[]): R[] {
     .sort(({ log: a }, { log: b }) => compare(a.topic, a.partition, b.topic, b.partition));
 }
 
-/** @param from where the page begins; undefined: with the first partition */
+/** @param from where the page begins; undefined for the first partition */
 export function statusPage(
   own: Omit<NodeStatus, 'partitions'>,
   replicas: readonly Described[],

@@ -9,7 +9,7 @@ import type { AppendOptions, EndTransactionOptions, ReadLimits, WaitOptions } fr
 
 export const DEFAULT_TIMEOUT_MS = 30_000;
 const DEFAULT_MAX_BYTES = 1024 * 1024;
-/** Longer timers fire at once. */
+/** The longest timeout, since Node.js fires longer timers at once. */
 const MAX_MS = 0x7fff_ffff;
 
 export const LIMIT_NAMES = ['maxBytes', 'isolation', 'fromFollower'];
@@ -40,7 +40,7 @@ export function appendArguments(
   return { bytes: asBuffer(batches), acks: acks === 'all' ? -1 : acks, timeoutMs: timeoutOf(options) };
 }
 
-/** @returns its timeout */
+/** @returns the marker's timeout */
 export function checkMarker(marker: EndTransactionOptions): number {
   checkOptionNames(marker, MARKER_NAMES);
   checkInteger('producerId', marker.producerId, 0);

@@ -14,7 +14,7 @@ type Unset = 'machine' | 'localRetentionMs' | 'localRetentionBytes';
 /** A node of the cluster. */
 export interface NodeView {
   readonly id: number;
-  /** Empty: not known. */
+  /** The node's rack; empty if unknown. */
   readonly rack: string;
   /** True for this node and for those connected to it. */
   readonly isUp: boolean;
@@ -25,7 +25,7 @@ export interface NodeView {
 /** A topic at one moment. A change makes a new object, so it can be the key of a cache. */
 export interface TopicView {
   readonly name: string;
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   /**
    * The topic belongs to the queue engine or to a coordinator, and nobody can delete or reconfigure it:
@@ -43,9 +43,9 @@ export interface TopicView {
 export interface Reassignment {
   readonly topic: string;
   readonly index: number;
-  /** The replicas before it began. */
+  /** The replicas before the reassignment began. */
   readonly from: readonly number[];
-  /** The replicas when it has ended. The same as `from` while a cancelled one is being undone. */
+  /** The replicas when the reassignment has ended. The same as `from` while a cancelled one is being undone. */
   readonly to: readonly number[];
 }
 
@@ -55,14 +55,17 @@ export interface QuorumView {
   readonly epoch: number;
   /** The high watermark, as this node knows it. */
   readonly highWatermark: number;
-  /** `logEnd` is known on the controller only, and −1 elsewhere. */
+  /** The members of the controller's Raft group. `logEnd` is known on its leader only, and −1 elsewhere. */
   readonly members: readonly { readonly id: number; readonly isVoter: boolean; readonly logEnd: number }[];
 }
 
-/** Always shows the latest state that this node has. That may be a moment old: `node.cluster.sync()` catches up. */
+/**
+ * A node's view of the cluster, which always shows the latest state that the node has. That may be a moment old: `node.cluster.sync()`
+ * catches up.
+ */
 export interface ClusterView {
   readonly clusterId: string;
-  /** This node. */
+  /** This node's id. */
   readonly nodeId: number;
   /** The node that leads the controller's log; 0: none. */
   readonly controller: number;
@@ -162,7 +165,7 @@ export class LiveClusterView implements ClusterView {
     return topic && this.#viewOf(topic);
   }
 
-  /** @param topicId of the topic whose leaders or replicas have changed; undefined: of any */
+  /** @param topicId the topic whose leaders or replicas have changed; undefined if any may have */
   invalidate(topicId: string | undefined): void {
     if (topicId === undefined) this.#topics = new WeakMap();
     const topic = topicId === undefined ? undefined : this.#plane.topicOf(topicId);

@@ -49,7 +49,7 @@ export interface ClusterParts
   readonly codecFor: Compressor['codecFor'];
 }
 
-/** Every call that is retried here is idempotent. CLOSED may come from another node. */
+/** The error codes that are retried, which is safe because every retried call is idempotent. CLOSED may come from another node. */
 const RETRIED: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'CONNECTION_LOST',
@@ -58,7 +58,7 @@ const RETRIED: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'CLOSED',
 ]);
-/** Twice the time after which a Kafka consumer asks the leader again where to read. */
+/** How long a leader expects follower reads: twice the time after which a Kafka consumer asks the leader again where to read. */
 const FOLLOWER_READS_MS = 600_000;
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 250;
@@ -74,7 +74,7 @@ export class Cluster {
   readonly #view: LiveClusterView;
   readonly #forwarder: Forwarder;
   readonly #watchers = new Watchers();
-  /** Keyed by a partition's watchers, which live as long as its topic. */
+  /** The local partition handles, keyed by a partition's watchers, which live as long as its topic. */
   readonly #local = new WeakMap<Watchers, LocalPartition>();
   readonly #forwarded = new WeakMap<LocalPartition, ForwardedPartition>();
   readonly #closing = new AbortController();
@@ -96,7 +96,7 @@ export class Cluster {
     };
     this.#view = new LiveClusterView(parts.options, plane);
     this.#forwarder = new Forwarder({ ...parts, nodes: () => plane.nodes });
-    // Each call that waits to retry adds a listener.
+    // Lift the listener limit, since each call that waits to retry adds one.
     setMaxListeners(0, this.#closing.signal);
   }
 
@@ -298,7 +298,7 @@ export class Cluster {
     });
   }
 
-  /** Gives the controller a command that can be repeated. @internal */
+  /** Submits an idempotent command to the controller. @internal */
   async submit(command: ControllerCommand): Promise<void> {
     await this.#retry('the controller', {}, () => this.#plane.controller.submit(command));
   }
@@ -340,19 +340,19 @@ export class Cluster {
     return whenOpened({ ...this.#host, self: this.#self, plane: this.#plane }, command);
   }
 
-  /** A partition's leader or replicas have changed. @internal */
+  /** Called when a partition's leader or replicas have changed. @internal */
   partitionChanged(topicId: string, index: number): void {
     this.#view.invalidate(topicId);
     this.#host.partitions.watchers.notify(topicId, index);
     this.#watchers.notify();
   }
 
-  /** Topics or nodes have changed in the controller's state. @internal */
+  /** Called when topics or nodes have changed in the controller's state. @internal */
   stateChanged(): void {
     this.#watchers.notify();
   }
 
-  /** A connection to a peer has begun or ended, which may concern any partition. @internal */
+  /** Called when a connection to a peer has begun or ended, which may concern any partition. @internal */
   linksChanged(): void {
     this.#forwarder.dropDisconnected();
     this.#view.invalidate(undefined);

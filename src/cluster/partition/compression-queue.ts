@@ -1,6 +1,7 @@
 /**
- * The writes of one partition that wait, on its leader, for a batch to get the topic's codec. While any wait, all later ones join
- * them, transaction markers too. So they reach the log in call order, and the log judges sequences and conditions as always.
+ * The writes of one partition that wait, on its leader, for a batch to be recompressed with the topic's codec. While any write waits, all
+ * later ones queue behind it, including transaction markers. So they reach the log in call order, and the log checks sequences and
+ * conditions as usual.
  *
  * A waiting write is not in the log and is not acknowledged. If the leadership ends meanwhile, it is refused with NOT_LEADER.
  */
@@ -15,11 +16,14 @@ import type { Marker } from '../replica/partition-leader.js';
 import type { ProduceRequest } from '../replica/produce-request.js';
 
 const MIB = 2 ** 20;
-/** Waiting bytes from which producers are held back. Those that write on are refused at `refused`, which is for the node. */
+/**
+ * Limits on the bytes that wait for compression. Producers are throttled at the partition's or the node's limit, and those that keep
+ * writing are refused when the node's total reaches `refused`.
+ */
 const WAITING_BYTES = { partition: 4 * MIB, node: 32 * MIB, refused: 128 * MIB };
 /** The fixed cost of a waiting write, added to its size. */
 const WRITE_BYTES = 1024;
-/** Partitions that compress at one time. The thread pool also serves file calls and logins. */
+/** How many partitions compress at one time. The thread pool also serves file calls and logins. */
 const PARALLEL_GROUPS = 2;
 /** Writes are compressed in groups, since each trip to the thread pool takes a turn of the event loop. */
 const GROUP = { writes: 32, bytes: MIB, inflatedBytes: DEFAULT_DECOMPRESSION_LIMITS.maxBytes };
@@ -27,16 +31,16 @@ const GROUP = { writes: 32, bytes: MIB, inflatedBytes: DEFAULT_DECOMPRESSION_LIM
 export interface QueuedWrite {
   readonly request: ProduceRequest;
   readonly part: number;
-  /** The queue's own copy; empty for a marker. */
+  /** The queue's own copy of the batches; empty for a transaction marker. */
   readonly batches: Buffer;
   readonly marker?: Marker;
-  /** Undefined: the batches stay as they are. */
+  /** How to recompress the batches; undefined if they stay as they are. */
   readonly recompression?: Recompression | undefined;
-  /** Appends the outcome or refuses the write. Must not throw. */
+  /** Appends the recompressed batches, or refuses the write with the error. Must not throw. */
   complete(outcome: Buffer | Error): void;
 }
 
-/** What the queues of a node share. */
+/** The state that the compression queues of a node share. */
 export class Compressor {
   readonly environment: Environment;
   readonly codecFor: (compression: Compression) => Codec;
@@ -49,7 +53,7 @@ export class Compressor {
     this.codecFor = codecFor;
   }
 
-  /** Runs jobs in the order of asking, so partitions take turns. */
+  /** Runs jobs first come, first served, so that partitions take turns. */
   async run(job: () => Promise<void>): Promise<void> {
     if (this.#running < PARALLEL_GROUPS) this.#running++;
     else await new Promise<void>((resolve) => this.#next.push(resolve));
@@ -103,8 +107,8 @@ export class CompressionQueue {
   }
 
   /**
-   * A producer's state after the markers that wait here. A write that is checked against an open transaction must not end up
-   * behind its marker, where it would open one that nobody ends.
+   * A producer's state after the transaction markers that wait in this queue. A write that is checked against an open transaction must
+   * not end up after its marker, where it would open a transaction that nobody ends.
    */
   afterMarkers(producerId: number, stored: ProducerDescription | undefined): ProducerDescription | undefined {
     let state = stored;

@@ -17,7 +17,7 @@ const MAX_HEADERS = 16_384;
 export interface DecodedPage {
   /** The records, with at most 16,384 headers each. */
   readonly records: readonly Record[];
-  /** Where to continue. */
+  /** The offset at which to continue reading. */
   readonly nextOffset: number;
   /** The approximate memory that the records take. */
   readonly bytes: number;
@@ -26,7 +26,7 @@ export interface DecodedPage {
 }
 
 /**
- * As `decodeRead`, but stops after the record with which the page takes `maxBytes`, or the batch with which it has scanned as much.
+ * Like `decodeRead`, but stops after the record with which the page reaches `maxBytes`, or the batch with which it has scanned as much.
  * @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC, BATCH_TOO_LARGE
  */
 export function decodePage(read: PartitionRead, maxBytes: number): DecodedPage {
@@ -45,7 +45,7 @@ export function decodePage(read: PartitionRead, maxBytes: number): DecodedPage {
       page.nextOffset = offset;
       return false;
     }
-    // A view would keep the whole inflated batch alive.
+    // Copy the record, since a view would keep the whole inflated batch alive.
     const shift = isInflated && bytes.length > maxBytes ? keyAt : 0;
     const own = shift > 0 ? Buffer.from(bytes.subarray(keyAt, to)) : bytes;
     const headerCount = Math.min(count, MAX_HEADERS);

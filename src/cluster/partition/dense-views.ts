@@ -18,7 +18,7 @@ import {
 import { FrameMemory, SMALLEST_BYTES } from '../../rpc/frame-memory.js';
 import type { PartitionRead } from './types.js';
 
-/** Smaller batches are copied. */
+/** Batches smaller than this are copied. */
 const COPY_BELOW_BYTES = 64 * 1024;
 /** A read whose offsets need no change is copied only if gaps cut it into more pieces than this. */
 const MAX_UNCOPIED_RUNS = 64;
@@ -34,7 +34,7 @@ interface Run {
   readonly start: number;
   readonly end: number;
   readonly restEnd: number;
-  /** How many hidden batches precede it in the log. */
+  /** How many hidden control batches precede this run in the log. */
   readonly hidden: number;
 }
 

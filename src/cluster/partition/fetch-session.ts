@@ -1,8 +1,8 @@
 /**
- * The one long poll, for `Partition.read`, the native protocol and brokers.
+ * The long poll that `Partition.read`, the native protocol and brokers all use.
  *
- * A session watches its partitions and keeps the set of those that have changed, so a round costs as much as the partitions that
- * have changed, however many are idle. Nothing polls: a wait ends by a change or at its deadline.
+ * A session watches its partitions and keeps the set of those that have changed, so a round costs as much as the partitions that have
+ * changed, however many are idle. Nothing polls: a wait ends by a change or at its deadline.
  */
 import { abortable } from '../../abort.js';
 import type { Environment, Timer } from '../../environment.js';
@@ -55,15 +55,15 @@ export class FetchSession<Key = unknown> {
     this.#environment = environment;
   }
 
-  /** The number of keys. */
+  /** The number of positions in the session. */
   get size(): number {
     return this.#entries.size;
   }
 
   /**
    * Adds a position to read from, or replaces the one with this key. Positions do not advance by themselves.
-   * @param key anything that identifies it in results
-   * @param partition not one that forwards
+   * @param key any value that identifies the position in results
+   * @param partition a handle without the `forward` option
    * @throws VarveError INVALID_ARGUMENT
    */
   set(key: Key, partition: Partition, offset: number, limits: ReadLimits = {}): void {
@@ -124,11 +124,10 @@ export class FetchSession<Key = unknown> {
   }
 
   /**
-   * Reads, without waiting for new records. There is a result for each key that has batches or an error, or whose position or
-   * watermarks may have changed since its last result. Keys that do not fit into `maxBytes` are left out, and are the first next
-   * time.
-   * @param maxBytes of all results together; the first batch is returned even if it is larger
-   * @param onRead told the size of each read at once, before other sessions that were woken together read too
+   * Reads, without waiting for new records. There is a result for each key that has batches or an error, or whose position or watermarks
+   * may have changed since its last result. Keys that do not fit into `maxBytes` are left out, and come first next time.
+   * @param maxBytes the limit for all results together; the first batch is returned even if it is larger
+   * @param onRead called with the size of each read at once, before other sessions that were woken together read too
    */
   async read(maxBytes = Number.MAX_SAFE_INTEGER, onRead?: (bytes: number) => void): Promise<FetchResult<Key>[]> {
     let left = checkInteger('maxBytes', maxBytes, 0);

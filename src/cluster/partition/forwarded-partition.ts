@@ -100,7 +100,7 @@ export class ForwardedPartition implements Partition {
     return this.#local.sizeBytes;
   }
 
-  /** Another node leads. Without a known leader, the local replica gives the error. */
+  /** Whether another node is the leader. Without a known leader, the local replica gives the error. */
   get isRemote(): boolean {
     const { leader } = this;
     return leader !== 0 && leader !== this.#self && !this.isDeleted;
@@ -115,7 +115,7 @@ export class ForwardedPartition implements Partition {
       this.#local.host.requireLevel(CONDITIONAL_APPEND_LEVEL);
       part.push(options.expectedOffset);
     }
-    // With acks 0, a refusal would close the connection that other calls share.
+    // Acks 0 is forwarded as acks 1, since with acks 0 a refusal would close the connection that other calls share.
     const request: ProduceHeader = [acks || 1, timeoutMs, [part]];
     const { header } = await this.request(FrameType.Produce, request, timeoutMs, bytes);
     const [code, message, baseOffset, logStart] = (header as ProduceReplyHeader)[0][0]!;

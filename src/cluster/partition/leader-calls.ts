@@ -21,7 +21,7 @@ interface Call {
 export class LeaderCalls {
   readonly #partition: Pick<LocalPartition, 'name' | 'leader' | 'watch'>;
   readonly #environment: Environment;
-  /** Oldest first. */
+  /** The unanswered calls, oldest first. */
   readonly #calls = new Set<Call>();
   #unwatch: (() => void) | undefined;
   #grace: Timer | undefined;

@@ -63,9 +63,9 @@ export interface PartitionHost {
   requireLevel(level: number): void;
   /** Aborted, with CLOSED, when the node stops. */
   readonly closing: AbortSignal;
-  /** The disk has failed: nothing is led here any more, but what is committed can be read. */
+  /** Whether the disk has failed. This node then leads nothing, but committed records can be read. */
   hasDiskFailed(): boolean;
-  /** A broken invariant: the node must stop. */
+  /** Called on a broken invariant, after which the node must stop. */
   onFatal(error: unknown): void;
 }
 
@@ -85,7 +85,7 @@ export class LocalPartition implements Partition, FetchSource {
   readonly topicId: string;
   readonly watchers: Watchers;
   readonly host: PartitionHost;
-  /** Created for the first batch that needs another codec. */
+  /** The compression queue, created for the first batch that needs another codec. */
   #queue: CompressionQueue | undefined;
 
   constructor(host: PartitionHost, topic: string, topicId: string, index: number) {
@@ -181,10 +181,10 @@ export class LocalPartition implements Partition, FetchSource {
   }
 
   /**
-   * `append` without a promise, for one part of a request to many partitions.
-   * @param epoch the only leader epoch in which it may be appended
-   * @param onLateRefusal called if it is refused after waiting for compression
-   * @returns why it was refused at once, if it was; the part is settled in any case
+   * Like `append` without a promise, for one part of a request to many partitions.
+   * @param epoch the only leader epoch in which the part may be appended
+   * @param onLateRefusal called if the part is refused after waiting for compression
+   * @returns why the part was refused at once, if it was; it is settled in any case
    */
   produce(
     request: ProduceRequest,
@@ -203,7 +203,7 @@ export class LocalPartition implements Partition, FetchSource {
       if (!isLeader || (!changes && this.#queue?.isEmpty !== false))
         return replica.produce(request, part, body, start, end, expectedOffset);
 
-      // A connection reuses the memory of its frames.
+      // Copy the batches, since a connection reuses the memory of its frames.
       const batches = Buffer.from(body.subarray(start, end));
       const complete = (outcome: Buffer | Error): void => {
         const refusal = this.#write(request, part, term, (leader) => {
@@ -335,7 +335,8 @@ export class LocalPartition implements Partition, FetchSource {
     const found = await log.offsetForTimestamp(at).catch((error: unknown) => {
       throw replica.readFailure(error);
     });
-    // Records that have left the disk meanwhile may have escaped both searches, and offsets below the log cannot be translated.
+    // Records that have moved to the object store meanwhile may have escaped both searches, and offsets below the local log cannot be
+    // translated.
     const moved = replica.remote && (await searchRemote(replica, objectCache, at, searched));
     if (moved !== undefined) return moved;
     if (found === undefined || found.offset >= limitOf(replica, isolation)) return undefined;

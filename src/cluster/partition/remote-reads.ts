@@ -12,7 +12,7 @@ import type { BatchSource } from './dense-views.js';
 export interface RemotePosition {
   readonly reader: RemoteReader;
   readonly block: RemoteBlock;
-  /** Raw. */
+  /** The raw offset, in which hidden control batches count. */
   readonly from: number;
 }
 
@@ -21,18 +21,18 @@ export function isRemote({ log, remote }: Replica, offset: number): boolean {
   return remote !== undefined && offset >= remote.denseStart && offset < log.hidden.toDense(log.start);
 }
 
-/** Undefined if the whole partition is local. */
+/** The reader of a partition's remote log; undefined if the whole partition is local. */
 export function remoteReaderOf({ log, remote }: Replica, cache: ObjectCache): RemoteReader | undefined {
   return remote === undefined || remote.start >= log.start ? undefined : new RemoteReader(cache, log, remote);
 }
 
-/** The loads whose end a partition's watchers will be told of. */
+/** The object store loads whose completion is reported to a partition's watchers. */
 const watched = new WeakSet<Promise<void>>();
 
 /**
- * Starts to load what is not cached, and notifies the replica's watchers afterwards.
- * @param skipsGaps passes over the end of a block that has no records for consumers
- * @returns a number: the read continues at this dense offset of the local log
+ * Finds where a read begins in the remote log. It starts to load what is not cached, and notifies the replica's watchers afterwards.
+ * @param skipsGaps whether to pass over the end of a block that has no records for consumers
+ * @returns a number if the read continues at that dense offset of the local log
  */
 export function remotePosition(
   replica: Replica,
@@ -85,7 +85,7 @@ export async function readRemoteBatches(
 
 /**
  * The first record at or after a timestamp, among those that only the object store has.
- * @param from raw; the records below it have been searched
+ * @param from a raw offset; the records below it have been searched
  */
 export async function searchRemote(
   replica: Replica,
@@ -97,6 +97,6 @@ export async function searchRemote(
   if (reader === undefined || from >= replica.log.start) return undefined;
   const found = await reader.offsetForTimestamp(timestamp, Math.max(from, reader.remote.start), replica.log.start);
   if (found === undefined || found.offset >= replica.firstOffset) return found;
-  // It was deleted during the search.
+  // The record was deleted during the search, so search again.
   return searchRemote(replica, cache, timestamp, from);
 }

@@ -61,7 +61,7 @@ export function availableBytes(replica: Replica, request: ReadRequest, enough: n
   return nextOffset < limit || bytes >= maxBytes ? Number.POSITIVE_INFINITY : bytes;
 }
 
-/** Loads what a read will look at, off the event loop. Undefined: it is in memory. A failure shows at the read itself. */
+/** Loads the data that a read needs, off the event loop. Returns undefined if it is in memory already. A failure shows at the read itself. */
 export function warm(replica: Replica, { offset, maxBytes }: ReadRequest): Promise<void> | undefined {
   const { log } = replica;
   if (isRemote(replica, offset)) return undefined;
@@ -143,7 +143,7 @@ function readBatches(
   if (batches.views.length > 0) return { stored, to, batches };
   const offset = hidden.toDense(from);
   if (hidden.toDense(to) <= offset) return { stored, to, batches };
-  // The range is only a gap. An empty batch moves the consumer past it.
+  // The range has no records for consumers. An empty batch moves the consumer past it.
   const last = Math.min(hidden.toDense(to) - 1, offset + MAX_LAST_OFFSET_DELTA);
   return { stored, to, batches: { views: [encodeEmptyBatch(offset, last, source.epochAt(to - 1))] } };
 }
@@ -182,7 +182,7 @@ function viewsOf(source: BatchSource, from: number, maxBytes: number, isolation:
   return source.viewsFrom(from, maxBytes, isolation === 'read_committed' ? 'stable' : 'committed');
 }
 
-/** Also true at a corrupted header, which is for the reader to report. */
+/** Whether the batches hold any record. Also true at a corrupted header, which is for the reader to report. */
 function hasRecords({ hidden }: BatchSource, views: readonly Buffer[], skipsGaps: boolean): boolean {
   for (const view of views) {
     for (let at = 0; at < view.length; at += batchSizeAt(view, at)) {

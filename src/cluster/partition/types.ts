@@ -14,7 +14,10 @@ export interface PartitionOptions {
 
 /** Options of `Partition.append`. */
 export interface AppendOptions {
-  /** 'all' (default): committed, and on `minInSyncReplicas` replicas. 1: stored on the leader. 0: accepted by the leader. */
+  /**
+   * When the append is acknowledged. 'all' (default): once committed, and on `minInSyncReplicas` replicas. 1: once stored on the leader.
+   * 0: once accepted by the leader.
+   */
   readonly acks?: 0 | 1 | 'all';
   /** After this long the call fails with OUTCOME_UNKNOWN. Default 30,000 ms. */
   readonly timeoutMs?: number;
@@ -38,7 +41,7 @@ export interface AppendResult {
 export interface EndTransactionOptions {
   /** The producer whose transaction ends. */
   readonly producerId: number;
-  /** An epoch higher than the producer's current one fences the producer. */
+  /** The producer's epoch. One that is higher than its current epoch fences the producer. */
   readonly producerEpoch: number;
   /** The leader epoch of the coordinator that decided. A marker from an older one is refused. */
   readonly coordinatorEpoch: number;
@@ -50,7 +53,7 @@ export interface EndTransactionOptions {
 
 /** What to read of one partition. */
 export interface ReadLimits {
-  /** At least one whole batch is returned, even if it is larger. Default 1 MiB. */
+  /** The size limit of the read. At least one whole batch is returned, even if it is larger. Default 1 MiB. */
   readonly maxBytes?: number;
   /** 'read_committed' stops at the last stable offset and lists aborted transactions. Default 'read_uncommitted'. */
   readonly isolation?: Isolation;
@@ -79,18 +82,18 @@ export interface PartitionRead {
   /** The offset that was asked for. The first batch may begin below it. */
   readonly offset: number;
   /**
-   * Together they are whole, consecutive batches, ready for a gathered write; one view may end inside a batch. Most are views of
-   * the mapped log: they stay valid while they are held, and must never be written to.
+   * Buffers that together hold whole, consecutive batches, ready for a gathered write; one buffer may end inside a batch. Most are views
+   * of the mapped log: they stay valid while they are held, and must never be written to.
    */
   readonly views: readonly Buffer[];
   /**
-   * Present if some views are copies. Calling it lets later reads overwrite them, which makes reading small batches several times
-   * cheaper: do so once the socket has taken them. Otherwise the garbage collector frees them.
+   * Releases the views that are copies; absent if there are none. Later reads may then overwrite them, which makes reading small batches
+   * several times cheaper, so call it once the socket has taken them. Otherwise the garbage collector frees them.
    */
   readonly release?: () => void;
   /** Total length of the views. */
   readonly bytes: number;
-  /** Where to continue. */
+  /** The offset at which to continue reading. */
   readonly nextOffset: number;
   readonly highWatermark: number;
   readonly lastStableOffset: number;
@@ -120,9 +123,9 @@ export interface PartitionOffset {
 export interface Partition {
   readonly topic: string;
   readonly index: number;
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
-  /** The node that leads, as far as this node knows; 0: none. */
+  /** The leader's node id, as far as this node knows; 0 if there is none. */
   readonly leader: number;
   /** The leader epoch. It grows with every election. */
   readonly epoch: number;

@@ -20,7 +20,7 @@ const handles = new WeakMap<Partition, Partition>();
 
 /**
  * The same partition without Raft's control batches: docs/reference/broker-api.md, "Dense offsets". The handle is cached.
- * @param partition not one that forwards
+ * @param partition a handle without the `forward` option
  * @throws VarveError INVALID_ARGUMENT
  */
 export function withoutRaftBatches(partition: Partition): Partition {
@@ -104,7 +104,7 @@ class PartitionWithoutRaftBatches extends LocalPartition {
 const known = new WeakMap<Log, { readonly generation: number; readonly ends: Map<number, number> }>();
 const KNOWN_ENDS = 8;
 
-/** The offset after the last batch below a committed raw offset that is not Raft's. */
+/** The offset after the last batch below a committed raw offset, ignoring Raft's control batches. */
 function endBelow(log: Log, raw: number): number {
   let cache = known.get(log);
   if (cache?.generation !== log.generation) {

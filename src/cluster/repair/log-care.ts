@@ -96,12 +96,12 @@ export class LogCare {
     this.#repairer.add(replica);
   }
 
-  /** A newly connected peer may have the batches that a repair needs. */
+  /** Retries failed repairs, since a newly connected peer may have the batches that they need. */
   peerUp(): void {
     this.#repairer.retry();
   }
 
-  /** Batches that a peer sent have a bad CRC. */
+  /** Tells a peer that batches it sent have a bad CRC. */
   reportBad(link: PeerLink, { log }: Replica, offset: number): void {
     link.reportBad([log.topicId, log.partition, offset]);
   }
@@ -149,7 +149,7 @@ export class LogCare {
   }
 }
 
-/** Undefined while the peer is not connected. */
+/** A peer as a source of repair data; undefined while it is not connected. */
 function peerOf(link: PeerLink): RepairPeer | undefined {
   if (!link.isUp('data')) return undefined;
   return {

@@ -17,7 +17,7 @@ const PAUSE_MAX_MS = 60_000;
 
 export interface RepairerHost {
   readonly environment: Environment;
-  /** 0: no limit. */
+  /** The rate limit for fetching repair data; 0 means no limit. */
   readonly bytesPerSecond: number;
   /** The connected peers. */
   peers(): readonly RepairPeer[];
@@ -78,7 +78,7 @@ export class Repairer {
       await sleep(this.#host.environment, this.#pauseMs, this.#wake.signal).catch(() => {});
       this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MAX_MS);
     }
-    // Cleared synchronously with the last check, so that a later `add` starts a new run.
+    // `#running` is cleared synchronously with the last check, so that a later `add` starts a new run.
     this.#running = undefined;
   }
 

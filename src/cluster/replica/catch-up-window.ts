@@ -7,11 +7,11 @@
  * three messages at a slow disk.
  */
 
-/** One message travels while the peer fsyncs another. */
+/** The smallest window: one message is in transit while the peer fsyncs another. */
 const MIN_MESSAGES = 2;
 /** The window starts again at one message this often, to measure the round trip without a queue of its own. */
 const PROBE_MS = 10_000;
-/** Round trips of single messages whose mean is the baseline. */
+/** The baseline round trip is the mean of this many single messages. */
 const PROBE_MESSAGES = 4;
 /** A message stops counting after this long, so that one replica that no longer answers cannot block the others. */
 const UNANSWERED_MS = 10_000;
@@ -38,7 +38,7 @@ export class CatchUpWindow {
     this.#sentAtMs.push(nowMs);
   }
 
-  /** A message was acknowledged, or given up. */
+  /** Called when a message was acknowledged, or given up. */
   settled(sentMs: number, nowMs: number): void {
     const [inflight, at] = [this.#sentAtMs.length, this.#sentAtMs.indexOf(sentMs)];
     if (at < 0) return;

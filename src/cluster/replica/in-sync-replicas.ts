@@ -10,12 +10,12 @@ import type { NodeId } from '../../raft/types.js';
 /** A follower that is connected and may vote. */
 export interface FollowerProgress {
   readonly id: NodeId;
-  /** The end offset that it has acknowledged. */
+  /** The end offset that the follower has acknowledged. */
   readonly reached: number;
 }
 
 export class InSyncReplicas {
-  /** Ascending. Replaced, never changed. */
+  /** The in-sync node ids in ascending order. The array is replaced, never changed. */
   ids: readonly NodeId[];
   readonly #leader: NodeId;
   readonly #lagMs: number;
@@ -29,7 +29,7 @@ export class InSyncReplicas {
     this.#sample = { end, at: now };
   }
 
-  /** Takes a sample. @param end of the leader's log; default: it has not moved since the last sample */
+  /** Samples the leader's log end. @param end the end of the leader's log; default: it has not moved since the last sample */
   sample(now: number, end = this.#sample.end): void {
     this.#sample = { end, at: now };
   }

@@ -55,7 +55,7 @@ export async function handOver(
   );
 }
 
-/** Neighbouring partitions go to different nodes. */
+/** Chooses the transferee of a leadership, so that neighbouring partitions go to different nodes. */
 function transfereeOf(replica: Replica, attempt: number, mayLead: (id: NodeId) => boolean): NodeId | undefined {
   if (!replica.isLeader) return undefined;
   const { followers, partition } = replica.status();
@@ -78,7 +78,7 @@ const FULL_DISK_FORGOTTEN_MS = 60_000;
 
 const lastHandovers = new WeakMap<Replica, { readonly at: number; readonly attempt: number }>();
 
-/** The replica has refused an append for lack of space. */
+/** Hands over the leadership of a replica that has refused an append for lack of space. */
 export function handOverFromFullDisk(replica: Replica): void {
   const now = replica.host.now();
   const last = lastHandovers.get(replica) ?? { at: Number.NEGATIVE_INFINITY, attempt: 0 };

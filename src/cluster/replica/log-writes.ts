@@ -40,7 +40,7 @@ export function storeWrite(replica: Replica, deletion: ReplicaDeletion, write: L
       try {
         storeReceived(log, message, write.from, replica.name);
       } catch (error) {
-        // The leader sends it again.
+        // A refused append counts as lost, and the leader sends it again.
         if (!(error instanceof VarveError) || (error.code !== 'DISK_FULL' && error.code !== 'OVERLOADED')) throw error;
         host.warn(replica, 'append-refused', error);
         break;

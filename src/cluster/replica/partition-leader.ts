@@ -36,12 +36,12 @@ export interface Marker extends TransactionMarker {
 
 export interface PartitionLeaderParts {
   readonly deletion: ReplicaDeletion;
-  /** The current core, which may be replaced. */
+  /** The current Raft core, which may be replaced. */
   core(): Raft;
   appended(): void;
   /** Wraps actions that call the core or may throw log errors. */
   guard(action: () => void): void;
-  /** Carries out what the core asks for. */
+  /** Carries out what the Raft core asks for. */
   drain(): void;
 }
 
@@ -58,15 +58,15 @@ export class PartitionLeader {
   /** Reads that wait for a majority to confirm the leadership (Raft dissertation §6.4), by id. */
   readonly #reads = new Map<number, Waiter<number>>();
   #lastReadId = 0;
-  /** The core admits one change at a time. */
+  /** The membership change in progress. The Raft core admits one at a time. */
   #change: (Waiter & { readonly wanted: ProposedMembership }) | undefined;
   readonly #transfers: Waiter[] = [];
   #nextRetentionCheck = 0;
-  /** In this leadership the log was found to hold a configuration. */
+  /** Whether the log was found to hold a Raft configuration during this leadership. */
   #isMembershipRecorded = false;
-  /** Undefined while this replica does not lead. */
+  /** The in-sync replicas; undefined while this replica does not lead. */
   #inSync: InSyncReplicas | undefined;
-  /** NEVER while no follower that is in sync lacks anything: an idle partition costs nothing. */
+  /** When to check the in-sync replicas next. NEVER while no in-sync follower lacks anything, so that an idle partition costs nothing. */
   #nextInSyncCheck = NEVER;
 
   constructor(replica: Replica, parts: PartitionLeaderParts) {
@@ -108,7 +108,10 @@ export class PartitionLeader {
     }
   }
 
-  /** The record that has taken an offset can be truncated until it is committed, and then no conditional append would have won. */
+  /**
+   * Refuses a conditional append only once the record that took its offset is committed. Until then that record can be truncated, and no
+   * conditional append would have won.
+   */
   #refuseWhenCommitted(request: ProduceRequest, part: number, { code, message }: VarveError): void {
     const replica = this.#replica;
     const commit = new ProduceRequest(-1, 1, 0, request.deadline, (_, [result]) => {
@@ -152,7 +155,7 @@ export class PartitionLeader {
     } catch (error) {
       if (error instanceof VarveError && error.code === 'DISK_FULL') handOverFromFullDisk(replica);
       if (log.end === before || !(error instanceof VarveError) || error.code !== 'DISK_FAILED') throw error;
-      // Stored, but not journalled: after a restart the bytes may be there or not, so the client must not send them again.
+      // The batches are stored but not journalled. After a restart they may or may not be there, so the client must not send them again.
       throw new VarveError('OUTCOME_UNKNOWN', `${replica.name}: the disk failed during the append`, {
         cause: error,
       });
@@ -163,8 +166,8 @@ export class PartitionLeader {
   }
 
   /**
-   * Appends a control batch that moves the log start of every replica; resolves once it is committed and done here.
-   * @param change of a tiered log's remote log; `offset` is then only the local start
+   * Appends a control batch that moves the log start of every replica; resolves once it is committed and applied here.
+   * @param change a change of a tiered partition's remote log; `offset` is then only the local start
    * @throws VarveError NOT_LEADER, OFFSET_OUT_OF_RANGE
    */
   deleteBefore(offset: number, change?: (latest: RemoteLog | undefined) => RemoteLog): Promise<void> {
@@ -253,7 +256,7 @@ export class PartitionLeader {
     this.#completeReplicated();
   }
 
-  /** A follower has reported its progress. */
+  /** Called when a follower has reported its progress. */
   onAcknowledged(follower: NodeId): void {
     if (!this.inSyncReplicas.includes(follower)) this.updateInSync();
     this.#completeReplicated();
@@ -325,7 +328,7 @@ export class PartitionLeader {
     this.#isMembershipRecorded = this.#log.configurations.length > 0;
     if (!mayRead || this.#isMembershipRecorded) return false;
     const raft = this.#parts.core();
-    // Leave it to the next leader, or retry if the transfer is aborted.
+    // During a leadership transfer, leave recording the membership to the next leader, or retry if the transfer is aborted.
     if (raft.isTransferring) return false;
     const { voters, learners } = raft.membership.configuration;
     const refusal = raft.changeMembership({ voters, learners });
@@ -361,7 +364,7 @@ export class PartitionLeader {
   }
 
   get #minInSync(): number {
-    // State machines ignore the setting: they answer a command once it is committed.
+    // State machines ignore `minInSyncReplicas`: they answer a command once it is committed.
     const wanted = this.#replica.isMachine ? 1 : this.#replica.policy.minInSyncReplicas();
     return wanted === 1 ? 1 : Math.min(wanted, this.#replica.membership.configuration.voters.length);
   }
@@ -430,7 +433,7 @@ export class PartitionLeader {
     try {
       this.deleteBefore(point).catch(refused);
     } catch (error) {
-      // No room for the control batch: tried again at the next check.
+      // A full disk has no room for the control batch, so retention is retried at the next check.
       if (!(error instanceof VarveError) || error.code !== 'DISK_FULL') throw error;
       refused(error);
     }

@@ -24,7 +24,7 @@ export interface OpenPartition {
   readonly log: OpenLogOptions;
   /** The partition's initial voters; undefined for those of the cluster, once they are known. */
   readonly initialVoters: readonly Member[] | undefined;
-  /** Default: that of a topic without settings. */
+  /** The replica's policy. Default: that of a topic without settings. */
   readonly policy?: ReplicaPolicy;
 }
 
@@ -114,7 +114,7 @@ export class Partitions {
     const { log } = replica;
     invariant(this.find(log.topicId, log.partition) === replica, 'only an open replica is closed or deleted');
     replica.stop(reason);
-    // Removes the replica from the heartbeat rolls.
+    // Stops node-level heartbeats from covering the replica.
     this.#parts.host.onLeadership(replica);
     this.replicas.splice(this.replicas.indexOf(replica), 1);
     this.#truncationsOfClosed += replica.truncations;

@@ -11,7 +11,7 @@ export function inTurn(initialVoters: readonly Member[], topicId: string, partit
   return [...initialVoters.slice(first), ...initialVoters.slice(0, first)];
 }
 
-/** A number that differs between topics, and by one between neighbouring partitions. */
+/** A number that differs between topics, and increases by one from each partition to the next. */
 export function turnOf(topicId: string, partition: number): number {
   return Number.parseInt(topicId.slice(0, 8), 16) + partition;
 }

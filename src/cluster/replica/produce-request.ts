@@ -53,7 +53,7 @@ export class ProduceRequest {
 }
 
 interface Waiting {
-  /** Offset after the part's last record: the cursor that reaches it completes it. */
+  /** The offset after the part's last record. The part completes when the cursor reaches it. */
   readonly end: number;
   readonly baseOffset: number;
   readonly request: ProduceRequest;
@@ -76,7 +76,7 @@ export class ProduceQueue {
     const entry = { end, baseOffset, request, part };
     let at = entries.length;
     while (at > this.#head && entries[at - 1]!.end > end) at--;
-    // A push would make V8 allocate room for 17 entries.
+    // Build the array directly, since a push would make V8 allocate room for 17 entries.
     if (at === 0 && entries.length === 0) this.#entries = [entry];
     else if (at === entries.length) entries.push(entry);
     else entries.splice(at, 0, entry);
@@ -135,7 +135,7 @@ export class WaitingProduces {
   readonly #forLeader = new ProduceQueue();
   readonly #forAll = new ProduceQueue();
   readonly #forMore = new ProduceQueue();
-  /** False as long as only `#forAll` has been used. */
+  /** Whether any queue other than `#forAll` has been used. */
   #hasOthers = false;
 
   constructor(replica: { readonly log: Log; readonly firstOffset: number }) {
@@ -152,8 +152,8 @@ export class WaitingProduces {
   }
 
   /**
-   * `part` of the request was appended: it is settled when its acks are met.
-   * @param needsMore a commit is not enough
+   * Tracks an appended `part` of the request, which is settled when its acks are met.
+   * @param needsMore whether the part needs more replicas than a commit does
    */
   add(request: ProduceRequest, part: number, range: AppendedRange, highWatermark: number, needsMore: boolean): void {
     const { lastOffset, duplicate, hiddenBelow = 0 } = range;
@@ -180,12 +180,12 @@ export class WaitingProduces {
     if (this.#forAll.length > 0) this.#forAll.completeTo(highWatermark, this.#logStart);
   }
 
-  /** Everything below `end` is committed, and enough followers have it. */
+  /** Acknowledges the parts below `end`, which are committed and on enough followers. */
   completeReplicated(end: number): void {
     this.#forMore.completeTo(Math.min(end, this.#storedEnd), this.#logStart);
   }
 
-  /** @returns when to call it again */
+  /** @returns the time at which `expire` should be called again */
   expire(now: number): number {
     return Math.min(
       this.#forLeader.expire(now, 'timed out waiting for the leader to store the records'),

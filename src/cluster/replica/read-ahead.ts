@@ -14,10 +14,10 @@ const MAX_PLACES = 64;
 export class ReadAhead {
   readonly #log: Pick<Log, 'span' | 'warm'>;
   readonly #onRead: () => void;
-  /** By offset: how many bytes were read from there on. Oldest first. */
+  /** For each prefetched offset, how many bytes were read from there on. Oldest first. */
   readonly #read = new Map<number, number>();
   readonly #reading = new Set<number>();
-  /** False as long as every follower has kept up. */
+  /** Whether anything has been prefetched; false as long as every follower has kept up. */
   #hasRead = false;
   /** The offset after the last span, if it had to be read first. */
   coldEnd = Number.POSITIVE_INFINITY;
@@ -51,7 +51,7 @@ export class ReadAhead {
       this.#note(start, READ_BYTES);
       this.#onRead();
     };
-    // A failure recurs when the core reads the span.
+    // Errors are ignored, since a failure recurs when the Raft core reads the span.
     reading.then(done, done);
     return true;
   }

@@ -2,7 +2,7 @@
 import type { Log } from '../../log/log.js';
 import { gapBefore } from './trailing-gap.js';
 
-/** A count up to this may consist of markers and log start batches alone, so the tail is read to find out. */
+/** A record count up to this may consist of transaction markers and log start batches alone, so the tail is read to find out. */
 const MAYBE_EMPTY = 4;
 
 export function recordCountOf(log: Log): number {

@@ -15,7 +15,7 @@ import type { Replica } from './replica.js';
 
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['CHANGE_FAILED', 'INVALID_ARGUMENT']);
-/** Callers poll several times a second, so an older failure belongs to an abandoned change. */
+/** A failure is reported only within this time. Callers poll several times a second, so an older one belongs to an abandoned change. */
 const TOLD_WITHIN_MS = 5000;
 
 export class ReplicaAssignment {
@@ -29,9 +29,9 @@ export class ReplicaAssignment {
   }
 
   /**
-   * Takes the next step, unless a new member is not connected: as a learner it would only be in the way.
-   * @param bytesPerSecond limit for the copy to new members; 0: none
-   * @returns whether it is done, and what it waits for besides the steps themselves
+   * Takes the next step of a reassignment, unless a new member is not connected: as a learner it would only be in the way.
+   * @param bytesPerSecond limit for the copy to new members; 0 for none
+   * @returns whether the reassignment is done, and what it waits for besides the steps themselves
    * @throws VarveError as `advance`
    */
   request(wanted: readonly Member[], bytesPerSecond: number): [done: boolean, obstacle: string] {
@@ -85,7 +85,7 @@ export function nextMembership(
 ): ProposedMembership | undefined {
   const kept = keepsLearners ? learners.filter(({ id }) => !wanted.some((member) => member.id === id)) : [];
   if (wanted.every((member) => includes(voters, member) || includes(learners, member))) {
-    // The order names the preferred leader.
+    // The order of the voters matters, since the first is the preferred leader.
     const areVoters = voters.length === wanted.length && voters.every((voter, i) => sameMember(voter, wanted[i]!));
     const isDone = areVoters && learners.length === kept.length;
     return isDone ? undefined : { voters: wanted, learners: kept };

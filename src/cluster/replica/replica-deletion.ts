@@ -1,9 +1,10 @@
 /**
- * Deleting the oldest part of a replicated log. The leader appends a control batch that says where the log starts; on every
- * replica it takes effect just before the high watermark passes it, so that in the journal, which is one ordered stream,
- * the one never appears without the other.
+ * Deletes the oldest part of a replicated log. The leader appends a control batch that says where the log starts. On every replica the
+ * deletion takes effect just before the high watermark passes that batch, so that the journal, which is one ordered stream, never records
+ * the new high watermark without the deletion.
  *
- * In a tiered log, the same batch carries the remote log. So the record of an upload commits no later than the deletion of its local copy.
+ * In a tiered log, the same batch carries the remote log. So the record of an upload commits no later than the deletion of its local
+ * copy.
  */
 import { invariant, VarveError } from '../../errors.js';
 import { ControlKind, type Log } from '../../log/log.js';

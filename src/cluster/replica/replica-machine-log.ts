@@ -8,7 +8,7 @@ export class ReplicaMachineLog implements MachineLog {
   readonly isReplicated = true;
   readonly #replica: Replica;
 
-  /** `isClaimed`: the caller has set `isMachine` itself. @throws VarveError INVALID_ARGUMENT */
+  /** With `isClaimed`, the caller has set the replica's `isMachine` itself. @throws VarveError INVALID_ARGUMENT */
   constructor(replica: Replica, { isClaimed = false } = {}) {
     checkMachineLog(replica.log);
     if (replica.isMachine && !isClaimed) {

@@ -50,7 +50,7 @@ import type { Watchers } from './watchers.js';
 
 /** Ticks after which a leader that could not even store its first batch takes part again. */
 const FULL_DISK_PAUSE_TICKS = 20;
-/** The same pause after the core has requested corrupted data. */
+/** Ticks after which a replica takes part again after its Raft core has requested corrupted data. */
 const DAMAGE_PAUSE_TICKS = 1;
 
 export class Replica {
@@ -61,9 +61,9 @@ export class Replica {
   /** Notified when the high watermark, the log start, the leadership or the log's health has changed. */
   readonly watchers: Watchers;
   readonly assignment = new ReplicaAssignment(this);
-  /** Set by the node while this replica is on its list for the pass. */
+  /** Set by the node while this replica's `pass` is scheduled. */
   scheduled = false;
-  /** Set by the node's clock while this replica gets ticks; else it rests (group-clock.ts). */
+  /** Set by the node's clock while this replica gets ticks; otherwise it is quiesced (group-clock.ts). */
   isAwake = false;
   /** A state machine runs on this log: clients may read it, and nobody else writes to it. */
   isMachine = false;
@@ -102,7 +102,10 @@ export class Replica {
   readonly #budget: GroupBudget;
   readonly learnerThrottle: LearnerThrottle;
 
-  /** @param initialVoters they never change; the first is the preferred leader. Undefined: those of the cluster */
+  /**
+   * @param initialVoters the partition's initial voters, which never change; the first is the preferred leader. Undefined for those of
+   * the cluster
+   */
   constructor(
     log: Log,
     host: ReplicaHost,
@@ -158,7 +161,7 @@ export class Replica {
       host.schedule(this);
       host.onHealth(this);
     };
-    // The core of a single voter has something to do from the start.
+    // The Raft core of a sole voter has work to do from the start.
     host.schedule(this);
     host.wake(this);
   }
@@ -171,7 +174,7 @@ export class Replica {
     return this.#term;
   }
 
-  /** 0: unknown. */
+  /** The leader's node id; 0 if unknown. */
   get leader(): NodeId {
     return this.#leader;
   }
@@ -191,7 +194,7 @@ export class Replica {
     return this.remote?.denseStart ?? this.log.hidden.toDense(this.start);
   }
 
-  /** The same offset as a raw one, and the number of hidden batches below it. */
+  /** The first readable offset as a raw offset, and the number of hidden batches below it. */
   get wholeStart(): { readonly start: number; readonly hiddenBelow: number } {
     const start = this.remote?.start ?? this.start;
     return { start, hiddenBelow: start - this.firstOffset };
@@ -223,7 +226,7 @@ export class Replica {
     return configurationsOf(this.log, this.#founding, this.name).map(({ configuration }) => configuration);
   }
 
-  /** Known on the leader only; empty elsewhere. */
+  /** The in-sync replicas, which only the leader knows; empty elsewhere. */
   get inSyncReplicas(): readonly NodeId[] {
     return this.#leading.inSyncReplicas;
   }
@@ -281,7 +284,7 @@ export class Replica {
     };
   }
 
-  /** A message for this group, already checked. */
+  /** Passes an already validated Raft message to this group's core. */
   step(message: Message): void {
     if (this.#isOut) return;
     const { type, term, from } = message;
@@ -291,8 +294,8 @@ export class Replica {
       this.#raft.step(message);
       this.#drain();
       if (type === 'append-reply' && this.#role === 'leader') this.#leading.onAcknowledged(from.id);
-      // The replica abstains until the leader's log is durable here, and flush: none requests no fsync. A failure is the store's
-      // to report.
+      // The replica abstains until the leader's log is durable here, so request an fsync, which flush=none would not. The store reports
+      // any failure.
       if (type === 'heartbeat' && this.isAbstaining && this.log.durable < this.log.end)
         this.log.flush().catch(() => {});
     } catch (error) {
@@ -337,14 +340,14 @@ export class Replica {
     this.#leading.expire(now);
   }
 
-  /** The data connection was lost, possibly with messages in flight. */
+  /** Called when the data connection to a peer was lost, possibly with messages in flight. */
   peerUnreachable(peer: NodeId): void {
     if (this.#isOut) return;
     this.#guard(() => this.#raft.peerUnreachable(peer));
     this.#leading.updateInSync();
   }
 
-  /** The peer's address refuses connections. @see Raft.leaderGone */
+  /** Called when the peer's address refuses connections. @see Raft.leaderGone */
   peerGone(peer: NodeId): void {
     if (this.#isOut || (this.#leader !== peer && this.#leader !== 0 && !this.#raft.isTransferring)) return;
     this.#guard(() => {
@@ -468,7 +471,7 @@ export class Replica {
     return new VarveError('NOT_LEADER', message, { cause: error });
   }
 
-  /** The end of a turn: tells the core how far the log got, and answers what that completed. */
+  /** Runs at the end of an event-loop turn: tells the Raft core how far the log got, and answers the requests that this completed. */
   pass(): void {
     if (!this.#isOut) {
       this.#enter(!this.#healthChanged);
@@ -539,7 +542,7 @@ export class Replica {
         this.name,
         this.#takeProgress(),
         (follower) => host.speaksFor(this, follower),
-        // After a restart, the topic's setting may have been withdrawn without this node knowing it yet.
+        // After a restart, the topic's `uncleanRecovery` setting may have been withdrawn without this node knowing it yet.
         () => this.policy.allowsUncleanRecovery() && host.hasItsSettings(this),
       ),
       log,
@@ -575,7 +578,7 @@ export class Replica {
     return { generation, written: this.#reportedWritten, durable };
   }
 
-  /** Carries out what the core asks for, until it asks for nothing. */
+  /** Carries out what the Raft core asks for, until it asks for nothing. */
   #drain(): void {
     for (;;) {
       const ready = this.#raft.ready();
@@ -680,7 +683,10 @@ export class Replica {
     else this.host.onFatal(error);
   }
 
-  /** The log could not do what the core had decided: the core is out of step and is replaced after a while. */
+  /**
+   * Pauses the replica after its log could not do what the Raft core had decided. The core is then out of step, and is replaced after a
+   * while.
+   */
   #pause(error: VarveError, event: string, ticks: number): void {
     this.#pauseTicks = ticks;
     this.host.warn(this, event, error);
@@ -703,11 +709,14 @@ export class Replica {
     this.host.warn(this, 'fenced', reason);
     this.#isFenced = true;
     this.stop(reason);
-    // Leave the heartbeat roll, so that the leader notices the silence.
+    // Stop node-level heartbeats from covering this replica, so that the leader notices the silence.
     this.host.onLeadership(this);
   }
 
-  /** Nothing is lost: the leader has committed and compacted beyond the end of this log, so a majority has all of it. */
+  /**
+   * Discards the log in order to copy it again. Nothing is lost: the leader has committed and compacted beyond the end of this log, so a
+   * majority has all of it.
+   */
   #copyAnew(error: MissedMarkerError): void {
     this.host.warn(this, 'reset', error);
     this.#giveUp(this.#raft.committedConfiguration);

@@ -12,7 +12,7 @@ export interface BudgetLimits {
   readonly bytes: number;
 }
 
-/** One for each peer. */
+/** The budget for replication data in flight to one peer. */
 export class ReplicationBudget {
   readonly catchUp = new CatchUpWindow();
   /** Groups that the catch-up window has refused, in the order of their turns. */
@@ -26,7 +26,7 @@ export class ReplicationBudget {
     this.#limits = limits;
   }
 
-  /** One message may always go, however large. */
+  /** Whether the budget has room for a message. A single message is always allowed, however large. */
   hasRoomFor(bytes: number): boolean {
     if (this.#messages === 0) return true;
     return this.#messages < this.#limits.messages && this.#bytes + bytes <= this.#limits.bytes;
@@ -71,7 +71,7 @@ export class ReplicationBudgets {
 export interface BudgetGroup {
   /** Whether the message that the core is about to send holds old data. */
   isOld(): boolean;
-  /** Monotonic, in milliseconds. */
+  /** The monotonic time in milliseconds. */
   now(): number;
 }
 
@@ -90,7 +90,7 @@ class BudgetShare implements InflightBudget {
   #sent = 0;
   /** The messages in flight that hold old data, oldest first. */
   readonly #old: { readonly number: number; readonly sentMs: number }[] = [];
-  /** The next message with old data may exceed the catch-up window. */
+  /** Whether the next message with old data may exceed the catch-up window. */
   #hasTurn = false;
 
   constructor(
@@ -211,7 +211,7 @@ export class LearnerThrottle {
   #credit = 0;
   #at = 0;
 
-  /** @param now monotonic, in milliseconds */
+  /** @param now gives the monotonic time in milliseconds */
   constructor(isLearner: (peer: NodeId) => boolean, now: () => number) {
     this.#isLearner = isLearner;
     this.#now = now;

@@ -19,7 +19,7 @@ import {
 import type { Header } from '../../record/types.js';
 import { validateStoredBatch } from '../../record/validate-batch.js';
 
-/** Which batches a gap consists of, and the header that carries its size. */
+/** A kind of offset gap: which batches it consists of, and the header that carries its size. */
 interface GapKind {
   readonly key: string;
   /** Every batch of this kind takes one offset, so longer batches need not be read. */
@@ -35,7 +35,7 @@ const NO_RECORDS: GapKind = {
 const RAFT_BATCHES: GapKind = { key: 'varve.raft', isSingle: true, includes: (batch) => isRaftBatchAt(batch, 0) };
 
 const MAX_GAP_BATCHES = 1000;
-/** How far from the log start its log start batch is looked for. */
+/** How far from the log start to search for the control batch that set it. */
 const MAX_SEARCH_BYTES = 4 * 1024 * 1024;
 
 /** @param offset a raw offset from the log start to the high watermark */
@@ -43,7 +43,7 @@ export function gapBefore(log: Log, offset: number): number {
   return measure(log, offset, NO_RECORDS);
 }
 
-/** The part of that gap, directly below the offset, that Raft's control batches take. */
+/** The part of the gap directly below an offset that Raft's control batches take. */
 export function raftBatchesBefore(log: Log, offset: number): number {
   return measure(log, offset, RAFT_BATCHES);
 }

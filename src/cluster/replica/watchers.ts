@@ -2,14 +2,14 @@ import { checkCallback } from '../../arguments.js';
 
 /** Callbacks that are told of changes. They are called synchronously, possibly from inside Raft, and must only take note. */
 export class Watchers {
-  /** Undefined until the first one is added: most replicas of a node are followers, which nobody watches. */
+  /** The callbacks; undefined until the first is added, since most replicas of a node are followers, which nobody watches. */
   #callbacks: Set<() => void> | undefined;
 
   get size(): number {
     return this.#callbacks?.size ?? 0;
   }
 
-  /** @returns a function that removes it again */
+  /** @returns a function that removes the callback */
   add(onChange: () => void): () => void {
     this.#callbacks ??= new Set();
     this.#callbacks.add(onChange);

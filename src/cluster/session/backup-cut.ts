@@ -20,9 +20,12 @@ import { logsOf } from './backup-requests.js';
 
 export const CUT_CHANNEL = '__backup_cut';
 
-/** The longest hold, and how long each step waits for a node. */
+/** The longest that a backup's consistent cut holds the logs still, and how long each step waits for a node. */
 const HOLD_MS = 1000;
-/** After a hold, a node refuses another for this many times as long, so that repeated backups cannot starve clients. */
+/**
+ * After holding its logs for a backup, a node refuses another hold for this many times as long, so that repeated backups cannot starve
+ * clients.
+ */
 const REST_FACTOR = 3;
 /** A state machine's log is not trimmed until it is copied, or has not been read for this long. */
 const TRIM_HOLD_MS = 10_000;
@@ -67,7 +70,7 @@ export class BackupCuts {
     return request[0] === 'hold' ? this.#beginHold(request[1]) : this.#release(request[1]);
   }
 
-  /** One attempt. @throws VarveError NOT_LEADER, TIMEOUT, OVERLOADED, CONNECTION_LOST: retriable */
+  /** Makes one attempt at a consistent cut of all logs. @throws VarveError NOT_LEADER, TIMEOUT, OVERLOADED, CONNECTION_LOST: retriable */
   async #cut(): Promise<Cut> {
     const { clusterId, controller, environment } = this.#host;
     const nodes = this.#host.nodes().map(({ id }) => id);

@@ -29,7 +29,7 @@ type LogRow = ListLogsReplyHeader[0][number];
 /** From feature level 5, the reply to ReadLog says whether compaction has left its batches as they were written. */
 export type LogPieceHeader = [...ReadLogReplyHeader, isOriginal?: boolean];
 
-/** Fits a frame's header, also with the longest names. */
+/** The limit on topics in one reply, so that it fits a frame's header even with the longest names. */
 const TOPICS_PER_REPLY = 1000;
 
 export function logsOf(clusterId: string, topics: ControllerState['topics']): LogRow[] {
@@ -63,16 +63,17 @@ async function logBounds(host: Host, header: Buffer): Promise<LogBoundsReplyHead
   const [topic, partition, topicId] = readLogHeader(header);
   const replica = leaderOf(host, topic, partition, topicId);
   await replica.readIndex();
-  // Read together, so that whatever justifies the start, such as a state machine's snapshot, lies below the end.
+  // The start and the end are read together, so that whatever justifies the start, such as a state machine's snapshot, lies below the
+  // end.
   const { wholeStart, highWatermark } = replica;
   return [wholeStart.start, highWatermark, wholeStart.hiddenBelow];
 }
 
 async function readLog(host: Host, header: Buffer): Promise<{ header: LogPieceHeader; body: readonly Buffer[] }> {
   const [topic, partition, topicId, offset, previousEpoch] = readLogHeader(header);
-  // Where the backup will stop. Older clients do not say.
+  // The offset at which the backup will stop. Older clients do not send it.
   const end = Number(unpackHeader(header)[5]);
-  // A failure shows again in the read.
+  // Errors are ignored, since a failure shows again in the read.
   await leaderOf(host, topic, partition, topicId)
     .log.warm(offset, MAX_BATCH_BYTES)
     ?.catch(() => {});

@@ -81,13 +81,13 @@ export interface SessionHost extends ReplicaRequestHost, Omit<ControllerRequestH
   readonly memory: { readonly alarm: string | undefined };
   readonly machines: MachineHandles;
   readonly channels: Channels;
-  /** The node that forwards its calls over this connection; 0: it is a client's. */
+  /** The node that forwards its calls over this connection; 0 for a client's connection. */
   readonly forwardingNode: number;
   readonly groupStores: ReadonlyMap<string, GroupStore>;
   /** Counts refused requests. */
   readonly refusals: Refusals;
   readonly latencies: RequestLatencies;
-  /** A broken invariant: the node must stop. */
+  /** Called on a broken invariant, after which the node must stop. */
   onFatal(error: unknown): void;
 }
 
@@ -110,7 +110,7 @@ export class ClientSession {
   readonly #throttledBy = new Set<LocalPartition>();
   readonly #fetches: FetchRequests;
   readonly #maxWaiting: number;
-  /** Undefined for a node, which forwards the requests of many clients that it has paced itself. */
+  /** The queue that paces a client's requests. Undefined for a node, which forwards the requests of many clients that it has paced itself. */
   readonly #queue: RequestQueue | undefined;
   /** Timestamp lookups run one at a time, since each may decompress a batch. */
   readonly #timestampLookups = new SerialQueue();
@@ -382,7 +382,7 @@ export class ClientSession {
     );
   }
 
-  /** Runs inside a replica's pass, which must not fail if the reply is too large for a frame. */
+  /** Sends a produce response. It runs inside `Replica.pass`, which must not fail if the reply is too large for a frame. */
   #replyProduce(correlationId: number, results: ProduceReplyHeader[0]): void {
     try {
       this.#connection.reply(FrameType.ProduceReply, correlationId, [results]);
@@ -509,7 +509,7 @@ export class ClientSession {
 
   async #endTransaction(frame: Frame): Promise<void> {
     const [topic, index, topicId, epoch, marker] = endTransactionHeader(frame.header);
-    // This request can end any producer's transaction.
+    // Cluster admin is required, since this request can end any producer's transaction.
     this.#access.require('admin', undefined);
     const { baseOffset, logStart } = await this.#partition('admin', topic, index, topicId).endTransaction(
       marker,

@@ -43,7 +43,7 @@ async function command(host: ControllerRequestHost, header: Buffer): Promise<Com
   return [answer];
 }
 
-/** Also finds deleted topics, since a deletion may be retried. Undefined if the id never existed. */
+/** The name of a topic by its id, even a deleted one, since a deletion may be retried. Undefined if the id never existed. */
 async function nameOf(controller: Controller, topicId: string): Promise<string | undefined> {
   const find = (state: ControllerState): string | undefined =>
     state.topicOf(topicId)?.name ?? state.nameOfDeleted(topicId);

@@ -41,7 +41,7 @@ const MAX_WAIT_MS = 60_000;
 const MAX_FETCH_HEADER_BYTES = 4096;
 const TOO_LONG = `the header of a fetch request exceeds ${MAX_FETCH_HEADER_BYTES} bytes`;
 const MAX_OPEN_READS = 16_384;
-/** Keeps a reply's header below its limit. */
+/** The limit on answers in one reply, which keeps its header below the size limit. */
 const MAX_ANSWERS = 1024;
 
 export class FetchRequests {
@@ -50,12 +50,12 @@ export class FetchRequests {
   readonly #maxWaiting: number;
   readonly #reading = new SerialQueue();
   #onWritable: (() => void) | undefined;
-  /** One for each Fetch that has no reply yet. */
+  /** One fetch session for each Fetch that has no reply yet. */
   readonly #single = new Set<FetchSession>();
   /** Where the last pipelined Fetch of each partition ended. */
   readonly #ends = new WeakMap<LocalPartition, number>();
   readonly #many: FetchSession<OpenRead>;
-  /** Oldest first. */
+  /** The unanswered reads of FetchMany, oldest first. */
   readonly #open = new Set<OpenRead>();
   #lastRequest = 0;
 
@@ -82,11 +82,11 @@ export class FetchRequests {
       await session.wait({ minBytes, maxWaitMs: Math.min(maxWaitMs, MAX_WAIT_MS) });
       let loading: Promise<void> | undefined;
       const answer = async (): Promise<void> => {
-        // The ACLs may have changed while it waited.
+        // The ACLs may have changed while the fetch waited.
         this.#host.authorize(topic);
         const from = (continues === true ? this.#ends.get(partition) : undefined) ?? offset;
         const read = await partition.readNow({ offset: from, ...limits });
-        // A pipelined fetch keeps its place, and is answered empty. Any other waits for the object store, but not in the queue.
+        // A pipelined fetch keeps its place, and is answered empty. Any other fetch waits for the object store, but outside the queue.
         loading = continues === undefined ? read.loading : undefined;
         if (loading !== undefined) return;
         if (continues !== undefined) this.#ends.set(partition, read.nextOffset);

@@ -49,7 +49,7 @@ function describeReplica(host: ReplicaRequestHost, header: Buffer): DescribeRepl
   return [host.self.directory, status, [replicas, isAutomatic], host.shortage(), risk];
 }
 
-/** Null if this node has no replica. */
+/** The status of this node's replica; null if it has none. */
 function statusOf(host: ReplicaRequestHost, topic: string, partition: number): PartitionStatus | null {
   try {
     return host.replica(topic, partition).status();

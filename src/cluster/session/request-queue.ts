@@ -32,7 +32,7 @@ export class RequestQueue {
   #isSliceAwaited = false;
   #isLost = false;
 
-  /** @param serve a VarveError that it throws closes the connection */
+  /** @param serve handles one request; a VarveError that it throws closes the connection */
   constructor(connection: Connection, environment: Environment, serve: (frame: Frame) => void) {
     this.#connection = connection;
     this.#environment = environment;

@@ -30,9 +30,12 @@ import { isTiered, type PartitionSettings } from '../partition-settings.js';
 import type { Replica } from '../replica/replica.js';
 
 const RETENTION_CHECK_MS = 10_000;
-/** A collection lists every object, so the pause before the next one grows with their number. */
+/** Garbage collection lists every object, so the pause before the next one grows with their number. */
 const COLLECTION_PAUSE = { minMs: 5000, perObjectMs: 20 };
-/** Without a known reason to collect, the pause doubles within these bounds: a deposed leader's upload may arrive at any time. */
+/**
+ * Without a known reason to collect unreferenced objects, the pause doubles within these bounds. Collection never stops, since a deposed
+ * leader's upload may arrive at any time.
+ */
 export const SWEEP_PAUSE = { minMs: 10_000, maxMs: 24 * 3600 * 1000 };
 
 export class TierLeader {
@@ -151,7 +154,7 @@ export class TierLeader {
         objects.splice(-full.length, full.length, await put({ ...summaryOf(full), ...index }, bodyOf(page)));
       }
       crashPoint('upload');
-      // Meanwhile, others can only have moved the start.
+      // During the upload, other changes can only have moved the start of the remote log.
       await this.#propose((latest) => withStart({ ...latest!, objects }, latest!));
       return true;
     } catch (error) {

@@ -39,7 +39,7 @@ export interface TieringParts {
 /** The work for one partition, or for one deleted topic. */
 class Job {
   readonly name: string;
-  /** @returns when to run it again, in milliseconds; 0: at once */
+  /** @returns the delay until the job should run again, in milliseconds; 0 for at once */
   readonly run: () => Promise<number>;
   dueAt = 0;
   isQueued = false;
@@ -58,7 +58,7 @@ export class Tiering {
   readonly #store: TimedStore;
   /** An entry outlives its leadership until its step has ended, so that one replica never runs two. */
   readonly #led = new Map<Replica, { readonly leader: TierLeader; readonly job: Job }>();
-  /** By topic id. */
+  /** The jobs that remove the objects of deleted topics, by topic id. */
   #sweeps = new Map<string, Job>();
   readonly #queue: Job[] = [];
   #running = 0;
@@ -84,7 +84,7 @@ export class Tiering {
     this.#store.close();
   }
 
-  /** Undefined if this node leads no tiered partition. */
+  /** The tiering totals; undefined if this node leads no tiered partition. */
   status(): TierStatus | undefined {
     const all = [...this.#byTopic().values()];
     if (all.length === 0) return undefined;
@@ -155,7 +155,7 @@ export class Tiering {
       leader.noteRolls();
       if (job.dueAt <= now && leader.isLeading) this.#enqueue(job);
     }
-    // A few in each tick, so that thousands of deleted topics delay no upload.
+    // Only a few sweeps start in each tick, so that thousands of deleted topics delay no upload.
     const sweeps = [...this.#sweeps.values()];
     for (const job of sweeps.filter(({ dueAt }) => dueAt <= now).slice(0, PARALLEL_STEPS)) this.#enqueue(job);
     if (hasWork) this.look();
@@ -173,7 +173,10 @@ export class Tiering {
     return 1;
   }
 
-  /** Repeats for as long as the controller remembers the topic, since an upload may arrive after its deletion. */
+  /**
+   * The job that removes a deleted topic's objects. It repeats for as long as the controller remembers the topic, since an upload may
+   * arrive after the deletion.
+   */
   #sweepOf(topicId: string, owner: string): Job {
     const prefix = topicPrefix(topicId, owner);
     let pauseMs = SWEEP_PAUSE.minMs / 2;
@@ -213,7 +216,7 @@ export class Tiering {
       else if (!isInterruption(error)) {
         this.#failures++;
         job.error = error.message;
-        // Reported at failures 1, 2, 4 …, so that a long outage does not fill the log.
+        // Only failures 1, 2, 4 … are reported, so that a long outage does not fill the log.
         if ((++job.failures & (job.failures - 1)) === 0)
           this.#parts.event('warn', 'tier-failed', { partition: job.name, code: error.code, message: error.message });
       }

@@ -79,7 +79,7 @@ export class ControlTracker {
     while (this.#controls.length > 0 && this.#controls.at(-1)!.end > to) this.#controls.pop();
   }
 
-  /** Removes and returns those that end at or below `highWatermark`, oldest first. */
+  /** Removes and returns the log start batches that end at or below `highWatermark`, oldest first. */
   takeTo(highWatermark: number): readonly LogStartControl[] {
     const controls = this.#controls;
     if (controls.length === 0 || controls[0]!.end > highWatermark) return NONE;
@@ -118,7 +118,7 @@ const decoded = new Map<string, Configuration>();
 const MAX_DECODED = 256;
 const MAX_DECODED_LENGTH = 4096;
 
-/** @param what its location, for the error message @throws VarveError CORRUPT_LOG */
+/** @param what the configuration's location, for the error message @throws VarveError CORRUPT_LOG */
 export function decodeConfiguration(value: Buffer, what: string): Configuration {
   const text = value.toString('utf8');
   const configuration = decoded.get(text) ?? parseConfiguration(text, what);
@@ -144,7 +144,7 @@ function parseConfiguration(text: string, what: string): Configuration {
       problem = wrong;
     }
   } catch {
-    // Reported by the error below.
+    // Invalid JSON is reported by the error below.
   }
   throw new VarveError('CORRUPT_LOG', `${what}: invalid configuration: ${problem}`);
 }

@@ -18,7 +18,7 @@ import { sameMember } from '../../raft/membership.js';
 import type { Member, NodeId, Sender } from '../../raft/types.js';
 
 export const FOUNDING_FILE = 'founding.json';
-/** Present while src/backup rewrites a data directory. */
+/** The marker file that exists while src/backup rewrites a data directory. */
 export const UNFINISHED_FILE = 'unfinished.json';
 
 export const FIRST_START = 'all nodes must be up for the first start of a cluster';
@@ -39,7 +39,7 @@ export interface FoundingOptions {
   readonly onWaiting: (missing: readonly NodeId[]) => void;
   /** Called once the initial voters are decided and saved. */
   readonly onFounded: (members: readonly Member[]) => void;
-  /** The disk is too full to save the decision, so no peer was told. Call `again` to retry. */
+  /** Called if the disk is too full to save the initial voters, so no peer was told. Call `again` to retry. */
   readonly onFull: (error: VarveError, again: () => void) => void;
   readonly onError: (error: unknown) => void;
 }
@@ -48,7 +48,7 @@ export class Founding {
   readonly #options: FoundingOptions;
   #members: readonly Member[] | undefined;
   #saving = false;
-  /** Peers that reported on their current connection that they know of no founding. */
+  /** Peers that reported on their current connection that they know of no initial voters. */
   readonly #without = new Map<NodeId, Member>();
   /** The nodes last passed to `onWaiting`. */
   #waitingFor: readonly NodeId[] = [];
@@ -70,14 +70,14 @@ export class Founding {
     return same !== undefined && !sameMember(same, self);
   }
 
-  /** The nodes still needed to found the cluster; empty afterwards. */
+  /** The nodes still needed to bootstrap the cluster; empty afterwards. */
   get missing(): readonly NodeId[] {
     const { self, nodeIds } = this.#options;
     if (this.#members !== undefined || this.#saving) return [];
     return nodeIds.filter((id) => id !== self.id && !this.#without.has(id));
   }
 
-  /** A single-node cluster decides at once. */
+  /** Starts the bootstrap. A single-node cluster decides its initial voters at once. */
   start(): void {
     this.#decide();
     this.#tellMissing();
@@ -145,13 +145,13 @@ export function encodeFounding(initialVoters: readonly Member[]): Buffer {
   return Buffer.from(`${JSON.stringify({ members, crc32c: checksum(members) })}\n`);
 }
 
-/** @param path for messages; @throws VarveError DIRECTORY_MISMATCH */
+/** @param path the file's path, for error messages @throws VarveError DIRECTORY_MISMATCH */
 export function decodeFounding(bytes: Buffer, path: string): readonly Member[] {
   try {
     const { members, crc32c: expected } = JSON.parse(bytes.toString('utf8')) as { members: unknown; crc32c: unknown };
     if (checksum(members) === expected) return unpackMembers(members);
   } catch {
-    // The error below reports this.
+    // Invalid JSON is reported by the error below.
   }
   throw new VarveError(
     'DIRECTORY_MISMATCH',

@@ -53,15 +53,15 @@ export interface PeerLinkOptions {
   readonly transport: Transport;
   /** Throws a VarveError to refuse a peer that this side has dialled. */
   readonly checkPeer?: (peer: Identity) => void;
-  /** @param connection for the reply */
+  /** @param connection the connection on which to reply */
   readonly onFrame: (link: PeerLink, frame: Frame, connection: Connection) => void;
   readonly onUp: (link: PeerLink, channel: PeerChannel) => void;
   readonly onDown: (link: PeerLink, channel: PeerChannel, error: VarveError) => void;
-  /** The control connection has ended, and the peer's address refuses new ones. A firewall can do that, too. */
+  /** Called when the control connection has ended, and the peer's address refuses new ones. A firewall can cause that too. */
   readonly onGone: (link: PeerLink) => void;
   /** The handshake at the peer's address was refused. Called once until the reason changes. */
   readonly onRefused: (link: PeerLink, error: VarveError) => void;
-  /** The peer is another process than the one known before (or the first that is known). */
+  /** Called when the peer turns out to be a new process, or the first one seen. */
   readonly onNewIncarnation: (link: PeerLink) => void;
 }
 
@@ -79,7 +79,7 @@ const BACKOFF_MAX_MS = 1000;
 /** The delay before each probe. A process that is ending may close its port a moment after its connections. */
 const PROBE_DELAYS_MS = [0, 10, 40, 150];
 const PROBE_TIMEOUT_MS = 500;
-/** Keeps the header of one frame far below its limit. */
+/** The limit on Raft messages in one frame, which keeps its header far below the size limit. */
 const MAX_FRAME_MESSAGES = 4096;
 
 export class PeerLink {
@@ -141,7 +141,7 @@ export class PeerLink {
     return this.#featureLevel;
   }
 
-  /** Undefined while there is no connection that carries batches. */
+  /** The id of the peer's data directory; undefined while there is no data connection. */
   get connectedDirectory(): string | undefined {
     return this.isUp('data') ? this.#peer?.directory : undefined;
   }
@@ -150,7 +150,7 @@ export class PeerLink {
     return formatAddress(this.#dialAddress);
   }
 
-  /** Open connections continue. */
+  /** Changes the address to dial. Open connections continue. */
   setAddress(address: Address): void {
     if (sameAddress(address, this.#address)) return;
     this.#address = address;
@@ -167,7 +167,7 @@ export class PeerLink {
     return (this.#connections.control?.outgoingBytes ?? 0) + (this.#connections.data?.outgoingBytes ?? 0);
   }
 
-  /** Queues a message for the end of the pass; `bodies` are the batches of an append. */
+  /** Queues a message until the end of the event-loop turn; `bodies` are the batches of an append. */
   send(topicId: string, partition: number, message: Message, bodies: readonly Buffer[], bytes: number): void {
     if (message.to.directory !== this.#peer?.directory) return;
     const recovery = message.type === 'append' || message.type === 'heartbeat' ? message.recovery : undefined;
@@ -198,7 +198,8 @@ export class PeerLink {
   sendHeartbeat(header: HeartbeatHeader): void {
     const { control } = this.#connections;
     if (control === undefined || control.send(FrameType.Heartbeat, header)) return;
-    // A dropped heartbeat would desynchronize the roll, and the peer has long stopped reading.
+    // Close the connection: a dropped heartbeat would desynchronize the list of groups that heartbeats cover, and the peer has long
+    // stopped reading.
     control.destroy(new VarveError('OVERLOADED', `node ${this.id} is not reading from its connection`));
   }
 
@@ -325,7 +326,10 @@ export class PeerLink {
     }
   }
 
-  /** Stops as soon as another control connection has been attached, even if that has ended since. */
+  /**
+   * Probes whether the peer's port refuses connections. It stops as soon as another control connection has been attached, even if that
+   * has ended since.
+   */
   async #probe(): Promise<void> {
     const { transport, environment } = this.#options;
     const attached = this.#attached;
@@ -385,7 +389,7 @@ export class PeerLink {
     this.#options.onRefused(this, error);
   }
 
-  /** Ends early on `close`. */
+  /** Sleeps, but wakes early on `close`. */
   #sleep(ms: number): Promise<void> {
     return sleep(this.#options.environment, ms, this.#aborter.signal).catch(() => {});
   }

@@ -3,7 +3,7 @@ import type { Environment } from '../../environment.js';
 import type { Transport } from '../../rpc/transport.js';
 import type { Address } from '../node-options.js';
 
-/** True only for ECONNREFUSED. Silence and every other error say nothing about the process. Never rejects. */
+/** Whether a connection attempt gets ECONNREFUSED. Silence and every other error say nothing about the process. Never rejects. */
 export function isRefused(
   transport: Pick<Transport, 'connect'>,
   { host, port }: Address,

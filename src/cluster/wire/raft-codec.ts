@@ -49,7 +49,7 @@ export interface ReceivedAppend extends AppendRequest {
 }
 
 export interface ReceivedBatch extends BatchSpan {
-  /** Where it begins in `body`. */
+  /** The batch's position in `body`. */
   readonly position: number;
   readonly isControl: boolean;
 }

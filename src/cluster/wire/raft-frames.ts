@@ -13,13 +13,13 @@ import { invariant, VarveError } from '../../errors.js';
 import { type Frame, unpackHeader } from '../../rpc/frame.js';
 import { FrameType, type RaftHeader, type RaftTableHeader } from '../../rpc/protocol.js';
 
-/** Collects the header of one frame after another. */
+/** Builds the headers of Raft frames, one after another. */
 export interface RaftFrameBuilder {
   readonly type: FrameType;
   /** Messages since the last `take`. */
   readonly length: number;
   add(topicId: string, partition: number, fields: number[], bytes: number): void;
-  /** The header is valid until the next `add`. */
+  /** Returns the frame's header, which is valid until the next `add`. */
   take(): readonly unknown[];
 }
 
@@ -43,7 +43,7 @@ export class RaftListBuilder implements RaftFrameBuilder {
 }
 
 const MAX_FIELDS = 16;
-/** Seven bits each: enough for 2^53. */
+/** The longest varint: 8 bytes of seven bits each are enough for 2^53. */
 const MAX_CELL_BYTES = 8;
 const MAX_ROW_BYTES = (4 + MAX_FIELDS) * MAX_CELL_BYTES;
 const NO_BYTES: Buffer = Buffer.alloc(0);
@@ -83,7 +83,7 @@ export class RaftTableBuilder implements RaftFrameBuilder {
   }
 }
 
-/** @returns the position after it */
+/** @returns the position after the written value */
 function writeCell(table: Buffer, position: number, value: number): number {
   invariant(Number.isInteger(value) && value >= 0, 'a Raft message has a field that is no integer from -1 on');
   let at = position;
@@ -93,7 +93,7 @@ function writeCell(table: Buffer, position: number, value: number): number {
   return at + 1;
 }
 
-/** @param packed not checked yet, and only valid during the call */
+/** @param packed the encoded message, which is not validated yet, and only valid during the call */
 export type RaftVisitor = (topicId: string, partition: number, packed: unknown, body: Buffer) => void;
 
 /** Visits the messages of a frame of either type. @throws VarveError PROTOCOL_ERROR, at the entry that is at fault */

@@ -139,7 +139,7 @@ export function heartbeatHeader(bytes: Buffer): HeartbeatHeader {
   return header as HeartbeatHeader;
 }
 
-/** [topic id, partition], with a term or without. */
+/** Whether the value names a Raft group: [topic id, partition], with or without a term. */
 function isGroup(value: unknown): boolean {
   return Array.isArray(value) && typeof value[0] === 'string' && value.slice(1).every(isCount);
 }
@@ -199,7 +199,7 @@ export function endOfEpochHeader(bytes: Buffer): EndOfEpochHeader {
   return header as EndOfEpochHeader;
 }
 
-/** Strict, because the commit goes into a log that every node applies. */
+/** Parses an offset commit strictly, because it goes into a log that every node applies. */
 export function commitPositionsHeader(bytes: Buffer): CommitPositionsHeader {
   const [name, owner, sequence, changes] = unpackHeader(bytes);
   if (!isName(name) || !isName(owner) || !isCount(sequence) || !Array.isArray(changes)) {

@@ -125,7 +125,7 @@ export class Field {
     return this.letter === 'F' ? readTable(new Reader(this.bytes, 1)) : undefined;
   }
 
-  /** Equal for equal values, whatever the width of their numbers. */
+  /** A comparison key that is the same for equal values, whatever the width of their numbers. */
   get identity(): string {
     const { bytes, letter } = this;
     if ('lLT'.includes(letter)) return `i${bytes.readBigInt64BE(1)}`;
@@ -194,7 +194,7 @@ export function decodeTable(bytes: Uint8Array): Table {
   return readTable(new Reader(Buffer.from(bytes)));
 }
 
-/** As `decodeTable`, for a table that is kept: a decoded field takes some hundred bytes, however small it is. */
+/** Like `decodeTable`, but keeps only the wanted fields. Use it for long-lived tables: even a tiny decoded field takes hundreds of bytes. */
 export function decodeFields(bytes: Uint8Array, isWanted: (name: string) => boolean): Table {
   return new Map([...decodeTable(bytes)].filter(([name]) => isWanted(name)));
 }

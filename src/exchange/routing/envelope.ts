@@ -34,7 +34,7 @@ export interface Envelope {
   readonly body: Buffer;
 }
 
-/** @param properties those of the envelope, decoded */
+/** @param properties the envelope's properties, decoded */
 export function toMessage(envelope: Envelope, properties: Properties, delayMs?: number): Message {
   const { messageId, correlationId, replyTo, contentType, priority, headers } = properties;
   return {
@@ -87,7 +87,7 @@ export function ttlOf({ expiration }: Properties): number | undefined {
   throw new AmqpError('PRECONDITION_FAILED', detail);
 }
 
-/** NaN if `x-delay` is not a number. */
+/** The delay in the `x-delay` header, or NaN if it is not a number. */
 export function delayOf(headers: Table | undefined): number {
   const delay = headers?.get('x-delay');
   if (delay === undefined || delay.letter === 'V') return 0;

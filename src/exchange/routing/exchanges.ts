@@ -19,11 +19,11 @@ export const EXCHANGE_ARGUMENTS: readonly string[] = ['alternate-exchange', 'x-d
 
 const EXCHANGE_PREFIX = 'amqp/exchange/';
 const BINDING_PREFIX = 'amqp/binding/';
-/** Counts cached routes plus their queues. */
+/** The capacity of the route cache, counted as cached routes plus their queues. */
 const ROUTE_CACHE_SIZE = 20_000;
-/** Estimates of memory in this index. */
+/** Estimated memory that one exchange and one binding take in this index. */
 const BYTES = { exchange: 1000, binding: 280 };
-/** Predeclared exchanges without bindings that are kept. Virtual hosts come and go. */
+/** The most predeclared exchanges without bindings to keep in memory, since virtual hosts come and go. */
 const UNBOUND_MAX = 1024;
 /** The bindings that one step of an exchange's deletion removes. */
 const DELETION_BINDINGS = 1000;
@@ -67,7 +67,7 @@ type StoredExchange = Omit<ExchangeDefinition, 'arguments'> & { readonly argumen
 interface StoredBinding {
   readonly vhost: string;
   readonly source: string;
-  /** An exchange; null if the entry names a queue. */
+  /** The destination exchange; null if the destination is a queue. */
   readonly destination: string | null;
   readonly routingKey: string;
   readonly arguments: Uint8Array;
@@ -87,11 +87,14 @@ export class Exchanges {
   readonly #bindings = new Map<string, Binding>();
   readonly #byDestination = new WeakMap<Exchange | Queue, Set<Binding>>();
   readonly #keysBySource = new WeakMap<Exchange, Set<string>>();
-  /** By exchange and routing key, for messages whose route depends on nothing else. Any change of the topology clears it. */
+  /** Cached routes by exchange and routing key, for messages whose route depends on nothing else. Any topology change clears the cache. */
   #routes = new Map<Exchange, Map<string, Route>>();
   #routeSize = 0;
   #bindingBytes = 0;
-  /** The predeclared exchanges: those without bindings, oldest first, and the number of bindings from and to the others. */
+  /**
+   * Predeclared exchanges without bindings, oldest first. The next field counts the bindings from and to each of the other predeclared
+   * exchanges.
+   */
   readonly #unbound = new Set<Exchange>();
   readonly #bindingCounts = new WeakMap<Exchange, number>();
   /** The highest `position` of a binding that this node has seen or given. */
@@ -135,7 +138,7 @@ export class Exchanges {
     return added;
   }
 
-  /** The declared exchanges, and the predeclared ones of their virtual hosts and of these. */
+  /** The declared exchanges, plus the predeclared exchanges of their virtual hosts and of `vhosts`. */
   all(vhosts: Iterable<string>): Exchange[] {
     const declared = [...this.#exchanges.values()].filter(hasEntry);
     const used = new Set([...vhosts, ...declared.map(({ vhost }) => vhost)]);
@@ -144,7 +147,7 @@ export class Exchanges {
       .concat(declared);
   }
 
-  /** Includes the arguments that routing ignores, which are not kept decoded. */
+  /** All arguments of an exchange, including those that routing ignores, which are not kept decoded. */
   declaredArguments(exchange: ExchangeDefinition): Table {
     const stored = this.#topology.entry(exchangeKey(exchange))?.value as StoredExchange | undefined;
     return stored === undefined ? exchange.arguments : decodeTable(stored.arguments);
@@ -166,9 +169,9 @@ export class Exchanges {
   }
 
   /**
-   * The topology removes an exchange's bindings in one turn, so most of a large number are removed ahead of it. A deletion that fails
-   * may therefore have removed some.
-   * @returns false if it stays because of `ifUnused`
+   * Deletes an exchange. The topology would remove all its bindings in one event-loop turn, so if there are many, most are removed
+   * beforehand. A failed deletion may therefore have removed some.
+   * @returns false if `ifUnused` prevented the deletion
    */
   async delete(exchange: Exchange, ifUnused: boolean): Promise<boolean> {
     const bound = ifUnused ? undefined : this.#keysBySource.get(exchange);
@@ -223,7 +226,7 @@ export class Exchanges {
     this.#routes.set(exchange, (this.#routes.get(exchange) ?? new Map<string, Route>()).set(key, route));
   }
 
-  /** The argument wins over a policy. */
+  /** The name of the alternate exchange. The exchange's argument takes precedence over a policy. */
   #alternateOf({ vhost, name, arguments: args }: Exchange): string | undefined {
     const key = 'alternate-exchange';
     return (

@@ -22,7 +22,7 @@ const PROPERTIES: ReadonlyMap<string | undefined, Hashed> = new Map<string, Hash
   ['timestamp', (_, { timestamp }) => timestamp?.readBigUInt64BE().toString()],
 ]);
 
-/** @throws AmqpError PRECONDITION_FAILED unless these can be the arguments of an `x-consistent-hash` exchange */
+/** @throws AmqpError PRECONDITION_FAILED unless `args` are valid for an `x-consistent-hash` exchange */
 export function checkHashArguments(args: Table): void {
   const [header, property] = HASH_ARGUMENTS.map((name) => args.get(name));
   const refuse = (detail: string): AmqpError => new AmqpError('PRECONDITION_FAILED', detail);
@@ -68,7 +68,7 @@ abstract class Tabulated<B extends Pattern, Row> {
 
   /** @param bindings oldest first */
   protected abstract tabulate(bindings: B[]): Row[];
-  /** @returns the steps that it took */
+  /** @returns the number of pacing steps that the choice took */
   protected abstract choose(rows: readonly Row[], routingKey: string, properties: Properties, found: Set<B>): number;
 }
 

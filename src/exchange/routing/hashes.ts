@@ -22,7 +22,7 @@ function mix(): void {
   }
 }
 
-/** @param bytes as Latin-1 */
+/** @param bytes the input, as a Latin-1 string */
 function lookup2(bytes: string): number {
   const initial = Math.imul(GOLDEN_RATIO, 13);
   if (bytes === '') return initial;
@@ -39,11 +39,11 @@ function lookup2(bytes: string): number {
   return state[2]!;
 }
 
-/** What `x-modulus-hash` divides: the hash of a list that holds the routing key. */
+/** The hash that `x-modulus-hash` takes the modulus of: that of an Erlang list that holds the routing key. */
 export function listHash(routingKey: string): number {
   const hash = lookup2(routingKey);
   state.fill(Math.imul(GOLDEN_RATIO, 2))[2] = hash;
-  // The tag of the empty list that ends it.
+  // Mix in the tag of the empty list that terminates an Erlang list.
   state[0]! += 2;
   mix();
   return state[2]! & HASH_MASK;
@@ -60,7 +60,7 @@ export function seedOf(value: string | Field | undefined): number {
 
 const words = new BigUint64Array(16);
 
-/** One of `buckets`. With one more bucket, a seed keeps its own or moves to the new one. */
+/** Jump consistent hash: maps a seed to one of `buckets`. When a bucket is added, a seed either keeps its bucket or moves to the new one. */
 export function jumpHash(seed: number, buckets: number): number {
   const [a, b, c] = [2_097_131, 2_097_133, 2_097_143].map((prime) => BigInt(Math.imul(seed + 1, prime) & 0x1fffff));
   let x = (a! << 43n) | (b! << 22n) | (c! << 1n) | 1n;

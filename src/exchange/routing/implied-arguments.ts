@@ -41,7 +41,10 @@ export function impliedSettings(vhost: string, args: Table): QueueSettings {
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
-/** What a repeated declaration is compared with. It may leave out the arguments of a queue that was not declared over AMQP. */
+/**
+ * The declaration that a repeated declaration is compared with. The repeated one may omit the arguments of a queue that was not declared
+ * over AMQP.
+ */
 export function currentDeclaration(queue: Queue, received: QueueDeclaration): QueueDeclaration {
   const current = declarationOf(queue);
   if (declaringNodeOf(queue) !== undefined) return current;

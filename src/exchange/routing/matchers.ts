@@ -12,7 +12,7 @@ const HEADERS_MODE = /^(all|any)(-with-x)?$/;
 export interface Pattern {
   /** The binding key, in the form of a message's routing key (`keyOf`). */
   readonly key: string;
-  /** Kept encoded, to save memory. */
+  /** The binding's arguments, kept encoded to save memory. */
   readonly arguments: Uint8Array;
   readonly destination: { readonly name: string };
   /** Orders the bindings of a hash exchange by age. */
@@ -49,20 +49,20 @@ class Direct<B extends Pattern> implements Matcher<B> {
 
 interface Condition {
   readonly needsAll: boolean;
-  /** Without an identity, the header only has to be present. */
+  /** The required headers. A header without an `identity` to compare with only has to be present. */
   readonly headers: readonly (readonly [name: string, identity: string | undefined])[];
 }
 
 const EVERYTHING: Condition = { needsAll: true, headers: [] };
 const NOTHING: Condition = { needsAll: false, headers: [] };
 
-/** Tests every binding. */
+/** A matcher that tests every binding in turn. */
 class Scan<B extends Pattern> implements Matcher<B> {
   readonly usesProperties: boolean;
   readonly #conditions = new Map<B, Condition>();
   readonly #compile: (binding: B) => Condition;
 
-  /** @param compile default: every binding matches */
+  /** @param compile builds a binding's condition; by default every binding matches */
   constructor(compile?: (binding: B) => Condition) {
     this.usesProperties = compile !== undefined;
     this.#compile = compile ?? (() => EVERYTHING);

@@ -1,13 +1,13 @@
 /** Runs a search whose size clients decide, through their bindings and routing keys, without stalling the event loop. */
 import { AmqpError } from '../format/errors.js';
 
-/** Yields the steps, of about a microsecond, that it has taken since it last did. */
+/** A search that can be paused. Each yield gives the number of steps, of about a microsecond each, taken since the previous yield. */
 export type Search<Result = void> = Generator<number, Result, void>;
 
-/** Counts steps. @returns a promise if further ones have to wait */
+/** Accounts for steps of work. @returns a promise if the caller must wait before doing more */
 export type Pace = (steps: number) => Promise<void> | undefined;
 
-/** A search yields at least this often. */
+/** The most steps that a search takes between two yields. */
 export const STRIDE_STEPS = 1000;
 const SEARCH_STEPS_MAX = 10_000_000;
 

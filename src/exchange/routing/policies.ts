@@ -29,7 +29,7 @@ const PRECEDENCE: Readonly<Record<string, Precedence>> = {
   'max-age': POLICY,
   'stream-max-segment-size-bytes': POLICY,
   'consumer-timeout': LOWER,
-  // Negative means no limit.
+  // A negative delivery limit means no limit.
   'delivery-limit': (policy, argument) => policy >= 0 && (argument < 0 || policy < argument),
   overflow: (_policy, _argument, type) => type === 'quorum',
   'dead-letter-exchange': ARGUMENT,

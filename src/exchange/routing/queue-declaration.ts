@@ -39,7 +39,7 @@ interface Metadata {
   readonly isAdopted?: true;
   /** Marks a stream whose declarer had no rights on the topic of its name. */
   readonly hasPrivateTopic?: true;
-  /** Its declarer could produce to the topic of the stream that its `x-dead-letter-routing-key` names. */
+  /** Set if the queue's declarer was allowed to produce to the topic of the stream that `x-dead-letter-routing-key` names. */
   readonly mayDeadLetterToTopic?: true;
 }
 
@@ -70,7 +70,10 @@ const NAME: Rule = {
 };
 const AGE: Rule = { expected: 'an age such as 12h or 7D', accepts: ({ text }) => ageMsOf(text) !== undefined };
 
-/** Other arguments are ignored, as in RabbitMQ. Those about storage and placement are checked, but have no effect. */
+/**
+ * The rules for known queue arguments. Unknown arguments are ignored, as in RabbitMQ. Arguments about storage and placement are
+ * validated, but have no effect.
+ */
 const RULES: Readonly<Record<string, Rule>> = {
   'x-queue-type': { ...oneOf('classic', 'quorum', 'stream'), ofAll: true },
   'x-expires': integer(1, TTL_MS_MAX),
@@ -117,13 +120,17 @@ export function withMark(settings: QueueSettings, mark: Mark): QueueSettings {
   return { ...settings, metadata: { ...(settings.metadata as Metadata), [mark]: true } };
 }
 
-/** Undefined unless it is a positive number and one of the units Y, M, D, h, m and s. */
+/** Parses an age into milliseconds. Returns undefined unless the text is a positive number with one of the units Y, M, D, h, m and s. */
 export function ageMsOf(text: string | undefined): number | undefined {
   const [, count, unit] = /^(\d+)([YMDhms])$/.exec(text ?? '') ?? [];
   return Number(count) > 0 ? Number(count) * AGE_UNITS_MS[unit!]! : undefined;
 }
 
-/** @throws AmqpError PRECONDITION_FAILED @param where the queue, as reply texts name it @param node the client's */
+/**
+ * @throws AmqpError PRECONDITION_FAILED
+ * @param where the queue, as reply texts name it
+ * @param node the node that the client is connected to
+ */
 export function settingsOf(declaration: QueueDeclaration, where: string, node: number): QueueSettings {
   validate(declaration, where);
   return uncheckedSettingsOf(declaration, node);
@@ -199,7 +206,7 @@ export function declarationOf(queue: Queue): QueueDeclaration {
   return declaration;
 }
 
-/** Undefined if the queue was not declared over AMQP. */
+/** The node on which the queue was declared; undefined if it was not declared over AMQP. */
 export function declaringNodeOf(queue: Queue): number | undefined {
   return (queue.settings.metadata as Metadata | null | undefined)?.amqp?.node;
 }
@@ -220,7 +227,7 @@ export function assertSame(name: string, received: string | boolean, current: st
   if (received !== current) throw inequivalent(name, `'${received}'`, `'${current}'`, where);
 }
 
-/** Compares by value, whatever the width of an integer. */
+/** Checks that two declarations agree on an argument. Integers are compared by value, whatever their width. */
 export function assertSameArgument(
   name: string,
   received: { readonly arguments: Table },

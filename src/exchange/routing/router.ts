@@ -27,7 +27,10 @@ import { DEAD_LETTER_ROUTER, declarationOf, hasMark, isAdopted } from './queue-d
 import { topicNameOf } from './topic-names.js';
 
 const DELAY_ROUTER = 'amqp-delayed';
-/** Twelve queues that dead-letter to each other through a fanout exchange would turn one message into a billion. */
+/**
+ * Limits the copies that dead-lettering makes of one message. Twelve queues that dead-letter to each other through a fanout exchange
+ * would otherwise make a billion.
+ */
 const COPIES_MAX = 10_000;
 
 export interface Publication {
@@ -59,13 +62,13 @@ export class Router {
     engine.route(DELAY_ROUTER, (letter) => this.#routeDue(letter));
   }
 
-  /** Call it before a delayed-message exchange is declared. */
+  /** Prepares a virtual host for delayed messages. Call this before a delayed-message exchange is declared. */
   async prepareDelays(vhost: string): Promise<void> {
     await this.engine.declare(delayQueueName(vhost), timerQueue(DELAY_ROUTER));
   }
 
   /**
-   * What to store now, and then what to store with a delay. Neither, if the message is unroutable.
+   * Routes a message, and returns the publications to store now, followed by those to store with a delay; none if it is unroutable.
    * @param sender the publisher's principal
    * @returns a promise only if the search is long
    */
@@ -123,7 +126,7 @@ export class Router {
     return publication ?? { queues: [], message };
   }
 
-  /** The engine sets a letter aside if this throws. */
+  /** Routes a dead letter. If this throws, the engine moves the message to a queue for unroutable dead letters. */
   async #routeDeadLetter({ queue, reason, message }: DeadLetter): Promise<DeadLetterRoute> {
     await this.#pace(stepsOf(message));
     const { vhost, name } = unqualify(queue.name);
@@ -164,7 +167,7 @@ export class Router {
       died: Field.boolean(true),
       copies: copies > 1 ? Field.long(copies) : undefined,
     });
-    // The engine takes one message, so if one path delays it, it is delayed on all.
+    // The engine accepts only one message per dead letter, so if one route delays the message, all routes do.
     const publications = this.#publications({ queues, delayedBy }, { ...envelope, annotations }, properties, sender);
     return {
       queues: publications.flatMap((publication) => publication.queues),
@@ -185,7 +188,7 @@ export class Router {
   }
 }
 
-/** What RabbitMQ asks of a client that declares a queue with a dead-letter exchange. */
+/** The rights that RabbitMQ requires of a client that declares a queue with a dead-letter exchange. */
 export function rightsToDeadLetter({ name }: Queue, exchange: string): Right[] {
   return [['consume', { type: 'queue', name }], rightToPublish(unqualify(name).vhost, exchange)];
 }

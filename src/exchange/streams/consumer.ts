@@ -1,5 +1,5 @@
 /**
- * A consumer of a stream. Its position is only here: the client learns offsets from its deliveries, and names one when it comes back.
+ * A consumer of a stream. Its position is not stored: the client learns offsets from its deliveries, and names one when it reconnects.
  * Settling a delivery, in any way, only makes room for the next.
  */
 import { setMaxListeners } from 'node:events';
@@ -15,7 +15,10 @@ const DELIVERY_STEPS = 4;
 const SETTLED = Promise.resolve(true);
 const SENT: Message = { body: EMPTY };
 
-/** Whatever its prefetch, a consumer may hold only a multiple of what is still free on the node, or the minimum. */
+/**
+ * Limits a consumer's unsettled deliveries, whatever its prefetch, to `timesFree` times the node's remaining capacity for deliveries, but
+ * no fewer than `min`.
+ */
 const UNSETTLED = { timesFree: 8, min: 16 };
 
 /** A delivery's message is valid only during `onDelivery`. */
@@ -30,14 +33,14 @@ export interface Readers {
   readonly pacer: Pacer;
   keptBytes: number;
   delivered: number;
-  /** How many more unsettled deliveries fit into their part of the node's memory. */
+  /** How many more unsettled deliveries fit into the memory that the node reserves for them. */
   freeDeliveries: number;
   /** The consumers that wait for `freeDeliveries` to rise. */
   readonly starved: Set<StreamConsumer>;
 }
 
 export class StreamConsumer implements QueueConsumer {
-  /** The engine's consumer that stands for this one. */
+  /** The consumer that is registered with the queue engine on behalf of this stream consumer. */
   registration: QueueConsumer | undefined;
   readonly #stream: Queue;
   readonly #subscription: Subscription;

@@ -22,7 +22,7 @@ const READ_BYTES = 128 * 1024;
 const PAGE_BYTES = 1024 * 1024;
 const POLL_MS = 5000;
 const ISOLATION = 'read_committed';
-/** How many markers and aborted batches `last` looks past. */
+/** How many transaction markers and aborted batches are skipped at most in the search for the `last` start position. */
 const LAST_BATCHES_MAX = 100;
 
 export interface Entry {
@@ -79,7 +79,7 @@ export class Pages {
     return page;
   }
 
-  /** The offset from which to read; at most the end. */
+  /** Resolves a start position to an offset, which is at most the end of the partition. */
   async locate(start: Start): Promise<number> {
     const { partition } = this;
     // Read the end first: a record that arrives after the search by time must not be passed over.

@@ -46,11 +46,11 @@ const REPLICAS = 3;
 const FIRST_LEADER_MS = 5000;
 /** The memory of an unsettled delivery. */
 const DELIVERY_BYTES = 256;
-/** Publishers to streams are throttled above this. */
+/** Publishers to streams are throttled when more than this many bytes are unconfirmed. */
 const UNCONFIRMED_BYTES_MAX = 16 * 2 ** 20;
 /** Memory that an unconfirmed message takes besides its bytes. */
 const PUBLISH_BYTES = 512;
-/** The partitions that the consumers of one connection may start to read. */
+/** The most stream partitions that the consumers of one connection may read at once. */
 const READS_MAX = 20_000;
 const THROUGH_ELECTIONS = { when: isTransient, timeoutMs: LEADER_WAIT_MS };
 
@@ -166,7 +166,7 @@ export class Streams {
     return this.#count(topic);
   }
 
-  /** The offsets that the stream holds, which include those of transaction markers and aborted records. */
+  /** Counts the offsets that the stream holds, including those of transaction markers and aborted records. */
   async count(stream: Queue, timeoutMs = LEADER_WAIT_MS): Promise<number> {
     const topic = await this.#currentTopic(stream);
     return topic === undefined ? 0 : this.#count(topic, timeoutMs);
@@ -208,8 +208,9 @@ export class Streams {
   }
 
   /**
-   * The position is fixed when this resolves, so `next` misses nothing that is published afterwards.
-   * @param args of `basic.consume` @throws AmqpError NOT_FOUND, PRECONDITION_FAILED; VarveError as `engine.consume`
+   * Starts a stream consumer. Its position is fixed when this resolves, so `next` misses nothing that is published afterwards.
+   * @param args the arguments of `basic.consume`
+   * @throws AmqpError NOT_FOUND, PRECONDITION_FAILED; VarveError as `engine.consume`
    */
   async consume(
     stream: Queue,

@@ -21,7 +21,11 @@ export interface Subscription {
   readonly wants: (filterValue: string | undefined) => boolean;
 }
 
-/** For any queue. @param prefetch the limit that the consumer would have @throws AmqpError if its type rules the request out */
+/**
+ * Validates a consume request on a queue of any type.
+ * @param prefetch the limit that the consumer would have
+ * @throws AmqpError if the queue's type rules the request out
+ */
 export function checkConsumer(
   queue: Queue,
   request: Readonly<{ noAck: boolean; exclusive: boolean; arguments: Table }>,

@@ -16,7 +16,10 @@ export function isOwnedBy(topic: TopicView, qualified: string): boolean {
   return topic.properties[OWNER_PROPERTY] === qualified;
 }
 
-/** Undefined if it has been deleted. A topic that somebody else has created in place of the stream's own does not count. */
+/**
+ * The stream's topic; undefined if it has been deleted. A topic that somebody else has created in place of the stream's own does not
+ * count.
+ */
 export function topicOf(view: ClusterView, stream: Queue, name = topicNameOf(stream)): TopicView | undefined {
   const topic = view.topic(name);
   if (topic === undefined || topic.settings.machine !== undefined) return undefined;

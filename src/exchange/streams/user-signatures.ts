@@ -48,7 +48,7 @@ export function isUserGenuine(
   );
 }
 
-/** @param isNew the listener has written nothing to it yet */
+/** @param isNew true if the listener has written nothing to the stream yet */
 export async function beginSigning(
   { node, engine: { topology } }: Router,
   stream: Queue,
@@ -60,7 +60,7 @@ export async function beginSigning(
     value: node.environment.randomBytes(32).toString('hex'),
     queue: stream.id,
   });
-  // Every node signs by now.
+  // By now, every node signs the records that it writes.
   await node.cluster.sync();
   const topic = isNew ? undefined : topicOf(node.cluster.view, stream);
   const ends = topic?.partitions.map((_, index) =>
@@ -70,7 +70,10 @@ export async function beginSigning(
   await topology.add({ key: startsKey(stream), value: starts, queue: stream.id });
 }
 
-/** The node that leads the controller looks after the streams of earlier releases, and those whose declaration was interrupted. */
+/**
+ * Starts signing for streams of earlier releases, and for those whose declaration was interrupted. Runs on the node that leads the
+ * controller.
+ */
 export function signOlderStreams(router: Router, stopped: AbortSignal): void {
   const { cluster, environment } = router.node;
   const { topology } = router.engine;

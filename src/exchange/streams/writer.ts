@@ -8,7 +8,7 @@ import { unqualify } from '../routing/names.js';
 import type { StreamRecord } from './records.js';
 import { topicNameOf, topicOf } from './topics.js';
 
-/** Matches the time that a queue waits for a leader. */
+/** How long an append waits for a leader: as long as a queue does. */
 export const LEADER_WAIT_MS = 30_000;
 /** A stream is visible a moment before its declaration has created the topic. */
 const CREATION_MS = 2000;
@@ -20,10 +20,10 @@ export class StreamWriter {
   readonly #node: Node;
   readonly #stream: Queue;
   readonly #topicName: string;
-  /** Until this is set, the view may show the topic of an earlier stream of this name. */
+  /** Until this flag is set, the cluster view may show the topic of an earlier stream of the same name. */
   #hasCaughtUp = false;
   #catchingUp: Promise<void> | undefined;
-  /** Appends that wait for the view to catch up. Later ones queue behind them. */
+  /** The number of appends that wait for the cluster view to catch up. Later appends queue behind them. */
   #waiting = 0;
 
   constructor(node: Node, stream: Queue) {
@@ -54,7 +54,7 @@ export class StreamWriter {
     );
   }
 
-  /** For a record that somebody else appends. @throws AmqpError as `append` */
+  /** Chooses the partition for a record that the caller appends itself. @throws AmqpError as `append` */
   async partitionFor(record: StreamRecord): Promise<Partition> {
     if (!this.#isReady) await this.#catchUp();
     const topic = this.#topicFor(record, sizeOf(record));

@@ -19,7 +19,7 @@ export interface Findings {
   readonly blocked: string | undefined;
 }
 
-/** Worst first. */
+/** Turns findings into advice, the most severe first. */
 export function adviceFor(findings: Findings): Advice[] {
   const all = [...ofCluster(findings), ...ofNodes(findings.nodes), ...ofQueues(findings)];
   return all.sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'));

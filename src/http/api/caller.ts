@@ -24,12 +24,12 @@ export class Caller {
     return this.access.allows('admin');
   }
 
-  /** May see the names and counts of all queues, exchanges and connections, which gives no right on their messages. */
+  /** Whether the caller may see the names and counts of all queues, exchanges and connections. That gives no right on their messages. */
   get isMonitor(): boolean {
     return this.tags.includes('monitoring') || this.isAdmin;
   }
 
-  /** @param operation 'any': some right @param resource undefined: the cluster */
+  /** @param operation the operation, or 'any' for at least one right @param resource the resource, or undefined for the cluster */
   may(operation: Operation | 'any', resource?: Resource): boolean {
     return operation === 'any' ? this.access.mayKnow(resource) : this.access.allows(operation, resource);
   }

@@ -103,14 +103,15 @@ export class ClusterData {
     return new Pacer(this.node.environment);
   }
 
-  /** Drops the samples after a change, so that its author sees it. */
+  /** Drops the cached samples after a change, so that the caller who made the change sees it. */
   invalidate(): void {
     const { nodes, topics, logEnds, groups, queues, connections, consumers } = this;
     for (const sampler of [nodes, topics, logEnds, groups, queues, connections, consumers]) sampler.invalidate();
   }
 
   /**
-   * Await it before each few milliseconds of decoding. However many scans there are, one gets a slice in each turn of the event loop.
+   * Waits for a time slice; await it before every few milliseconds of decoding. Only one scan gets a slice in each turn of the event
+   * loop.
    * @throws VarveError CLOSED if the client has gone
    */
   async slice(signal: AbortSignal): Promise<void> {

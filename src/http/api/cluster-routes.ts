@@ -95,7 +95,7 @@ async function overview(data: ClusterData): Promise<Overview> {
   const { controller } = data.node.cluster.view;
   const ownTopics = topics.rows.filter(({ isInternal }) => !isInternal);
   const queues = queueTable?.rows.filter(({ kind }) => kind !== 'internal') ?? [];
-  // A stream keeps what has been read, so its count is no backlog.
+  // A stream retains messages that have been read, so its message count is not a backlog.
   const waiting = queues.filter(({ counts, topic }) => counts?.ready && topic === undefined);
   const deepest = waiting.sort((a, b) => b.counts!.ready - a.counts!.ready);
   const lagging = groups.filter(({ lag }) => lag).sort((a, b) => b.lag! - a.lag!);

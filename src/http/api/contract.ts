@@ -7,25 +7,28 @@
 
 /** Every route, with the right that it needs. Lists show only what the caller has some right on. */
 export interface Routes {
-  /** Needs no login. */
+  /** Describes the current session. Requires no login. */
   'GET /v1/session': Route<None, Session>;
   /** Sets the session cookie. 401 for a wrong password, 429 after too many. */
   'POST /v1/login': Route<{ user: string; password: string }, Session>;
   'POST /v1/logout': Route<None, None>;
 
-  /** admin on the cluster. */
+  /** An overview of the cluster. Requires admin on the cluster. */
   'GET /v1/overview': Route<None, Overview>;
-  /** admin on the cluster. `search` matches the topic; `node` keeps the partitions with a replica there. */
+  /** Lists partitions. Requires admin on the cluster. `search` matches the topic; `node` keeps the partitions with a replica on that node. */
   'GET /v1/partitions': Route<PartitionListRequest, Page<PartitionReplicas>>;
-  /** admin on the topic. */
+  /** Transfers a partition's leadership. Requires admin on the topic. */
   'POST /v1/partition/leader': Route<{ topic: string; partition: number; node: number }, None>;
-  /** admin on the cluster, and only if `Session.features.faults`. A node stays killed until 'restart', and frozen until 'resume'. */
+  /**
+   * Injects a fault into a node. Requires admin on the cluster, and `Session.features.faults`. A node stays killed until 'restart', and
+   * frozen until 'resume'.
+   */
   'POST /v1/node/fault': Route<{ node: number; fault: Fault }, None>;
 
   /** Internal topics come last in every order. */
   'GET /v1/topics': Route<ListRequest<TopicSort> & { internal?: boolean }, Page<TopicRow>>;
   'GET /v1/topic': Route<{ topic: string }, TopicDetails>;
-  /** admin on the topic. */
+  /** Creates a topic. Requires admin on the topic. */
   'POST /v1/topic/create': Route<{ topic: string; partitions?: number; replicas?: number }, None>;
   /** admin on the topic. */
   'POST /v1/topic/alter': Route<{ topic: string; settings: SettingChanges }, None>;
@@ -35,55 +38,67 @@ export interface Routes {
   'GET /v1/topic-defaults': Route<None, { settings: Settings }>;
   /** admin on the cluster. */
   'POST /v1/topic-defaults': Route<{ settings: SettingChanges }, None>;
-  /** admin on the topic. */
+  /** Deletes a topic. Requires admin on the topic. */
   'POST /v1/topic/delete': Route<{ topic: string }, None>;
-  /** consume on the topic. One step of a tail, a seek or a search. */
+  /** Reads records: one step of a tail, a seek or a search. Requires consume on the topic. */
   'GET /v1/topic/records': Route<RecordsRequest, RecordsPage>;
-  /** consume on the topic. One record, not truncated. */
+  /** Reads one record, not truncated. Requires consume on the topic. */
   'GET /v1/topic/record': Route<{ topic: string; partition: number; offset: number }, TopicRecord>;
-  /** consume on the topic. A download with one whole `TopicRecord` a line, up to the present end. Default: from 'earliest'. */
+  /**
+   * Downloads records, one whole `TopicRecord` a line, up to the present end. Starts at 'earliest' by default. Requires consume on the
+   * topic.
+   */
   'GET /v1/topic/export': Route<RecordSelection & { limit?: number }, Download>;
-  /** produce on the topic. */
+  /** Appends a record. Requires produce on the topic. */
   'POST /v1/topic/publish': Route<PublishRecordRequest, { partition: number; offset: number }>;
 
   'GET /v1/groups': Route<ListRequest<GroupSort> & { topic?: string }, Page<GroupRow>>;
-  /** The node keeps no history: poll this to draw lag over time. */
+  /** Describes a consumer group. The node keeps no history: poll this route to draw lag over time. */
   'GET /v1/group': Route<{ group: string; protocol: string }, GroupDetails>;
-  /** consume on the group and its topics. GROUP_IN_USE while a broker's group has members, unless `dryRun`. */
+  /**
+   * Resets a group's offsets. Requires consume on the group and its topics. Fails with GROUP_IN_USE while a broker's group has members,
+   * unless `dryRun` is set.
+   */
   'POST /v1/group/reset': Route<ResetRequest, { resets: OffsetChange[] }>;
 
   'GET /v1/queues': Route<QueueListRequest, Page<QueueRow>>;
   'GET /v1/queue': Route<{ queue: string }, QueueDetails>;
-  /** admin on the queue. An existing queue is left as it is; other settings than its own are refused. */
+  /** Creates a queue. Requires admin on the queue. An existing queue is left as it is; settings that differ from its own are refused. */
   'POST /v1/queue/create': Route<{ queue: string } & NewQueueSettings, { isNew: boolean }>;
-  /** admin on the queue. */
+  /** Deletes a queue. Requires admin on the queue. */
   'POST /v1/queue/delete': Route<{ queue: string; ifUnused?: boolean; ifEmpty?: boolean }, { deleted: number }>;
-  /** consume on the queue. Drops the ready and delayed messages. */
+  /** Drops a queue's ready and delayed messages. Requires consume on the queue. */
   'POST /v1/queue/purge': Route<{ queue: string }, { purged: number }>;
-  /** produce on the queue. */
+  /** Publishes a message to a queue. Requires produce on the queue. */
   'POST /v1/queue/publish': Route<PublishMessageRequest, None>;
-  /** consume on the queue. One step of browsing or searching; nothing is taken. */
+  /** Reads messages without consuming them: one step of browsing or searching. Requires consume on the queue. */
   'GET /v1/queue/messages': Route<MessagesRequest, MessagesPage>;
-  /** consume on the queue. One message, not truncated. 404 once it has left the state in which it was listed. */
+  /**
+   * Reads one message, not truncated. Requires consume on the queue. Answers 404 once the message has left the state in which it was
+   * listed.
+   */
   'GET /v1/queue/message': Route<{ queue: string; ref: string }, QueueMessage>;
-  /** consume on the queue, and produce on each target. A message is removed once its copy is stored. */
+  /**
+   * Moves ready messages to other queues. Requires consume on the queue, and produce on each target. A message is removed once its copy
+   * is stored.
+   */
   'POST /v1/queue/redrive': Route<RedriveRequest, RedriveResult>;
   /** As redrive, for one ready message. The original is removed once the edited copy is stored. */
   'POST /v1/queue/resend': Route<ResendRequest, { to: string }>;
-  /** Consumers of the queues that the caller may know. */
+  /** Lists the consumers of the queues that the caller may see. */
   'GET /v1/consumers': Route<ListRequest<ConsumerSort> & { queue?: string; connection?: string }, Page<ConsumerRow>>;
 
-  /** The virtual hosts that have an exchange or a queue that the caller may know, and "/". */
+  /** Lists "/" and the virtual hosts that have an exchange or a queue that the caller may see. */
   'GET /v1/vhosts': Route<None, { vhosts: string[] }>;
   'GET /v1/exchanges': Route<ListRequest<'name' | 'type' | 'bindings'> & { vhost?: string }, Page<ExchangeRow>>;
   /** `search` matches the source, the destination and the routing key. The default exchange's implicit bindings are left out. */
   'GET /v1/bindings': Route<BindingListRequest, Page<BindingRow>>;
-  /** Some right on the exchange. Says where a message would go, and publishes nothing. */
+  /** Reports where a message would be routed, without publishing it. Requires some right on the exchange. */
   'POST /v1/exchange/route': Route<RouteRequest, RouteResult>;
 
-  /** admin on the cluster. `search` matches the user, the address and the name. */
+  /** Lists connections. Requires admin on the cluster. `search` matches the user, the address and the name. */
   'GET /v1/connections': Route<ListRequest<ConnectionSort> & { listener?: string; node?: number }, Page<ConnectionRow>>;
-  /** admin on the cluster. Most clients reconnect. */
+  /** Closes a connection; most clients then reconnect. Requires admin on the cluster. */
   'POST /v1/connection/close': Route<{ id: string }, None>;
   /** Open transactions of Kafka producers. */
   'GET /v1/transactions': Route<ListRequest<'id' | 'startedAt'>, Page<TransactionRow>>;
@@ -118,14 +133,14 @@ export interface ApiFailure {
 }
 
 export interface ListRequest<Sort extends string> {
-  /** Part of the name, in any case. */
+  /** Lists only the items whose name contains this text, ignoring case. */
   search?: string;
-  /** Default: the first member of `Sort`. */
+  /** The field to sort by. Default: the first member of `Sort`. */
   sort?: Sort;
   descending?: boolean;
-  /** Default 0. */
+  /** The number of items to skip. Default 0. */
   offset?: number;
-  /** Default 50, at most 1,000. */
+  /** The most items to return. Default 50, at most 1,000. */
   limit?: number;
 }
 
@@ -139,7 +154,7 @@ export interface Sampled {
 
 export interface Page<Item> extends Sampled {
   items: Item[];
-  /** How many match, on all pages. */
+  /** The number of matching items, on all pages. */
   total: number;
 }
 
@@ -154,15 +169,15 @@ export interface Rights {
 }
 
 export interface Session {
-  /** If false, every other route answers 401 until a login. */
+  /** Whether the caller is authenticated. If false, every other route answers 401 until a login. */
   isAuthenticated: boolean;
   /** The user, or the names of the certificate; null if anonymous. */
   user: string | null;
-  /** The listener has users. */
+  /** Whether the listener has users who can log in. */
   canLogIn: boolean;
-  /** admin on the cluster. */
+  /** Whether the caller has admin on the cluster. */
   isAdmin: boolean;
-  /** Null unless authenticated. */
+  /** The cluster's id, and this node's id and version; null unless the caller is authenticated. */
   cluster: { id: string; node: number; version: string } | null;
   /** `queues`: the node runs the queue engine; without it the lists of queues and exchanges are empty. `faults`: in `varve dev`. */
   features: { queues: boolean; faults: boolean };
@@ -173,7 +188,7 @@ export type Fault = 'kill' | 'restart' | 'freeze' | 'resume';
 export interface Overview extends Sampled {
   /** The worst severity of `advice`. */
   health: 'ok' | 'warning' | 'critical';
-  /** Worst first. */
+  /** Problems and what to do about them, the most severe first. */
   advice: Advice[];
   /** The node that leads the controller; 0: none. */
   controller: number;
@@ -203,7 +218,7 @@ export interface Advice {
   problem: string;
   /** What to do. Commands are in double quotes. */
   action: string;
-  /** Where to look. */
+  /** The part of the cluster that the advice is about. */
   subject: { type: 'node'; id: number } | { type: 'partitions' } | { type: 'queue'; name: string } | null;
 }
 
@@ -214,7 +229,7 @@ export interface NodeRow {
   rack: string;
   /** "host:port" by listener; the console is at 'http'. */
   listeners: Record<string, string>;
-  /** Null if the node did not answer. */
+  /** The node's load; null if the node did not answer. */
   status: NodeLoad | null;
   /** The state of the node's process; null without `Session.features.faults`. */
   process: 'running' | 'starting' | 'killed' | 'frozen' | null;
@@ -223,7 +238,7 @@ export interface NodeRow {
 export interface NodeLoad {
   version: string;
   uptimeMs: number;
-  /** Empty if the node is ready. */
+  /** The reasons why the node is not ready; empty if it is ready. */
   notReadyBecause: string[];
   replicas: number;
   leaders: number;
@@ -231,7 +246,10 @@ export interface NodeLoad {
   /** The data directory's file system; null if unknown. */
   disk: { freeBytes: number; totalBytes: number } | null;
   memoryBytes: number;
-  /** What stored state takes, with the largest holder first. `alarm` is '' unless this node has raised it. Null for an earlier release. */
+  /**
+   * The memory that stored state takes, with the largest holder first. `alarm` is '' unless this node has raised the memory alarm. Null
+   * if the node runs an earlier release.
+   */
   memoryAccount: {
     usedBytes: number;
     limitBytes: number;
@@ -242,7 +260,7 @@ export interface NodeLoad {
   cpu: Rate;
   bytesInRate: Rate;
   bytesOutRate: Rate;
-  /** Measured since the previous sample, or else since the start; null without an fsync. `p99Ms` is an upper bound. */
+  /** Fsync latency since the previous sample, or else since the start; null if there was no fsync. `p99Ms` is an upper bound. */
   fsync: { meanMs: number; p99Ms: number } | null;
 }
 
@@ -257,11 +275,11 @@ export interface PartitionReplicas {
   topic: string;
   partition: number;
   isInternal: boolean;
-  /** 0: none. */
+  /** The leader's node id; 0 if there is no leader. */
   leader: number;
-  /** Grows with each election. */
+  /** The leader epoch, which grows with each election. */
   epoch: number;
-  /** The preferred leader first. `lag` is in offsets behind the longest log; null if the node did not answer. */
+  /** The replicas, the preferred leader first. `lag` is in offsets behind the longest log; null if the node did not answer. */
   replicas: { node: number; isInSync: boolean; lag: number | null }[];
 }
 
@@ -272,14 +290,14 @@ export interface TopicRow {
   isInternal: boolean;
   partitions: number;
   replicas: number;
-  /** Partitions without a leader. The figures leave them out. */
+  /** The number of partitions without a leader. The topic's other figures leave them out. */
   offline: number;
   underReplicated: number;
-  /** An upper bound, because of compaction and transaction markers. */
+  /** The number of records: an upper bound, because of compaction and transaction markers. */
   records: number;
   /** The size of one replica. */
   sizeBytes: number;
-  /** Records appended. */
+  /** Records appended per second. */
   rate: Rate;
 }
 
@@ -291,12 +309,12 @@ export type SettingChanges = Record<string, string | number | null>;
 
 export interface TopicDetails extends TopicRow, Sampled {
   settings: Settings;
-  /** The figures are null without a leader. */
+  /** Each partition's leader and offset range. The figures are null if the partition has no leader. */
   ranges: { partition: number; leader: number; start: number | null; end: number | null; sizeBytes: number | null }[];
   rights: Rights;
 }
 
-/** Text if it is UTF-8, and otherwise base64. */
+/** Bytes as JSON: text if they are valid UTF-8, and otherwise base64. */
 export interface Payload {
   encoding: 'utf8' | 'base64';
   data: string;
@@ -305,7 +323,7 @@ export interface Payload {
 export interface ShownPayload extends Payload {
   /** The length of the whole payload. */
   bytes: number;
-  /** Lists give the first 4 KiB. */
+  /** Whether the payload is cut short. Lists give only the first 4 KiB. */
   isTruncated: boolean;
 }
 
@@ -315,21 +333,21 @@ export interface TopicRecord {
   timestamp: number;
   key: ShownPayload | null;
   value: ShownPayload | null;
-  /** Lists show only the first 64. */
+  /** The record's headers. Lists show only the first 64. */
   headers: { name: string; value: ShownPayload | null }[];
 }
 
 export interface Search {
   /** Text to find. The case of ASCII letters is ignored. */
   search?: string;
-  /** Default: all. A queue message's key is its id or its routing key. */
+  /** The part of a message to search. Default: all parts. A queue message's key is its id or its routing key. */
   in?: 'key' | 'body' | 'headers';
 }
 
-/** At most one of `from`, `offset` and `time`. Records of aborted and open transactions are left out. */
+/** Selects records of a topic. Give at most one of `from`, `offset` and `time`. Records of aborted and open transactions are left out. */
 export interface RecordSelection extends Search {
   topic: string;
-  /** Default: all. */
+  /** The partition to read. Default: all partitions. */
   partition?: number;
   from?: 'earliest' | 'latest';
   /** The offset in each partition; one outside the log means its nearer end. */
@@ -338,26 +356,30 @@ export interface RecordSelection extends Search {
 }
 
 /**
- * Without a position it gives the newest records; a search then begins at 'earliest'. Go on by repeating the request with `cursor`,
- * which overrides the position. A step takes a fraction of a second and the node keeps nothing, so to cancel is to stop asking.
+ * One step of reading a topic. Without a position it returns the newest records; a search then begins at 'earliest'. To continue, repeat
+ * the request with `cursor`, which overrides the position. A step takes a fraction of a second and the node keeps no state, so there is
+ * nothing to cancel.
  */
 export interface RecordsRequest extends RecordSelection {
   cursor?: string;
   /** Default 50, at most 500. */
   limit?: number;
-  /** For a tail: at the end, wait this long for a record. At most 30,000. */
+  /** How long a tail waits for a new record at the end of the log. At most 30,000. */
   waitMs?: number;
 }
 
 export interface ScanProgress {
-  /** How many this step examined. */
+  /** The number of records or messages that this step examined. */
   scanned: number;
-  /** About how many come after the cursor; 0 at the end. Progress is the sum of `scanned`, over that sum plus `remaining`. */
+  /**
+   * About how many records or messages come after the cursor; 0 at the end. Progress is the sum of `scanned`, over that sum plus
+   * `remaining`.
+   */
   remaining: number;
 }
 
 export interface RecordsPage extends ScanProgress {
-  /** Oldest first. A step of a search may find none although some remain. */
+  /** The records found, oldest first. A step of a search may find none although more remain. */
   records: TopicRecord[];
   cursor: string;
   /** Partitions that could not be read in this step. The cursor keeps their place. */
@@ -366,10 +388,10 @@ export interface RecordsPage extends ScanProgress {
 
 export interface PublishRecordRequest {
   topic: string;
-  /** Default: by the key, as `Producer` chooses. */
+  /** The partition to append to. Default: chosen by the key, as `Producer` does. */
   partition?: number;
   key?: Payload | null;
-  /** Null is a tombstone. */
+  /** The record's value; null is a tombstone. */
   value: Payload | null;
   headers?: Record<string, string>;
 }
@@ -378,18 +400,21 @@ export type GroupSort = 'name' | 'protocol' | 'lag' | 'members';
 
 export interface GroupRow {
   name: string;
-  /** 'varve', 'kafka' or 'rocketmq'. */
+  /** The group's protocol: 'varve', 'kafka' or 'rocketmq'. */
   protocol: string;
   topics: string[];
-  /** Null for 'varve', whose consumers do not join. */
+  /** The number of members; null for the protocol 'varve', whose consumers do not join a group. */
   members: number | null;
-  /** Null if any partition's lag is unknown. */
+  /** The group's total lag; null if any partition's lag is unknown. */
   lag: number | null;
 }
 
 export interface GroupDetails extends GroupRow, Sampled {
   memberList: MemberRow[];
-  /** `offset` is null without a commit; `end` and `lag` without a leader. `member` is the id of its owner, if that is known. */
+  /**
+   * The group's progress in each partition. `offset` is null without a commit; `end` and `lag` are null without a leader. `member` is the
+   * id of the partition's owner, if that is known.
+   */
   partitions: (PartitionName & {
     offset: number | null;
     end: number | null;
@@ -408,7 +433,7 @@ export interface MemberRow {
   id: string;
   clientId: string;
   host: string;
-  /** Empty for RocketMQ, whose clients divide the partitions among themselves. */
+  /** The partitions assigned to the member. Empty for RocketMQ, whose clients divide the partitions among themselves. */
   assignment: PartitionName[];
 }
 
@@ -416,10 +441,10 @@ export interface ResetRequest {
   group: string;
   protocol: string;
   to: 'earliest' | 'latest' | number | { time: number };
-  /** Default: all topics in which the group has committed. */
+  /** The topic whose offsets to reset. Default: all topics in which the group has committed. */
   topic?: string;
   partition?: number;
-  /** A preview: nothing changes. */
+  /** Previews the reset without changing anything. */
   dryRun?: boolean;
 }
 
@@ -430,7 +455,7 @@ export interface OffsetChange extends PartitionName {
 
 export type QueueSort = 'name' | 'ready' | 'unacknowledged' | 'delayed' | 'consumers' | 'publishRate' | 'deliverRate';
 
-/** 'subscription': of a JMS topic. 'internal': a broker's own, such as for delayed messages. */
+/** The kind of a queue. 'subscription' is a subscription to a JMS topic; 'internal' is a broker's own queue, such as for delayed messages. */
 export type QueueKind = 'queue' | 'subscription' | 'temporary' | 'internal';
 
 export interface QueueListRequest extends ListRequest<QueueSort> {
@@ -442,7 +467,7 @@ export interface QueueListRequest extends ListRequest<QueueSort> {
 }
 
 export interface QueueRow {
-  /** Unique, and what routes and ACLs take: `label` in the virtual host "/", and otherwise "@VHOST/label". */
+  /** The queue's unique name, which routes and ACLs take: `label` in the virtual host "/", and otherwise "@VHOST/label". */
   name: string;
   /** The name that clients use. */
   label: string;
@@ -452,7 +477,7 @@ export interface QueueRow {
   isDeadLetterTarget: boolean;
   /** For a stream: the topic that holds its messages. Its `counts` are those of the topic. */
   topic?: string;
-  /** Null while its shard has no leader. */
+  /** The queue's message counts; null while its shard has no leader. */
   counts: QueueCounts | null;
 }
 
@@ -484,7 +509,10 @@ export interface NewQueueSettings {
   overflow?: 'drop-head' | 'reject' | 'reject-dead-letter';
   maxPriority?: number;
   maxDeliveries?: number;
-  /** Must exist. Needs consume on the new queue, and produce on this one. */
+  /**
+   * The queue that receives dead letters, which must exist. Setting it requires consume on the new queue, and produce on the dead-letter
+   * queue.
+   */
   deadLetterQueue?: string;
 }
 
@@ -504,10 +532,10 @@ export interface PublishMessageRequest {
 /** 'ready' is listed in the order of delivery, 'delayed' by due time, and 'held' (unacknowledged) longest first. */
 export type MessageState = 'ready' | 'delayed' | 'held';
 
-/** Stepwise, as `RecordsRequest`. */
+/** One step of reading a queue's messages. It is continued with a cursor, like `RecordsRequest`. */
 export interface MessagesRequest extends Search {
   queue: string;
-  /** Default 'ready'. */
+  /** The state of the messages to list. Default 'ready'. */
   state?: MessageState;
   cursor?: string;
   /** Default 50, at most 500. */
@@ -516,7 +544,7 @@ export interface MessagesRequest extends Search {
 
 export interface MessagesPage extends ScanProgress {
   messages: QueueMessage[];
-  /** Null at the end. */
+  /** The cursor for the next step; null at the end. */
   cursor: string | null;
   at: number;
 }
@@ -530,15 +558,18 @@ export interface QueueMessage {
   /** The publisher's protocol: 'amqp', 'jms' or 'rocketmq'; null for this API and `Admin`. */
   protocol: string | null;
   body: ShownPayload;
-  /** Lists show only the first 64, and truncate long texts. */
+  /** The message's headers. Lists show only the first 64, and truncate long texts. */
   headers: Record<string, HeaderValue>;
-  /** Any of: id, contentType, correlationId, replyTo, group, priority, ttlMs, exchange, routingKey. */
+  /** The message's properties, any of: id, contentType, correlationId, replyTo, group, priority, ttlMs, exchange, routingKey. */
   properties: Record<string, string | number>;
-  /** Null unless the message is delayed. */
+  /** When the message is due; null unless it is delayed. */
   dueAt: number | null;
-  /** Null unless held. `consumer` is null after a single fetch, such as `basic.get`, or if the consumer has been cancelled. */
+  /**
+   * Since when and by whom the message is held unacknowledged; otherwise null. `consumer` is null after a single fetch, such as
+   * `basic.get`, or if the consumer has been cancelled.
+   */
   held: { since: number; consumer: ConsumerRow | null } | null;
-  /** The queue that dead-lettered it, and why: 'rejected', 'expired', 'overflow' or 'delivery-limit'. */
+  /** The queue that dead-lettered the message, and why: 'rejected', 'expired', 'overflow' or 'delivery-limit'. */
   deadLetter: { queue: string; reason: string | null } | null;
 }
 
@@ -551,7 +582,7 @@ export interface RedriveRequest {
   /** The messages to redrive, at most 500. */
   refs?: string[];
   cursor?: string;
-  /** Default: the queue that each came from. */
+  /** The target queue. Default: the queue that each message came from. */
   to?: string;
 }
 
@@ -568,7 +599,7 @@ export interface ResendRequest {
   queue: string;
   ref: string;
   to?: string;
-  /** Default: unchanged. */
+  /** The new body. Default: the body is unchanged. */
   body?: Payload;
   /** Headers to set; null removes one. The others stay. */
   headers?: Record<string, HeaderValue | null>;
@@ -582,25 +613,25 @@ export interface ConsumerRow {
   node: number;
   /** The consumer tag, if the protocol has one. */
   tag: string;
-  /** Null for a consumer inside the node. */
+  /** The consumer's connection; null for a consumer inside the node. */
   connection: Pick<ConnectionRow, 'id' | 'listener' | 'address' | 'user' | 'name'> | null;
-  /** 0: no limit. */
+  /** The consumer's prefetch limit; 0 means no limit. */
   prefetch: number;
-  /** Null while the shard has no leader. */
+  /** The number of unacknowledged messages; null while the queue's shard has no leader. */
   unacknowledged: number | null;
-  /** When it was given its oldest unacknowledged message. A stuck consumer has an old one. */
+  /** When the consumer received its oldest unacknowledged message. A time long ago suggests a stuck consumer. */
   heldSince: number | null;
 }
 
 export interface ExchangeRow {
   vhost: string;
-  /** Empty for the default exchange. */
+  /** The exchange's name; empty for the default exchange. */
   name: string;
   type: string;
   durable: boolean;
   autoDelete: boolean;
   internal: boolean;
-  /** Such as 'alternate-exchange'. */
+  /** The exchange's arguments, such as 'alternate-exchange'. */
   arguments: Record<string, unknown>;
   /** The number of bindings from this exchange. */
   bindings: number;
@@ -625,7 +656,7 @@ export interface BindingRow {
 }
 
 export interface RouteRequest {
-  /** Default "/". */
+  /** The virtual host of the exchange. Default "/". */
   vhost?: string;
   exchange: string;
   routingKey: string;
@@ -644,9 +675,9 @@ export type ConnectionSort = 'address' | 'user' | 'name' | 'listener' | 'connect
 export interface ConnectionRow {
   id: string;
   node: number;
-  /** 'varve', 'kafka', 'amqp', 'openwire', 'stomp', 'mqtt' or 'rocketmq'. */
+  /** The listener that accepted the connection: 'varve', 'kafka', 'amqp', 'openwire', 'stomp', 'mqtt' or 'rocketmq'. */
   listener: string;
-  /** "host:port". */
+  /** The client's address, as "host:port". */
   address: string;
   /** The user, or the names of the certificate; null if anonymous. */
   user: string | null;

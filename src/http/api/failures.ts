@@ -26,7 +26,7 @@ const STATUSES: Partial<Record<ErrorCode, ContentfulStatusCode>> = {
   UNSUPPORTED_VERSION: 503,
 };
 
-/** A refusal that only HTTP has. */
+/** An error that is specific to HTTP. */
 export class HttpError extends Error {
   readonly status: ContentfulStatusCode;
   readonly code: ErrorCode | 'NOT_FOUND';

@@ -8,8 +8,8 @@ import { itemsOf, survey, within } from './survey.js';
 import type { TopicTable } from './topic-table.js';
 
 /**
- * A small distance to the end may be control batches alone, which no consumer commits past (record/consumer-lag.ts). Only a read
- * tells, so each sample reads for some partitions, and the result holds while neither offset moves.
+ * Limits on computing small lags exactly. A small lag may consist only of control batches, which no consumer commits past
+ * (record/consumer-lag.ts). Only a read can tell, so each sample reads some partitions, and a result holds while neither offset moves.
  */
 const EXACT = { maxLag: 100, reads: 64, waitMs: 500 };
 
@@ -20,7 +20,7 @@ export interface GroupTable extends Sampled {
   readonly size: number;
   /** The groups, sorted by name. */
   readonly groups: readonly Group[];
-  /** The small lags, by partition and both offsets; undefined if not read yet. */
+  /** Exact values of small lags, keyed by partition, committed offset and end offset; undefined if not read yet. */
   readonly exactLags: ReadonlyMap<string, number | undefined>;
 }
 
@@ -76,7 +76,7 @@ export async function measureGroups(
     const { start, end } = ranges.get(progress.topic)?.[progress.partition] ?? {};
     if (end === undefined) continue;
     progress.end = end;
-    // The ends may be older than the commits.
+    // The end offsets may have been sampled before the commits, so clamp the lag at 0.
     progress.lag = Math.max(0, end - Math.max(start!, progress.offset ?? 0));
   }
   const exactLags = await correctSmallLags(node, all, earlier?.exactLags ?? new Map());

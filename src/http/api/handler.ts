@@ -13,7 +13,7 @@ export interface HttpEnv {
     caller: Caller;
     body: Buffer;
     idle: Call['idle'];
-    /** What the log says of a change besides its path: never a password or a message. False: the request changes nothing. */
+    /** Details of a change for the audit log, besides its path: never a password or a message. False if the request changes nothing. */
     audit: object | false | undefined;
   };
 }
@@ -37,7 +37,7 @@ export interface Handler<Name extends RouteName> {
 
 export type Handlers = { readonly [Name in RouteName]: Handler<Name> };
 
-/** No form of another site can have this content type. @throws HttpError 400, 415 */
+/** Parses a JSON body. Requiring this content type prevents cross-site form posts. @throws HttpError 400, 415 */
 export function jsonOf(c: Context<HttpEnv>, body: Buffer): unknown {
   if (!/^application\/json\s*(?:;|$)/i.test(c.req.header('content-type') ?? '')) {
     throw new HttpError(415, 'INVALID_ARGUMENT', 'expected the header "Content-Type: application/json"');

@@ -6,7 +6,7 @@ import { type Fields, flag, integer, oneOf, optional, text } from './parsers.js'
 const DEFAULT_LIMIT = 50;
 const MAX_LIMIT = 1000;
 
-/** Null is unknown, and comes last in either direction. */
+/** A value to sort by. Null means unknown, and sorts last in either direction. */
 type SortKey = string | number | null;
 
 export class Listing<Item, Sort extends string> {

@@ -1,4 +1,7 @@
-/** Changes the body and headers of a queue's message. Each protocol keeps a copy of some in its own header, which must follow. */
+/**
+ * Changes the body and headers of a queue's message. Each protocol keeps a copy of some headers in its own encoded header, which is
+ * updated too.
+ */
 import { fromStored, isJms, toStored } from '../../brokers/activemq/jms/message.js';
 import { keyOf } from '../../exchange/format/bytes.js';
 import { decodeProperties, encodeProperties } from '../../exchange/format/properties.js';
@@ -8,12 +11,12 @@ import { VarveError } from '../../errors.js';
 import type { Message } from '../../queue/main.js';
 import type { HeaderValue } from './contract.js';
 
-/** The broker reads these, and relies on their form. */
+/** AMQP headers that the broker itself reads, and whose form it relies on. */
 const AMQP_OWN_HEADERS = ['x-death', 'CC', 'BCC'];
 
 export interface Edit {
   readonly body: Buffer | undefined;
-  /** Null removes a header. */
+  /** The headers to set; null removes a header. */
   readonly headers: Readonly<Record<string, HeaderValue | null>>;
 }
 

@@ -44,7 +44,7 @@ export async function measureNodes(node: Node, earlier: Earlier<NodeTable> | und
     const partitions = { held: held.length, led: held.filter(({ leader }) => leader === id).length };
     return { id, rack, partitions, listeners: Object.fromEntries(listeners), status };
   });
-  // A node's figures take time for each of its partitions.
+  // The cost of measuring a node grows with its number of partitions.
   const size = sumOf(rows, ({ status }) => status?.replicas) ?? 0;
   return { at, unreachable, size, rows, loads };
 }

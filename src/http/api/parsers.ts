@@ -3,7 +3,7 @@ import { VarveError } from '../../errors.js';
 import type { HeaderValue, Payload } from './contract.js';
 import { integer as integerRule, isInteger } from '../../arguments.js';
 
-/** @param name of the field, for the error @throws VarveError INVALID_ARGUMENT */
+/** @param name the field's name, for the error message @throws VarveError INVALID_ARGUMENT */
 export type Parser<T> = (value: unknown, name: string) => T;
 export type Fields<T> = { readonly [Name in keyof T]-?: Parser<T[Name]> };
 
@@ -61,7 +61,7 @@ export function listOf<T>(parse: Parser<T>, maxLength: number): Parser<T[]> {
   };
 }
 
-/** Refuses unknown fields, and leaves out those that are absent. */
+/** A parser for an object, which refuses unknown fields and leaves out absent ones. */
 export function object<T>(fields: Fields<T>): Parser<T> {
   const names = Object.keys(fields);
   return (value, name) => {

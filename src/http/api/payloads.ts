@@ -13,7 +13,7 @@ export interface Extent {
 export const PREVIEW: Extent = { bodyBytes: 4096, headers: 64, headerBytes: 512 };
 export const WHOLE: Extent = { bodyBytes: Infinity, headers: Infinity, headerBytes: Infinity };
 
-/** One step of a scan. */
+/** The time limit, and the default and largest result count, of one step of a scan. */
 export const STEP = { ms: 200, defaultLimit: 50, maxLimit: 500 };
 
 export const SEARCH_FIELDS: Fields<Search> = {
@@ -46,14 +46,14 @@ type Part = Uint8Array | string | null | undefined;
 /** How to get at the parts of one kind of message. */
 export type Parts<Message> = Readonly<Record<NonNullable<Search['in']>, (message: Message) => readonly Part[]>>;
 
-/** Undefined if there is nothing to search for. */
+/** Builds the predicate for a search; undefined if there is nothing to search for. */
 export function matcherOf<Message>(
   request: Search,
   parts: Parts<Message>,
 ): ((message: Message) => boolean) | undefined {
   const wanted = request.search?.toLowerCase() ?? '';
   if (wanted === '') return undefined;
-  // The faster decoding finds the same ASCII text.
+  // If the search text is ASCII, decoding as Latin-1 finds the same matches faster.
   const encoding = Buffer.byteLength(wanted) === wanted.length ? 'latin1' : 'utf8';
   const holds = (part: Part): boolean =>
     !!part && (typeof part === 'string' ? part : asBuffer(part).toString(encoding)).toLowerCase().includes(wanted);

@@ -58,7 +58,7 @@ export class QueueCatalog {
     return this.#lists.bindings;
   }
 
-  /** Every queue that is bound to a dead-letter exchange counts, whatever its routing key. */
+  /** The queues that receive dead letters. Every queue that is bound to a dead-letter exchange counts, whatever its routing key. */
   #deadLetterTargets(queues: readonly Queue[]): Set<string> {
     const targets = new Set([DEAD_LETTER_QUEUE]);
     const exchanges = new Set<string>();
@@ -87,7 +87,7 @@ export function namesOf(name: string): { label: string; vhost: string; kind: Que
   return { label, vhost: '/', kind: type === 'temp-queue' ? 'temporary' : 'subscription' };
 }
 
-/** Where the engine moves dead letters that cannot be routed. */
+/** Whether this is a queue to which the engine moves dead letters that cannot be routed. */
 function isSetAside(name: string, { engine }: Router): boolean {
   return name.endsWith('/refused') && engine.topology.queue(name.slice(0, -'/refused'.length)) !== undefined;
 }

@@ -35,7 +35,7 @@ const PARTS: Parts<Record> = {
 /** A scan's state in one partition. */
 interface Lane {
   readonly partition: Partition;
-  /** Undefined until the leader has said where to begin. */
+  /** The next offset to read; undefined until the leader has said where to begin. */
   next: number | undefined;
   end: number | undefined;
   found: TopicRecord[];
@@ -100,7 +100,7 @@ export class RecordScan {
     );
   }
 
-  /** Finds the present ends. @returns the records up to there, some at a time, one partition after the other */
+  /** Reads the selection up to the partitions' present ends. @returns the records in batches, one partition after the other */
   async all(limit: number): Promise<AsyncIterable<TopicRecord[]>> {
     await inParallel(this.#lanes, PARALLEL, (lane) => this.#locate(lane));
     return this.#upToEnds(limit);
@@ -119,7 +119,7 @@ export class RecordScan {
     }
   }
 
-  /** @param back where a partition without a position begins, before its end @param keepsLast drops all but the newest */
+  /** @param back how far before its end a partition without a position begins @param keepsLast whether to drop all but the newest records */
   async #step(limit: number, back: number | undefined, keepsLast: boolean, lanes = this.#lanes): Promise<RecordsPage> {
     const { environment } = this.#call.data.node;
     const until = environment.monotonic() + STEP.ms;
@@ -181,13 +181,13 @@ export class RecordScan {
     this.#lanes = [...others.values(), ...resumed];
   }
 
-  /** Saves a tail from asking the leaders of idle partitions. */
+  /** Whether a partition may have new records. This saves a tail from asking the leaders of idle partitions. */
   #mayHaveGrown({ partition, next }: Lane): boolean {
     const isInSync = partition.inSyncReplicas.includes(this.#call.data.node.options.nodeId);
     return !isInSync || next === undefined || partition.lastStableOffset > next;
   }
 
-  /** Finds the end, and moves the position into the log. */
+  /** Finds the partition's end offset, and clamps the scan position to the log. */
   async #locate(lane: Lane, back?: number): Promise<void> {
     const { partition } = lane;
     const { from, offset, time } = this.#selection;

@@ -91,7 +91,7 @@ export const routingRoutes = {
       if (Buffer.byteLength(routingKey) > ROUTING_KEY_BYTES)
         throw invalid('routingKey', routingKey, `at most ${ROUTING_KEY_BYTES} bytes`);
       const { router, catalog } = await data.openQueues();
-      // Asked for a predeclared exchange, the router would keep one for any made-up virtual host.
+      // Check first: looking up a predeclared exchange would make the router cache one for any made-up virtual host.
       if (!catalog.exchanges.some((row) => row.vhost === vhost && row.name === name)) {
         throw new HttpError(
           404,

@@ -49,7 +49,7 @@ export class Sampler<Value extends { readonly size: number }> {
     return value;
   }
 
-  /** The next caller gets a new sample. */
+  /** Discards the current sample, so that the next caller gets a new one. */
   invalidate(): void {
     this.#current = undefined;
   }

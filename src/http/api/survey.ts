@@ -38,7 +38,7 @@ export function itemsOf<Item>({ answers }: Survey<Item>): Item[] {
   return ([] as Item[]).concat(...answers.values());
 }
 
-/** For reads only, since the work goes on. @throws VarveError TIMEOUT */
+/** Puts a time limit on a promise. Use it only for reads, since the work is not cancelled. @throws VarveError TIMEOUT */
 export function within<T>({ environment }: Node, ms: number, what: string, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const fail = (): void => reject(new VarveError('TIMEOUT', `${what} did not answer within ${ms} ms`));

@@ -120,7 +120,7 @@ export const accessRoutes: Routes = {
   'GET /parameters/:kind/:vhost': none,
 };
 
-/** Omits all secrets. */
+/** A user's entry in exported definitions, without any secrets. */
 export function userDefinition({ name, tags, hashAlgorithm = 'sha256' }: UserDescription): object {
   return { name, tags, hashing_algorithm: HASHING_PREFIX + hashAlgorithm, limits: {} };
 }

@@ -43,7 +43,7 @@ export async function connectionsOf(request: Request): Promise<ConnectionRow[]> 
   );
 }
 
-/** @param only a queue's name in the engine */
+/** @param only the engine's name of the one queue whose consumers are wanted */
 export async function consumersOf(request: Request, only?: string): Promise<object[]> {
   const { data, caller } = request;
   return [...(await data.consumers.get()).byId.values()].flatMap(({ queue, tag, prefetch, node, connection }) => {

@@ -85,7 +85,7 @@ async function contentsOf(request: Request): Promise<Record<string, object[]>> {
   };
 }
 
-/** @param labels of the exported queues, by their names in the engine */
+/** @param labels the labels of the exported queues, keyed by their names in the engine */
 async function bindingsOf(request: Request, labels: ReadonlyMap<string, string>): Promise<object[]> {
   const { data } = request;
   const all = data.hasQueues ? [...(await currentQueues(data)).router.exchanges.bindings()] : [];
@@ -121,7 +121,7 @@ async function subscriptionsOf({ data }: Request): Promise<{ varve_subscriptions
   return durable.length === 0 ? {} : { varve_subscriptions: durable };
 }
 
-/** Everything goes into this virtual host, whichever the entries name. */
+/** Plans an import into one virtual host, whichever virtual hosts the entries name. */
 function planInVhost(body: Given, vhost: string): Plan {
   const skipped: string[] = [];
   const sections = body.entries().map(([key, section]) => {
@@ -136,7 +136,10 @@ function planInVhost(body: Given, vhost: string): Plan {
   return { ...plan, skipped: [...skipped, ...plan.skipped] };
 }
 
-/** Applies all that it can. If anything is left out the answer is an error, because tools do not show the body of a success. */
+/**
+ * Applies as much of an import plan as possible. If anything is left out the response is an error, because tools do not show the body of
+ * a success.
+ */
 async function apply(plan: Plan, { data }: Request): Promise<Response | undefined> {
   await currentQueues(data);
   const skipped = [...plan.skipped];

@@ -1,4 +1,4 @@
-/** Errors with RabbitMQ's status codes and bodies. It answers a missing right with 401, and has no 403 or 409. */
+/** Errors with RabbitMQ's status codes and bodies. RabbitMQ answers a missing right with 401, and has no 403 or 409. */
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import { AmqpError, REPLY_CODES } from '../../exchange/format/errors.js';
 import { detailOf } from '../../declarations/amqp-rules.js';

@@ -18,7 +18,7 @@ import { bytesOf } from '../api/payloads.js';
 import { fieldsOf, inVhost, type Routes } from './request.js';
 import { exchangeName } from './resources.js';
 
-/** An answer ends early at either limit. */
+/** A request to get messages returns early when it reaches either of these limits. */
 const GET_MAX = { count: 1000, bytes: 32 * 2 ** 20 };
 const SETTLEMENTS = {
   ack_requeue_true: 'release',

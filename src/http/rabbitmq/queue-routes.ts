@@ -35,7 +35,7 @@ export interface Figures extends QueueCounts {
 }
 
 export interface SeenQueue extends KnownQueue {
-  /** Undefined while it has no leader. */
+  /** The queue's figures; undefined while it has no leader. */
   readonly figures: Figures | undefined;
 }
 
@@ -130,7 +130,7 @@ export async function queuesOf(request: Request, only?: string): Promise<SeenQue
   });
 }
 
-/** The fields of one queue, or the sums of several. */
+/** The message statistics of one queue, or the totals of several. */
 export function totalsOf(queues: readonly SeenQueue[]): { message_stats: object } & Record<string, unknown> {
   const sum = (name: keyof Figures): number => queues.reduce((total, { figures }) => total + (figures?.[name] ?? 0), 0);
   return {

@@ -10,7 +10,7 @@ import type { Call } from '../api/handler.js';
 import { within } from '../api/survey.js';
 
 const CURRENT_WAIT_MS = 5000;
-/** Tools repeat the parts of the path in the body. The path wins. */
+/** Fields that tools repeat in the body although they are in the path. The path takes precedence. */
 const PATH_KEYS = ['name', 'vhost', 'user', 'queue', 'exchange', 'source', 'destination', 'destination_type'] as const;
 
 type Parameter = 'vhost' | 'name' | 'user' | 'source' | 'kind' | 'destination' | 'key';
@@ -22,7 +22,7 @@ export interface Request extends Call {
   readonly body: Given;
 }
 
-/** An array is sorted and paged as the query says. Undefined is 204. */
+/** A route handler. An array result is sorted and paged as the query says; undefined gives status 204. */
 export type Handler = (request: Request) => object | undefined | Promise<object | undefined>;
 
 /** Handlers by method and path under /api. */
@@ -39,12 +39,12 @@ export function found<T>(value: T | undefined): T {
   return value;
 }
 
-/** @throws VarveError INVALID_CONFIG for any other key */
+/** @throws VarveError INVALID_CONFIG if the body has a key that is not in `keys` */
 export function fieldsOf<const Key extends string>(body: Given, ...keys: Key[]): Partial<Record<Key, Given>> {
   return body.fields([...keys, ...PATH_KEYS]);
 }
 
-/** Whether it belongs to the virtual host of the path, if that names one. */
+/** Whether a resource belongs to the virtual host that the path names. True if the path names none. */
 export function isInScope({ path }: Request, { vhost }: { readonly vhost: string }): boolean {
   return path.vhost === '' || path.vhost === vhost;
 }

@@ -1,6 +1,6 @@
 /**
- * Mounts RabbitMQ's management API under /api. Each route is in one of two tables, which decides the right that it needs before
- * anything is looked up. Routes of the second table also check the right on each queue and exchange.
+ * Mounts RabbitMQ's management API under /api. Each route is in one of two tables, which decides the right that it needs before anything
+ * is looked up. The routes for ordinary users also check the right on each queue and exchange.
  */
 import { type Context, Hono } from 'hono';
 import { DEFAULT_VHOST, qualify } from '../../exchange/routing/names.js';
@@ -73,7 +73,7 @@ function authorize(caller: Caller, route: string, vhost: string): void {
   else requireVhost(caller, vhost);
 }
 
-/** @param vhost empty: any @throws VarveError NOT_AUTHORIZED */
+/** @param vhost the virtual host, or empty for any @throws VarveError NOT_AUTHORIZED */
 function requireVhost({ access, isAdmin, name }: Caller, vhost: string): void {
   if (isAdmin || access.mayOpen(vhost || DEFAULT_VHOST)) return;
   const hasAny = OPERATIONS.some((each) => access.allowsSome(each, 'queue') || access.allowsSome(each, 'exchange'));

@@ -107,7 +107,7 @@ export const routingRoutes: Routes = {
   [`DELETE ${BETWEEN}/:key`]: inVhost(async (host, request) => {
     const ends = endsOf(request);
     const { routing_key: routingKey, properties_key: key } = await bindingOf(request);
-    // JSON has lost the types of the arguments, which are part of a binding's identity.
+    // JSON does not preserve the AMQP types of the arguments, which are part of a binding's identity.
     const source = host.exchange(ends.source);
     const destination = ends.kind === 'queue' ? host.queue(ends.destination) : host.exchange(ends.destination);
     const args = [...host.router.exchanges.bindings()]

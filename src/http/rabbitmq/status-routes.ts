@@ -31,7 +31,7 @@ export const statusRoutes: Routes = {
 
   'GET /cluster-name': ({ data }) => ({ name: data.node.options.clusterId }),
 
-  /** The totals are those of what the caller may see. */
+  /** The totals count only what the caller may see. */
   async 'GET /overview'(request) {
     const { data, caller } = request;
     const [queues, exchanges, connections] = await Promise.all([

@@ -48,7 +48,7 @@ import { sizeOfVarint, writeVarint } from '../../record/varint.js';
 import type { OffsetMap } from './offset-map.js';
 import { type KeyedRecord, RecordSection } from './record-section.js';
 
-/** Pause within a batch too, since even a small one may hold millions of records. */
+/** Yield to the event loop after this many records, since even a small batch may hold millions. */
 export const RECORDS_PER_PAUSE = 1024;
 /** The most that a re-encoded varint can grow: from one byte to ten. */
 const MAX_GROWTH_BYTES = 9;
@@ -223,7 +223,7 @@ async function rewrite(
   let codec = codecAt(buf, pos);
   let packed = await compress(codecFor(compressionOf(codec)!), records);
   if (records.length > outputBoundBytes(DEFAULT_DECOMPRESSION_LIMITS, packed.length)) {
-    // The remaining records exceed the compression ratio that readers allow. LZ4 never does.
+    // The remaining records exceed the compression ratio that readers allow, so use LZ4, which never does.
     codec = COMPRESSIONS.indexOf('lz4');
     packed = await compress(codecFor('lz4'), records);
   }
@@ -249,7 +249,7 @@ function bytesOf({ runs }: Kept): number {
   return bytes;
 }
 
-/** Base offset and base timestamp are the same, so the records' bytes are too. */
+/** Copies the retained records unchanged, which is valid because the base offset and base timestamp stay the same. */
 function copied(section: Buffer, kept: Kept): Buffer {
   const { runs } = kept;
   const records = Buffer.allocUnsafe(bytesOf(kept));

@@ -7,10 +7,10 @@ export class ByteRation {
   readonly #bytesPerMs: number;
   readonly #signal: AbortSignal;
   readonly #environment: Environment;
-  /** When everything taken so far is paid for, on the monotonic clock. */
+  /** The monotonic time at which the rate limit will have covered all bytes taken so far. */
   #paidAt = 0;
 
-  /** @param bytesPerSecond 0: no limit */
+  /** @param bytesPerSecond the rate limit; 0 for none */
   constructor(bytesPerSecond: number, signal: AbortSignal, environment: Environment) {
     this.#bytesPerMs = bytesPerSecond / 1000;
     this.#signal = signal;

@@ -36,7 +36,7 @@ export class CompactedFile {
     this.indexes = new SegmentIndexes(identity.base, options.indexIntervalBytes);
   }
 
-  /** Bytes so far, written or not. */
+  /** The bytes added so far, whether written yet or not. */
   get length(): number {
     return this.#length;
   }

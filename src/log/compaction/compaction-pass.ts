@@ -67,7 +67,7 @@ export interface CompactibleLog {
   readonly compactedTo: number;
   /** Aborted transactions with records in [from, to), which lies below `compactableTo`. */
   abortedBetween(from: number, to: number): Promise<readonly AbortedTransaction[]>;
-  /** False if the producer has expired. */
+  /** Whether the producer is still known; false if it has expired. */
   knowsProducer(producerId: number): boolean;
   /** The producer and transaction state is incomplete because batches were corrupted. */
   readonly hasGaps: boolean;
@@ -272,7 +272,7 @@ export class CompactionPass {
     this.#bytesAfter += length;
   }
 
-  /** Writes what is left of the group, durably. */
+  /** Durably writes the records of a group of segments that survive compaction. */
   async #rewrite(group: readonly Segment[], rules: CompactionRules, output: CompactedFile): Promise<GroupResult> {
     const chain = new ChainWriter(group[0]!.base, (bytes, _baseOffset, lastOffset) => output.add(bytes, lastOffset));
     let kept = 0;
@@ -381,7 +381,7 @@ export class CompactionPass {
     if (this.#context.signal.aborted || this.#log.isClosed || this.#reading?.isClosed) throw interrupted();
   }
 
-  /** Returns undefined for a disk failure or an unexpected error. */
+  /** Maps an error to the reason why the pass ended; undefined for a disk failure or an unexpected error. */
   #endOf(error: unknown): CompactionEnd | undefined {
     if (!(error instanceof VarveError)) return undefined;
     switch (error.code) {

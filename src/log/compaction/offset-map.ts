@@ -47,7 +47,7 @@ export class OffsetMap {
     return this.#slots * SLOT_BYTES;
   }
 
-  /** Returns false, changing nothing, if the key is new and the map is full. */
+  /** Sets a key's offset. Returns false, changing nothing, if the key is new and the map is full. */
   put(key: Uint8Array, offset: number): boolean {
     const slot = this.#find(key);
     if (this.#offsets[slot] === EMPTY) {

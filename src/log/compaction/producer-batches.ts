@@ -3,7 +3,10 @@
  * records are removed. It also keeps the last marker, whose epochs fence older producers and coordinators.
  */
 
-/** A duplicate of an older batch can't be told from a gap. A producer has at most five requests in flight (KIP-98). */
+/**
+ * How many batches are remembered per producer, which has at most five requests in flight (KIP-98). A duplicate of an older batch cannot
+ * be told from a gap.
+ */
 export const REMEMBERED_BATCHES = 5;
 
 export class ProducerBatches {

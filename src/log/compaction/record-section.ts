@@ -26,7 +26,7 @@ export interface SectionRecord {
   readonly attributes: number;
   readonly key: Buffer | undefined;
   readonly isTombstone: boolean;
-  /** Positions in the section. */
+  /** The record's start and end positions in the record section. */
   readonly start: number;
   readonly afterTimestamp: number;
   readonly end: number;
@@ -56,7 +56,7 @@ export class RecordSection {
     return new RecordSection(header, section === buf ? buf.subarray(pos + BATCH_HEADER_BYTES, end) : section);
   }
 
-  /** @param from where a record begins */
+  /** @param from the position at which a record begins */
   *records(from = 0, to: number = this.bytes.length): Generator<SectionRecord> {
     const { bytes } = this;
     const header = this.#header;

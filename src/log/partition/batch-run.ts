@@ -147,7 +147,8 @@ export function stampProduced(bytes: Buffer, start: number, end: number, baseOff
 
 /** Checks the structure and CRC of batches that a leader has stamped. @throws VarveError CORRUPT_BATCH, UNSUPPORTED_CODEC */
 export function validateStored(bytes: Buffer, start: number, end: number): void {
-  // The hard limit, not the setting: a setting lowered later must not strand what a leader accepted.
+  // Check against the hard limit, not the configured one: lowering the setting must not block replication of batches that a leader
+  // accepted.
   for (let pos = start; pos < end; ) pos += validateStoredBatch(bytes, pos, end, MAX_STORED_BATCH_BYTES);
 }
 

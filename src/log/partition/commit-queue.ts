@@ -60,7 +60,7 @@ export class CommitQueue {
   #oldestAsync = 0;
   #journalFull = false;
   #journalFullAt = 0;
-  /** One append at a time is timed. 0: none. */
+  /** The ticket of the one append whose latency is being measured; 0 if none. */
   #timedTicket = 0;
   /** When the timed append was accepted, and later when it became durable. */
   #timedAt = 0;
@@ -75,7 +75,7 @@ export class CommitQueue {
   #acceptedBytes = 0;
   /** The accepted bytes that were flushed directly. */
   #directBytes = 0;
-  /** `onAlarm` is called when `journalledBytes` has reached this; it sets the next one. */
+  /** `onAlarm` is called when `journalledBytes` reaches this value; the callback sets the next threshold. */
   alarmAtBytes = Number.POSITIVE_INFINITY;
   onAlarm: () => void = () => {};
 

@@ -16,7 +16,7 @@ import { checkExpectedOffset } from '../expected-offset.js';
 import type { AppendedRange, LogAppendOptions } from '../log.js';
 import type { LogOptions } from '../options.js';
 
-/** About a tenth of a millisecond of work. */
+/** Bytes appended before yielding to the event loop: about a tenth of a millisecond of work. */
 const MAX_BYTES_PER_TURN = 256 * 1024;
 const APPEND_OPTIONS = ['compression', 'expectedOffset'];
 
@@ -30,8 +30,8 @@ export interface EmbeddedAppendsParts {
 }
 
 /**
- * Shared by all logs, since `append` uses it synchronously. Allocating a buffer per append costs more than encoding, and adds
- * garbage collections.
+ * A batch builder shared by all logs, which is safe since `append` uses it synchronously. Allocating a buffer per append costs more than
+ * encoding, and adds garbage collections.
  */
 let spareBuilder: BatchBuilder | undefined;
 
@@ -122,7 +122,8 @@ export class EmbeddedAppends {
     } catch (error) {
       const last = this.#waiters.at(-1);
       if (last === undefined || (error as VarveError).code !== 'OFFSET_TAKEN') throw error;
-      // The refusal waits for the winner's fsync. A caller that reads and tries again would otherwise spin, and starve the event loop.
+      // Delay the rejection until the competing append is fsynced. A caller that reads and tries again would otherwise spin, and starve
+      // the event loop.
       return new Promise((_, reject) =>
         this.#waiters.push({ range: last.range, resolve: () => reject(error), reject }),
       );

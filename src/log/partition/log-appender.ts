@@ -234,7 +234,7 @@ export class LogAppender {
       if (duplicate !== undefined) return duplicate;
     }
     const { maxBatchBytes, cleanup } = this.#parts.options;
-    // Checked after deduplication: the limit may have been higher when the original was stored.
+    // Check the size after deduplication: the limit may have been higher when the original was stored.
     if (end - start > maxBatchBytes) checkSizes(bytes, start, end, maxBatchBytes);
     validateRecords(bytes, start, end, cleanup !== 'delete', this.#name);
     return this.#stampAndStore(bytes, start, end, epoch, expectedOffset);

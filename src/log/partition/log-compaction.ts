@@ -111,13 +111,13 @@ export class LogCompaction implements CompactibleLog {
     const { name, host, cursors, segments, producers } = this.#parts;
     return host.exclusive(async () => {
       const { highWatermark } = cursors;
-      // Checked before the invariant, because `giveUp` may have lowered the high watermark.
+      // Check this before the invariant below, because `giveUp` may have lowered the high watermark.
       if (!segments.list.holds(replaced)) return false;
-      // Compaction was turned off during the pass.
+      // Abandon the swap if compaction was turned off during the pass.
       if (this.options.cleanup === 'delete') return false;
       invariant(replaced.at(-1)!.end <= highWatermark, `${name}: compaction above the high watermark ${highWatermark}`);
       if (markers !== undefined && !(await this.#saveProducers(markers.to))) return false;
-      // Raised before the swap, so that no reader of the new segment sees the old value.
+      // Raise this offset before the swap, so that no reader of the new segment sees the old value.
       this.#tombstonesRemovedTo = Math.max(this.#tombstonesRemovedTo, tombstonesRemovedTo);
       const counts = await swapSegments(this.#parts, this.#tail, replaced, compacted, { tombstonesRemovedTo });
       if (counts && markers !== undefined)
@@ -126,7 +126,7 @@ export class LogCompaction implements CompactibleLog {
     });
   }
 
-  /** A recovery that began with a snapshot from before a removed marker would take its transaction for open. */
+  /** Snapshots the producer state. Recovery from a snapshot taken before a removed marker would treat that marker's transaction as open. */
   async #saveProducers(markersRemovedTo: number): Promise<boolean> {
     const { gate, host, producers } = this.#parts;
     if (gate.isClosed || producers.hasGaps) return false;

@@ -27,7 +27,7 @@ export class LogCursors {
   remote: string | undefined;
   /** How often the log was emptied since it was opened. */
   resets = 0;
-  /** False: only what is durable counts as written (unsynced-tail.ts). */
+  /** If false, only durable records count as written (unsynced-tail.ts). */
   countsUnsynced = true;
   readonly #name: string;
   #start: number;
@@ -101,7 +101,7 @@ export class LogCursors {
     this.#end = end;
   }
 
-  /** The caller must journal the truncation in the new generation. */
+  /** Truncates the cursors. The caller must journal the truncation in the new generation. */
   truncate(cut: number): void {
     this.#generation++;
     this.epochs.truncateTo(cut);
@@ -146,7 +146,7 @@ export class LogCursors {
     this.#writtenLimit = this.#writtenLimit === NO_LIMIT ? this.#durable : Math.min(this.#writtenLimit, this.#durable);
   }
 
-  /** The batch that holds the end of the empty log begins at `base`. */
+  /** Called when the batch that contains the end of an empty log begins earlier, at `base`. */
   extendBack(base: number): void {
     this.#generation++;
     this.epochs.extendBack(base);

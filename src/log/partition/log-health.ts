@@ -79,7 +79,7 @@ export class LogHealth {
     });
   }
 
-  /** Removing part of the log may have removed its corruption. */
+  /** Called after a truncation or deletion, which may have removed the corrupted part of the log. */
   noteCut(): void {
     if (this.#locator.hasDamage) this.#changed();
   }

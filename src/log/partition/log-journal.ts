@@ -13,13 +13,14 @@ export class LogJournal {
   readonly #host: LogHost;
   readonly #cursors: LogCursors;
   readonly #target: CommitTarget;
-  /** The journal's number for this log. */
+  /** The number that identifies this log in the journal. */
   readonly #log: number;
   #lastTicket = 0;
 
   /**
    * @param target is told how far batches are durable
-   * @param replicated a replica must be able to tell a lost tail from a torn write, so it waits for the marks of direct flushes
+   * @param replicated if true, direct flushes count as durable only once their marks are journalled, because a replica must be able to
+   * tell a lost tail from a torn write
    */
   constructor(
     host: LogHost,

@@ -37,7 +37,7 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_DECODED_BYTES = 64 * 1024 * 1024;
 /** Bytes prefetched at a time when scanning a segment. */
 const WARM_BYTES = 1024 * 1024;
-/** Node.js fires longer timers immediately. */
+/** The longest timer delay; Node.js fires longer timers immediately. */
 const MAX_TIMER_MS = 0x7fff_ffff;
 
 export interface ReadableLog {
@@ -107,7 +107,7 @@ export class LogReader {
     };
   }
 
-  /** Returns undefined if the data is already in memory. */
+  /** Prefetches the data for a read. Returns undefined if it is already in memory. */
   warm(offset: number, maxBytes: number, limit: ReadLimit): Promise<void> | undefined {
     if (!(offset >= this.#startOf(limit) && offset <= this.#log.end)) return undefined;
     return this.#locator.warm(offset, maxBytes, this.#limitOf(limit));
@@ -203,7 +203,7 @@ export class LogReader {
     return undefined;
   }
 
-  /** The high watermark moved, and perhaps the last stable offset with it. */
+  /** Wakes long polls after the high watermark, and perhaps the last stable offset, has moved. */
   wake(): void {
     if (this.#waiters.length === 0) return;
     const waiting: Waiter[] = [];
@@ -271,7 +271,7 @@ export class LogReader {
     }
   }
 
-  /** Must be called directly after `viewsFrom`. */
+  /** Pairs a result of `viewsFrom` with its files. Must be called directly after `viewsFrom`. */
   #found(result: ReadViewsResult): FoundViews {
     return { result, files: result.views.length > 0 ? this.#locator.files() : [] };
   }
@@ -330,7 +330,7 @@ export class LogReader {
   async #checked<T>(bytes: Buffer, position: number, files: readonly SegmentFile[], decoding: Promise<T>): Promise<T> {
     try {
       const records = await decoding;
-      // A page may have been lost between the check of the CRC and the copy.
+      // A page may have become unreadable between the CRC check and the copy.
       for (const file of files) checkReadable(file);
       return records;
     } catch (error) {
@@ -345,7 +345,7 @@ export class LogReader {
     throw this.#corrupt(baseOffsetAt(bytes, position), 'its CRC32C does not match', files);
   }
 
-  /** If a page was unreadable, throws that error instead, since it explains the corruption. */
+  /** Builds the CORRUPT_LOG error. If a page was unreadable, throws that error instead, since it explains the corruption. */
   #corrupt(offset: number, what: string, files: readonly SegmentFile[], cause?: unknown): VarveError {
     this.#log.suspect(offset);
     for (const file of files) checkReadable(file);
@@ -379,7 +379,7 @@ export class LogReader {
 
 const READ_OPTION_NAMES: readonly (keyof ReadOptions)[] = ['maxBytes', 'minBytes', 'maxWaitMs', 'isolation', 'signal'];
 
-/** Checks the type only, not the range. @throws VarveError INVALID_ARGUMENT */
+/** Checks only an offset's type, not its range. @throws VarveError INVALID_ARGUMENT */
 export function checkOffset(offset: unknown, name: string): void {
   if (typeof offset === 'number') return;
   throw new VarveError(

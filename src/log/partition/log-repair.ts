@@ -88,7 +88,10 @@ export class LogRepair {
     return { segments: count, batches: this.#batches, bytes: this.#bytes };
   }
 
-  /** Fails if the log was closed while a peer answered: it may have been reopened, and its files are no longer ours. */
+  /**
+   * Wraps the source so that it fails if the log was closed while a peer answered: the log may have been reopened, and then its files
+   * belong to the new instance.
+   */
   #whileOpen(source: BatchSource): BatchSource {
     return {
       batches: async (wanted, refuse) => {
@@ -250,7 +253,7 @@ export class LogRepair {
   }
 
   /**
-   * Also true if no seal applies to the retained batches.
+   * Whether the repaired segment matches its seal. Also true if no seal applies to the retained batches.
    * @throws VarveError CORRUPT_LOG if the length differs
    */
   async #isAsSealed(segment: Segment, lost: readonly LostRange[], output: CompactedFile): Promise<boolean> {

@@ -76,7 +76,7 @@ import { LogReader } from './log-reader.js';
 import { ReadCheck } from './read-check.js';
 import { UnsyncedTail } from './unsynced-tail.js';
 
-/** Keeps deletions from delaying a checkpoint, which waits for them. */
+/** Limits deletions per turn, so that they do not delay a checkpoint, which waits for them. */
 const MAX_DELETED_SEGMENTS_PER_TURN = 32;
 
 export interface PartitionLogParts {
@@ -612,7 +612,7 @@ export class PartitionLog implements Log, CommitTarget {
       if (this.segments.hasExpired) withReserve(this.#host, roll);
       else roll();
     } catch (error) {
-      // The next call retries.
+      // On a full disk, skip the roll; the next call retries.
       if (!isDiskFull(error)) throw error;
     }
     return this.segments.writeback.hasNews;
@@ -629,8 +629,8 @@ export class PartitionLog implements Log, CommitTarget {
   }
 
   /**
-   * Changes whenever `state()` may have changed, or the segments have work for a checkpoint. Cheap: an unchanged log costs
-   * a checkpoint no more than this.
+   * A key that changes whenever `state()` may have changed, or the segments have work for a checkpoint. It is cheap to compute, and is
+   * all that an unchanged log costs a checkpoint.
    */
   get stateKey(): string {
     const { cursors, journal, segments, producers } = this.#parts;
@@ -702,7 +702,7 @@ export class PartitionLog implements Log, CommitTarget {
     if (this.#commits === 'written') this.advanceHighWatermark(this.#cursors.written);
   }
 
-  /** The store was closed, after everything accepted became durable. */
+  /** Called when the store was closed, after everything accepted became durable. */
   storeClosed(error: Error): void {
     this.#gate.close();
     this.#reader.wakeAll(error);

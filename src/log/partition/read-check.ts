@@ -14,7 +14,7 @@ import { faultText } from '../segments/segment-scan.js';
 import { epochFault } from '../segments/segment-verification.js';
 import type { LogParts } from './log-parts.js';
 
-/** The longest time for which an appended batch is trusted. It is trusted for at least half of it. */
+/** The longest time for which a newly appended batch is read without a corruption check. The shortest is half of this. */
 export const FRESH_MS = 200;
 const ALL_BATCHES = 0x7fff_ffff;
 const NEVER = Number.NEGATIVE_INFINITY;

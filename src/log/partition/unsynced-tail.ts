@@ -10,7 +10,7 @@ import { encodeRelaxed, RecordType } from '../../journal/journal-records.js';
 import type { Tail } from '../../journal/tail-witness.js';
 import type { LogParts } from './log-parts.js';
 
-/** A log is idle after one whole interval without new records. Shorter: more appends wait for an fsync. */
+/** A log counts as idle after one whole interval without new records. A shorter interval makes more appends wait for an fsync. */
 export const IDLE_CHECK_MS = 3000;
 
 export class UnsyncedTail {
@@ -33,7 +33,7 @@ export class UnsyncedTail {
     return this.#isFlagged && this.#log.host.refusal === undefined;
   }
 
-  /** Batches were stored and submitted to the journal in this mode. */
+  /** Called after batches were stored and submitted to the journal in this flush mode. */
   noteAppend(mode: FlushMode): void {
     // Control batches are synced anyway, so an election leaves an idle log unflagged.
     if (mode === 'sync' && !this.#isFlagged) return;
@@ -64,7 +64,7 @@ export class UnsyncedTail {
     }
     cursors.countsUnsynced = false;
     this.#isFlagged = false;
-    // A failure fails the store, which reports it.
+    // Ignore the rejection: a journal failure fails the store, which reports it.
     journal.record(RecordType.Relaxed, encodeRelaxed(false)).catch(() => {});
   }
 }

@@ -52,9 +52,9 @@ export class AbortedTransactions {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #segments: SegmentList;
-  /** Sorted by segment base. Replaced as a whole, so that a reader keeps the list it began with. */
+  /** The `.txnindex` files, sorted by segment base. The list is replaced as a whole, so that a reader keeps the one it began with. */
   #files: readonly TxnFile[];
-  /** Entries with markers below this are in the files. */
+  /** Entries with markers below this offset are in the files. */
   #filed: number;
   /** Entries not yet in a file, in marker order. */
   #recent: AbortedTransaction[] = [];
@@ -62,7 +62,7 @@ export class AbortedTransactions {
   /** Entries of pruned or rebuilt files, to write with the next snapshot. */
   readonly #repaired = new Map<number, readonly AbortedTransaction[]>();
 
-  /** @param offset of the snapshot that names the files */
+  /** @param offset the offset of the snapshot that names the files */
   constructor({ disk, directory, segments, memory }: AbortedContext, offset: number, files: readonly TxnFile[]) {
     this.#disk = disk;
     this.#loaded = memory.txnIndexes;
@@ -96,7 +96,7 @@ export class AbortedTransactions {
   /** Aborted transactions with records in [from, to), by first offset. `to` must not exceed the last stable offset. */
   async between(from: number, to: number): Promise<AbortedTransaction[]> {
     const found: AbortedTransaction[] = [];
-    // Collected now: a snapshot may move them into a file while the others are read.
+    // Collect the in-memory entries first: a snapshot may move them into a file while the files are being read.
     const recent: AbortedTransaction[] = [];
     collect(this.#recent, from, to, recent);
     const files = this.#files;

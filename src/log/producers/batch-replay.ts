@@ -9,7 +9,7 @@ import { VarveError } from '../../errors.js';
 import type { Segment } from '../../segment/segment.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 
-/** Larger than any batch, so that a batch always fits in one piece. */
+/** Bytes read at a time: more than the largest batch, so that a batch always fits. */
 const PIECE_BYTES = MAX_STORED_BATCH_BYTES + 1024 * 1024;
 const ALL_BATCHES = 0x7fff_ffff;
 const ANY = -1;

@@ -43,8 +43,8 @@ import { ProducerState } from './producer-state.js';
 const KEPT_SNAPSHOTS = 2;
 const NO_SNAPSHOT = -1;
 /**
- * A snapshot is due when opening would replay more than both this and the per-producer size, so that snapshots stay a small part
- * of the writes.
+ * A snapshot is due when opening would replay more bytes than both this limit and a size proportional to the number of producers, so that
+ * snapshots stay a small part of the writes.
  */
 const REPLAY_BYTES = 128 * 1024;
 const REPLAY_BYTES_PER_PRODUCER = 2048;
@@ -68,7 +68,7 @@ export interface ProducersContext {
 /** The starting point of a replay: an optional snapshot, and the offset to continue from. */
 interface Origin {
   readonly from: number;
-  /** Kept encoded, because decoded entries would take heap that no limit counts. */
+  /** The snapshot, kept encoded because decoded entries would take heap that no limit counts. */
   readonly snapshot?: Buffer;
 }
 
@@ -166,7 +166,7 @@ export class PartitionProducers implements LogProducers {
     try {
       const stray = names.filter((name) => (parseTxnIndexFileName(name) ?? first) < first);
       const removed = [...useless, ...stray].map((name) => `${directory}/${name}`);
-      // The removal must be durable before their offsets are reused.
+      // The removal of stale files must be durable before their offsets are reused.
       if (removed.length > 0) await disk.removeFiles(removed);
 
       const known = Math.max(row.hwFloor, origin.snapshot ? origin.from : 0, await committedWith(segments, row));
@@ -257,7 +257,7 @@ export class PartitionProducers implements LogProducers {
     return this.#gaps !== undefined;
   }
 
-  /** On opening, at least the checkpoint's high watermark and the snapshot's offset. */
+  /** The high watermark. On opening, it is at least the checkpoint's high watermark and the snapshot's offset. */
   get highWatermark(): number {
     return this.#highWatermark;
   }
@@ -282,14 +282,14 @@ export class PartitionProducers implements LogProducers {
     this.#state.checkMarker(producerId, producerEpoch, coordinatorEpoch, name);
   }
 
-  /** A batch with a producer id was stored at the log end. */
+  /** Called when a batch with a producer id was stored at the log end. */
   apply(bytes: Buffer, position: number, hiddenBelow: number): void {
     if (this.#meanwhile !== undefined) this.#keep(bytes, position);
     const transaction = this.#state.apply(bytes, position, hiddenBelow);
     if (transaction !== undefined) this.#aborted.add(transaction);
   }
 
-  /** One of Raft's control batches was stored at the log end. */
+  /** Called when one of Raft's control batches was stored at the log end. Applies any producer state in its header. */
   seed(bytes: Buffer, position: number): void {
     if (this.#meanwhile !== undefined) this.#keep(bytes, position);
     this.#state.seed(seedsAt(bytes, position));
@@ -451,7 +451,7 @@ export class PartitionProducers implements LogProducers {
   }
 }
 
-/** Undefined if the snapshot is corrupted. The caller releases the state. */
+/** Derives the producer state from a replay origin; undefined if the snapshot is corrupted. The caller releases the state. */
 function derive(log: LogFiles, origin: Origin, now: number): Derived | undefined {
   const { from: offset, snapshot } = origin;
   const decoded = snapshot === undefined ? { entries: [], txnFiles: [] } : decodeSnapshot(snapshot, { ...log, offset });

@@ -24,17 +24,17 @@ export interface ProducerBatch {
 export interface ProducerEntry {
   readonly producerId: number;
   readonly epoch: number;
-  /** −1: no marker was seen yet. */
+  /** The coordinator epoch of the last marker; −1 if no marker was seen yet. */
   readonly coordinatorEpoch: number;
   /** Timestamp of the last batch or marker. */
   readonly timestamp: number;
-  /** −1 if no transaction is open. */
+  /** The first offset of the open transaction; −1 if none is open. */
   readonly txnFirstOffset: number;
   /** Hidden batches below `txnFirstOffset`. */
   readonly txnHiddenBelow: number;
-  /** At most five, the newest last; none when a marker began the epoch. */
+  /** The producer's last batches: at most five, the newest last; none when a marker began the epoch. */
   readonly batches: readonly ProducerBatch[];
-  /** Idle time counts from here: the first `expire` after the last write. ∞ until then. */
+  /** When the producer's idle time starts: at the first `expire` call after its last write. ∞ until then. */
   readonly seenAt: number;
 }
 
@@ -52,7 +52,7 @@ const TXN_HIDDEN_BELOW = 9;
 const SEEN_AT = 10;
 const ROW = 11;
 
-/** Rows that are no longer needed are dropped a few at a time. */
+/** How many unneeded rows may accumulate before they are dropped together. */
 const SLACK_ROWS = 3;
 /** The heap that a history takes with its map entry, and that a number takes with the array's spare capacity. */
 const OBJECT_BYTES = 200;
@@ -95,7 +95,7 @@ export class ProducerHistory {
     return this.#end > (this.offset === NO_OFFSET ? 2 * ROW : ROW);
   }
 
-  /** Like `offset`, but also known for a history from a snapshot. */
+  /** The offset of the last write. Unlike `offset`, it is also known for a history loaded from a snapshot. */
   get lastWrite(): number {
     return this.#end > ROW ? Math.max(this.offset, this.#rows[this.#end - 2 * ROW + OFFSET]!) : this.offset;
   }
@@ -113,7 +113,7 @@ export class ProducerHistory {
     return this.#last(COORDINATOR_EPOCH, NO_EPOCH);
   }
 
-  /** −1: a marker began the epoch. */
+  /** The last sequence number; −1 if a marker began the epoch. */
   get lastSequence(): number {
     return this.#last(LAST_SEQUENCE, NO_SEQUENCE);
   }
@@ -175,7 +175,7 @@ export class ProducerHistory {
     const older = new ProducerHistory(this.producerId);
     for (const batch of batches) if (batch.baseOffset < oldest) older.addBatch(epoch, batch, false);
     if (older.isEmpty) return;
-    // A marker that came first did not begin the epoch after all.
+    // With earlier batches prepended, a leading marker no longer begins the epoch.
     for (let row = 0; row < this.#end && rows[row + EPOCH] === epoch; row += ROW) {
       if (rows[row + LAST_SEQUENCE] === NO_SEQUENCE) rows[row + LAST_SEQUENCE] = older.lastSequence;
     }

@@ -1,12 +1,12 @@
 /**
- * Bounds the heap that the producer state of all logs of a store takes. Clients can make up producer ids, and a forgotten producer's retry
- * is stored twice, so the loss falls where the ids are made: on the topic that holds most, and there on its largest partitions. A topic
- * below an equal share loses only producers that are too old to retry.
+ * Bounds the heap that the producer state of all logs of a store takes. Clients can make up producer ids, and an evicted producer's retry
+ * is stored twice, so eviction targets the source of the ids: the topic that holds most state, and its largest partitions. A topic below
+ * an equal share loses only producers that are too old to retry.
  */
 import { defaultMemoryLimitBytes } from '../../memory-limit.js';
 import { TxnIndexCache } from './txn-index-cache.js';
 
-/** The share of the node's memory limit. */
+/** The fraction of the node's memory limit that producer state may take. */
 const SHARE = 1 / 8;
 /** The part of the limit that one eviction frees, small enough to keep the pause short. */
 const STEP = 1 / 256;
@@ -23,7 +23,7 @@ export interface ProducerHolder {
 }
 
 export interface ProducerAccount {
-  /** Reports that the holder's bytes have changed by this much. */
+  /** Reports that the size of a log's producer state has changed by this many bytes. */
   add(bytes: number): void;
   /** Evicts if the store is over its limit. Every holder must be in a consistent state. */
   enforce(): void;
@@ -108,7 +108,7 @@ export class ProducerMemory {
   }
 }
 
-/** The max-min fair share: what the large ones may keep each if the small ones keep all they have. */
+/** The max-min fair share: the bytes that each large topic may keep if the small ones keep all they have. */
 function equalShare(descending: readonly { readonly bytes: number }[], totalBytes: number): number {
   let left = totalBytes;
   let count = descending.length;

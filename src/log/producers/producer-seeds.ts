@@ -11,9 +11,12 @@ import type { ProducerEntry } from './producer-history.js';
 import { decodeSnapshot, encodeSnapshot } from './producer-snapshot.js';
 
 const KEY = 'varve.producers';
-/** Keeps the batch below half a MiB. A new replica treats the producers that wrote longer ago as expired. */
+/**
+ * The most producers recorded in one batch, which keeps it below half a MiB. A new replica treats the producers that wrote longer ago as
+ * expired.
+ */
 const MAX_SEEDS = 2000;
-/** The batch's CRC already ties the snapshot to its log. */
+/** A placeholder identity for the snapshot, since the batch's CRC already ties it to its log. */
 const ANY_LOG = { topicId: '0'.repeat(32), partition: 0, offset: Number.MAX_SAFE_INTEGER };
 
 /** @param committed the state at the high watermark */

@@ -34,7 +34,7 @@ const OLDER_BATCH_BYTES = 24;
 const TXN_FILE_BYTES = 16;
 const HIDDEN_BYTES = 8 * (1 + REMEMBERED_BATCHES);
 const NO_SEQUENCE = -1;
-/** Sequences wrap after this many. */
+/** The number of sequence numbers, after which they wrap around. */
 const SEQUENCES = 0x8000_0000;
 const TWO_32 = 0x1_0000_0000;
 const SNAPSHOT_PATTERN = /^(\d{20})\.snapshot$/;
@@ -48,7 +48,7 @@ export interface TxnFile {
 }
 
 export interface ProducerSnapshot {
-  /** 32 hex digits. */
+  /** The topic's id, as 32 hex digits. */
   readonly topicId: string;
   readonly partition: number;
   /** The snapshot covers the batches below this offset. */
@@ -264,7 +264,7 @@ class Reader {
     return this.#bytes.toString('hex', at, at + length);
   }
 
-  /** A count and that many items of at least `itemBytes`. */
+  /** Reads a count, and then that many items of at least `itemBytes` each. */
   list<T>(itemBytes: number, read: () => T): T[] {
     const count = this.i32();
     if (count < 0 || count * itemBytes > this.#bytes.length - this.#at) throw new RangeError('more than there is');

@@ -35,11 +35,14 @@ import type { ProducerAccount, ProducerMemory } from './producer-memory.js';
 interface Transaction {
   readonly producerId: number;
   readonly firstOffset: number;
-  /** Offset of the marker that ended it; ∞: open. */
+  /** The offset of the marker that ended the transaction; ∞ while it is open. */
   endOffset: number;
 }
 
-/** Bounds the time that a snapshot or an eviction takes. The bound for the whole store is in producer-memory.ts. */
+/**
+ * The most producers per log, which bounds the time that a snapshot or an eviction takes. The bound for the whole store is in
+ * producer-memory.ts.
+ */
 export const MAX_PRODUCERS = 50_000;
 
 export class ProducerState {
@@ -55,7 +58,7 @@ export class ProducerState {
   #evictAt = MAX_PRODUCERS;
   #bytes = 0;
   #account: ProducerAccount | undefined;
-  /** No producer was seen before this, so `expire` can skip an idle log. −∞ after a change. */
+  /** No producer was last seen before this time, so `expire` can skip an idle log. −∞ after a change. */
   #oldestSeenAt = Number.NEGATIVE_INFINITY;
 
   /** @param entries committed state, which no truncation can undo */
@@ -240,7 +243,7 @@ export class ProducerState {
     return aborted;
   }
 
-  /** Adds what a log lacks that begins after these producers' batches: producer-seeds.ts. */
+  /** Adds the state of producers whose batches lie before the start of this log: see producer-seeds.ts. */
   seed(entries: readonly ProducerEntry[]): void {
     for (const entry of entries) {
       const known = this.#find(entry.producerId);
@@ -310,8 +313,8 @@ export class ProducerState {
   }
 
   /**
-   * Forgets a tenth of the producers that could expire, those that wrote longest ago first. Producers that wrote once and those that
-   * wrote again are two classes, and the larger one pays: a flood of either kind leaves the other alone.
+   * Forgets a tenth of the producers that could expire, least recent writers first. It evicts either from the producers that wrote once
+   * or from those that wrote again, whichever are more, so a flood of one kind does not evict the other.
    */
   evict(): void {
     const once: ProducerHistory[] = [];

@@ -25,7 +25,7 @@ export class TxnIndexCache {
     return entries;
   }
 
-  /** Keeps this file even if it alone exceeds the limit: its reader would load it again for every fetch. */
+  /** Caches a file's entries, even if they alone exceed the limit: their reader would otherwise load the file again for every fetch. */
   set(file: TxnFile, entries: readonly AbortedTransaction[]): void {
     this.delete(file);
     this.#bytes += FILE_BYTES + ENTRY_BYTES * file.count;

@@ -1,6 +1,6 @@
 /**
- * How the lost parts of a segment come back: byte for byte, as their leader wrote them (`OriginalParts`), or in the form in
- * which compaction left them at another replica (compacted-parts.ts).
+ * Restores the corrupted parts of a segment: either byte for byte, as their leader wrote them (`OriginalParts`), or in compacted form
+ * from another replica (compacted-parts.ts).
  */
 import type { DamagedRange } from '../../segment/segment.js';
 import type { StoredBatch } from '../segments/segment-batches.js';

@@ -40,7 +40,7 @@ export class MarkerCheck {
     return check;
   }
 
-  /** The next batch of the repaired segment. */
+  /** Adds the next batch of the repaired segment. */
   add(bytes: Buffer, position: number): void {
     this.#open.add(bytes, position);
   }

@@ -9,7 +9,7 @@ import type { Segment } from '../../segment/segment.js';
 import type { SegmentList } from '../../segment/segment-list.js';
 import type { BatchTail } from './batch-tail.js';
 
-/** Read ahead beyond what was asked for: an index interval, and headers of batches. */
+/** Extra bytes to prefetch beyond a read, to cover an index interval and batch headers. */
 const WARM_EXTRA_BYTES = 64 * 1024;
 /** Segments that one read may open, however small they are. */
 const SEGMENTS_PER_READ = 64;
@@ -18,7 +18,10 @@ const TINY_SEGMENT_BYTES = 8 * 1024;
 export class BatchLocator {
   readonly #segments: SegmentList;
   readonly #tail: BatchTail;
-  /** Result of `extend`: bytes [from, to) as places, and the offset after them. Fields, so that nothing is allocated. */
+  /**
+   * The result of `extend`: the byte range [from, to) in the log as a whole, and the offset after it. These are fields so that nothing is
+   * allocated.
+   */
   from = 0;
   to = 0;
   next = 0;
@@ -30,7 +33,7 @@ export class BatchLocator {
     this.#tail = tail;
   }
 
-  /** Place of the batch that holds `offset` (below the log end). */
+  /** The place (byte position in the log as a whole) of the batch that holds `offset`, which must be below the log end. */
   placeOf(offset: number): number {
     const slot = this.#tail.slotOf(offset);
     if (slot >= 0) return this.#tail.placeAt(slot);

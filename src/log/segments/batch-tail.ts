@@ -8,7 +8,10 @@
 import { unboxed } from '../../record/unboxed.js';
 
 const MAX_CAPACITY = 4096;
-/** Thousands of logs hold a batch or two: the ring begins with what V8 keeps on its own heap, and grows as it fills. */
+/**
+ * The ring's initial capacity, small enough for V8 to keep on its own heap, since thousands of logs hold only a batch or two. The ring
+ * grows as it fills.
+ */
 const INITIAL_CAPACITY = 8;
 /** Beyond this capacity, the ring grows only if it fills within LAP_MS, and shrinks again when the log slows down. */
 const SLOW_CAPACITY = 64;

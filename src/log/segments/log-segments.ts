@@ -41,7 +41,7 @@ export const MAX_SEGMENT_OFFSETS = 0xffff_0000;
 export interface CompactedSegment {
   readonly name: SegmentName;
   readonly length: number;
-  /** −1: none. */
+  /** The segment's largest timestamp; −1 if there is none. */
   readonly maxTimestamp: number;
 }
 
@@ -253,7 +253,7 @@ export class LogSegments {
 
   /**
    * Replaces segments with a durable, compacted or repaired one, and sets the old ones aside.
-   * @returns the shift in the places of later segments
+   * @returns how far the byte positions of later segments shift in the log as a whole
    */
   swap(replaced: readonly Segment[], { name, length, maxTimestamp }: CompactedSegment, generation: number): number {
     const segment = this.#segment({
@@ -382,7 +382,7 @@ export class LogSegments {
       file,
     });
     const { sealMarks = [] } = row;
-    // Appends can only continue a seal that reaches the end.
+    // Appends can extend a partial seal only if it reaches the end of the segment.
     if (isActive ? (sealMarks.at(-1)?.[0] ?? 0) === length : sealMarks.length > 0) {
       segment.sealBuilder = new SealBuilder(this.identityOf(segment), sealMarks);
     }
@@ -417,7 +417,7 @@ export class LogSegments {
   }
 }
 
-/** A linked segment could be read, but the first append would fail the whole store. */
+/** The error for a segment that is not a regular file. A linked segment could be read, but the first append would fail the whole store. */
 function notAFile(path: string): VarveError {
   return new VarveError(
     'CORRUPT_LOG',

@@ -22,7 +22,7 @@ export class Preallocation {
   #stepBeganMs = 0;
   #dueBytes = STEP.bytes;
 
-  /** @param active its `lastAppend` is the current time */
+  /** @param active the active segment, whose `lastAppend` is the current time */
   beforeAppend(active: Segment, length: number, segmentBytes: number, mappedSegments: number): void {
     if (this.#stepBytes >= this.#dueBytes) {
       const expected = (this.#stepBytes * AHEAD_MS) / Math.max(1, active.lastAppend - this.#stepBeganMs);

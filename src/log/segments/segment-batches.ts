@@ -11,7 +11,7 @@ import { VarveError } from '../../errors.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 
 const PIECE_BYTES = 1024 * 1024;
-/** Larger than any batch. */
+/** The most bytes read at a time: more than the largest batch. */
 const MAX_PIECE_BYTES = MAX_STORED_BATCH_BYTES + 1024 * 1024;
 const ALL_BATCHES = 0x7fff_ffff;
 

@@ -93,7 +93,10 @@ export class SegmentFiles implements SegmentSource {
     this.#onRebuilt();
   }
 
-  /** Bytes beyond what is stored are trimmed, but never from a file that was mapped before: somebody may hold a view. */
+  /**
+   * Opens the active segment's file. Bytes beyond the stored length are trimmed, unless the file was mapped before: a reader may still
+   * hold a view.
+   */
   #openActive({ path, length }: Segment): SegmentFile {
     const keepTail = this.mapped.wasMapped(path);
     const reserveBytes = Math.max(this.#reserveBytes, length + this.#reserveBytes - this.#options.segmentBytes);

@@ -8,7 +8,7 @@ import { SCAN_STRIDE, type ScanEnd } from '../../disk/batch-scan.js';
 import type { Disk } from '../../disk/disk.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 
-/** Larger than any batch, so that a batch always fits in one piece. */
+/** Bytes read at a time: more than the largest batch, so that a batch always fits. */
 const PIECE_BYTES = MAX_STORED_BATCH_BYTES + 1024 * 1024;
 const ALL_BATCHES = 0x7fff_ffff;
 const ZEROS = Buffer.alloc(4096);
@@ -17,7 +17,7 @@ export interface ScanStart {
   readonly position: number;
   /** Offset that the first batch must have. */
   readonly offset: number;
-  /** No batch may have an older epoch. */
+  /** The lowest leader epoch that a batch may have. */
   readonly epoch: number;
 }
 
@@ -35,7 +35,7 @@ export type BatchVisitor = (
 ) => void;
 
 export interface SegmentScan {
-  /** 'complete': the limit was reached at a batch boundary. */
+  /** Why the scan ended. 'complete': the limit was reached at a batch boundary. */
   readonly end: ScanEnd;
   /** Where the good batches end: position, offset, epoch. */
   readonly at: ScanStart;
@@ -72,7 +72,7 @@ export async function scanSegment(
     position += validEnd;
     const isLastPiece = bytes.length < wanted || position - validEnd + bytes.length >= limit;
     if (end === 'complete' && !isLastPiece) continue;
-    // A batch that the piece cut in two is read again from its start, unless nothing at all fitted.
+    // A batch that straddles the end of the read buffer is read again from its start, unless no batch fitted at all.
     if (end === 'short' && !isLastPiece && (validEnd > 0 || atOnce < PIECE_BYTES)) {
       atOnce = validEnd > 0 ? pieceBytes : PIECE_BYTES;
       continue;
@@ -84,7 +84,7 @@ export async function scanSegment(
   }
 }
 
-/** Compares in large chunks, since the preallocated space may be longer than the log. */
+/** Finds the last non-zero byte. Compares in large chunks, since the preallocated space may be longer than the log. */
 function lastNonZero(bytes: Buffer, from: number): number {
   let end = bytes.length;
   while (end - from >= ZEROS.length && ZEROS.compare(bytes, end - ZEROS.length, end) === 0) end -= ZEROS.length;

@@ -21,7 +21,7 @@ export function sealPath(segment: Pick<Segment, 'stem'>): string {
   return `${segment.stem}.seal`;
 }
 
-/** Nothing happens to a segment that is cut or closed meanwhile. */
+/** Seals a segment. Does nothing if the segment is truncated or closed meanwhile. */
 export async function sealSegment(
   disk: Disk,
   segment: Segment,
@@ -42,7 +42,7 @@ export async function sealSegment(
   }
 }
 
-/** Undefined when the segment changed meanwhile. */
+/** Completes the segment's seal; undefined if the segment changed meanwhile. */
 async function finishSeal(
   segment: Segment,
   identity: SealIdentity,
@@ -56,7 +56,7 @@ async function finishSeal(
   while (position < length) {
     if (position >= touchedTo && !isGone()) {
       touchedTo = Math.min(position + BYTES_PER_TURN, length);
-      // Not `warm`, which assumes that appended bytes are still in memory.
+      // Use `touch`, not `warm`, which assumes that appended bytes are still in memory.
       await segment.file.touch(position, touchedTo - position);
     }
     if (isGone()) return undefined;

@@ -17,7 +17,7 @@ import type { SegmentIndexes } from '../../segment/segment-indexes.js';
 import { sealPath } from './segment-sealing.js';
 import { faultText, scanSegment } from './segment-scan.js';
 
-/** A batch larger than this is still read whole. */
+/** Bytes read at a time. A larger batch is still read whole. */
 const PIECE_BYTES = 1024 * 1024;
 
 export interface VerificationContext {
@@ -40,7 +40,7 @@ export interface SegmentVerification {
   readonly seal: 'right' | 'written' | 'none';
 }
 
-/** Undefined when the segment was removed or cut meanwhile. */
+/** Verifies a segment. Returns undefined if it was removed or truncated meanwhile. */
 export async function verifySegment(
   segment: Segment,
   context: VerificationContext,
@@ -57,7 +57,7 @@ export async function verifySegment(
 
 interface Boundary {
   readonly position: number;
-  /** −1: not known. */
+  /** The offset at this boundary; −1 if unknown. */
   readonly offset: number;
 }
 
@@ -188,7 +188,7 @@ class Verification {
     return end;
   }
 
-  /** Undefined when nothing is left to make an index from: the file is gone, or too short. */
+  /** The segment's offset index; undefined if it cannot be rebuilt because the file is gone or too short. */
   #offsets(): SegmentIndexes['offsets'] | undefined {
     try {
       return this.#segment.indexes.offsets;

@@ -54,7 +54,7 @@ export interface SegmentWritebackParts {
 export class SegmentWriteback {
   readonly #parts: SegmentWritebackParts;
   #aside: SetAside[] = [];
-  /** Files deleted by the last checkpoint. If it is corrupted, recovery from the previous one replays records that name them. */
+  /** Files deleted by the last checkpoint. If that checkpoint is corrupted, recovery from the previous one replays records that name them. */
   #gone: readonly string[] = [];
   #directoryChanged = false;
   #hasNews = false;
@@ -103,7 +103,7 @@ export class SegmentWriteback {
     return this.#gone.length > 0;
   }
 
-  /** Increases with every change to `rows` other than an append. */
+  /** A counter that increases with every change to `rows` other than an append. */
   get version(): number {
     return this.#parts.list.version + this.#newsCount;
   }
@@ -137,7 +137,10 @@ export class SegmentWriteback {
     return { dirty: new Set(dirty), sealed, index: this.#indexing, aside: [...this.#aside], directoryChanged };
   }
 
-  /** Call after `take`. Segments being sealed count as sealed, since the checkpoint is written after that work. */
+  /**
+   * The segments' checkpoint rows; call this after `take`. Segments being sealed count as sealed, since the checkpoint is written after
+   * that work.
+   */
   rows(): readonly SegmentState[] {
     const before = this.#rows;
     let at = 0;

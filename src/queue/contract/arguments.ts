@@ -15,7 +15,7 @@ import {
   STRING,
 } from '../../arguments.js';
 
-/** A thousand years; sums of times stay exact. */
+/** The longest allowed duration: a thousand years, so that sums of times stay exact. */
 const MAX_MS = 1000 * 365 * 24 * 60 * 60 * 1000;
 const MAX_NAME_LENGTH = 1024;
 /** The limit for a queue's settings, and for a topology entry. */
@@ -124,7 +124,10 @@ export function checkMessage(message: Message): void {
   if (message.producer !== undefined) check('sequence', message.sequence, MESSAGE.sequence);
 }
 
-/** The rules of `MESSAGE` by name, which is several times faster than walking them. A test compares the two. */
+/**
+ * A fast path that checks the rules of `MESSAGE` field by field, several times faster than walking the rule table. A test compares the
+ * two.
+ */
 function isPlainlyValid(message: Message): boolean {
   if (!isObject(message)) return false;
   for (const name in message) if (!MESSAGE_FIELDS.has(name)) return false;

@@ -1,7 +1,7 @@
 /** Timers and half messages. Both wait in a queue, and reach its router exactly once, the way a dead letter does. */
 import type { DeadLetter, QueueSettings } from './types.js';
 
-/** A timer is due, a half message is committed, or nobody decided it within `maxDeliveries`. */
+/** Why a deferred message leaves its queue: a timer is due, a half message is committed, or nobody decided it within `maxDeliveries`. */
 export type DeferredOutcome = 'due' | 'committed' | 'abandoned';
 
 /** The settings of a queue of timers: publish with `delayMs`, and the router gets the message when that has passed. */
@@ -14,7 +14,7 @@ export function halfMessageQueue(router: string): QueueSettings {
   return { tickets: true, deadLetter: { router } };
 }
 
-/** Why the router of such a queue is called. */
+/** Why the router of a timer or half-message queue is called for this message. */
 export function outcomeOf({ reason }: DeadLetter): DeferredOutcome {
   return reason === 'expired' ? 'due' : reason === 'rejected' ? 'committed' : 'abandoned';
 }

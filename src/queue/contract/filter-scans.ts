@@ -1,7 +1,7 @@
 /** Runs the filters of a node's consumers. Each has its own pacer, so slow ones do not hold up the others. */
 import { type Environment, Pacer } from '../../main.js';
 
-/** The messages that wait for all filters together, and the least for one. */
+/** How many messages may wait in memory to be filtered: `total` for all filters together, and at least `min` for each. */
 const WAITING = { total: 16_384, min: 8 };
 
 export class FilterScans {
@@ -23,7 +23,7 @@ export class FilterScans {
     }
   }
 
-  /** Calls `step` until it returns false. @param filter the one that `step` calls */
+  /** Calls `step` until it returns false. @param filter the filter that `step` calls */
   run(filter: object, step: () => boolean): Promise<void> {
     if (!this.#pacers.has(filter)) this.#pacers.set(filter, new Pacer(this.#environment));
     return this.#pacers.get(filter)!.repeat(step);

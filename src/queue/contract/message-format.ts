@@ -21,13 +21,13 @@ import type { DeadLetterReason, Message, PropertyValue } from './types.js';
 
 /** The default limit of the body of a message: 16 MiB. */
 export const MAX_BODY_BYTES = 16 * 1024 * 1024;
-/** How far `allowBodyBytes` can raise it: 128 MiB. A message is copied in one turn of the event loop. */
+/** The most that `allowBodyBytes` can raise the body limit to: 128 MiB, since a message is copied in one turn of the event loop. */
 export const BODY_BYTES_CEILING = 128 * 1024 * 1024;
-/** A shard's outbox stores them by index. */
+/** The dead-letter reasons. A shard's outbox stores a reason by its index in this list. */
 export const DEAD_LETTER_REASONS: readonly DeadLetterReason[] = ['rejected', 'expired', 'overflow', 'delivery-limit'];
 const MAX_HEAD_BYTES = 1024 * 1024;
 export const LIMITS: MessageLimits = { headBytes: MAX_HEAD_BYTES, bodyBytes: MAX_BODY_BYTES };
-/** A dead letter has grown by its annotations, and there is nobody to refuse it to. */
+/** Dead letters get a higher limit on their metadata: their annotations have made it grow, and there is no publisher to refuse them to. */
 export const MAX_DEAD_LETTER_HEAD_BYTES = 8 * MAX_HEAD_BYTES;
 const VERSION = 1;
 const PREFIX_BYTES = 5;
@@ -64,8 +64,8 @@ export interface MessageLimits {
 type Value = PropertyValue | Uint8Array;
 
 /**
- * @param message checked by `checkMessage`
- * @param room used instead of new memory if the message fits
+ * @param message a message that `checkMessage` has accepted
+ * @param room a buffer that is used instead of new memory if the message fits
  * @throws VarveError BATCH_TOO_LARGE
  */
 export function encodeMessage(message: Message, limits = LIMITS, room = NO_ROOM): Buffer {
@@ -82,7 +82,7 @@ export function encodeMessage(message: Message, limits = LIMITS, room = NO_ROOM)
   return bytes;
 }
 
-/** `body` and `header` are views of the bytes. @throws VarveError UNSUPPORTED_VERSION */
+/** Decodes a message, whose `body` and `header` are views of the bytes. @throws VarveError UNSUPPORTED_VERSION */
 export function decodeMessage(bytes: Buffer): Message {
   if (bytes[0] !== VERSION) {
     throw new VarveError('UNSUPPORTED_VERSION', `a stored message has format ${bytes[0]}: upgrade this node`);

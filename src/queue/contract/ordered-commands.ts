@@ -1,12 +1,12 @@
 /**
- * The commands of a session, of which those that would change nothing are answered by a read instead of a write.
+ * Submits a session's commands, but answers those that would change nothing with a read instead of a write.
  *
- * Such a command is deferred while the leader is asked. Whatever is submitted meanwhile submits the deferred ones first, so all
- * commands still take effect in call order.
+ * Such a command is deferred while the leader is asked. Any command submitted meanwhile submits the deferred ones first, so all commands
+ * still take effect in call order.
  */
 import type { Environment } from '../../main.js';
 
-/** A leader that takes longer has probably gone, and the session knows how to wait for the next. */
+/** How long to wait for the read. A leader that takes longer has probably gone, and the session knows how to wait for the next. */
 const READ_MS = 1000;
 
 export class OrderedCommands<Command> {

@@ -7,7 +7,7 @@
 
 /** The number of deleted entries that is always tolerated. */
 const SLACK = 32;
-/** Unused room that is always kept. */
+/** Unused array capacity that is always kept. */
 const SPARE = 2048;
 
 export class SequenceMap<Value extends object> {
@@ -18,7 +18,7 @@ export class SequenceMap<Value extends object> {
   #start = 0;
   #end = 0;
 
-  /** @param key higher than all keys in the map */
+  /** @param key must be higher than all keys in the map */
   add(key: number, value: Value): void {
     if (this.size > 0 && key <= this.#keys[this.#end - 1]!) throw new RangeError(`key ${key} is out of order`);
     this.#keys[this.#end] = key;

@@ -5,8 +5,9 @@ import type { ClientIdentity, Partition, RecordInput } from '../../main.js';
 export type PropertyValue = string | number | bigint | boolean;
 
 /**
- * 'jms' compares only values of one type. 'jms-strings' converts a string that meets a number or a boolean, as ActiveMQ does for
- * STOMP and after the prefix `convert_string_expressions:`. 'rocketmq' converts too, and adds CONTAINS, STARTSWITH and ENDSWITH.
+ * A dialect of message selectors. 'jms' compares only values of one type. 'jms-strings' converts a string that meets a number or a
+ * boolean, as ActiveMQ does for STOMP and after the prefix `convert_string_expressions:`. 'rocketmq' converts too, and adds CONTAINS,
+ * STARTSWITH and ENDSWITH.
  */
 export type SelectorDialect = 'jms' | 'jms-strings' | 'rocketmq';
 
@@ -20,22 +21,23 @@ export type DeadLetterReason = 'rejected' | 'expired' | 'overflow' | 'delivery-l
 export interface Message {
   /** The payload, up to 16 MiB unless `allowBodyBytes` has raised that. */
   readonly body: Buffer;
-  /** The protocol that published it, such as 'amqp'. It says how to read `header`. */
+  /** The protocol that published the message, such as 'amqp'. It says how to read `header`. */
   readonly protocol?: string | undefined;
-  /** That protocol's own metadata, which the engine stores unread. With all other fields but the body, up to 1 MiB. */
+  /** The publishing protocol's own metadata, which the engine stores unread. Together with all other fields but the body, up to 1 MiB. */
   readonly header?: Buffer | undefined;
   /** An id for deduplication, of up to 1,024 characters. */
   readonly id?: string | undefined;
   /**
-   * With `sequence`, for deduplication in any queue: a message is dropped, and confirmed, if the queue has stored this sequence of its
-   * producer in the last 10 minutes, or the producer has skipped it. One that was refused is no repeat. Neither field is delivered.
+   * The producer's name, which with `sequence` deduplicates in any queue: a message is dropped, and confirmed, if the queue has stored
+   * this sequence of its producer in the last 10 minutes, or the producer has skipped it. The retry of a refused message is not a
+   * duplicate. Neither field is delivered.
    */
   readonly producer?: string | undefined;
-  /** Rises with each message of the `producer`; gaps are allowed. */
+  /** A sequence number that rises with each message of the `producer`; gaps are allowed. */
   readonly sequence?: number | undefined;
-  /** The `producer` never starts its sequences again, not even after a restart. Its latest ones are then remembered for a day. */
+  /** Set if the `producer` never starts its sequences again, not even after a restart. Its latest ones are then remembered for a day. */
   readonly isProducerUnique?: boolean | undefined;
-  /** While a consumer holds messages of a group, no other consumer gets any. */
+  /** The message's group. While a consumer holds messages of a group, no other consumer gets any of that group. */
   readonly group?: string | undefined;
   /** The media type of the body. */
   readonly contentType?: string | undefined;
@@ -43,29 +45,29 @@ export interface Message {
   readonly correlationId?: string | undefined;
   /** The name of the queue for replies, as clients know it. */
   readonly replyTo?: string | undefined;
-  /** 0 (default) to 255; higher ones are delivered first, up to the queue's `maxPriority`. */
+  /** The priority, from 0 (default) to 255. Higher ones are delivered first, up to the queue's `maxPriority`. */
   readonly priority?: number | undefined;
-  /** It expires this long after it became ready. With 0, it is delivered only if a consumer can take it at once. */
+  /** The message expires this long after it became ready. With 0, it is delivered only if a consumer can take it at once. */
   readonly ttlMs?: number | undefined;
   /** The message becomes ready this long after it was stored. */
   readonly delayMs?: number | undefined;
   /** Application headers. */
   readonly properties?: Readonly<Record<string, PropertyValue>> | undefined;
-  /** The name of the queue that last dead-lettered it; `varve queue redrive` sends it back there. */
+  /** The name of the queue that last dead-lettered the message; `varve queue redrive` sends it back there. */
   readonly deadLetterQueue?: string | undefined;
-  /** Why it was dead-lettered. */
+  /** Why the message was dead-lettered. */
   readonly deadLetterReason?: DeadLetterReason | undefined;
 }
 
-/** Given when a queue is created. Without settings a queue is unbounded, and keeps each message until it is settled. */
+/** The settings given when a queue is created. Without settings a queue is unbounded, and keeps each message until it is settled. */
 export interface QueueSettings {
   /** The TTL of messages whose own `ttlMs` is absent or longer. */
   readonly ttlMs?: number | undefined;
   /** The highest priority that is told apart, up to 255. Default 0. */
   readonly maxPriority?: number | undefined;
-  /** The limit of ready messages. */
+  /** The most ready messages that the queue holds. */
   readonly maxLength?: number | undefined;
-  /** The limit of the bodies of ready messages. */
+  /** The limit on the total body size of ready messages. */
   readonly maxBytes?: number | undefined;
   /** At a limit: dead-letter the oldest message (default), refuse the new one, or refuse and dead-letter it. */
   readonly overflow?: 'drop-head' | 'reject' | 'reject-dead-letter' | undefined;
@@ -82,9 +84,15 @@ export interface QueueSettings {
    * takes over from those of a lower priority, once they hold none.
    */
   readonly singleActiveConsumer?: boolean | undefined;
-  /** A group also stays with its consumer while that holds none of it, until it is cancelled. For the last 1,024 groups. */
+  /**
+   * A message group stays with its consumer until that is cancelled, even while the consumer holds none of its messages. Applies to the
+   * last 1,024 groups.
+   */
   readonly stickyGroups?: boolean | undefined;
-  /** Each message has a ticket, for `find` and `decide`. A delayed one keeps its place, instead of joining the tail. */
+  /**
+   * Gives each message a ticket: a number that identifies it in `find` and `decide`. A delayed message then keeps its place, instead of
+   * joining the tail.
+   */
   readonly tickets?: boolean | undefined;
   /** A message is dropped, and confirmed, if one with its `id` was stored less than this long ago. */
   readonly deduplicationMs?: number | undefined;
@@ -102,18 +110,21 @@ export type QueueAdjustment = Pick<
   'ttlMs' | 'expiresMs' | 'maxLength' | 'maxBytes' | 'overflow' | 'maxDeliveries' | 'deadLetter' | 'metadata'
 >;
 
-/** Depends only on the queue and on `node.access`, and is the same on every node. Undefined: as declared. */
+/**
+ * Computes a queue's adjusted settings, or undefined to keep the declared ones. It must depend only on the queue and on `node.access`,
+ * and be the same on every node.
+ */
 export type QueueAdjuster = (queue: Queue) => QueueAdjustment | undefined;
 
 /** A queue. One that is deleted and declared again is another queue, with another id. */
 export interface Queue {
-  /** Unique in the cluster, and never reused. */
+  /** The queue's id, which is unique in the cluster and never reused. */
   readonly id: number;
-  /** 1 to 1,024 characters. */
+  /** The queue's name, of 1 to 1,024 characters. */
   readonly name: string;
-  /** As declared. The queue of a `DeadLetter` has the adjusted ones. */
+  /** The settings as declared. The queue of a `DeadLetter` has the adjusted ones. */
   readonly settings: QueueSettings;
-  /** The id of its `QueueOwner`, if it is exclusive. The broker decides what others may do with it. */
+  /** The id of the queue's `QueueOwner`, if the queue is exclusive. The broker decides what other clients may do with it. */
   readonly owner: string | undefined;
 }
 
@@ -125,7 +136,7 @@ export interface QueueStats {
   readonly readyBytes: number;
   /** Messages that were delivered and are not yet settled. */
   readonly unacknowledged: number;
-  /** Waiting for their delay or backoff. */
+  /** Messages that wait for their delay or backoff to end. */
   readonly delayed: number;
   /** Consumers on all nodes. */
   readonly consumers: number;
@@ -135,7 +146,7 @@ export interface QueueStats {
 
 /** The result of `declare`. */
 export interface Declaration {
-  /** An existing queue keeps its settings and owner, which the broker must compare. */
+  /** The declared queue. An existing queue keeps its settings and owner, which the broker must compare. */
   readonly queue: Queue;
   /** False if the queue existed. */
   readonly isNew: boolean;
@@ -145,9 +156,9 @@ export interface Declaration {
 
 /** Owns exclusive queues, usually for one client connection. They are also deleted when its node is lost. */
 export interface QueueOwner {
-  /** Unique in the cluster. */
+  /** The owner's id, which is unique in the cluster. */
   readonly id: string;
-  /** Deletes its queues. Never rejects. */
+  /** Deletes the owner's queues. Never rejects. */
   close(): Promise<void>;
 }
 
@@ -155,7 +166,7 @@ export interface QueueOwner {
 export interface QueuedMessage {
   /** The message as it was published. */
   readonly message: Message;
-  /** When it was stored, in milliseconds since 1970. */
+  /** When the message was stored, in milliseconds since 1970. */
   readonly storedAt: number;
   /** Earlier deliveries from this queue. Above 0, it is a redelivery. */
   readonly redeliveries: number;
@@ -169,17 +180,17 @@ export interface QueuedMessage {
  * means that the batch is committed, false that the messages may be delivered again.
  */
 export interface Delivery extends QueuedMessage {
-  /** The queue that it came from. */
+  /** The queue that the message came from. */
   readonly queue: Queue;
   /** Removes the message. This has no effect after the queue's `ackTimeoutMs`. */
   ack(): Promise<boolean>;
-  /** Puts it back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
+  /** Puts the message back in its place, as a failed delivery: after `delayMs`, or else the queue's backoff. */
   release(delayMs?: number): Promise<boolean>;
-  /** As `release`, but it goes behind all other messages, with priority 0. In a queue with `tickets` it keeps its place. */
+  /** Like `release`, but the message goes after all others, with priority 0. In a queue with `tickets` it keeps its place. */
   postpone(): Promise<boolean>;
-  /** Puts it back in its place at once, uncounted: the application has never seen it. */
+  /** Puts the message back in its place at once, without counting the delivery. For messages that the application has never seen. */
   requeue(): Promise<boolean>;
-  /** Dead-letters it. */
+  /** Dead-letters the message. */
   reject(): Promise<boolean>;
 }
 
@@ -197,22 +208,25 @@ export interface ConsumeOptions {
    * and what it held is released.
    */
   readonly onCancel?: ((reason: 'deleted' | 'lost') => void) | undefined;
-  /** The limit of its unsettled deliveries. Default 0: none. */
+  /** The most unsettled deliveries that the consumer may hold. Default 0: no limit. */
   readonly prefetch?: number | undefined;
   /** Consumers with a lower priority get messages only while those with a higher one are full. Default 0. */
   readonly priority?: number | undefined;
   /** The consumer must be, and stays, the queue's only one. */
   readonly exclusive?: boolean | undefined;
-  /** While any consumers have this, only the oldest of them, at the highest priority, gets messages. All others stand by. */
+  /**
+   * While any consumers of a queue set this option, only the oldest of them, at the highest priority, gets messages. All other consumers
+   * stand by.
+   */
   readonly single?: boolean | undefined;
   /**
-   * It gets only these messages; the others stay where they are. Its node reads each message first, so consumers without a filter
-   * are served earlier, and one with `ttlMs: 0` expires.
+   * The consumer gets only the messages that pass this filter; the others stay where they are. Its node reads each message first, so
+   * consumers without a filter are served earlier, and a message with `ttlMs: 0` expires.
    */
   readonly filter?: MessageFilter | undefined;
   /**
-   * While it has at least half of its `prefetch` left, an `ack()` may wait 20 ms for this node's next call to the shard, which saves a
-   * commit. For callers that do not await it.
+   * While the consumer has at least half of its `prefetch` left, an `ack()` may wait 20 ms for this node's next call to the shard, which
+   * saves a commit. For callers that do not await `ack()`.
    */
   readonly lazyAcks?: boolean | undefined;
   /** The consumer's client and tag, shown to operators. */
@@ -231,7 +245,10 @@ export interface QueueConsumer {
   resume(): void;
   /** Changes `prefetch`. */
   setPrefetch(prefetch: number): void;
-  /** Stops calls of `onDelivery` at once. Messages that it has not seen go back uncounted. Never rejects. */
+  /**
+   * Stops calls of `onDelivery` at once. Messages that the consumer has not seen are requeued without counting as deliveries. Never
+   * rejects.
+   */
   cancel(): Promise<void>;
 }
 
@@ -251,11 +268,11 @@ export interface QueueTransaction {
 
 /** A message on its way out of a queue. */
 export interface DeadLetter {
-  /** The queue that it left, which may have been deleted since. */
+  /** The queue that the message left, which may have been deleted since. */
   readonly queue: Queue;
-  /** Why it left the queue. */
+  /** Why the message left the queue. */
   readonly reason: DeadLetterReason;
-  /** Without `ttlMs` and `delayMs`, and with `deadLetterQueue` and `deadLetterReason`. */
+  /** The message, without `ttlMs` and `delayMs`, and with `deadLetterQueue` and `deadLetterReason`. */
   readonly message: Message;
 }
 
@@ -282,15 +299,15 @@ export type DeadLetterRouter = (letter: DeadLetter) => DeadLetterRoute | Promise
 
 /** A piece of a broker's routing state, such as an exchange or a binding. It is deleted with whatever it refers to. */
 export interface TopologyEntry {
-  /** Unique among all entries. Begin it with the broker's name. */
+  /** The entry's key, unique among all entries. Begin it with the broker's name. */
   readonly key: string;
-  /** Plain data. */
+  /** The entry's value, as plain data. */
   readonly value: unknown;
-  /** The key of the entry that it uses, such as the source exchange of a binding. */
+  /** The key of the entry that this one uses, such as the source exchange of a binding. */
   readonly parent?: string | undefined;
-  /** The key of another entry that it needs, such as a destination exchange. */
+  /** The key of another entry that this one needs, such as a destination exchange. */
   readonly target?: string | undefined;
-  /** The id of a queue that it needs. */
+  /** The id of a queue that the entry needs. */
   readonly queue?: number | undefined;
   /** The entry is deleted with the last entry that has it as `parent`. */
   readonly autoDelete?: boolean | undefined;
@@ -343,7 +360,7 @@ export interface QueueEngine {
   stats(queue: Queue): Promise<QueueStats>;
   /** Like `stats`, but also restarts the queue's `expiresMs`. */
   touch(queue: Queue): Promise<QueueStats>;
-  /** A new owner for exclusive queues. It costs nothing until it has one. */
+  /** Creates an owner for exclusive queues. It costs nothing until it owns a queue. */
   owner(): QueueOwner;
   /**
    * Stores a message in each of these queues; deleted ones are skipped. The message is copied before this returns.
@@ -404,17 +421,17 @@ export interface QueueEngine {
   /** Tells `varve queue` and `Admin` of queues that only stand for a topic. An engine has one such kind; register it on every node. */
   keepInTopics(queues: TopicQueues): void;
   /**
-   * Call it just before closing the node: other nodes then get this one's unsettled messages at once, instead of after
-   * `sessionTimeoutMs`. It takes at most 2 s, and never rejects.
+   * Closes the engine. Call this just before closing the node: other nodes then get this one's unsettled messages at once, instead of
+   * after `sessionTimeoutMs`. It takes at most 2 s, and never rejects.
    */
   close(): Promise<void>;
 }
 
 /** Queues whose router moves every message to a topic, such as AMQP's streams. */
 export interface TopicQueues {
-  /** The name of its topic; undefined for any other queue. */
+  /** The name of the queue's topic; undefined for a queue that has none. */
   topicOf(queue: Queue): string | undefined;
-  /** The messages in its topic. It does not wait for a leader. */
+  /** Counts the messages in the queue's topic, without waiting for a leader. */
   count(queue: Queue): Promise<number>;
   /** Takes the place of `QueueEngine.delete`. */
   delete(queue: Queue, conditions: { ifUnused: boolean; ifEmpty: boolean }): Promise<number>;
@@ -424,7 +441,7 @@ export interface TopicQueues {
 export interface QueueEngineOptions {
   /** The number of Raft groups that hold the queues, up to 256, if this node is the first to open the engine. Default: the node's `queueShards`, or 4. */
   readonly shards?: number | undefined;
-  /** Told of background work that failed and will be tried again, such as a router that threw. */
+  /** Called when background work failed and will be tried again, such as a router that threw. */
   readonly onError?: ((error: Error) => void) | undefined;
 }
 

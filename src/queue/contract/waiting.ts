@@ -3,11 +3,11 @@ import { setMaxListeners } from 'node:events';
 import { type Environment, isTransient, retry, VarveError } from '../../main.js';
 import { FilterScans } from './filter-scans.js';
 
-/** Matches the time that a session waits for a leader. */
+/** The default retry timeout, which matches the time that a session waits for a leader. */
 const TIMEOUT_MS = 30_000;
 const RETRY_MS = { min: 5, max: 250 };
 
-/** Wakes those that wait for it. They continue in a later microtask, so `apply` may fire it. */
+/** A signal that wakes its waiters. They continue in a later microtask, so `apply` may fire it. */
 export class Signal {
   readonly waiters = new Set<() => void>();
 

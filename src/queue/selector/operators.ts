@@ -10,7 +10,7 @@ export interface Budget {
   steps: number;
 }
 
-/** A LIKE pattern is a list of code points and these two. */
+/** A LIKE pattern is a list of code points and these two wildcard values. */
 export const ANY_ONE = -1;
 export const ANY_MANY = -2;
 
@@ -29,7 +29,7 @@ export function compare(operator: Comparison, a: Value, b: Value, dialect: Selec
   return compare(operator, convert(a), convert(b), dialect) ?? (dialect === 'rocketmq' ? null : false);
 }
 
-/** Division is never by integers, as in ActiveMQ. */
+/** Applies an arithmetic operator. As in ActiveMQ, division is never integer division. */
 export function calculate(operator: Arithmetic, a: Value, b: Value): Value {
   if (!isNumber(a) || !isNumber(b)) return null;
   const isExact = (typeof a === 'bigint' || typeof b === 'bigint') && isInteger(a) && isInteger(b);

@@ -23,7 +23,7 @@ import type { Selector, SelectorDialect } from '../contract/types.js';
 
 const MAX_LENGTH = 32 * 1024;
 const MAX_DEPTH = 100;
-/** Takes a few milliseconds, and allows a few patterns over the largest property. */
+/** The work limit of one evaluation: a few milliseconds, enough for a few patterns over the largest property. */
 const MAX_STEPS = 4_000_000;
 /** The cost of parsing a token, in the steps of a pattern. */
 const TOKEN_STEPS = 8;
@@ -36,14 +36,17 @@ const CONSTANTS = new Map([
   ['NULL', null],
 ]);
 
-/** @param work reduced by the steps taken, of about 5 ns each. If that leaves less than 0, it has given up and returns false */
+/**
+ * @param work a budget that is reduced by the steps taken, of about 5 ns each. If it drops below 0, the selector gives up and returns
+ * false
+ */
 type MeteredSelector = (lookUp: Parameters<Selector>[0], work?: Budget) => boolean;
 
 interface Scope extends Budget {
   readonly lookUp: Parameters<Selector>[0];
 }
 
-/** 'any' is a property: its type shows only in a message. */
+/** The static type of an expression. 'any' is that of a property, whose type is known only for a given message. */
 type Type = 'boolean' | 'number' | 'string' | 'null' | 'any';
 type Run = (scope: Scope) => Value;
 
@@ -103,7 +106,7 @@ class Parser {
     return this.#junction('OR', () => this.#junction('AND', () => this.#not()));
   }
 
-  /** A list instead of a tree: generated selectors have hundreds of terms. */
+  /** Parses a chain of AND or OR into a list instead of a tree, since generated selectors have hundreds of terms. */
   #junction(keyword: 'AND' | 'OR', operand: () => Expression): Expression {
     const terms = [operand()];
     while (this.#accept(keyword)) terms.push(operand());

@@ -13,14 +13,14 @@ const MIN_OBJECTS = 512;
 
 /** Consecutive messages of a list. */
 export class Block implements HeapItem {
-  /** A lower bound of the expiry of its messages. */
+  /** A lower bound on the expiry times of the block's messages. */
   due = Infinity;
   heapIndex = -1;
   messages: MessageRef[] | string;
   /** Messages inserted since the block was packed, in any order. */
   loose: MessageRef[] | undefined = undefined;
   length: number;
-  /** An upper bound of its keys, below all keys of the next block. */
+  /** An upper bound on the block's sort keys, below all keys of the next block. */
   lastDue: number;
   lastSeq: number;
   /** The lowest offset that the block needs. Valid while it is packed. */
@@ -50,7 +50,7 @@ export class BlockMemory {
     this.#maxObjects = Math.max(MIN_OBJECTS, unpackedBytes / BYTES.object);
   }
 
-  /** Call it after each change of a block's messages. */
+  /** Updates the memory total. Call this after each change of a block's messages. */
   count(block: Block): void {
     const { messages, loose } = block;
     const isPacked = typeof messages === 'string';
@@ -65,7 +65,7 @@ export class BlockMemory {
     invariant(this.bytes >= 0 && this.#objects >= 0, 'a block is forgotten once');
   }
 
-  /** Unpacks a block. That may pack any other, whose references are then no longer those of its list. */
+  /** Unpacks a block. This may pack any other block, which invalidates references to that block's messages. */
   open(block: Block): MessageRef[] {
     if (typeof block.messages !== 'string') return block.messages;
     this.makeRoom();

@@ -1,9 +1,9 @@
 /** A binary min-heap whose items know their place, so that one can be moved or removed. */
 
 export interface HeapItem {
-  /** Infinity: it is not in the heap. */
+  /** When the item is due; Infinity if it is not in the heap. */
   due: number;
-  /** −1 outside the heap. */
+  /** The item's index in the heap; −1 if it is not in the heap. */
   heapIndex: number;
 }
 

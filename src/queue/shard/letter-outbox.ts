@@ -12,12 +12,12 @@ import { type LetterTag, type Round, shardOf } from './shard-commands.js';
 import { DEAD_LETTER_REASONS } from '../contract/message-format.js';
 import type { DeadLetterReason, Queue } from '../contract/types.js';
 
-/** A queue that has letters. It may have been deleted. */
+/** A queue that has dead letters in the outbox. It may have been deleted. */
 export interface Source {
   queue: Queue;
-  /** `seq` is the number of a letter. */
+  /** The queue's dead letters. Each one's `seq` is its number in the outbox. */
   readonly letters: MessageList;
-  /** Set from `seal` until the round's letters have left. */
+  /** The batch of dead letters being appended to partitions. Set from `seal` until they have left the outbox. */
   round: Round | undefined;
 }
 
@@ -32,11 +32,11 @@ export interface Arrivals {
 export class LetterOutbox {
   /** The number of the last letter of any queue. */
   last = 0;
-  /** By queue id; the one that has waited longest for its turn comes first. */
+  /** The queues with dead letters, by queue id. The one that has waited longest for its turn comes first. */
   readonly sources = new Map<number, Source>();
   /** Letters received by this shard, by source queue id. */
   readonly arrived = new Map<number, Arrivals>();
-  /** By source shard: all its letters before this number have left its outbox. */
+  /** For each source shard, the number below which all its dead letters have left its outbox. */
   readonly floors = new Map<number, number>();
   readonly #memory: BlockMemory;
 
@@ -50,7 +50,7 @@ export class LetterOutbox {
     return length;
   }
 
-  /** All letters before this number have left. */
+  /** All dead letters numbered below this have left the outbox. */
   get floor(): number {
     let floor = this.last + 1;
     for (const { letters } of this.sources.values()) floor = Math.min(floor, letters.first!.seq);
@@ -64,7 +64,7 @@ export class LetterOutbox {
     this.sourceOf(queue).letters.add(message);
   }
 
-  /** Creates the entry if it is missing. */
+  /** The outbox entry of a queue, which is created if it is missing. */
   sourceOf(queue: Queue): Source {
     let source = this.sources.get(queue.id);
     if (source === undefined) {

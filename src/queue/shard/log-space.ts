@@ -10,11 +10,11 @@ import type { ShardState } from './shard-state.js';
 
 /** An estimate of what a command takes besides its body. */
 const COMMAND_BYTES = 48;
-/** A log with few marks gets one every `bytes`, which keeps the estimates useful on a small disk. */
+/** A log with few size marks (bytes written at an offset) gets one every `bytes`, which keeps the estimates useful on a small disk. */
 const FINE_MARKS = { bytes: 1024 * 1024, count: 1024 };
 /** Blocks counted in one turn of the event loop. */
 const SLICE_BLOCKS = 128;
-/** One round of copying. */
+/** The limits of one round of copying old messages forward. */
 const COPY = { pieces: 4096, bytes: 8 * 1024 * 1024 };
 
 export type SpaceSnapshot = readonly [written: number, marks: (readonly [offset: number, written: number])[]];
@@ -42,7 +42,7 @@ export class LogSpace {
     return [this.#written, this.#marks];
   }
 
-  /** @returns true now and then: it is time to look at `toCopy` */
+  /** @returns true periodically, when it is time to call `toCopy` */
   record(state: ShardState, offset: number, bodyBytes: number): boolean {
     this.#written += COMMAND_BYTES + bodyBytes;
     const isDue = this.#written - this.#lookedAt >= this.#reclaimBytes / 8;
@@ -68,7 +68,7 @@ export class LogSpace {
   }
 }
 
-/** A message counts once for each queue that has it. */
+/** The bytes of live messages, counting a message once for each queue that has it. */
 export function liveBytes(state: ShardState): number {
   let live = 0;
   for (const { size, length } of state.lists()) live += size + length * COMMAND_BYTES;

@@ -20,10 +20,10 @@ export class MessageList {
   /** Total size of the encoded messages. */
   size = 0;
   bodySize = 0;
-  /** No block is empty. */
+  /** The list's blocks, none of which is empty. */
   readonly blocks: Block[] = [];
   readonly #memory: BlockMemory;
-  /** Set only in lists whose messages expire. */
+  /** The blocks by expiry time. Set only in lists whose messages expire. */
   readonly #expiries: Heap<Block> | undefined;
   /** The block that the last access by key unpacked. */
   #unpacked: Block | undefined;
@@ -38,7 +38,7 @@ export class MessageList {
     return this.length === 0 ? undefined : firstOf(this.blocks[0]!);
   }
 
-  /** No message expires before this. */
+  /** No message in the list expires before this time. */
   get expiry(): number {
     return this.#expiries?.due ?? Infinity;
   }
@@ -120,7 +120,7 @@ export class MessageList {
     return expired;
   }
 
-  /** Call it before dropping a list that has messages. */
+  /** Releases the list's memory accounting. Call this before dropping a list that has messages. */
   discard(): void {
     for (const block of this.blocks) this.#memory.forget(block);
   }

@@ -9,8 +9,8 @@
  */
 
 /**
- * A class, since V8 allocates a literal in the old generation for good once a backlog has made its objects long-lived. That makes
- * every later minor collection several times slower.
+ * A reference to a stored message. It is a class because V8 allocates an object literal in the old generation for good once a backlog has
+ * made its objects long-lived, which makes every later minor collection several times slower.
  */
 export class MessageRef {
   /** The message's place in the queue. */
@@ -25,7 +25,7 @@ export class MessageRef {
   size = 0;
   bodySize = 0;
   storedAt = 0;
-  /** 0: never. */
+  /** When the message expires; 0 for never. */
   expiresAt = 0;
   failures = 0;
   priority = 0;
@@ -147,7 +147,7 @@ function fromRow(chunks: readonly number[]): MessageRef {
   return message;
 }
 
-/** A small integer is returned as one. Otherwise V8 would box that field in every reference. */
+/** Reads a field, in V8's small-integer form if it fits. Otherwise V8 would box that field in every reference. */
 function field(index: number): number {
   const value = row[index]!;
   return (value | 0) === value ? value | 0 : value;

@@ -16,12 +16,12 @@ const RECENT_PRODUCERS = 1024;
 const RUN_BYTES = 140;
 const FORGET_MS = 600_000;
 /**
- * The retention of the last run of a producer whose name is never reused, so that it outlasts a jump of the cluster's time. Other
+ * How long the latest sequences of a producer with a never-reused name are kept, so that they outlast a jump of the cluster's time. Other
  * producers cannot have this: a jump during a restart looks like downtime, after which they may use their sequences again.
  */
 const FORGET_UNIQUE_MS = 86_400_000;
 
-/** `from` and `session` are missing in version 1. */
+/** A producer's latest run of sequences. `from` and `session` are missing in version 1. */
 export interface LastRun extends Omit<Run, 'from'> {
   readonly from?: number;
   readonly session?: number;
@@ -35,7 +35,7 @@ export interface ProducersHost {
 }
 
 export class Producers {
-  /** Least recent first. */
+  /** The latest run of sequences of each recent producer, least recent first. */
   readonly recent = new Map<string, LastRun>();
   memoryBytes = 0;
   readonly #queue: number;
@@ -55,7 +55,7 @@ export class Producers {
     return archived === 'stored' ? archived : Math.max(archived, last?.sequence ?? -1);
   }
 
-  /** @param highest from `search` */
+  /** @param highest the highest sequence seen, as returned by `search` */
   store(producer: string, sequence: number, highest: number, now: number, isUnique = false): void {
     const { version, sender: session, archive } = this.#host;
     const until = now + FORGET_MS;
@@ -123,7 +123,7 @@ export class Producers {
     recent.set(producer, run);
   }
 
-  /** Rows are freed oldest first, so none may stay for long. */
+  /** Moves a producer's run to the archive. Archive rows are freed oldest first, so no row may be kept for long. */
   #archive(producer: string, { from = 0, sequence, until }: LastRun, now: number): void {
     this.#host.archive.add(this.#queue, producer, { from, sequence, until: Math.min(until, now + FORGET_MS) });
   }

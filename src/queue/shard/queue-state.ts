@@ -20,9 +20,9 @@ import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings, QueueStat
 const GROUP_LOOKAHEAD = 1000;
 /** Messages that one entry expires or makes ready; the rest follow a millisecond later. */
 const TIMER_MESSAGES = 10_000;
-/** Expired ids are ignored at once, and forgotten in steps of this. */
+/** Expired message ids are ignored at once, but removed from memory only at this interval. */
 const FORGET_IDS_MS = 1000;
-/** Other queues free a session's quota too, so a queue that it holds back tries again at multiples of this. */
+/** A queue that is held back by a session's quota retries at multiples of this interval, since other queues can free that quota too. */
 const QUOTA_RETRY_MS = 1000;
 /** How many sticky groups a queue remembers. */
 const REMEMBERED = 1024;
@@ -71,7 +71,7 @@ export class Hold implements Holder {
   readonly message: MessageRef;
   readonly deliveredAt: number;
   readonly spent: number;
-  /** Only a prepared transaction may settle a pinned hold. */
+  /** Whether a prepared transaction has pinned this delivery, in which case only that transaction may settle it. */
   isPinned = false;
 
   constructor(holder: Holder, number: number, queue: QueueState, message: MessageRef, at: number, spent: number) {
@@ -86,7 +86,7 @@ export class Hold implements Holder {
 }
 
 export interface QueueHost extends ProducersHost {
-  /** All holds of the shard, by number. */
+  /** All unsettled deliveries of the shard, by delivery number. */
   readonly holds: SequenceMap<Hold>;
   readonly blocks: BlockMemory;
   /** Counts the items that timers and limits deal with. */
@@ -113,7 +113,7 @@ export interface QueueCounters {
 export class QueueState implements HeapItem {
   due = Infinity;
   heapIndex = -1;
-  /** For rates. They are not replicated: each replica counts from when it loaded the queue. */
+  /** Message counters, for rates. They are not replicated: each replica counts from when it loaded the queue. */
   published = 0;
   delivered = 0;
   acknowledged = 0;
@@ -127,11 +127,11 @@ export class QueueState implements HeapItem {
   /** Ready messages by priority, up to the highest one used. */
   readonly lanes: MessageList[] = [];
   delayed: MessageList;
-  /** Its dead letters that have no target yet: see dead-letters.ts. `seq` is the number that each had in the outbox. */
+  /** The queue's dead letters that have no target yet: see dead-letters.ts. `seq` is the number that each had in the outbox. */
   waiting: MessageList;
   /** The consumers, in the order in which they are served. */
   readonly consumers: Consumer[] = [];
-  /** The holds, by delivery number. */
+  /** The unsettled deliveries, by delivery number. */
   readonly holds = new SequenceMap<Hold>();
   /** Until when each message id is a duplicate, soonest first. */
   readonly ids = new Map<string, number>();
@@ -149,7 +149,7 @@ export class QueueState implements HeapItem {
   #settings: QueueSettings;
   #settingsBytes: number;
   #idBytes = 0;
-  /** Set by each `dispatch`, so a snapshot needs only the resulting `due`. */
+  /** When to retry a delivery that a quota held back. Each `dispatch` sets it, so a snapshot needs only the resulting `due`. */
   #retryAt = Infinity;
   readonly #host: QueueHost;
 
@@ -165,7 +165,7 @@ export class QueueState implements HeapItem {
     this.waiting = new MessageList({ memory: host.blocks });
   }
 
-  /** Excludes the lists' blocks, which the shard counts. */
+  /** The queue's memory, excluding the blocks of its lists, which the shard counts. */
   get memoryBytes(): number {
     let bytes = BYTES.queue + this.#settingsBytes + this.#idBytes + this.producers.memoryBytes;
     bytes += this.lanes.length * BYTES.lane + this.consumers.length * BYTES.consumer + this.holds.size * BYTES.hold;
@@ -196,7 +196,7 @@ export class QueueState implements HeapItem {
     };
   }
 
-  /** When it is to be deleted for lack of use. */
+  /** When the queue is to be deleted for lack of use. */
   get unusedAt(): number {
     return this.consumers.length > 0 ? Infinity : this.counters.usedAt + (this.#settings.expiresMs ?? Infinity);
   }
@@ -222,7 +222,7 @@ export class QueueState implements HeapItem {
     return this.lanes[priority]!;
   }
 
-  /** Whether it refuses so many more messages. Waiting dead letters count, so that the limits bound them too. */
+  /** Whether the queue would refuse this many more messages. Waiting dead letters count, so that the limits bound them too. */
   refuses(count: number, bodySize: number): boolean {
     return this.lacksRoom(count + this.waiting.length, bodySize + this.waiting.bodySize);
   }
@@ -419,7 +419,7 @@ export class QueueState implements HeapItem {
       const head = this.lanes.findLast((lane) => lane.length > 0)!.shift()!;
       this.#host.deadLetter(this.queue, this.#leaveLane(head), 'overflow');
     }
-    // What was dropped may have held up others: it was unchecked, or filled the lookahead.
+    // The dropped messages may have blocked others, by awaiting a filter check or filling the group lookahead.
     if (mayDeliver && this.ready < ready) while (this.#deliverOne(now));
   }
 
@@ -627,7 +627,7 @@ function isSame(a: Holder, b: Holder): boolean {
   return a.session === b.session && a.id === b.id;
 }
 
-/** Makes it the most recent entry, and forgets the least recent one beyond the limit. */
+/** Makes `key` the most recent entry, and forgets the least recent one beyond the limit. */
 function setLast<Key, Value>(map: Map<Key, Value>, key: Key, value: Value): void {
   map.delete(key);
   map.set(key, value);

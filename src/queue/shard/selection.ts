@@ -8,12 +8,12 @@
 import { firstNot, type MessageList } from './message-list.js';
 import type { MessageRef } from './message-ref.js';
 
-/** The scan rests while this many matches wait for the consumer. */
+/** The scan pauses while this many matches wait for the consumer. */
 const WINDOW = 512;
 
 type Candidate = [seq: number, group: number, isMatch: boolean];
 
-/** Indexed by priority. It is plain data, and stored in snapshots. */
+/** A filtered consumer's scan state, indexed by priority. It is plain data, and stored in snapshots. */
 export type Selection = { scanned: number; readonly candidates: Candidate[] }[];
 
 /** The messages of a lane that are to be checked next, in order. */
@@ -51,14 +51,14 @@ export function select(
   }
 }
 
-/** @param isMatch false: it has returned to its lane, and is unchecked */
+/** @param isMatch false if the message has returned to the ready list, and is unchecked */
 export function remember(selection: Selection, { priority, seq, group }: MessageRef, isMatch: boolean): void {
   const { candidates } = partOf(selection, priority);
   const at = placeOf(candidates, seq);
   candidates.splice(at, candidates[at]?.[0] === seq ? 1 : 0, [seq, group, isMatch]);
 }
 
-/** Called when a message leaves its lane. */
+/** Called when a message leaves the ready list of its priority. */
 export function forget(selection: Selection, { priority, seq }: Pick<MessageRef, 'priority' | 'seq'>): void {
   const candidates = selection[priority]?.candidates ?? [];
   const at = placeOf(candidates, seq);

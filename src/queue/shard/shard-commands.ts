@@ -33,14 +33,17 @@ export type Envelope = readonly [
   isProducerUnique?: boolean,
 ];
 
-/** A number is a release after that delay. 'unseen': it never reached the application, so it has not failed. */
+/**
+ * How a delivery is settled. A number is a release after that delay. 'unseen' means that the message never reached the application, so
+ * the delivery has not failed.
+ */
 export type Outcome = 'ack' | 'reject' | 'release' | 'postpone' | 'unseen' | number;
 export type Settlement = readonly [outcome: Outcome, deliveries: number[]];
 
 /** What a session's unsettled deliveries may take on its node: see session-holds.ts. */
 export interface HoldQuota {
   readonly bytes: number;
-  /** Replaces `bytes` for consumers with a prefetch, which may wait for that many messages before they settle any. */
+  /** The quota that replaces `bytes` for consumers with a prefetch, which may wait for that many messages before they settle any. */
   readonly prefetchBytes: number;
   /** The node has no replica, so it keeps the bodies in memory too. */
   readonly withBodies: boolean;
@@ -60,7 +63,7 @@ export interface ConsumerSettings {
 /** The arguments and the answer of each command. Consumer ids are chosen by the session; `notice` is the number of a `Notice`. */
 export interface ShardCommands {
   /**
-   * @param adjustment for a queue that is new
+   * @param adjustment applies only if the queue is new
    * @param shards the shard count as the sender knows it, if it has been raised
    * @returns null instead of a new queue, if `locate` has named more shards
    */
@@ -73,17 +76,17 @@ export interface ShardCommands {
   ): Declared | null;
   /** Whether the queue is here. Senders that know fewer shards create none from now on: see shards.ts. Needs feature level 5. */
   locate(name: string, shards: number): boolean;
-  /** Replaces the queue's adjustment. There are none below feature level 5, which policies need. */
+  /** Replaces the queue's adjustment. Adjustments come from policies, which need feature level 5. */
   adjust(queue: number, adjustment: QueueAdjustment | undefined): undefined | ShardErrorCode;
   delete(queue: number, ifUnused: boolean, ifEmpty: boolean): { ready: number; notice: number } | ShardErrorCode;
   purge(queue: number): number | ShardErrorCode;
   touch(queue: number): QueueStats | ShardErrorCode;
 
-  /** Its body is a piece of the next `publish`, `stage` or `move` of the session. Index 0 begins a new message. */
+  /** Carries, as its body, a piece of the session's next `publish`, `stage` or `move`. Index 0 begins a new message. */
   chunk(index: number): void;
   /** @returns false if a queue was full */
   publish(queues: readonly number[], envelope: Envelope): boolean;
-  /** @returns its ticket; 0 if the log refused a piece */
+  /** @returns the message's ticket; 0 if the log refused a piece */
   deposit(queue: number, envelope: Envelope): number | ShardErrorCode;
   /**
    * Publishes a letter of a shard's outbox, once. With `needsQueue`, it is refused if all of the queues have been deleted.
@@ -96,9 +99,9 @@ export interface ShardCommands {
     needsQueue?: boolean,
     withinLimits?: boolean,
   ): boolean | 'UNKNOWN_QUEUE' | 'QUEUE_FULL';
-  /** A message of this producer was refused before the log, so its repeat must be stored. */
+  /** Records that a message of this producer was refused before it reached the log, so that its retry is stored. */
   refuse(queues: readonly number[], producer: string, sequence: number): void;
-  /** Drops what these queues, and the archive, remember of producers beyond its time. */
+  /** Drops the expired producer sequences of these queues and of the archive. */
   forget(queues: readonly number[]): void;
 
   /** Where the session's deliveries begin. */
@@ -108,7 +111,10 @@ export interface ShardCommands {
   flow(consumer: number, prefetch: number, limit: number): void;
   /** Deliveries after `lastSeen` go back uncounted. @returns a notice if that deleted the queue, or 0 */
   cancel(consumer: number, lastSeen: number): number;
-  /** Deliveries after `lastSeen` go back uncounted, and it gets none until `resume`. Both answer the shard's last delivery. */
+  /**
+   * Pauses a consumer: deliveries after `lastSeen` are requeued uncounted, and it gets none until `resume`. Both commands return the
+   * number of the shard's last delivery.
+   */
   yield(consumer: number, lastSeen: number): number;
   resume(consumer: number): number;
   /** The messages of one priority that were checked, and those of them that match. @returns the offset of the command */
@@ -121,23 +127,26 @@ export interface ShardCommands {
 
   /** Like `publish`, but stages the message for the session's next `prepare`. */
   stage(queues: readonly number[], envelope: Envelope): void;
-  /** See transactions.ts. @returns false if it is aborted */
+  /** Prepares a transaction: see transactions.ts. @returns false if it is aborted */
   prepare(id: string, shards: readonly number[], staged: number, settlements: readonly Settlement[]): boolean;
-  /** @returns whether it is committed */
+  /** @returns whether the transaction is committed */
   decide(id: string, commit: boolean): boolean;
   finish(id: string, commit: boolean): void;
 
   /** The topology has the notices up to this number. */
   noticed(number: number): void;
-  /** See dead-letters.ts. @returns the open round; null unless it has exactly the letters from `first` to `proposed.last` */
+  /**
+   * Opens a round of dead letters for partitions: see dead-letters.ts.
+   * @returns the open round; null unless it has exactly the letters from `first` to `proposed.last`
+   */
   seal(queue: number, first: number, proposed: Round): Round | null;
-  /** The letters of a queue have been delivered up to this number. */
+  /** Records that a queue's dead letters have been delivered up to this number. */
   moved(queue: number, number: number): void;
   /** As `moved`, but the letters with these numbers have no target, and wait in their queue. */
   defer(queue: number, number: number, waiting: readonly number[]): void;
-  /** These waiting letters return to the outbox. */
+  /** Returns these waiting dead letters to the outbox. */
   retry(queue: number, waiting: readonly number[]): undefined | ShardErrorCode;
-  /** Its body is a copy of the piece at this offset, for the session's next `relocate`. */
+  /** Carries, as its body, a copy of the message piece at this offset, for the session's next `relocate`. */
   copy(offset: number): void;
   relocate(): void;
 }
@@ -159,10 +168,10 @@ export interface Declared {
 /** Tells the topology of a new queue, or of the id of a deleted one. Numbered from 1 in each shard. */
 export type Notice = readonly [number: number, queue: Queue | number];
 
-/** The letters of its queue before `queueFloor` have left the outbox, and so have all letters before `shardFloor`. */
+/** Identifies a dead letter. Its queue's letters before `queueFloor` have left the outbox, and so have all letters before `shardFloor`. */
 export type LetterTag = readonly [queue: number, number: number, queueFloor: number, shardFloor: number];
 
-/** The letters of a queue up to `last` go into partitions under this producer. */
+/** A batch of a queue's dead letters, up to number `last`, that is appended to partitions under this producer id. */
 export interface Round {
   readonly producerId: number;
   readonly producerEpoch: number;
@@ -182,7 +191,7 @@ export interface ScanPosition {
 
 export interface FeedPosition {
   readonly session: number;
-  /** A replica that has applied this offset and lacks the session has seen it end. */
+  /** A log offset at which the session existed. A replica that has applied it and lacks the session knows that the session has ended. */
   readonly offset: number;
   /** The number of the last delivery that was looked at. */
   readonly after: number;
@@ -190,7 +199,7 @@ export interface FeedPosition {
 
 /** Where to read a message, and what a reader is told of it. */
 export type MessageRow = readonly [pieces: number[], storedAt: number, failures: number, priority: number, seq: number];
-/** `spent` is what the consumer had spent with this delivery. */
+/** One delivery in a session's feed. `spent` is the credit that the consumer had spent, including this delivery. */
 export type DeliveryRow = readonly [number: number, consumer: number, spent: number, message: MessageRow];
 
 export function placeOf([_pieces, _storedAt, _failures, priority, seq]: MessageRow): Place {

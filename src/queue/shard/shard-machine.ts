@@ -53,9 +53,9 @@ export interface Inspection {
 }
 
 export interface InspectedPage extends BrowsePage {
-  /** One for each row. */
+  /** The sort key of each row. */
   readonly keys: MessageKey[];
-  /** One for each row of held messages. */
+  /** Who holds each row's message, and since when. Only for unacknowledged messages. */
   readonly holds: (readonly [session: number, consumer: number, since: number])[];
   /** How many messages are in this state. */
   readonly total: number;
@@ -63,7 +63,7 @@ export interface InspectedPage extends BrowsePage {
 
 /** What a queue keeps in the log. */
 export interface QueueUsage {
-  /** The size of all its messages, whatever their state. One that is in several queues counts in each. */
+  /** The size of all the queue's messages, whatever their state. A message that is in several queues counts in each. */
   readonly storedBytes: number;
   /** Dead letters that have not reached their targets. */
   readonly deadLetters: number;
@@ -88,7 +88,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
   readonly version = SHARD_VERSION;
   state: ShardState;
   space: LogSpace;
-  /** There are new deliveries, or a session has ended. */
+  /** Fires when there are new deliveries, or a session has ended. */
   readonly delivered = new Signal();
   /** Signals for the leader's duties. */
   readonly hasNotices = new Signal();
@@ -182,7 +182,7 @@ export class ShardMachine implements PartedStateMachine<ShardCommand, unknown, S
     return { storedBytes, deadLetters: waiting.length + (letters?.length ?? 0) };
   }
 
-  /** Any replica can answer: it has only committed deliveries, and all of them up to its last. */
+  /** A session's next deliveries. Any replica can answer: it has only committed deliveries, and all of them up to its last. */
   feed({ session, offset, after }: FeedPosition): FeedPage {
     const { sessions, ending, holds, last } = this.state;
     if (ending.has(session)) return 'ended';
@@ -261,7 +261,7 @@ function holdersOf({ holds }: ShardState, session: number): HolderRow[] {
   return [...rows.values()];
 }
 
-/** Null if the queue has been deleted. */
+/** Lists a page of a queue's messages; null if the queue has been deleted. */
 function inspect(queue: QueueState | undefined, { state, after, limit, ...given }: Inspection): InspectedPage | null {
   if (queue === undefined) return null;
   const end = given.end ?? queue.counters.nextSeq;
@@ -294,7 +294,7 @@ function rowOf(message: MessageRef): MessageRow {
   return [piecesOf(message), message.storedAt, message.failures, message.priority, message.seq];
 }
 
-/** Returns at least one row, however large. */
+/** The first rows that fit the limit: at least one, however large. */
 function firstRows(messages: Iterable<MessageRef>, limit: typeof FEED): MessageRow[] {
   const rows: MessageRow[] = [];
   let bytes = 0;

@@ -39,7 +39,10 @@ import { ownBuffers } from '../contract/own-buffers.js';
 import { SequenceMap } from '../contract/sequence-map.js';
 import type { DeadLetterReason, Queue, QueueAdjustment, QueueSettings } from '../contract/types.js';
 
-/** What timers and the end of a session do in one entry, in messages; a queue counts as several. The rest follows a millisecond later. */
+/**
+ * The work limit per log entry for timers and for ending sessions, in messages; a queue counts as several. The rest follows a millisecond
+ * later.
+ */
 const WAKE_WORK = { max: 20_000, queue: 8 };
 
 export interface Session {
@@ -57,7 +60,7 @@ export interface Session {
 /** A transaction that is prepared and not finished: see transactions.ts. */
 export interface Transaction {
   readonly id: string;
-  /** The first shard decides the outcome. */
+  /** The participating shards. The first decides the outcome. */
   readonly shards: readonly number[];
   readonly session: number;
   publications: readonly Publication[];
@@ -80,7 +83,7 @@ export class ShardState implements QueueHost {
   readonly transactions = new Map<string, Transaction>();
   readonly blocks: BlockMemory;
   readonly outbox: LetterOutbox;
-  /** No timer runs before this, because the last ones used up their entry. */
+  /** No timer runs before this time, because the last timers used up the work limit of their entry. */
   restUntil = 0;
   work = 0;
   /** The highest shard count that `locate` has named. */
@@ -267,7 +270,7 @@ export class ShardState implements QueueHost {
     this.#removeSession(id);
   }
 
-  /** Does as much as fits into this entry, and leaves the rest to `wake`. */
+  /** Removes as much of a session as the entry's work limit allows, and leaves the rest to `wake`. */
   #removeSession(id: number): void {
     const changed = new Set<QueueState>();
     if (this.#releaseHolds(id, changed) && this.#leaveQueues(id, changed)) {
@@ -280,7 +283,7 @@ export class ShardState implements QueueHost {
     for (const state of changed) this.#changed(state);
   }
 
-  /** @returns false if some are left */
+  /** @returns false if some of the session's deliveries are left to release */
   #releaseHolds(session: number, changed: Set<QueueState>): boolean {
     for (const hold of this.holds.values(this.ending.get(session))) {
       if (hold.session !== session || hold.isPinned) continue;
@@ -333,7 +336,7 @@ export class ShardState implements QueueHost {
     return state;
   }
 
-  /** These lists and the holds together have every stored message. */
+  /** All message lists. Together with the unsettled deliveries, they have every stored message. */
   *lists(): Iterable<MessageList> {
     for (const { letters } of this.outbox.sources.values()) yield letters;
     for (const state of this.queues.values()) {
@@ -410,7 +413,7 @@ export class ShardState implements QueueHost {
     const { expiresMs } = state.queue.settings;
     state.adjust(adjustment);
     const { id, settings } = state.queue;
-    // The time before a policy does not count as unused.
+    // When a policy changes the expiry, the queue's idle time starts again.
     if (settings.expiresMs !== expiresMs) this.#touch(state);
     const source = this.outbox.sources.get(id);
     if (source !== undefined && settings.deadLetter !== undefined) source.queue = state.queue;

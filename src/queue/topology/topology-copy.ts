@@ -126,7 +126,7 @@ export class TopologyCopy implements Topology {
     return (await this.#change(['remove', key, ifUnused])) as 'removed' | 'missing' | 'in-use';
   }
 
-  /** Resolves when this node and all that are current have reached the milestone. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
+  /** Resolves when this node, and all nodes with a current lease, have reached the milestone. @throws VarveError OUTCOME_UNKNOWN, CLOSED */
   complete(milestone: Milestone): Promise<void> {
     return this.#lifetime.retry('the queue topology', async () => {
       const { version } = await this.#request(['complete', milestone]);

@@ -23,7 +23,7 @@ const PAGE_BYTES = 1024 * 1024;
 /** A version of the topology, or the one that has a shard's notice. */
 export type Milestone = number | readonly [shard: number, notice: number];
 
-/** How long the sender has not heard each node, when it knew this leader epoch. */
+/** How long the sender has not heard from each node, together with the leader epoch that it knew at the time. */
 type Silences = readonly [epoch: number, (readonly [node: number, ms: number])[]];
 
 export type TopologyRequest =
@@ -71,7 +71,7 @@ export class TopologyLeases {
     this.#lifetime = lifetime;
   }
 
-  /** Sent with this node's polls. */
+  /** How long this node has not heard from each other node. Sent with its polls. */
   get silences(): Silences {
     const silentMs = (id: number): number =>
       Math.floor(Math.min(this.#channel.silentMs(id), this.#now - (this.#polledAt.get(id) ?? -Infinity)));

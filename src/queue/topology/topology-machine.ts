@@ -9,7 +9,7 @@ import { ownBuffers } from '../contract/own-buffers.js';
 import type { Queue, TopologyChange, TopologyEntry } from '../contract/types.js';
 import { Signal } from '../contract/waiting.js';
 
-/** A node that is further behind reads everything again. */
+/** How many recent changes are kept. A node that is further behind reads the whole topology again. */
 const RECENT_CHANGES = 8192;
 /** Recent changes keep what was removed in memory, up to this much. */
 const RECENT_REMOVED_BYTES = 4 * 1024 * 1024;
@@ -38,7 +38,7 @@ export class Catalog {
   memoryBytes = 0;
   exclusiveCount = 0;
 
-  /** The changes that lead from nothing to this. */
+  /** The changes that build this catalog from an empty one. */
   get contents(): TopologyChange[] {
     return [
       ...Array.from(this.queues.values(), (queue) => ({ type: 'queue-added', queue }) as const),
@@ -71,7 +71,7 @@ export class Catalog {
 }
 
 export class TopologyMachine implements PartedStateMachine<TopologyCommand, TopologyAnswer, TopologyPart> {
-  /** This is not called `version`, which names the version of a machine's rules. */
+  /** The topology's version. It is not called `version`, which names the version of a machine's rules. */
   changeCount = 0;
   catalog = new Catalog();
   /** The number of the last notice of each shard. */
@@ -166,7 +166,7 @@ export class TopologyMachine implements PartedStateMachine<TopologyCommand, Topo
     return 'removed';
   }
 
-  /** Without recursion: a chain of entries can be as long as clients make it. */
+  /** Removes entries and their dependents, without recursion: a chain of entries can be as long as clients make it. */
   #remove(stack: TopologyEntry[]): void {
     const { entries } = this.catalog;
     for (let entry = stack.at(-1); entry !== undefined; entry = stack.at(-1)) {

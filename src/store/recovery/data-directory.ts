@@ -18,14 +18,14 @@ export const META_FILE = 'meta.json';
 export const JOURNAL_DIRECTORY = 'journal';
 
 const FORMAT_VERSION = 1;
-/** The same for embedded stores and nodes: a directory that one has made, the other can open. */
+/** The form of a cluster id. It is the same for embedded stores and nodes, so that each can open the other's directory. */
 export const CLUSTER_ID_PATTERN = /^[a-zA-Z0-9._-]{1,64}$/;
 
 export interface DirectoryMeta {
   readonly formatVersion: number;
   readonly clusterId: string;
   readonly nodeId: number;
-  /** 32 hex digits, made when the directory was formatted. */
+  /** The directory's id: 32 hex digits, generated when it was formatted. */
   readonly directoryId: string;
 }
 
@@ -84,7 +84,7 @@ export function checkMeta(meta: DirectoryMeta, expected: ExpectedOwner, path: st
 /** Entries that file systems, storage appliances and desktops put on a new volume. */
 const VOLUME_ENTRY = /^(?:[.#@$].*|lost\+found|a?quota\.(?:user|group)|System Volume Information)$/s;
 
-/** Guards against a mistyped path. @throws VarveError DIRECTORY_MISMATCH */
+/** Refuses a directory with foreign files, to guard against a mistyped path. @throws VarveError DIRECTORY_MISMATCH */
 export function checkEmpty(names: readonly string[], path: string): void {
   // Opening the disk creates LOCK; the rest is left by an interrupted format.
   const isOurs = (name: string): boolean => name === 'LOCK' || name === JOURNAL_DIRECTORY || name.startsWith(META_FILE);

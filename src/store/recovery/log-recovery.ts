@@ -38,7 +38,7 @@ import { endOfBatches, writeAgain } from './unsure-pages.js';
 
 const DEFAULT_INDEX_INTERVAL_BYTES = 4096;
 const LOOKED_BYTES = 64 * 1024;
-/** The most that is read below the durable mark. */
+/** The most bytes below the durable mark that recovery reads to check them. */
 const CHECKED_BYTES = 16 * 1024;
 
 /** The segment of the durable mark, and its indexes up to there. */
@@ -47,9 +47,9 @@ interface Resumption {
   readonly indexes: SegmentIndexes;
 }
 
-/** The files of a log after step 1. */
+/** The files of a log, as `resolveFiles` has determined them. */
 export interface ResolvedFiles {
-  /** The fold's segments, each with the file that it has or will get. */
+  /** The segments after journal replay, each with the file that it has or will get. */
   readonly segments: readonly FoldedSegment[];
   /** Files after the last segment, which may continue the log. */
   readonly tail: readonly SegmentName[];
@@ -57,13 +57,16 @@ export interface ResolvedFiles {
   readonly setAside: readonly string[];
   /** Where the scan resumes; undefined if it cannot begin at the mark. */
   readonly resumption: Resumption | undefined;
-  /** Paths of files written since step 1 and not yet synced. */
+  /** Paths of files written since `resolveFiles` and not yet synced. */
   readonly written?: readonly string[];
 }
 
 export type RecoveryContext = Pick<RecoveryReport, 'pageCacheSurvived' | 'checkpoint' | 'journalGroups'>;
 
-/** The log's entry in the tail witness. 'unsupported': the directory was last used by release 0.1.0, which kept none. */
+/**
+ * The log's last tail, as the previous process recorded it (tail-witness.ts). 'unsupported': the directory was last used by release
+ * 0.1.0, which recorded none.
+ */
 export type Witnessed = Tail | 'missing' | 'unsupported';
 
 export interface RecoveredLog {
@@ -89,7 +92,7 @@ export async function resolveFiles(
     if (name !== undefined) files.push(name);
   }
   const durableEnd = fold.durable?.offset ?? fold.state.end;
-  // A tag is a generation; one that the journal never got belongs to a truncation that did not happen.
+  // A segment's tag is its truncation generation. One that never reached the journal belongs to a truncation that did not happen.
   const removed = new Set(fold.removed.map(logFileName));
   const candidates = files.filter((file) => file.tag <= fold.generation && !removed.has(logFileName(file)));
   const firstByBase = new Map(candidates.toReversed().map((file) => [file.base, file]));
@@ -283,12 +286,12 @@ class LogRecovery {
   /** Whether a log that may have acknowledged unsynced batches provably still has all of them. */
   #hasKeptTail(witnessed: Witnessed): boolean {
     if (witnessed === 'missing') return false;
-    // A witness that outlived a reboot was not kept in memory, and may be stale.
+    // A recorded tail that outlived a reboot was not kept in memory, and may be stale.
     if (!this.#pageCacheSurvived) return false;
     if (witnessed === 'unsupported') return !this.#hasCutWrong && this.#segments.at(-1)?.damaged === undefined;
     const { generation, end, lastEpoch } = witnessed;
-    // A truncation after the last append is in the journal, and so is all that preceded it. One before it that the journal lacks
-    // leaves another history here, whose end says nothing.
+    // If the recorded tail is of an older generation, the later truncation is in the journal, and so is all that preceded it. If it is of
+    // a newer one, the journal lacks that truncation, so this log has another history and its end proves nothing.
     if (generation !== this.#fold.generation) return generation < this.#fold.generation;
     return this.#at.offset >= end && this.#epochs.epochAt(end - 1) === lastEpoch;
   }
@@ -461,7 +464,7 @@ class LogRecovery {
     return `a batch has epoch ${epoch}, above this replica's term ${term}`;
   }
 
-  /** `durable`: what every batch must agree with; without it new epochs may begin. */
+  /** Scans a segment. If `durable` is given, every batch must agree with it; without it, new epochs may begin. */
   #scan(segment: SegmentName, start: ScanStart, limit: number, indexes: SegmentIndexes, durable?: DurableBatches) {
     this.#wrong = undefined;
     const path = this.#path(segment);

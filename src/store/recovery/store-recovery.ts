@@ -49,8 +49,8 @@ import { writeUnsurePages } from './unsure-pages.js';
 import { cleanReport, type RecoveryReport } from '../../log/recovery-report.js';
 
 /**
- * Recovering a small log takes little memory, and waits for the disk several times: more of them at once keep the event loop
- * busy.
+ * How many small logs are recovered at once. Each takes little memory and waits for the disk several times, so more concurrency keeps the
+ * event loop busy.
  */
 export const PARALLEL_SMALL_LOGS = 32;
 const SMALL_BYTES = 1024 * 1024;
@@ -375,7 +375,7 @@ function lostJournal(what: string): VarveError {
   );
 }
 
-/** Takes out of the listings: files that were set aside, or half written, aliases, and what was made from segments that are gone. */
+/** Removes from the listings the files that were set aside or half written, aliases, and files derived from segments that are gone. */
 function takeLeftOver(states: ReadonlyMap<string, LogState>, listings: Map<string, Listing>): string[] {
   const files: string[] = [];
   for (const [key, state] of states) {

@@ -1,7 +1,7 @@
 /**
- * Bytes that an earlier process left in the page cache alone, under a relaxed flush: a write-back of them may have failed, after which the
- * kernel takes them for clean and would let them go. They are written again before anything else is done to their files; what the journal
- * holds is written from there (journal-rewrite.ts).
+ * Rewrites bytes that an earlier process left only in the page cache, under a relaxed flush mode. Their write-back may have failed, after
+ * which the kernel treats the pages as clean and may drop them. They are written again before anything else is done to their files; what
+ * the journal holds is written from there (journal-rewrite.ts).
  */
 import type { Disk } from '../../disk/disk.js';
 import { maxFolioBytes } from '../../disk/folio-size.js';
@@ -11,7 +11,7 @@ import { logFileName } from '../../segment/file-names.js';
 import type { ResolvedFiles } from './log-recovery.js';
 
 const CHUNK_BYTES = 4 * 1024 * 1024;
-/** Most files have little after the mark. */
+/** The size of the first read after the durable mark. Most files have little there. */
 const FIRST_LOOK_BYTES = 4096;
 const LOOK_BYTES = 1024 * 1024;
 
@@ -25,7 +25,7 @@ export async function writeUnsurePages(
   const { segmentBase = 0, position = 0 } = fold.mark ?? {};
   const written: string[] = [];
   for (const segment of [...segments, ...tail]) {
-    // Below the mark a checkpoint has synced everything.
+    // A checkpoint has synced everything below the durable mark.
     if (segment.base < segmentBase) continue;
     const path = `${directory}/${logFileName(segment)}`;
     const from = segment.base === segmentBase ? position : 0;

@@ -6,7 +6,7 @@ import type { Load, LoadOptions } from '../load/load.js';
 import { QueueChecker } from '../load/queue-checker.js';
 import { changesTo, LONG_MS, type Probes } from '../load/probes.js';
 
-/** Each producer has one send in flight, which takes tens of milliseconds on a small machine. */
+/** The number of producers. Each has one send in flight, which takes tens of milliseconds on a small machine. */
 const PRODUCERS = 18;
 
 /** @throws VarveError UNSUPPORTED_PLATFORM */

@@ -97,7 +97,7 @@ export class AmqpProbes implements Probes {
     for (const [socket, address] of this.#sockets) if (address === listener) socket.abort();
   }
 
-  /** The connection stays open unless `use` fails. */
+  /** Opens a connection and passes it to `use`. It stays open unless `use` fails. */
   async #connect<T>(listener: string, use: (link: Link) => Promise<T>): Promise<T> {
     const socket = new AbortController();
     this.#sockets.set(socket, listener);

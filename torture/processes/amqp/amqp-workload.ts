@@ -48,7 +48,7 @@ export class AmqpWorkload extends BrokerLoad implements Load {
     return [...this.#publishers, ...this.#consumers];
   }
 
-  /** The ready messages of all queues. */
+  /** Counts the ready messages of all queues. */
   async #depth(): Promise<number> {
     let depth: number | undefined;
     const { sessions }: Client = new Client(this.#run, 'inspector', async ({ connection, open }) => {

@@ -52,7 +52,7 @@ const ROUTES: readonly { readonly exchange?: string; readonly key: QueueName; re
   { key: 'input' },
 ];
 
-/** Shorter than the longer faults, so that clients give up on connections that the broker still holds. */
+/** The heartbeat interval. It is shorter than the longer faults, so that clients give up on connections that the broker still holds. */
 const HEARTBEAT_S = 1;
 const CONNECT_MS = 3000;
 const TICK_MS = 20;
@@ -63,7 +63,7 @@ const CONNECTION_FORCED = 320;
 
 export class Client {
   readonly sessions: ClientSessions;
-  /** Set by each confirm, acknowledgement or commit. */
+  /** Whether the client has made progress. Set by each confirm, acknowledgement or commit. */
   hasProgressed = false;
   readonly #run: Run;
 
@@ -136,7 +136,7 @@ export function publishing(perSecond: number): Work {
       const options = {
         persistent: true,
         ...(exchange === DELAYED && { headers: { 'x-delay': random.below(2000) } }),
-        // No run lags by this TTL, so only a wrong clock can expire the message.
+        // No run lags by as much as this TTL, so only a wrong clock can expire the message.
         ...(key === 'ordered' && sequence % 2 === 0 && { expiration: 5 * LONG_MS }),
       };
       const identity = `${name}-${sequence}`;

@@ -30,7 +30,7 @@ export class KeptEnds {
     }
   }
 
-  /** Call `judge` for all earlier openings first. */
+  /** Records a crash. Call `judge` for all earlier log openings first. */
   crashed(keepsPageCache: boolean): void {
     if (!keepsPageCache)
       for (const [name, { durable }] of this.#said) this.#said.set(name, { committed: durable, durable });

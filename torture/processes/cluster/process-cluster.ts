@@ -34,9 +34,9 @@ const CLUSTER_ID = 'varve-torture';
 const POLL_MS = 50;
 /** The queue engine's default number of shards. */
 export const QUEUE_SHARDS = 4;
-/** Long enough for a busy machine. */
+/** The default timeout for any recovery, long enough for a busy machine. */
 export const PATIENCE_MS = 90_000;
-/** The bound of `async`: a power cut may take what was acknowledged within it. */
+/** The time bound of flush=async: a power cut may lose what was acknowledged within it. */
 export const ASYNC_MAX_MS = 50;
 export const JOURNAL_FILE_BYTES = 1024 * 1024;
 const NODE_FLAGS = [
@@ -50,7 +50,7 @@ export interface ClusterShape {
   readonly nodes: number;
   /** Partitions per topic. */
   readonly partitions: number;
-  /** Default: the nodes serve only Varve's own clients. */
+  /** The broker whose listener the nodes run. Default: they serve only Varve's own clients. */
   readonly broker?: BrokerShape | undefined;
   /** The only topic is a tiered one, and the nodes share an object store. */
   readonly isTiered?: boolean;
@@ -60,7 +60,7 @@ export interface ClusterShape {
 export interface BrokerShape {
   /** The listener's name in the flags of `varve node`. */
   readonly listener: string;
-  /** Replaces the default topics. Empty for a broker that has only queues. */
+  /** The topics to create instead of the default ones. Empty for a broker that has only queues. */
   readonly topics: readonly TopicName[];
   /** Further flags of `varve node`. */
   readonly flags?: readonly string[];
@@ -72,13 +72,13 @@ export interface ClusterPlace {
   readonly program?: string;
   /** Each node has a disk of its own, of so many bytes, that can lose power, fill up and fail. */
   readonly diskBytes?: number;
-  /** Default: ext4. */
+  /** The file system of the nodes' disks. Default: ext4. */
   readonly fileSystem?: FileSystem;
   /** Thin-provisioned disks, which can run out of space; ext4 only. */
   readonly isThin?: boolean;
   /** Each node has a wall clock of its own, which can be set. */
   readonly hasClocks?: boolean;
-  /** A broker that has topics also gets one for its probes. */
+  /** Whether the run uses probes, for which a broker that has topics gets an extra one. */
   readonly hasProbes?: boolean;
   /** Links are cut by dropping packets; not together with disks and clocks. Default: by a proxy. */
   readonly dropsPackets?: boolean;
@@ -212,7 +212,7 @@ export class ProcessCluster {
     return this.#machines.disks[id - 1]!;
   }
 
-  /** The openings of the clients' partitions since the last call. */
+  /** The recovery reports of the clients' partitions that a node has logged since the last call. */
   takeOpenings(id: number): Opening[] {
     const names = new Set(this.partitions.map(({ topic, partition }) => `${topic}-${partition}`));
     return this.#openings[id - 1]!.take().filter(({ partition }) => names.has(partition));
@@ -396,7 +396,7 @@ function copyReadable(from: string, to: string): void {
 
 type Place = ProcessCluster['partitions'][number];
 
-/** Empty once the replicas have settled. */
+/** Why the replicas have not settled; empty once they have. */
 function whyUnsettled(
   replicas: readonly (PartitionStatus & { readonly node: number })[],
   places: readonly Place[],

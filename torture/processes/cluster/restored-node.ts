@@ -8,7 +8,7 @@ import { failureOfNode, type ProcessCluster } from './process-cluster.js';
 
 const CLUSTER_ID = 'varve-torture-restored';
 
-/** Runs `use` with the node's listener, and then ends the node. @param folder has the backup, and gets the node's files */
+/** Runs `use` with the node's listener, and then ends the node. @param folder holds the backup, and receives the node's files */
 export async function withRestoredNode(
   cluster: ProcessCluster,
   folder: string,

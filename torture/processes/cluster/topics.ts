@@ -47,7 +47,7 @@ export function topicFlag(name: TopicName, partitions: number): string {
 }
 
 export function partitionOf(name: TopicName, partition: number, replicas: readonly number[]): PartitionSettings {
-  // The checker's `dense` is stricter: transaction markers take offsets.
+  // Do not declare the partition `dense` to the checker, which is stricter: transaction markers take offsets.
   const { hasDenseOffsets: _, isTiered: __, ...settings } = TOPICS[name];
   return { op: 'partition', partition: `${name}-${partition}`, replicas, ...settings };
 }

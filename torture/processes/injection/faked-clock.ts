@@ -38,7 +38,7 @@ export class FakedClock {
 
   /** Sets the offset from the true time. */
   shift(seconds: number): void {
-    // Replaced atomically: libfaketime must never read a partly written file.
+    // Replace the file atomically: libfaketime must never read a partly written one.
     writeFileSync(`${this.#file}.new`, `${seconds < 0 ? '-' : '+'}${Math.abs(seconds)}`);
     renameSync(`${this.#file}.new`, this.#file);
   }

@@ -11,7 +11,7 @@ const PAGE_BYTES = 4096;
 
 export type Damage = 'flipped bits' | 'pages in a wrong place' | 'files without their end' | 'old files';
 
-/** The node must be stopped. @returns undefined if the chosen file is still empty */
+/** Corrupts a random file of a stopped node. @returns undefined if the chosen file is still empty */
 export function damageFile(folder: string, random: Prng): Damage | undefined {
   const path = random.pick(filesOf(folder));
   const bytes = readFileSync(path);
@@ -32,7 +32,7 @@ export function damageFile(folder: string, random: Prng): Damage | undefined {
   }
 }
 
-/** For a running node, which no longer writes to sealed files. @returns undefined if there is none yet */
+/** Corrupts a sealed file, which is safe while the node runs since it no longer writes there. @returns undefined if there is none yet */
 export function damageSealedFile(folder: string, random: Prng): Damage | undefined {
   const logs = filesOf(folder).filter((path) => path.endsWith('.log'));
   const isLast = (path: string): boolean => logs.findLast((other) => dirname(other) === dirname(path)) === path;
@@ -66,7 +66,7 @@ function filesOf(folder: string): string[] {
     .map((file) => join(folder, file));
 }
 
-/** Excludes the preallocated zeros at the end. */
+/** The length of a file's content, excluding the preallocated zeros at the end. */
 function endOfContent(bytes: Buffer): number {
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end--;

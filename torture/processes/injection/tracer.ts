@@ -24,7 +24,7 @@ export function trace(pid: number, calls: readonly string[], injection: string):
   return spawn('strace', args, { stdio: ['ignore', 'ignore', 'pipe'] });
 }
 
-/** Undefined when this process may trace others of its user. */
+/** Why strace cannot be used; undefined if this process may trace others of its user. */
 export async function whyNoTracer(): Promise<string | undefined> {
   const victim = spawn('sleep', ['60'], { stdio: 'ignore' });
   try {

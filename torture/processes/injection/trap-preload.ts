@@ -1,10 +1,10 @@
-/** The node's half of a trap (trap.ts), loaded by `node --import` before the program that is shipped. */
+/** The node's side of a trap, which stops it at a crash point (trap.ts). Loaded by `node --import` before the shipped program. */
 import { existsSync, readFileSync, unlinkSync } from 'node:fs';
 import { crashPoints } from '../../../src/crash-points.js';
 import type { Moment } from './trap.js';
 
 const file = new URL(import.meta.url).searchParams.get('file') as string;
-/** A sprung trap ends the process, so one counter suffices. */
+/** How often the crash point was passed. A triggered trap ends the process, so one counter suffices. */
 let passed = 0;
 
 function spring(): void {

@@ -50,12 +50,12 @@ export class Trap {
     renameSync(`${this.#file}.new`, this.#file);
   }
 
-  /** Valid only after the trap was set. */
+  /** Whether the process has stopped at the crash point. Valid only after the trap was set. */
   get isSprung(): boolean {
     return !existsSync(this.#file);
   }
 
-  /** Call after the process has exited, so that its successor is not trapped. */
+  /** Clears the trap. Call this after the process has exited, so that its successor is not trapped. */
   clear(): void {
     rmSync(this.#file, { force: true });
   }

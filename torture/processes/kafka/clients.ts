@@ -8,7 +8,7 @@ import type { Ledger } from './ledger.js';
 
 export type Place = ProcessCluster['partitions'][number];
 
-/** Shorter than the longer faults, so that clients give up on requests that may still take effect. */
+/** The request timeout. It is shorter than the longer faults, so that clients give up on requests that may still take effect. */
 export const REQUEST_TIMEOUT_MS = 3000;
 export const RETRY = { retries: 8, initialRetryTime: 100, maxRetryTime: 500 } satisfies RetryOptions;
 /** kafkajs waits at least this long before it repeats a request. */

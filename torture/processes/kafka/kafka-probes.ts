@@ -24,7 +24,7 @@ export class KafkaProbes implements Probes {
   readonly #producers = new Map<string, Producer>();
   #reads = 0;
 
-  /** @param transactionalIds of the workload; also the names of their groups */
+  /** @param transactionalIds the workload's transactional ids, which are also the names of their groups */
   constructor(run: Run, clientOf: (config: KafkaConfig) => Kafka, transactionalIds: readonly string[]) {
     this.#run = run;
     this.#clientOf = clientOf;

@@ -72,7 +72,7 @@ export class KafkaWorkload extends BrokerLoad implements Load {
     for (const writer of this.#transactional) writer.finish();
     await this.until('the last transactions', () => this.#transactional.every(({ sessions }) => sessions.isStopping));
     await Promise.all(this.#transactional.map(({ sessions }) => sessions.stop()));
-    // Twice, since the first acknowledgement may be for a batch that was appended earlier.
+    // Wait twice, since the first acknowledgement may be for a batch that was appended earlier.
     for (let round = 0; round < 2; round++) {
       for (const { reached } of this.#idempotent) reached.clear();
       await this.until('a last record in every partition', () => {

@@ -25,7 +25,7 @@ export class Ledger {
     this.confirmed(this.#transactions.get(transaction)!);
   }
 
-  /** A transaction's name stands for its offset. @returns what to call when the backup is complete */
+  /** Notes the start of a backup. A transaction's name stands for its committed offset. @returns what to call when the backup is complete */
   beginBackup(): () => BackupContents {
     const confirmed = [...this.#confirmed];
     return () => {

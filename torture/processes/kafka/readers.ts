@@ -1,4 +1,4 @@
-/** The consumers, all read-committed. */
+/** The Kafka consumers of a torture run, all read-committed. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Consumer, EachBatchPayload, TopicPartitionOffset } from 'kafkajs';
 import type { ReadRecord } from '../../checker/operation.js';
@@ -21,7 +21,7 @@ export class ReadingGroup {
   /** By partition, the offset after the last record that any member has read. */
   readonly #furthest = new Map<string, number>();
 
-  /** @param isFinal nothing is written any more, and one member reads it all once */
+  /** @param isFinal true if nothing is written any more, and one member reads everything once */
   constructor(run: Run, id: string, isFinal: boolean) {
     this.id = id;
     this.#run = run;

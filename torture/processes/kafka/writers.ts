@@ -8,7 +8,7 @@ import { identifiedValue } from '../../../harness/identified-value.js';
 import { connected, nameOf, type Place, REQUEST_TIMEOUT_MS, RETRY, type Run, Sessions } from './clients.js';
 
 const TURN_MS = 50;
-/** Long enough for a slow machine. A transaction that is left to time out has the short one. */
+/** Transaction timeouts. `long` suffices on a slow machine; `short` is for a transaction that is left to time out. */
 const TRANSACTION_TIMEOUT_MS = { long: 60_000, short: 1500 };
 const ABORTED_SHARE = 0.25;
 const ABANDONED_SHARE = 0.05;
@@ -68,7 +68,7 @@ abstract class Writer {
   }
 }
 
-/** Writes to all partitions. Its retries must not be stored twice. */
+/** An idempotent producer that writes to all partitions. Its retries must not be stored twice. */
 export class IdempotentWriter extends Writer {
   protected session(name: string): Promise<void> {
     const { kafka, cluster, random } = this.run;

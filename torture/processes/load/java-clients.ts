@@ -62,7 +62,7 @@ class JavaClients {
     return () => this.#done.has(command);
   }
 
-  /** Calls run concurrently. */
+  /** Makes a call in the JVM. Calls run concurrently. */
   call(...words: string[]): Promise<string[]> {
     const id = `${++this.#lastCall}`;
     this.#child.stdin.write(`call ${id} ${words.join(' ')}\n`);

@@ -9,7 +9,7 @@ export interface LoadOptions {
   readonly cluster: ProcessCluster;
   readonly history: HistoryRecorder;
   readonly random: Prng;
-  /** Total over all producers. */
+  /** Records per second, over all producers. */
   readonly recordsPerSecond: number;
   /** Counts what happened, for the report. */
   readonly count: (what: string) => void;
@@ -21,7 +21,7 @@ export interface BrokerRun extends LoadOptions {
 }
 
 export class Tally {
-  /** Excludes acks=0. */
+  /** The number of acknowledged records, excluding acks=0. */
   acknowledged = 0;
   unknown = 0;
   failed = 0;
@@ -32,7 +32,7 @@ export interface Load {
   readonly tally: Tally;
   /** Called when a client meets an error that no fault explains. */
   onBroken: (error: Error) => void;
-  /** Brokers only. */
+  /** The probes, which only a broker's load has. */
   readonly probes?: Probes;
   /** Native clients only: while it is set, all records go to this partition. */
   focus?: ProcessCluster['partitions'][number] | undefined;

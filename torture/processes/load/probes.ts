@@ -7,20 +7,20 @@ import { RunError } from '../../outcome/outcome.js';
 import { type ProcessCluster, QUEUE_SHARDS } from '../cluster/process-cluster.js';
 import type { BackupContents } from './restore-checker.js';
 
-/** A TTL, delay or timeout that no fault outlasts, but that every jump of a clock does. */
+/** A duration for TTLs, delays and timeouts that is longer than any fault, but shorter than every clock jump. */
 export const LONG_MS = 10 * 60_000;
 
 export interface Probes {
   /** Sends messages through every shard or partition of the probe, and waits until all have arrived. */
   roundTrip(listener: string): Promise<void>;
-  /** Where nodes hold deliveries: `hold` receives a message and never acknowledges it, and `take` waits for that message. */
+  /** For brokers whose nodes hold deliveries: `hold` receives a message and never acknowledges it, and `take` waits for that message. */
   readonly holding?: { hold(listener: string): Promise<void>; take(listener: string): Promise<void> };
   /**
    * Stores messages that only a wrong clock can affect within LONG_MS. Absent if the workload has such messages anyway.
    * @returns a function that lists their changes
    */
   plant?(listener: string, name: string): Promise<() => Promise<string[]>>;
-  /** Call it as a backup begins. @returns what to call when it is complete */
+  /** Notes that a backup begins. @returns what to call when it is complete */
   beginBackup(): Promise<() => Promise<BackupContents>>;
   /** Reports every message of the workload that a restored cluster has, until `disconnect`. */
   read(listener: string, onFound: (identity: string) => void): Promise<void>;
@@ -38,7 +38,7 @@ export function probeQueues(listener: string): string[] {
   return [...names.values()];
 }
 
-/** @param bodies of the messages in a planted queue: `kept` has a long TTL, and `delayed` a long delay */
+/** @param bodies the bodies of the messages in a queue that `plant` filled: `kept` has a long TTL, and `delayed` a long delay */
 export function changesTo(bodies: readonly string[]): string[] {
   return [
     ...(bodies.includes('kept') ? [] : ['a message with a long TTL has expired']),

@@ -15,7 +15,7 @@ import type { BackupContents } from './restore-checker.js';
 export interface QueueDelivery {
   readonly queue: string;
   readonly identity: string;
-  /** One subscription: the name must change when the client reconnects. */
+  /** Names one subscription. The name must change when the client reconnects. */
   readonly consumer: string;
   readonly isRedelivered: boolean;
   /** The queue promises this consumer order: nobody competes with it, and it requeues nothing. */
@@ -60,7 +60,7 @@ export class QueueChecker {
     return this.#owed.size;
   }
 
-  /** Call it before the message is published. */
+  /** Registers a message. Call this before it is published. */
   sending(identity: string): void {
     this.#sent.add(identity);
   }
@@ -78,7 +78,7 @@ export class QueueChecker {
     if (message.isDelivered) this.#report('phantom', queue, identity, 'was refused, but delivered');
   }
 
-  /** Call it before the subscription is asked for. Without it, resurrected messages are not looked for. */
+  /** Registers a subscription; call this before it is requested. Without the call, the checker does not look for resurrected messages. */
   subscribing(consumer: string): void {
     this.#subscriptions.set(consumer, this.#subscriptions.size + 1);
   }

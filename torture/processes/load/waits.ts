@@ -6,7 +6,7 @@
  */
 import { RunError } from '../../outcome/outcome.js';
 
-/** The engine's default: a lost node's deliveries are released after it. */
+/** The queue engine's default session timeout, after which a lost node's deliveries are released. */
 export const SESSION_TIMEOUT_MS = 5000;
 
 export interface WaitReport {
@@ -46,7 +46,7 @@ export class Waits {
     return this.#nodes.get(node)!.health === 'healthy';
   }
 
-  /** These nodes are unhealthy while `fault` runs. */
+  /** Runs `fault`, and counts `nodes` as unhealthy meanwhile. */
   async during(nodes: readonly number[], fault: () => Promise<void>): Promise<void> {
     const struck = nodes.map((id) => this.#nodes.get(id)!);
     this.#change(() => {

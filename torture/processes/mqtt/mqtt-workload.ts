@@ -17,7 +17,7 @@ import { QueueChecker } from '../load/queue-checker.js';
 const PUBLISHERS = 3;
 const SUBSCRIBERS = ['s1', 's2'];
 const BURST = 20;
-/** Shorter than a freeze, so that clients take over sessions that a node still holds. */
+/** The clients' timeout. It is shorter than a freeze, so that they take over sessions that a node still holds. */
 const PATIENCE_MS = 10_000;
 
 /** A connection of MQTT 3.1.1. It emits each packet under its name, and `error` when it ends. */
@@ -42,7 +42,7 @@ class Link extends EventEmitter {
     });
   }
 
-  /** @returns whether the session was there */
+  /** @returns whether the broker still had the session */
   async open(clientId: string, clean: boolean): Promise<boolean> {
     const connack = await this.ask({ cmd: 'connect', clientId, clean }, 'connack');
     if (connack.cmd !== 'connack' || connack.returnCode !== 0) throw new Error('the connection was refused');

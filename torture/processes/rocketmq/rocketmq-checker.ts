@@ -35,7 +35,7 @@ export class RocketmqChecker {
     };
   }
 
-  /** @param earlyMs of a delivery: how long before its time the message was stored; @throws RunError */
+  /** @param earlyMs for a delivery, how long before its due time the message was stored @throws RunError */
   observe(event: string, identity: string, earlyMs = 0): void {
     const [producer = '', sequence] = identity.split('-');
     const isOrdered = producer.startsWith('ordered');
@@ -60,7 +60,7 @@ export class RocketmqChecker {
     if (isVisible && this.#rolledBack.has(identity)) fail('phantom', 'was rolled back, but is visible');
   }
 
-  /** Call it when all queues have been read from their start. @throws RunError */
+  /** Checks the stored messages. Call this when all queues have been read from their start. @throws RunError */
   checkStored(): void {
     const lost = [...this.#acknowledged].filter((identity) => !this.#stored.has(identity));
     if (lost.length > 0)

@@ -6,10 +6,10 @@ import type { Load, LoadOptions } from '../load/load.js';
 import type { Probes } from '../load/probes.js';
 import { RocketmqChecker } from './rocketmq-checker.js';
 
-/** Threads, each with one send in flight. */
+/** The number of producer threads, each with one send in flight. */
 const PRODUCERS = 24;
 
-/** Checks never run out, since a half message that is rolled back for that reason would count as lost. */
+/** The broker's flags. Transaction checks never run out, since a half message that is rolled back for that reason would count as lost. */
 export const ROCKETMQ_FLAGS = [
   '--rocketmq-transaction-timeout-ms=500ms',
   '--rocketmq-transaction-check-interval-ms=1s',

@@ -59,11 +59,11 @@ const QUORUM_CHECK_MS = 1000;
 const SCHEDULER = /^ActiveMQ\.Scheduler\.Management/i;
 
 export interface ClientOptions {
-  /** A connection with the id and user of an earlier one replaces it. Default: a new one. */
+  /** The connection's id. A connection with the id and user of an earlier one replaces it. Default: a new id. */
   readonly connectionId?: string | undefined;
-  /** Names its durable subscriptions; `claimId` reserves it. Default: the connection's id. */
+  /** The JMS client id, which names the durable subscriptions; `claimId` reserves it. Default: the connection's id. */
   readonly clientId?: string | undefined;
-  /** The connection cannot go on: tell the client if possible, and close it. */
+  /** Called when the connection cannot continue. It should tell the client if possible, and close the connection. */
   onLost(error: unknown): void;
 }
 
@@ -85,15 +85,15 @@ export class Client {
   readonly #publisher: Publisher;
   readonly #consumers = new Set<Consumer>();
   readonly #transactions = new Set<Transaction>();
-  /** The names of the queues of its durable subscriptions that have a consumer. */
+  /** The queue names of this connection's durable subscriptions that have a consumer. */
   readonly #activeDurables = new Set<string>();
-  /** The ids of the queues that stand for its client id and temporary destinations. */
+  /** The ids of the exclusive queues that reserve this connection's client id and temporary destinations. */
   readonly #claims = new Set<number>();
   readonly #unwatch: (() => void)[] = [];
   #pauses = 0;
   #closing: Promise<void> | undefined;
 
-  /** @param transport authenticated @throws JmsError InvalidClientID, ResourceAllocation */
+  /** @param transport an authenticated connection @throws JmsError InvalidClientID, ResourceAllocation */
   constructor(router: Router, transport: BrokerConnection, options: ClientOptions) {
     this.connectionId = options.connectionId ?? `ID:${router.ids.unique()}`;
     this.clientId = options.clientId ?? this.connectionId;
@@ -133,7 +133,7 @@ export class Client {
     return this.#pauses > 0 || this.#transport.isThrottled;
   }
 
-  /** Sends and commits wait for disk space now. Other frames do not. */
+  /** Whether sends and commits currently wait for disk space. Other frames do not. */
   get isBlocked(): boolean {
     return this.#publisher.isBlocked;
   }
@@ -182,7 +182,7 @@ export class Client {
     });
   }
 
-  /** Checks that the client may send there, and creates the queues that are missing. */
+  /** Checks that the client may send to the destination, and creates the queues that are missing. */
   async prepare(destination: Destination): Promise<void> {
     const missing = partsOf(destination).flatMap((part) => this.#checkSend(part, false) ?? []);
     if (missing.length > 0) await this.inOrder(() => Promise.all(missing.map((name) => this.#queue(name))));
@@ -203,7 +203,7 @@ export class Client {
     );
   }
 
-  /** The queue of a message that can be stored there at once, with nothing else to do. */
+  /** The target queue, if the message can be stored there at once with no other processing. */
   #plainTarget({ destination, properties }: JmsMessage): Queue | undefined {
     const { topology, throttled } = this.#engine;
     if (throttled || !topology.isCurrent || destination.type !== 'queue' || isScheduled(properties)) return undefined;
@@ -267,7 +267,10 @@ export class Client {
     }, 0);
   }
 
-  /** Messages are dispatched from a later event-loop turn on; with several queues, some may be before it resolves. */
+  /**
+   * Creates a consumer. Messages are dispatched from a later event-loop turn on; with several queues, some may be dispatched before the
+   * promise resolves.
+   */
   subscribe(options: SubscribeOptions): Promise<Consumer> {
     return this.inOrder(async () => {
       limit('consumers', this.#consumers.size);
@@ -398,7 +401,7 @@ export class Client {
     });
   }
 
-  /** Deletes a queue that has no consumer, or one of its own temporary destinations. */
+  /** Deletes a queue that has no consumer, or one of this connection's temporary destinations. */
   remove(destination: Destination): Promise<void> {
     return this.inOrder(async () => {
       for (const part of partsOf(destination)) {
@@ -440,7 +443,10 @@ export class Client {
     return transaction;
   }
 
-  /** @param isPausing for a client that does not wait for the answer: later frames do, unless it waits for disk space */
+  /**
+   * @param isPausing set for a client that does not wait for the response: later frames then wait for the commit, unless it is blocked on
+   * disk space
+   */
   async commit(transaction: Transaction, budget: RequestBudget, isPausing = false): Promise<void> {
     const commit = (): Promise<void> =>
       isPausing ? this.inOrder(() => this.#commit(transaction, budget)) : this.#commit(transaction, budget);
@@ -502,7 +508,7 @@ export class Client {
     const bytes = sends.length * sends[0]!.bytes;
     charge(this.#transport.retained, bytes, RETAINED);
     transaction.bytes += bytes;
-    // A view would keep the socket's whole buffer.
+    // Copy the body, since a view would keep the socket's whole buffer alive.
     const body = sends[0]!.message.body && Buffer.from(sends[0]!.message.body);
     for (const send of sends) transaction.sends.push({ ...send, message: { ...send.message, body } });
     return true;
@@ -549,7 +555,7 @@ export class Client {
     throw new JmsError('InvalidDestination', `${uriOf(destination)} belongs to another connection`);
   }
 
-  /** A topic has the rights of the exchange of its name. Whoever has any right may use temporary destinations. */
+  /** A topic has the ACLs of the exchange with the same name. A client with any right may use temporary destinations. */
   #allows(operation: 'produce' | 'consume' | 'admin', destination: Destination): boolean {
     const { access } = this.#transport;
     if (destination.type === 'queue')
@@ -587,7 +593,10 @@ export class Client {
     return (await this.#engine.declare(name, settingsOf(name))).queue;
   }
 
-  /** Declares an exclusive queue, in place of one that an earlier socket of this connection has left. @returns false if it is taken */
+  /**
+   * Declares an exclusive queue, replacing one that an earlier socket of this connection has left.
+   * @returns false if another connection owns the name
+   */
   async #claim(name: string, settings: QueueSettings): Promise<boolean> {
     const { user, certificate } = this.#transport;
     const metadata = { connection: this.connectionId, user: user ?? certificate?.subject ?? '' };
@@ -638,7 +647,7 @@ export class Client {
   }
 }
 
-/** What the engine refuses before it stores anything is the client's mistake. */
+/** Turns an error that the queue engine raises before it stores anything into a JMS error, which leaves the connection open. */
 function refusal(error: unknown): unknown {
   if (hasCode(error, 'DISK_FULL', 'OVERLOADED')) return new JmsError('ResourceAllocation', error.message);
   return hasCode(error, 'INVALID_ARGUMENT', 'BATCH_TOO_LARGE') ? new JmsError('General', error.message) : error;

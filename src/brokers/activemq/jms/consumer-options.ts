@@ -2,17 +2,20 @@
 import { JmsError } from './errors.js';
 
 export interface ConsumerOptions {
-  /** The limit of dispatches that are neither acknowledged nor seen. With 0, the client pulls. */
+  /**
+   * The maximum number of dispatched messages that the client has neither acknowledged nor reported as delivered. With 0, the client
+   * pulls.
+   */
   readonly prefetch?: number | undefined;
   readonly selector?: string | undefined;
   /** The name of a durable subscription. */
   readonly durableName?: string | undefined;
   readonly noLocal?: boolean | undefined;
-  /** While it is the oldest such consumer of a queue, it gets all messages. */
+  /** The oldest exclusive consumer of a queue gets all of its messages. */
   readonly isExclusive?: boolean | undefined;
   readonly isBrowser?: boolean | undefined;
   readonly priority?: number | undefined;
-  /** Both concern topics only, and are refused there. */
+  /** `isRetroactive` and `pendingLimit` concern only topics, where they are refused. */
   readonly isRetroactive?: boolean | undefined;
   readonly pendingLimit?: number | undefined;
 }
@@ -33,7 +36,7 @@ const PARSERS = new Map<string, (name: string, text: string) => ConsumerOptions>
   ['dispatchAsync', () => NONE],
 ]);
 
-/** @param prefix that each name must have @throws JmsError */
+/** @param prefix the prefix that each option name must have @throws JmsError */
 export function consumerOptionsOf(given: Iterable<readonly [string, string]>, prefix: string): ConsumerOptions {
   const options: ConsumerOptions = {};
   for (const [name, text] of given) {
@@ -54,7 +57,7 @@ export function splitOptions(text: string): readonly [name: string, ConsumerOpti
   return [text.slice(0, at), consumerOptionsOf(new URLSearchParams(text.slice(at + 1)), 'consumer.')];
 }
 
-/** Clients say "never" and "no limit" with the largest long, so it is cut to `max`. @throws JmsError */
+/** Parses an integer, capped at `max` because clients express "never" and "no limit" with the largest long. @throws JmsError */
 export function parseInteger(name: string, text: string, max = Number.MAX_SAFE_INTEGER): number {
   if (/^[+-]?\d{1,19}$/.test(text.trim())) return Math.max(-max, Math.min(Number(text), max));
   throw invalid(name, text, 'an integer');

@@ -23,33 +23,36 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const BYTES = { source: 1024, filteredSource: 16 * 1024, page: 2 ** 20 };
 /** Memory that moving a dead letter takes besides the message's bytes. */
 const LETTER_BYTES = 4096;
-/** A message that could not be dead-lettered waits this long, so that an expired one does not go round in circles. */
+/** A message that could not be dead-lettered waits this long before a retry, so that an expired one does not cause a busy loop. */
 const RETRY_MS = 1000;
-/** On a full node, a consumer with this many unacknowledged messages may not pull more. The engine bounds the others. */
+/**
+ * When the node's memory is full, a consumer with this many unacknowledged messages may not pull more. The engine bounds consumers that
+ * do not pull.
+ */
 const HELD_WHEN_FULL = 100;
-/** Higher than a selector's own step limit. */
+/** The step budget for evaluating a selector here, which exceeds a selector's own step limit. */
 const MAX_SELECTOR_STEPS = 2 ** 29;
 
 /** A message that was sent to the client. The message itself is not kept: a client may hold gigabytes. */
 export interface Dispatch {
   /** The dispatch's sequence number, from `Ids.nextSequence`. */
   readonly sequence: number;
-  /** JMSMessageID. */
+  /** The message's JMSMessageID. */
   readonly id: string | undefined;
   readonly bytes: number;
   readonly redeliveries: number;
   /** The queue's delivery; undefined for a browser. */
   readonly delivery: Delivery | undefined;
-  /** An open transaction has acknowledged it. */
+  /** Whether an open transaction has acknowledged the message. */
   isEnlisted: boolean;
 }
 
 export interface ConsumerEvents {
-  /** Must not throw. */
+  /** Called for each dispatched message. Must not throw. */
   onMessage(dispatch: Dispatch, message: JmsMessage): void;
-  /** A browser has reached the end, or a pull has found nothing in its time. */
+  /** Called when a browser has reached the end, or a pull has timed out without a message. */
   onEnd?(): void;
-  /** Neither callback runs before this resolves. */
+  /** Neither `onMessage` nor `onEnd` runs before this promise resolves. */
   readonly ready?: Promise<void> | undefined;
 }
 
@@ -62,12 +65,15 @@ export interface ConsumerSetup extends ConsumerEvents {
   readonly filter: MessageFilter | undefined;
   /** Messages whose ids begin with this are left in their queues. */
   readonly except: string | undefined;
-  /** False drops a message of a subscription. @throws JmsError Security if the client has lost its right to consume */
+  /**
+   * Whether the client may read a subscription's message; if not, the message is dropped.
+   * @throws JmsError Security if the client has lost its right to consume
+   */
   mayRead(message: JmsMessage): boolean;
   /** The consumer has asked to be the only active consumer of a queue. */
   readonly isExclusive: boolean;
   readonly options: Pick<ConsumeOptions, 'priority' | 'single'>;
-  /** The consumer cannot go on, and the connection must close. */
+  /** Called when the consumer cannot continue, and the connection must close. */
   onLost(error: unknown): void;
   /** Called after the consumer has returned its messages. */
   onClosed(): Promise<unknown>;
@@ -79,14 +85,14 @@ interface Source {
   readonly isOptional: boolean;
   /** Bytes charged to the connection. */
   readonly bytes: number;
-  /** Replaced with each attachment, so that a late answer of the engine is told from the current one. */
+  /** The current attachment to the queue. Each attachment is a new object, so that a late answer from the engine is recognized as stale. */
   link: { consumer?: QueueConsumer } | undefined;
 }
 
 export class Consumer {
   readonly #setup: ConsumerSetup;
   readonly #sources = new Map<number, Source>();
-  /** Both maps are keyed by sequence. */
+  /** The maps of seen and unseen dispatches are both keyed by sequence number. */
   readonly #seen = new Map<number, Dispatch>();
   #unseen = new SequenceMap<Dispatch>();
   #prefetch: number;
@@ -123,7 +129,7 @@ export class Consumer {
     return this.#closing !== undefined;
   }
 
-  /** The unacknowledged dispatches: those seen, in that order, and then the others. */
+  /** The unacknowledged dispatches: first those that the application has seen, in that order, and then the unseen ones. */
   *pending(): Generator<Dispatch> {
     yield* this.#seen.values();
     yield* this.#unseen.values();
@@ -137,7 +143,7 @@ export class Consumer {
     return this.#unseen.get(sequence) ?? this.#seen.get(sequence);
   }
 
-  /** The application has these. They stay held, and no longer count against the prefetch. */
+  /** Marks dispatches as seen by the application. They stay unacknowledged, but no longer count against the prefetch. */
   markSeen(dispatches: readonly Dispatch[]): void {
     for (const dispatch of dispatches) {
       if (this.#unseen.delete(dispatch.sequence) && !this.#isBrowser) this.#seen.set(dispatch.sequence, dispatch);
@@ -145,7 +151,10 @@ export class Consumer {
     this.#update();
   }
 
-  /** Like the next two, it never rejects. @returns whether it is committed; if not, the messages may be delivered again */
+  /**
+   * Acknowledges messages. Like `release` and `deadLetter`, it never rejects.
+   * @returns whether the acknowledgement is committed; if not, the messages may be delivered again
+   */
   ack(dispatches: readonly Dispatch[]): Promise<boolean> {
     return all(this.take(dispatches).map((delivery) => delivery.ack()));
   }
@@ -187,7 +196,7 @@ export class Consumer {
   }
 
   /**
-   * Gives back what it holds, except what an open transaction has acknowledged. Never rejects.
+   * Closes the consumer and requeues its messages, except those that an open transaction has acknowledged. Never rejects.
    * @param lastSeen the sequence of the last dispatch that reached the application: later ones do not count as delivered
    */
   close(lastSeen = Infinity): Promise<void> {
@@ -213,7 +222,7 @@ export class Consumer {
     return this.#closing;
   }
 
-  /** For the client: consumes from one more queue. */
+  /** Starts consuming from one more queue. Called by `Client`. */
   async add(queue: Queue, isOptional: boolean): Promise<void> {
     if (this.isClosed || this.#sources.has(queue.id) || (isOptional && isStream(queue))) return;
     // A consumer would take away the messages that are on their way to the topic.
@@ -226,7 +235,7 @@ export class Consumer {
     if (this.#wantsLinks) await this.#attach(source);
   }
 
-  /** For the client: makes it a browser of these queues. @throws JmsError ResourceAllocation */
+  /** Makes this consumer a browser of the given queues. Called by `Client`. @throws JmsError ResourceAllocation */
   browse(queues: readonly Queue[]): void {
     const { transport, onLost } = this.#setup;
     const bytes = BYTES.page + 8 * queues.length;
@@ -283,7 +292,7 @@ export class Consumer {
     try {
       link.consumer = await this.#setup.router.engine.consume(queue, {
         ...this.#setup.options,
-        // What an earlier pull holds belongs to another consumer of the engine, which this one would wait for.
+        // Pulls are never exclusive: an earlier pull's messages belong to another consumer of the engine, which this one would wait for.
         ...(this.#prefetch === 0 && { single: false }),
         prefetch,
         filter: this.#filterFor(queue),
@@ -428,7 +437,7 @@ export class Consumer {
     try {
       return await within(dispatcher.deadLetterBudget, bytes, () => within(router.deadLetterBudget, bytes, move));
     } catch (error) {
-      // The engine's own move takes larger annotations, waits for disk space, and sets aside what it cannot store.
+      // The engine's own dead-lettering accepts larger annotations, waits for disk space, and sets aside what it cannot store.
       const isRefused = hasCode(error, 'BATCH_TOO_LARGE', 'INVALID_ARGUMENT', 'DISK_FULL', 'OVERLOADED');
       if (isRefused && delivery.queue.settings.deadLetter) return delivery.reject();
       await delivery.release(RETRY_MS);
@@ -436,7 +445,7 @@ export class Consumer {
     }
   }
 
-  /** Tells the engine how much it may assign, and whether it may hand any over. */
+  /** Tells the engine how many messages it may assign to this consumer, and whether it may deliver any now. */
   #update(): void {
     const prefetch = this.#prefetch === 0 ? 1 : this.#prefetch + this.#seen.size;
     const isFull = this.#prefetch > 0 && this.#unseen.size >= this.#prefetch;

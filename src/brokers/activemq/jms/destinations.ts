@@ -10,7 +10,7 @@ export type DestinationType = 'queue' | 'topic' | 'temp-queue' | 'temp-topic';
 
 export interface Destination {
   readonly type: DestinationType;
-  /** Segments are separated by dots. A name with commas is a list of destinations. */
+  /** The destination's name, whose segments are separated by dots. A name with commas is a list of destinations. */
   readonly name: string;
 }
 
@@ -54,7 +54,7 @@ export function isPattern(destination: Destination): boolean {
   return !isTemporary(destination) && WILDCARD.test(destination.name);
 }
 
-/** True only of a valid name that is neither a list nor a pattern. */
+/** Whether the destination's name is valid and is neither a list nor a pattern. */
 export function isPlain({ name }: Destination): boolean {
   return name.length > 0 && name.length <= MAX_NAME_LENGTH && !SPECIAL.test(name);
 }
@@ -100,7 +100,7 @@ export function virtualTopicOf(queueName: string): string | undefined {
   return match === null ? undefined : `VirtualTopic.${match[1] ?? '>'}`;
 }
 
-/** Whether it can be stored: a lone surrogate has no UTF-8 form. */
+/** Whether the text can be stored: a lone surrogate has no UTF-8 form. */
 export function isWellFormed(text: string): boolean {
   return !/\p{Surrogate}/u.test(text);
 }

@@ -5,7 +5,7 @@
 import { Budget } from '../../shared/budget.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 
-/** What is read from the log at once for dead letters, and for pulls with a selector. */
+/** The most bytes read from the log at once for dead letters, and for pulls with a selector. */
 const READING_BYTES = 8 * 2 ** 20;
 
 export class Dispatcher {
@@ -19,7 +19,7 @@ export class Dispatcher {
     this.#transport = transport;
   }
 
-  /** A message may be handled now. Otherwise, `wait`. */
+  /** Whether a message may be handled now. If not, call `wait`. */
   get isOpen(): boolean {
     return this.#waiting.size === 0 && this.#nextSlice === undefined && this.#transport.mayDeliver;
   }

@@ -1,4 +1,4 @@
-/** Refusals that a client is told in its own protocol. The connection can go on. */
+/** JMS errors, which are reported to the client in its own protocol and leave the connection open. */
 import type { RequestBudget } from '../../shared/request-budget.js';
 
 /** Kinds of errors, named after the exceptions of JMS. */

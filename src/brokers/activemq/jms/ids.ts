@@ -1,4 +1,4 @@
-/** The ids that one node makes up. */
+/** The ids that one node generates. */
 import type { Environment } from '../../../main.js';
 
 export class Ids {
@@ -14,13 +14,13 @@ export class Ids {
     this.firstSequence = this.#lastSequence = Math.floor(environment.now()) * 1000;
   }
 
-  /** Random, in the form of a UUID. */
+  /** Returns a random id in the form of a UUID. */
   unique(): string {
     const hex = this.#environment.randomBytes(16).toString('hex');
     return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
   }
 
-  /** Rises with each call, and is unlikely to be used by another node. */
+  /** Returns a sequence number that rises with each call, and is unlikely to be used by another node. */
   nextSequence(): number {
     return ++this.#lastSequence;
   }

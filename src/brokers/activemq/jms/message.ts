@@ -16,7 +16,7 @@ export const MAX_PRIORITY = 9;
 /** A thousand years, the engine's limit. */
 export const MAX_MS = 1000 * 365 * 24 * 60 * 60 * 1000;
 const MAX_LONG = 2n ** 63n - 1n;
-/** Both lists are stored by index, so their order is fixed. */
+/** Message kinds and destination types are stored by index, so the order of both lists is fixed. */
 const KINDS: readonly MessageKind[] = ['empty', 'text', 'bytes', 'map', 'stream', 'object'];
 const TYPES: readonly DestinationType[] = ['queue', 'topic', 'temp-queue', 'temp-topic'];
 const Flag = { Persistent: 1, NullBody: 2, Compressed: 4, Unfiltered: 8 };
@@ -36,21 +36,21 @@ export interface JmsMessage {
   /** JMSMessageID. A message from another protocol may have none. */
   readonly id: string | undefined;
   readonly isPersistent: boolean;
-  /** 0 to 9. */
+  /** The message's priority, from 0 to 9. */
   readonly priority: number;
-  /** Milliseconds since 1970, or 0. */
+  /** When the message was sent, in milliseconds since 1970, or 0. */
   readonly timestamp: number;
-  /** Milliseconds since 1970; 0: never. */
+  /** When the message expires, in milliseconds since 1970; 0 means never. */
   readonly expiration: number;
   /** The message properties. A Java long is a bigint. */
   readonly properties: Readonly<Record<string, PropertyValue>>;
   readonly correlationId?: string | undefined;
   readonly replyTo?: Destination | undefined;
-  /** JMSType. */
+  /** The message's JMSType header. */
   readonly type?: string | undefined;
   readonly group?: string | undefined;
   readonly groupSequence?: number | undefined;
-  /** Default: `text/plain` for a text message. */
+  /** The body's content type. Default: `text/plain` for a text message. */
   readonly contentType?: string | undefined;
   /** The original destination of a dead letter or a virtual topic's message. */
   readonly originalDestination?: Destination | undefined;
@@ -58,7 +58,7 @@ export interface JmsMessage {
   readonly encodings?: Readonly<Record<string, string>> | undefined;
   /** The body is deflated. Never set for text and bytes messages. */
   readonly isCompressed?: boolean | undefined;
-  /** It was stored in subscriptions whose selectors have not seen it. */
+  /** The message was stored in subscriptions without evaluating their selectors. */
   readonly isUnfiltered?: boolean | undefined;
   /** The sender of a scheduled topic message, whose right is checked again when it is due. */
   readonly sender?: string | undefined;
@@ -75,7 +75,7 @@ export interface Origin {
   readonly sequence: number;
 }
 
-/** @param now by the cluster's clock */
+/** @param now the current time by the cluster's clock */
 export function toStored(message: JmsMessage, now = message.timestamp, delayMs?: number, origin?: Origin): Message {
   const { kind, body, expiration, properties } = message;
   return {

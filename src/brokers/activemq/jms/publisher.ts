@@ -14,15 +14,15 @@ import type { Publication, Router, Send } from './router.js';
 const MAX_HELD_BYTES = { connection: 2 * 2 ** 20, node: 32 * 2 ** 20 };
 /** The overhead of a held send, as for an unanswered frame. */
 const HELD_OVERHEAD_BYTES = 4096;
-/** After this many further copies of messages for subscriptions, it waits until they are stored. */
+/** After this many more copies of messages for subscriptions, the publisher waits until they are stored. */
 const UNCONFIRMED_COPIES = 20_000;
-/** A shard applies its part of a transaction in one step. */
+/** The limit on message copies in a transaction, since a shard applies its part of one in a single step. */
 const MAX_TRANSACTION_COPIES = 250_000;
 
 export class Publisher {
   readonly #router: Router;
   readonly #client: Client;
-  /** Settles when all that is held has been handed to the engine. Like the next one, it never rejects. */
+  /** Settles when all held sends have been handed to the engine. Like `#handed`, it never rejects. */
   #released: Promise<unknown> = Promise.resolve();
   /** Settles when the last copy of the last message has been handed to the engine. */
   #handed: Promise<unknown> | undefined;
@@ -34,7 +34,7 @@ export class Publisher {
     this.#client = client;
   }
 
-  /** A message must be held now. */
+  /** Whether new messages must be held back for lack of disk space or memory. */
   get isBlocked(): boolean {
     return this.#heldBytes > 0 || this.#router.engine.blocked !== undefined;
   }

@@ -46,7 +46,7 @@ import { filterOf, type MessageFilter, SELECTOR_STEPS, selectorBytes } from './s
 const DEAD_LETTER_ROUTER = 'jms';
 const SCHEDULE_ROUTER = 'jms-scheduled';
 export const SCHEDULE_QUEUE = '@jms:scheduled';
-/** The steps of selectors for one message, and of one selector. */
+/** The budgets for evaluating selectors, in steps: for all selectors of one message, and for a single selector. */
 const ALLOWANCE = { message: 2_000_000, selector: 200_000 };
 /** The memory of a subscription in the index. */
 const SUBSCRIPTION_BYTES = 500;
@@ -58,7 +58,7 @@ const LETTER_BYTES = 24 * 2 ** 20;
 export interface SubscriptionInfo {
   readonly topics: readonly Destination[];
   readonly selector: string;
-  /** The id of a client whose own messages it does not get, or ''. */
+  /** The id of a client whose own messages the subscription does not receive, or ''. */
   readonly except: string;
 }
 
@@ -73,7 +73,7 @@ export interface Send {
   readonly delayMs: number | undefined;
   /** The sender's principal. */
   readonly principal?: string;
-  /** The message's `sizeOf`. */
+  /** The message's approximate size in memory, from `sizeOf`. */
   readonly bytes: number;
 }
 
@@ -164,13 +164,13 @@ export class Router {
     return this.#node.cluster.view.topic('__queue_shards')?.partitions.length ?? 1;
   }
 
-  /** The cluster's clock, to compare with the times that clients send. Theirs do not follow a test's `advanceTime`. */
+  /** The cluster's clock, to compare with the times that clients send. Client clocks do not follow a test's `advanceTime`. */
   now(): number {
     const { environment } = this.#node;
     return environment.now() - (environment.testClock?.advancedMs ?? 0);
   }
 
-  /** @param sender the id of the client that sent it @throws JmsError InvalidDestination */
+  /** @param sender the id of the client that sent the message @throws JmsError InvalidDestination */
   route({ message, delayMs, bytes, principal }: Send, sender: string | undefined, origin: Origin | undefined): Route {
     const { destination } = message;
     const steps = stepsOf(message, bytes);
@@ -216,7 +216,7 @@ export class Router {
     return [...(this.#exact.get(uriOf(topic)) ?? [])].some(({ queue }) => subscriptionInfoOf(queue) !== undefined);
   }
 
-  /** Whether `deadLetter` decides for this queue, and not the settings that another protocol gave it. */
+  /** Whether this router's `deadLetter` method handles the queue's dead letters, instead of settings that another protocol gave the queue. */
   decidesFor({ settings: { deadLetter } }: Queue): boolean {
     return deadLetter === undefined || ('router' in deadLetter && deadLetter.router === DEAD_LETTER_ROUTER);
   }

@@ -3,7 +3,7 @@ import { JmsError } from './errors.js';
 import type { Ids } from './ids.js';
 import { type JmsMessage, MAX_MS, sizeOf } from './message.js';
 
-/** ActiveMQ's default limit. */
+/** ActiveMQ's default limit on the repetitions of a scheduled message. */
 const MAX_REPEATS = 1000;
 /** Limits on the scheduled copies of one message, over all its destinations. */
 const MAX_TOTAL = { bytes: 64 * 2 ** 20, copies: 100_000 };
@@ -14,7 +14,7 @@ export function isScheduled(given: JmsMessage['properties']): boolean {
 
 /**
  * The copies of a scheduled message, each with its delay; undefined if it is not scheduled.
- * @param parts of its destination
+ * @param parts the parts of the message's destination
  * @param fanOut gives the number of queues and subscriptions that each copy may reach
  * @throws JmsError MessageFormat
  */

@@ -12,10 +12,10 @@ const STRINGS = /'[^']*'/g;
 const UNKNOWN_HEADERS =
   /\bJMS(?:Redelivered|XDeliveryCount|XProducerTXID|XGroupFirstForConsumer|ActiveMQBroker(?:InTime|OutTime|Path))\b/;
 
-/** @param work reduced by the steps that it takes. If that leaves less than 0, it has given up, and the result means nothing */
+/** @param work a step budget, which the evaluation reduces. If it falls below 0, the evaluation was abandoned and the result means nothing */
 export type MessageFilter = (message: JmsMessage, work?: { steps: number }) => boolean;
 
-/** For a new consumer. @returns undefined for a blank selector; @throws JmsError */
+/** Validates and parses a new consumer's selector. @returns undefined for a blank selector; @throws JmsError */
 export function checkedFilterOf(selector: string | undefined): MessageFilter | undefined {
   if (selector === undefined || selector.trim() === '') return undefined;
   if (!isWellFormed(selector)) throw new JmsError('InvalidSelector', 'the selector is not valid Unicode');

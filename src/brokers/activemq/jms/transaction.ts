@@ -11,7 +11,7 @@ export class Transaction {
   #failure: JmsError | undefined;
   readonly #acks = new Map<Consumer, Set<Dispatch>>();
 
-  /** Why it cannot commit. */
+  /** Why the transaction cannot commit. */
   get failure(): JmsError | undefined {
     return this.#failure;
   }
@@ -32,14 +32,17 @@ export class Transaction {
     }
   }
 
-  /** For the client: takes the acknowledged deliveries from their consumers. */
+  /** Takes the acknowledged deliveries from their consumers. Called by `Client`. */
   takeDeliveries(): Delivery[] {
     const deliveries = [...this.#acks].flatMap(([consumer, dispatches]) => consumer.take([...dispatches]));
     this.#acks.clear();
     return deliveries;
   }
 
-  /** For the client. As in ActiveMQ, an open consumer keeps its messages: the client library delivers them again. */
+  /**
+   * Rolls back the acknowledgements; called by `Client`. As in ActiveMQ, an open consumer keeps its messages, which the client library
+   * delivers again.
+   */
   undoAcks(): void {
     for (const [consumer, dispatches] of this.#acks) {
       for (const dispatch of dispatches) dispatch.isEnlisted = false;

@@ -11,7 +11,7 @@ import type { Transaction } from '../jms/transaction.js';
 import { AckType, type Structure } from './commands.js';
 import { isNamedBy } from './messages.js';
 
-/** The cause is stored with each message of the range. */
+/** The length limit of a failure cause, which is stored with each message of the acknowledged range. */
 const MAX_CAUSE_LENGTH = 4096;
 
 type Ack = Structure<'MessageAck'>;
@@ -62,7 +62,7 @@ function find(consumer: Consumer, ids: Ids, id: Structure<'MessageId'> | undefin
   return undefined;
 }
 
-/** Empty if `last` is not among them. */
+/** The dispatches up to and including `last`; empty if `last` is not among them. */
 function upTo(dispatches: Iterable<Dispatch>, last: Dispatch): Dispatch[] {
   const range: Dispatch[] = [];
   for (const dispatch of dispatches) {

@@ -141,7 +141,7 @@ const STRUCTURES = {
   BrokerId: [124, { value: 'string' }],
 } as const;
 
-/** The fields that version 9 lacks. */
+/** The fields that OpenWire version 9 lacks. */
 const SINCE_10 = /Message\.groupFirstForConsumer$|^MessageId\.textView$|^ConsumerInfo\.clientId$/;
 /** The element types of arrays. No structure can contain itself, so nesting is bounded. */
 const ITEMS = ['BrokerId', 'ConsumerId'] as const;
@@ -207,7 +207,7 @@ interface Layout {
   readonly name: StructureName;
   readonly code: number;
   readonly fields: readonly { readonly name: string; readonly kind: Kind; readonly since: number }[];
-  /** Copied for each decoded structure, so that all of a type have one shape. */
+  /** An empty structure that is copied for each decoded one, so that all objects of a type have one shape. */
   readonly blank: Record<string, unknown>;
 }
 

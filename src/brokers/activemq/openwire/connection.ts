@@ -17,16 +17,16 @@ import { decodeCommand, encodeDispatch, encodeResponse } from './frequent-frames
 import { decodeProperties, encodeProperties } from './properties.js';
 import { Session } from './session.js';
 
-/** Clients apply this limit to what they receive too, and the largest text grows by half in Java's encoding. */
+/** The frame size limit. Clients apply it to what they receive too, and the largest text grows by half in Java's encoding. */
 export const MAX_FRAME_BYTES = 32 * 2 ** 20;
-/** ActiveMQ's default. The client's value counts if it is lower; with 0, silence is never a reason to close. */
+/** ActiveMQ's default inactivity timeout. The client's value applies if it is lower; 0 disables the timeout. */
 const MAX_INACTIVITY_MS = 30_000;
 const MIN_TICK_MS = 50;
 const TICKS = 3;
 const FLUSH_BYTES = 48 * 1024;
-/** The type of `WireFormatInfo`. */
+/** The type code of `WireFormatInfo`, the handshake command. */
 const HANDSHAKE = 1;
-/** From `Message` to `BlobMessage`. */
+/** The type codes of messages, from `Message` to `BlobMessage`. */
 const MESSAGE_TYPES = { first: 23, last: 29 };
 
 export class OpenWireConnection implements FrameHandler {
@@ -35,7 +35,7 @@ export class OpenWireConnection implements FrameHandler {
   readonly #transport: BrokerConnection;
   readonly #onFinishing: (work: Promise<void>) => void;
   readonly #writer = new DataWriter();
-  /** 0 until the handshake. */
+  /** The negotiated OpenWire version; 0 until the handshake. */
   #version = 0;
   #session: Session | undefined;
   #isLoggingIn = false;
@@ -44,7 +44,7 @@ export class OpenWireConnection implements FrameHandler {
   #silentTicks = 0;
   #timer: Timer;
 
-  /** @param onFinishing given the work that goes on after the socket has closed */
+  /** @param onFinishing receives the work that continues after the socket has closed */
   constructor(node: Node, transport: BrokerConnection, onFinishing: (work: Promise<void>) => void) {
     this.#node = node;
     this.#environment = node.environment;
@@ -160,7 +160,7 @@ export class OpenWireConnection implements FrameHandler {
     if (!this.#hasSent) this.#send({ type: 'KeepAliveInfo' });
     this.#hasSent = false;
     if (this.#isLoggingIn || this.#session?.client.isPaused || this.#session?.isBusy) this.#silentTicks = 0;
-    // As in ActiveMQ, whose check may pass once more, a client gets up to twice its time.
+    // As in ActiveMQ, whose inactivity check may pass once more, a client may be silent for up to twice its timeout.
     if (++this.#silentTicks > 2 * TICKS)
       this.#close(new VarveError('TIMEOUT', 'the client has been silent for too long'));
   }
@@ -206,7 +206,7 @@ export class OpenWireConnection implements FrameHandler {
     }
   }
 
-  /** @param commandId undefined if the client does not wait for an answer: its exception listener is told */
+  /** @param commandId undefined if the client does not wait for a response; the error then goes to its exception listener */
   #refuse(error: unknown, commandId: number | undefined): void {
     if (!(error instanceof JmsError)) {
       this.#close(error);

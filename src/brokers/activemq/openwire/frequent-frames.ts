@@ -58,7 +58,7 @@ export function encodeDispatch(
     writer.int8(1).int8(layoutOf(message.type).code).zeros(5);
     writeProducer(writer, message.producerId);
     writeDestination(writer, destination);
-    // No transaction, here and after the id.
+    // The transaction fields are absent, here and after the message id.
     writer.zeros(1);
     writeDestination(writer, message.originalDestination);
     if (begin(writer, messageId, Code.MessageId)) {
@@ -144,7 +144,7 @@ function readAck(reader: DataReader, version: number): Structure<'MessageAck'> {
   } as Structure<'MessageAck'>;
 }
 
-/** Skips the start of a structure of this type, if one is next. The table reads or refuses anything else. */
+/** Skips the start of a structure of this type, if one is next. The table-driven decoder reads or refuses anything else. */
 function follows(reader: DataReader, code: number): boolean {
   const isNext = reader.buffer[reader.offset] === 1 && reader.buffer[reader.offset + 1] === code;
   if (isNext) reader.offset += 2;

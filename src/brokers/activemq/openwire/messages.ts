@@ -27,7 +27,7 @@ const NAMES = {
   object: 'ObjectMessage',
 } as const satisfies Record<MessageKind, MessageName>;
 const KINDS = new Map<string, MessageKind>(Object.entries(NAMES).map(([kind, name]) => [name, kind as MessageKind]));
-/** Connection, session, producer and sequence. */
+/** A message id in Java's form: connection, session, producer and sequence. */
 const JAVA_ID = /^(.+):(0|-?[1-9]\d{0,14}):(0|-?[1-9]\d{0,14}):(0|[1-9]\d{0,14})$/s;
 
 /** A name that the Java client may read as options or a list, or refuse as blank. */
@@ -101,7 +101,10 @@ export function toWire(dispatch: Outgoing, ids: Ids): Draft<MessageName> {
   };
 }
 
-/** Whether a client means this dispatch. After a failover, its id may be from an earlier dispatch of the same message. */
+/**
+ * Whether a message id from the client refers to this dispatch. After a failover, the id may be from an earlier dispatch of the same
+ * message.
+ */
 export function isNamedBy(dispatch: Dispatch, id: Structure<'MessageId'>, ids: Ids): boolean {
   if (id.producerId?.connectionId === ids.producer) return id.brokerSequenceId === dispatch.sequence;
   return id.textView === undefined && textOf(id) === dispatch.id;
@@ -165,7 +168,7 @@ function bodyOf(kind: MessageKind, content: Buffer, isCompressed: boolean): Buff
   return length === -1 ? undefined : modifiedToUtf8(reader.view(checkedLength(length, 1.5 * MAX_BODY_BYTES)));
 }
 
-/** Checked before a body is converted, which takes long. Java's encoding is up to half as long again as UTF-8. */
+/** Checks a body's length before the slow conversion. Java's encoding is up to half as long again as UTF-8. */
 function checkedLength(length: number, limit: number): number {
   if (length <= limit) return length;
   throw new JmsError('MessageFormat', `the body of a message has ${length} bytes; the limit is ${MAX_BODY_BYTES}`);

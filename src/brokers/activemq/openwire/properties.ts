@@ -17,7 +17,7 @@ const Type = {
 const BIG_STRING_LENGTH = 8191;
 const MAX_DEPTH = 100;
 const MAX_COUNT = 10_000;
-/** The engine's limit for all of a message but its body. */
+/** The queue engine's size limit for a message without its body. */
 const MAX_BYTES = 2 ** 20;
 
 export type Properties = Pick<JmsMessage, 'properties' | 'encodings'>;
@@ -80,7 +80,7 @@ function writeValue(writer: DataWriter, value: PropertyValue): unknown {
   return type === Type.String ? writer.utf(value) : writer.sized(() => writer.bytes(encodeModified(value)));
 }
 
-/** @returns undefined for what is not a scalar */
+/** @returns undefined for a value that is not a scalar */
 function readValue(reader: DataReader, depth: number): PropertyValue | undefined {
   const { buffer } = reader;
   const type = reader.uint8();

@@ -23,7 +23,7 @@ import {
 import { malformed } from './data.js';
 import { brokerMessageId, destinationIn, keyOf, toJms, toWire } from './messages.js';
 
-/** Every Java connection subscribes to these, to learn which temporary destinations exist. */
+/** Every Java connection subscribes to these advisory topics, to learn which temporary destinations exist. */
 const TEMPORARY_ADVISORIES = /^ActiveMQ\.Advisory\.Temp(?:Queue|Topic)(?:,ActiveMQ\.Advisory\.Temp(?:Queue|Topic))?$/;
 const MAX_WINDOWS = 10_000;
 /** The limit for the id of a consumer or producer. It is kept, and repeated in each dispatch. */
@@ -40,10 +40,10 @@ type TransactionId = Structure<'LocalTransactionId' | 'XATransactionId'>;
 export class Session {
   readonly client: Client;
   readonly #send: (command: Draft) => void;
-  /** Set for a `failover:` client, which may send a message again. Keeps its producers apart from other users'. */
+  /** A prefix that keeps this user's producers apart from other users'. Set for a `failover:` client, which may send a message again. */
   readonly #producerPrefix: string | undefined;
   readonly #isReconnection: boolean;
-  /** These maps are keyed by `keyOf(id)`. */
+  /** Consumers, advisories and producer windows are keyed by `keyOf(id)`. */
   readonly #consumers = new Map<string, Consumer>();
   readonly #advisories = new Map<string, () => void>();
   readonly #windows = new Set<string>();
@@ -111,7 +111,7 @@ export class Session {
     }
   }
 
-  /** Never rejects. */
+  /** Closes the session. Never rejects. */
   async close(lastSeen?: number): Promise<void> {
     for (const unwatch of this.#advisories.values()) unwatch();
     await Promise.allSettled([this.client.close(lastSeen), ...this.#writes.values()]);
@@ -125,12 +125,12 @@ export class Session {
       transaction = this.#transactionOf(wire.transactionId);
       let origin: Origin | undefined;
       if (this.#producerPrefix !== undefined && transaction === undefined && messageId?.producerId !== undefined) {
-        // A client repeats the sends that it waits for after the others, whatever their order was.
+        // After a failover, a client repeats its synchronous sends after its asynchronous ones, whatever their original order.
         const producer = `${this.#producerPrefix}${responseRequired ? '!' : ' '}${keyOf(messageId.producerId)}`;
         if (messageId.producerSequenceId > 0) origin = { producer, sequence: messageId.producerSequenceId };
       }
       const message = toJms(wire);
-      // A body may be a view of all that was inflated.
+      // A body may be a view that keeps the whole inflated buffer alive.
       const room =
         wire.compressed && !message.isCompressed
           ? budget.reserve(inflatedBytes(message), 'the inflated body')
@@ -179,7 +179,7 @@ export class Session {
     }
     const consumer = this.#consumers.get(this.#acknowledging.key);
     if (consumer === undefined) return undefined;
-    // A report of deliveries may still name a transaction that has ended.
+    // An acknowledgement that only reports deliveries may still name a transaction that has ended.
     const isReport = ack.ackType !== AckType.Standard && ack.ackType !== AckType.Individual;
     const settled = applyAck(
       ack,

@@ -1,8 +1,8 @@
 /**
- * One STOMP socket: the handshake, heart-beats, and the answers to frames, which are sent in the order of the frames. Only
- * while sends wait for disk space do other answers pass theirs.
+ * One STOMP socket: the handshake, heart-beats, and the responses to frames, which are sent in the order of the frames. Other responses
+ * overtake those of sends only while the sends wait for disk space.
  *
- * As in ActiveMQ, a frame that is refused gets an ERROR, and the connection goes on. It is closed after a malformed frame, a failed
+ * As in ActiveMQ, a frame that is refused gets an ERROR, and the connection stays open. It is closed after a malformed frame, a failed
  * login, and a frame whose outcome is unknown.
  */
 import { type Node, type Timer, VarveError } from '../../../main.js';
@@ -38,14 +38,14 @@ export class StompConnection implements FrameHandler {
   #session: Session | undefined;
   /** Settles when all frames so far have been answered. Never rejects. */
   #answered: Promise<unknown> = Promise.resolve();
-  /** As `#answered`, for sends and commits that may wait for disk space. */
+  /** Like `#answered`, for sends and commits that may wait for disk space. */
   #held: Promise<unknown> | undefined;
   #unanswered = 0;
   #silentTicks = 0;
-  /** No further frame is handled. */
+  /** Once set, no further frame is handled. */
   #isEnding = false;
 
-  /** @param onFinishing given the work that goes on after the socket has closed */
+  /** @param onFinishing receives the work that continues after the socket has closed */
   constructor(node: Node, transport: BrokerConnection, onFinishing: (work: Promise<void>) => void) {
     this.#node = node;
     this.#transport = transport;
@@ -61,7 +61,7 @@ export class StompConnection implements FrameHandler {
       return bytes;
     } catch (error) {
       this.#giveUp(error);
-      // The byte is discarded.
+      // Consume one byte, which is discarded.
       return 1;
     }
   }

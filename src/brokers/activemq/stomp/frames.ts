@@ -13,10 +13,13 @@ import { UNTIL_NUL } from '../../shared/connection.js';
 export const VERSIONS = ['1.0', '1.1', '1.2'] as const;
 export type Version = (typeof VERSIONS)[number];
 
-/** The command and all headers. It is also how far a connection looks for the end of a frame before it takes memory for it. */
+/**
+ * The size limit of a frame's command and headers. It is also how far a connection looks for the end of a frame before it reserves memory
+ * for it.
+ */
 const MAX_HEAD_BYTES = 64 * 1024;
 export const MAX_FRAME_BYTES = MAX_HEAD_BYTES + MAX_BODY_BYTES + 1;
-/** Both limits are ActiveMQ's, so every header fits into an OpenWire string. */
+/** The limits on the number and length of headers are ActiveMQ's, so every header fits into an OpenWire string. */
 const MAX_HEADERS = 1000;
 const MAX_LINE_BYTES = 10 * 1024;
 const [NUL, LF, CR] = [0, 10, 13];
@@ -54,7 +57,7 @@ export interface Frame {
 
 /** Call `frameBytes` with more and more of a frame until it knows the length, and then `decode`. Each line is read once. */
 export class FrameDecoder {
-  /** Undefined until the handshake, whose headers have no escapes. */
+  /** The STOMP version; undefined until the handshake, whose headers have no escapes. */
   version: Version | undefined;
   #command: string | undefined;
   #headers: Headers = new Map();
@@ -63,7 +66,7 @@ export class FrameDecoder {
   #at = 0;
   #isInBody = false;
 
-  /** As `FrameHandler.frameBytes`. @throws VarveError PROTOCOL_ERROR */
+  /** Implements `FrameHandler.frameBytes`. @throws VarveError PROTOCOL_ERROR */
   frameBytes(head: Buffer): number {
     if (head[0] === LF || head[0] === CR) {
       const end = head.findIndex((byte) => byte !== LF && byte !== CR);

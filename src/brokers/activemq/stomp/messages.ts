@@ -1,4 +1,4 @@
-/** Between STOMP's SEND and MESSAGE frames and JMS messages, with ActiveMQ's names of headers and destinations. */
+/** Converts between STOMP's SEND and MESSAGE frames and JMS messages, with ActiveMQ's names of headers and destinations. */
 import { isUtf8 } from 'node:buffer';
 import type { Dispatch } from '../jms/consumer.js';
 import { parseInteger, splitOptions } from '../jms/consumer-options.js';
@@ -24,7 +24,7 @@ const RESERVED: ReadonlySet<string> = new Set([
 ]);
 const PREFIXED = /^\/(queue|topic|(?:remote-)?temp-(?:queue|topic))\/(.*)$/s;
 const URI = /^((?:temp-)?(?:queue|topic)):\/\/(.*)$/s;
-/** One more than a list may have, so that a longer one is refused. */
+/** One more destination than a list may have, so that a longer list is refused. */
 const MAX_PARTS = 101;
 /** The limit for a header that names destinations. A connection keeps the names of its temporary ones. */
 const MAX_NAMES_LENGTH = 4096;
@@ -64,7 +64,7 @@ export class DestinationNames {
     return uncreated;
   }
 
-  /** Called when the frame that named them was refused. */
+  /** Forgets the temporary destinations that a refused frame named for the first time. */
   forgetUncreated(): void {
     for (const destination of this.takeUncreated()) this.forget(destination);
   }
@@ -94,13 +94,16 @@ export class DestinationNames {
   }
 }
 
-/** With `content-length` it is a bytes message, and else a text message, unless `amq-msg-type` says. @throws JmsError */
+/**
+ * Converts a SEND frame. With `content-length` it is a bytes message, and otherwise a text message, unless `amq-msg-type` gives the type.
+ * @throws JmsError
+ */
 export function messageOf({ headers, body }: Frame, id: string, names: DestinationNames, now: number): JmsMessage {
   checkTransformation(headers);
   const kind = headers.get('amq-msg-type')?.toLowerCase() ?? (headers.has('content-length') ? 'bytes' : 'text');
   if (kind !== 'text' && kind !== 'bytes') throw new JmsError('MessageFormat', `Unsupported message type '${kind}'`);
   const replyTo = headers.get('reply-to');
-  // Any other value is passed on as a property.
+  // A `reply-to` value without a destination prefix is passed on as a property.
   const isReplyable = replyTo !== undefined && PREFIXED.test(replyTo.trim());
   const properties = [...headers].filter(([name]) => !RESERVED.has(name) && !(isReplyable && name === 'reply-to'));
   const destination = names.destinationOf(required(headers, 'destination'));
@@ -151,7 +154,7 @@ export function contentOf(
   set('original-destination', originalDestination && names.textOf(originalDestination));
   if (kind === 'bytes' || body?.includes(0)) set('content-length', body?.length ?? 0);
   for (const [name, value] of Object.entries(properties)) if (!RESERVED.has(name.trim())) set(name, String(value));
-  // A text message has this type by default.
+  // A text message is `text/plain` by default, so that header is omitted.
   if (kind !== 'text' || contentType !== 'text/plain') set('content-type', contentType);
   return { headers, body };
 }

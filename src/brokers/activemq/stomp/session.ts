@@ -13,7 +13,7 @@ import type { Transaction } from '../jms/transaction.js';
 import { encodeFrame, type Frame, type Headers, type Version } from './frames.js';
 import { checkTransformation, contentOf, DestinationNames, messageIdOf, messageOf, required } from './messages.js';
 
-/** ActiveMQ's defaults. */
+/** ActiveMQ's default prefetch limits. */
 const PREFETCH = { queue: 1000, topic: 32_767, durable: 100 };
 const DURABLE_NAME = 'activemq.subscriptionName';
 const MAX_ID_LENGTH = 1024;
@@ -22,7 +22,7 @@ const MAX_ID_LENGTH = 1024;
 export type AfterReceipt = () => void;
 
 interface Subscription {
-  /** Optional in 1.0. */
+  /** The subscription's id, which is optional in STOMP 1.0. */
   readonly id: string | undefined;
   readonly destination: string;
   readonly mode: 'auto' | 'client' | 'client-individual';
@@ -119,7 +119,7 @@ export class Session {
       ...options,
       destination,
       prefetch,
-      // All headers are strings.
+      // All STOMP headers are strings, so the selector converts strings for its comparisons.
       selector: selector?.trim() ? CONVERT_STRINGS + selector : undefined,
       ready: new Promise((resolve) => (afterReceipt = resolve)),
       onMessage: (dispatch, message) => this.#deliver(subscription, number, dispatch, message),

@@ -17,7 +17,7 @@ export const FrameType = { METHOD: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8 } as cons
 
 const PREFIX_BYTES = 7;
 export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
-/** The least `frameMax`, so no joined frames exceed a limit. */
+/** The size limit of frames that are handled as one. It is the smallest `frameMax`, so joined frames never exceed a connection's limit. */
 const JOINED_BYTES = 4096;
 const FRAME_END = 0xce;
 const BASIC_CLASS = 60;
@@ -37,7 +37,7 @@ export function frameBytes(head: Buffer, start = 0): number {
   return head[start + 3]! * 2 ** 24 + low + OVERHEAD_BYTES;
 }
 
-/** As `frameBytes`, but the three frames of a small message count as one if they have all arrived. */
+/** Like `frameBytes`, but the three frames of a small message count as one if they have all arrived. */
 export function messageBytes(head: Buffer): number {
   const header = frameBytes(head);
   if (head[0] !== FrameType.METHOD || header >= head.length || head[header] !== FrameType.HEADER) return header;
@@ -47,7 +47,7 @@ export function messageBytes(head: Buffer): number {
   return end > body && end <= Math.min(head.length, JOINED_BYTES) ? end : header;
 }
 
-/** The frame is a `basic.publish`, or too little of it has arrived to tell. */
+/** Whether the frame is a `basic.publish`, or too little of it has arrived to tell. */
 export function mayPublish(head: Buffer): boolean {
   if (head[0] !== FrameType.METHOD) return false;
   return head.length < PREFIX_BYTES + 4 || head.readUInt32BE(PREFIX_BYTES) === ((BASIC_CLASS << 16) | PUBLISH_METHOD);
@@ -124,7 +124,7 @@ export class FrameWriter {
     writer.int16(BASIC_CLASS).int16(0).int64(bodySize).bytes(properties).endSize(mark).int8(FRAME_END);
   }
 
-  /** The header and a copy of the body. An empty body has no frame. */
+  /** Writes the content header and a copy of the body. An empty body has no frame. */
   content(channel: number, properties: Uint8Array, body: Uint8Array): void {
     this.header(channel, properties, body.length);
     const step = this.frameMax - OVERHEAD_BYTES;

@@ -127,7 +127,7 @@ export type Method<N extends MethodName = MethodName> = { [K in N]: { readonly n
 
 interface Layout {
   readonly name: MethodName;
-  /** Class and method, as on the wire. */
+  /** The class and method ids, as on the wire. */
   readonly id: number;
   readonly fields: readonly { readonly field: string; readonly type: keyof ValueTypes }[];
 }

@@ -1,4 +1,4 @@
-/** What one connection takes of the node: memory that only its client can release, work, and room in the queues. */
+/** Accounts for one connection's use of the node: memory that only its client can release, CPU work, and room in the queues. */
 import { VarveError } from '../../../main.js';
 import type { QueueEngine } from '../../../queue/main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
@@ -35,7 +35,7 @@ export class Allowance {
   #abandon: ((error: VarveError) => void) | undefined;
   #ended: VarveError | undefined;
 
-  /** @param shortage is shared by the connections of a listener */
+  /** @param shortage the memory shortage state that the connections of a listener share */
   constructor(transport: BrokerConnection, link: Link, shortage: MemoryShortage) {
     this.#shortage = shortage;
     this.#transport = transport;
@@ -65,7 +65,7 @@ export class Allowance {
     }
   }
 
-  /** As `hold`, but a connection that holds nothing stops reading until there is room. @returns a promise if it does */
+  /** Like `hold`, but a connection that holds no memory stops reading until there is room. @returns a promise if it has to wait */
   reserve(bytes: number): Promise<void> | undefined {
     try {
       const waiting = this.#transport.retained.reserve(bytes, HELD);

@@ -29,7 +29,7 @@ type Step = () => void | Promise<void>;
 
 /** A longer method has a table worth counting, which takes many times its size once it is decoded. */
 const PLAIN_METHOD_BYTES = 512;
-/** The rest of a message that is larger is read only while the queues can take it. */
+/** The rest of a message larger than this is read only while the queues can take it. */
 const LARGE_MESSAGE_BYTES = 2 ** 20;
 
 export class Channel {
@@ -37,7 +37,7 @@ export class Channel {
   readonly connection: AmqpConnection;
   readonly host: VirtualHost;
   readonly consumers = new Consumers(this);
-  /** At most one of the two is set. */
+  /** A channel is in confirm mode or transactional, never both. */
   confirms: Confirms | undefined;
   transaction: Transaction | undefined;
   /** 'failed': the broker has sent `channel.close`, and ignores all but the answer. */
@@ -81,7 +81,10 @@ export class Channel {
     return undefined;
   }
 
-  /** Another channel's frame has come, so this one's incomplete message may stay for long. @throws AmqpError RESOURCE_ERROR */
+  /**
+   * Called when another channel's frame has arrived, so this channel's incomplete message may stay for long.
+   * @throws AmqpError RESOURCE_ERROR
+   */
   setContentAside(): void {
     if (this.#content === undefined) return;
     const { heldBytes } = this.#content;
@@ -116,7 +119,7 @@ export class Channel {
     void this.finish();
   }
 
-  /** Runs the commands that have arrived, gives back what the channel holds, and resolves when all that is committed. */
+  /** Runs the commands that have arrived, requeues the channel's unacknowledged deliveries, and resolves when all that is committed. */
   async finish(): Promise<void> {
     await this.#inOrder(undefined, () => this.#release());
   }
@@ -131,7 +134,7 @@ export class Channel {
     for (const resolve of this.#onIdle.splice(0)) resolve();
   };
 
-  /** @param work never rejects */
+  /** @param work a promise that closing the channel waits for; it must never reject */
   track(work: Promise<unknown>): void {
     this.begin();
     void work.then(this.end);
@@ -153,7 +156,7 @@ export class Channel {
     const { allowance, link } = this.connection;
     const { name } = method;
     void allowance.pace(bytes >> 2);
-    // Bindings that were made before the limit can still be removed.
+    // Unbinding skips the limit on arguments, so that bindings made before the limit existed can still be removed.
     const excess = 'arguments' in method && !name.endsWith('.unbind') ? excessOf(method.arguments) : undefined;
     const waiting = this.#command(name, () =>
       excess === undefined ? this.#execute(method) : this.fail(new AmqpError('PRECONDITION_FAILED', excess), name),
@@ -306,7 +309,7 @@ export class Channel {
     }
   }
 
-  /** The methods that are answered with their `-ok`. @returns its arguments */
+  /** Handles a method that is answered with its `-ok`. @returns the arguments of that reply */
   async #call(method: Method): Promise<unknown> {
     const { host } = this;
     switch (method.name) {

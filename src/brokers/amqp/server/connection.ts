@@ -39,7 +39,7 @@ import type { Owners } from '../../../exchange/owners.js';
 import { VirtualHost } from '../../../exchange/virtual-host.js';
 
 const TICK_MS = 500;
-/** Consumers are checked every so many ticks. */
+/** Consumers are checked once in this many timer ticks. */
 const CHECK_TICKS = 4;
 /**
  * Time for the client to finish the handshake, to answer `connection.close`, or to close its socket after `connection.close-ok`.
@@ -67,7 +67,7 @@ export class AmqpConnection implements FrameHandler {
   readonly link: Link;
   readonly allowance: Allowance;
   readonly settings: ResolvedAmqpSettings;
-  /** Advances with the timer, so that a stall of this process is not blamed on the client. */
+  /** The connection's clock. It advances with the timer, so that a stall of this process is not blamed on the client. */
   nowMs = 0;
   /** The broker has closed the connection: commands that still wait are dropped. */
   hasFailed = false;
@@ -120,7 +120,7 @@ export class AmqpConnection implements FrameHandler {
     return this.#transport.quota;
   }
 
-  /** A message that has begun is read to its end, so that it gives its memory back. */
+  /** A message whose frames have begun to arrive is read to its end regardless of quotas, so that its memory is released. */
   quotaOf(head: Buffer): QuotaKind | undefined {
     return this.isOpen && mayPublish(head) ? 'produce' : undefined;
   }
@@ -297,7 +297,7 @@ export class AmqpConnection implements FrameHandler {
     }
   }
 
-  /** @throws AmqpError with this code */
+  /** @throws AmqpError with the given `code` if the client may not open the virtual host */
   #checkMayOpen(vhost: string, code: 'NOT_ALLOWED' | 'CONNECTION_FORCED'): void {
     if (!this.settings.vhosts.includes(vhost) && !this.#broker.node.access.storesVirtualHost(vhost))
       throw new AmqpError(code, `vhost ${vhost} not found`);

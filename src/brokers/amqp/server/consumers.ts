@@ -42,7 +42,7 @@ interface Consumer {
   readonly noAck: boolean;
   readonly prefetch: number;
   readonly subscription: QueueConsumer;
-  /** 'limited': by the channel's prefetch. */
+  /** The delivery state; 'limited' means paused by the channel's prefetch limit. */
   flow: 'running' | 'stopped' | 'limited';
 }
 
@@ -52,7 +52,7 @@ export class Consumers {
   /** Unacknowledged deliveries by delivery tag. */
   #unacknowledged = new SequenceMap<Unacknowledged>();
   #lastTag = 0;
-  /** Cancelled consumers have left no delivery with a higher tag. */
+  /** No unacknowledged delivery of a cancelled consumer has a higher tag than this. */
   #tagAtLastCancel = 0;
   /** The prefetch limit of consumers that start from now on; 0 means no limit. */
   #consumerPrefetch = 0;
@@ -60,9 +60,9 @@ export class Consumers {
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
   #reply: ReplyConsumer | undefined;
-  /** The consumers that have yielded, in that order, and what lets each get messages again. */
+  /** The consumers that have given up their messages to other clients, in that order, each with a function that resumes it. */
   readonly #yielded = new Map<Consumer, () => Promise<void>>();
-  /** A consumer that yielded earlier. The others wait until it has had its messages. */
+  /** A consumer that gave up its messages earlier. The channel's other consumers wait until it has been served. */
   #preferred: Consumer | undefined;
 
   constructor(channel: Channel) {
@@ -167,12 +167,12 @@ export class Consumers {
     else settle(entries, outcome);
   }
 
-  /** `basic.recover`. */
+  /** Handles `basic.recover`: requeues all unacknowledged deliveries. */
   requeueAll(): void {
     this.#requeue(this.#take(0, true), (some, how) => this.#apply(some, how));
   }
 
-  /** These deliveries no longer count against the channel's prefetch. */
+  /** Stops counting these deliveries against the channel's prefetch. */
   forget(entries: readonly Unacknowledged[]): void {
     for (const { isPushed } of entries) if (isPushed) this.#pushedCount--;
     if (this.#channelPrefetch > 0) this.updateFlow();
@@ -291,7 +291,7 @@ export class Consumers {
     return queue;
   }
 
-  /** No consumer needs more than the whole channel may have. */
+  /** Caps a consumer's prefetch at the limit of the whole channel. */
   #limit(prefetch: number): number {
     return Math.min(prefetch || this.#channelPrefetch, this.#channelPrefetch || prefetch);
   }

@@ -4,7 +4,7 @@ import { AmqpError } from '../../../exchange/format/errors.js';
 import { decodeContentHeader, type Frame, FrameType } from '../protocol/frames.js';
 import type { Method } from '../protocol/methods.js';
 
-/** Beyond this, a body gets all its memory at once: connections that each waited for a further part would wait for each other. */
+/** Beyond this size, a body gets all its memory at once. Connections that each waited for a further part could deadlock. */
 const GRADUAL_BYTES = 64 * 1024;
 
 export class IncomingContent {

@@ -31,7 +31,7 @@ interface Batch {
 
 interface Peer {
   open: Batch | undefined;
-  /** The results of unanswered batches, including the open one. */
+  /** The results of unanswered batches of replies, including the batch being filled. */
   readonly unanswered: Set<Promise<boolean>>;
   bytes: number;
 }
@@ -91,7 +91,7 @@ export class DirectReplies {
     return batch.done;
   }
 
-  /** Too much is on its way to this queue's node. */
+  /** Whether too many reply bytes are in flight to this queue's node. */
   isThrottled(queue: Queue): boolean {
     return (this.#peers.get(replyNodeOf(queue)!)?.bytes ?? 0) > IN_FLIGHT_BYTES;
   }

@@ -7,9 +7,9 @@ import { Field, readTable, tableOf } from '../../../exchange/format/field-table.
 import type { Arguments } from '../protocol/methods.js';
 import { COMPATIBLE_VERSION } from '../../../exchange/virtual-host.js';
 
-/** RabbitMQ's defaults. */
+/** The connection limits that the broker proposes, which are RabbitMQ's defaults. */
 export const TUNE: Arguments<'connection.tune'> = { channelMax: 2047, frameMax: 131_072, heartbeat: 60 };
-/** The specification's minimum. RabbitMQ 4.1 doubled it, which locked out older versions of amqplib. */
+/** The specification's minimum for `frameMax`. RabbitMQ 4.1 doubled it, which locked out older versions of amqplib. */
 const FRAME_BYTES_MIN = 4096;
 
 const CAPABILITIES = [
@@ -82,7 +82,7 @@ function amqplain(response: Buffer): (string | undefined)[] {
   return [table.get('LOGIN')?.text, table.get('PASSWORD')?.text];
 }
 
-/** 0 means no limit, which is more than the broker offered. @throws AmqpError NOT_ALLOWED */
+/** Checks the limits that the client chose. 0 means no limit, which is more than the broker offered. @throws AmqpError NOT_ALLOWED */
 export function checkTuning({ frameMax, channelMax }: Arguments<'connection.tune-ok'>): void {
   const check = (name: string, value: number, min: number, max: number): void => {
     if (value >= min && value <= max) return;

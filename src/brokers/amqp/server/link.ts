@@ -6,7 +6,7 @@ import type { Arguments, MethodName } from '../protocol/methods.js';
 import { TUNE } from './handshake.js';
 
 const FLUSH_BYTES = 48 * 1024;
-/** Shorter waits are ordinary flow control, which RabbitMQ does not announce either. */
+/** A client is told that it is blocked after this long. Shorter waits are ordinary flow control, which RabbitMQ does not announce either. */
 const BLOCKED_AFTER_MS = 1000;
 
 export interface Content {
@@ -26,7 +26,7 @@ export class Link {
   #isFlushDue = false;
   #isFull = false;
   #pauses = 0;
-  /** Waits of which the client has been told. */
+  /** The number of ongoing waits that were announced to the client with `connection.blocked`. */
   #announced = 0;
   #blocking: Promise<void> | undefined;
 
@@ -36,7 +36,7 @@ export class Link {
     this.#onFullChanged = onFullChanged;
   }
 
-  /** No deliveries should be sent. */
+  /** Whether the connection is backed up, so that no deliveries should be sent. */
   get isFull(): boolean {
     return this.#isFull || this.#transport.closed;
   }
@@ -89,7 +89,7 @@ export class Link {
     }
   }
 
-  /** As `pauseUntil`, and tells the client if that takes long. While one wait lasts, further calls join it. */
+  /** Like `pauseUntil`, and tells the client if the pause takes long. While one wait lasts, further calls join it. */
   block(reason: string, wait: () => Promise<void>): Promise<void> {
     this.#blocking ??= this.pauseUntil(this.announce(reason, wait())).finally(() => {
       this.#blocking = undefined;

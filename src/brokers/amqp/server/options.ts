@@ -6,7 +6,7 @@ import { DEFAULT_TOTAL_BYTES } from '../../shared/resources.js';
 import { SHORT_STRING_BYTES_MAX } from '../../../exchange/format/bytes.js';
 import { DEFAULT_VHOST } from '../../../exchange/routing/names.js';
 
-/** Settings of the AMQP protocol. Give every node the same. */
+/** Settings of the AMQP protocol, which should be the same on every node. */
 export interface AmqpSettings {
   /** The virtual hosts that clients may open. Default: `['/']`. */
   readonly vhosts?: readonly string[];

@@ -44,7 +44,10 @@ function dispose(
   store(channel, publications);
 }
 
-/** A reply that its requester's node has not taken gets a nack. Without confirms it is lost, like its requester's connection. */
+/**
+ * Sends a direct reply. One that the requester's node has not accepted gets a nack. Without confirms it is lost, like the requester's
+ * connection.
+ */
 function reply(
   channel: Channel,
   queue: Queue,

@@ -15,7 +15,7 @@ export class ReplyConsumer {
   readonly #channel: Channel;
   readonly #deliver: (envelope: Envelope) => void;
   #queue: Queue | undefined;
-  /** Replies that it has put into the queue and not got back. Later ones must follow them. */
+  /** The number of replies that this consumer has put into the queue and not got back. Later replies must follow them. */
   #divertedCount = 0;
 
   constructor(channel: Channel, tag: string, deliver: (envelope: Envelope) => void) {

@@ -10,9 +10,9 @@ import { hasCode } from '../../../exchange/virtual-host.js';
 
 /** Charged for each message on top of its bytes, so that their number is limited too. */
 const MESSAGE_OVERHEAD_BYTES = 512;
-/** Charged for each of a message's queues and headers: a commit handles them all without yielding. */
+/** Bytes charged for each of a message's queues and headers, since a commit handles them all without yielding. */
 const ITEM_BYTES = 128;
-/** A commit copies a body for each shard. It is charged so many times at most, so that the largest still fits. */
+/** A commit copies a body for each shard. At most this many copies are charged, so that the largest message still fits. */
 const BODY_COPIES_MAX = 3;
 
 export class Transaction {
@@ -69,7 +69,7 @@ export class Transaction {
     for (const envelope of returns) sendReturn(channel, envelope);
   }
 
-  /** Settled deliveries become unacknowledged again; they are not requeued. */
+  /** Rolls back the transaction. Settled deliveries become unacknowledged again; they are not requeued. */
   rollback(): void {
     this.#channel.consumers.restore(this.#clear());
   }

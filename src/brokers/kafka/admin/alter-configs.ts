@@ -42,7 +42,7 @@ const RESOURCE_STEPS = 50;
 interface Change {
   readonly name: string;
   readonly value: string | null;
-  /** Missing in AlterConfigs. */
+  /** The operation on the config; absent in AlterConfigs requests. */
   readonly configOperation?: number;
 }
 
@@ -77,7 +77,7 @@ async function alterConfigs({ resources, validateOnly }: Request, context: Reque
   const alter = async (alteration: Alteration): Promise<void> => {
     if (duplicates.has(keyOf(alteration)))
       throw new KafkaError('INVALID_REQUEST', 'Each resource must appear at most once.');
-    // Lists are taken apart, item by item.
+    // List values are parsed item by item, which the request's budget pays for.
     await context.budget.pace(
       alteration.configs.reduce((steps, { value }) => steps + (value?.length ?? 0) / 8, RESOURCE_STEPS),
     );

@@ -16,7 +16,7 @@ const FIELDS = new Map<string, 'user' | 'clientId'>([
 const LIMITS = new Map<string, keyof QuotaLimits>([
   ['producer_byte_rate', 'produceBytesPerSecond'],
   ['consumer_byte_rate', 'consumeBytesPerSecond'],
-  // Not one of Kafka's.
+  // `max_connections` is Varve's own quota key, which Kafka lacks.
   ['max_connections', 'maxConnections'],
 ]);
 const Match = { Exact: 0, Default: 1, Any: 2 };

@@ -29,7 +29,7 @@ type Created = Omit<Item<ResponseOf<typeof CreateTopics>['topics']>, 'name' | ke
 type Growth = Item<RequestOf<typeof CreatePartitions>['topics']>;
 type Layout = Required<Pick<CreateTopicOptions, 'partitions'>> & Pick<CreateTopicOptions, 'replicas' | 'assignments'>;
 
-/** The limit for one topic, and for all new topics of one request. */
+/** The partition limit for one topic, and for all new topics of one request. */
 const MAX_PARTITIONS = 10_000;
 const TOPIC_STEPS = 50;
 /**
@@ -110,7 +110,7 @@ function checkNewName(name: string, similar: string | undefined, context: Reques
   throw new KafkaError('INVALID_TOPIC_EXCEPTION', `Topic '${name}' collides with existing topic${other}`);
 }
 
-/** Frameworks match this text, as well as the code. */
+/** Frameworks match the text of the "topic exists" error, as well as its code. */
 function exists(name: string): KafkaError {
   return new KafkaError('TOPIC_ALREADY_EXISTS', `Topic '${name}' already exists.`);
 }
@@ -212,7 +212,7 @@ function tooManyPartitions(): KafkaError {
   );
 }
 
-/** Too few live nodes has other codes here than in Produce. */
+/** Topic creation reports too few live nodes with other error codes than Produce does. */
 function rethrow(error: unknown, { assignments }: Pick<Layout, 'assignments'>): never {
   if (!(error instanceof VarveError) || error.code !== 'NOT_ENOUGH_NODES') throw error;
   throw assignments ? invalidAssignment(error.message) : new KafkaError('INVALID_REPLICATION_FACTOR', error.message);

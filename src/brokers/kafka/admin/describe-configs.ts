@@ -17,7 +17,7 @@ import { type ConfigResource, checkResource, keyOf, RESOURCES } from './config-r
 import { outcomeOf, requireOnCluster } from './requests.js';
 
 type Entry = Item<Item<ResponseOf<typeof DescribeConfigs>['results']>['configs']> & { readonly name: string };
-/** A value from one source; undefined if that sets none. */
+/** A config's value from one source; the value is undefined if that source does not set it. */
 type Candidate = readonly [name: string, value: string | undefined, source: number];
 
 const SOURCES = { topic: 1, broker: 2, allBrokers: 3, static: 4, default: 5, group: 8 } as const;
@@ -44,7 +44,7 @@ async function describeConfigs(
       configs: includeSynonyms ? wanted : wanted.map((each) => bareEntries.get(each) ?? { ...each, synonyms: [] }),
     };
   };
-  // Each answer is a thousand times the size of its question, so a resource that is repeated is answered once.
+  // Each resource's response is a thousand times the size of its request, so a repeated resource is answered once.
   const unique = [...new Map(resources.map((resource) => [keyOf(resource), resource])).values()];
   return {
     results: await context.map(unique, async (resource) => {
@@ -103,7 +103,7 @@ function groupDefaults(broker: Broker): ReadonlyMap<string, string> {
   return new Map(fixedEntries(broker).map(({ name, value }) => [name, value!]));
 }
 
-/** @param candidates in order of precedence; the first names the config, and one has a value */
+/** @param candidates the config's values in order of precedence; the first names the config, and at least one has a value */
 function entry(type: ConfigDefinition['type'], ...candidates: Candidate[]): Entry {
   const synonyms = candidates.flatMap(([name, value, source]) =>
     value === undefined ? [] : [{ name, value, source }],
@@ -129,11 +129,11 @@ function topicEntry(name: string, own?: string, inherited?: string): Entry {
   );
 }
 
-/** Shared by all answers, since one request may describe every topic. */
+/** The default config entries are shared by all responses, since one request may describe every topic. */
 const DEFAULT_ENTRIES = Array.from(TOPIC_CONFIGS.keys(), (name) => topicEntry(name));
 const bareEntries = new WeakMap(DEFAULT_ENTRIES.map((each) => [each, { ...each, synonyms: [] }]));
 
-/** Every config of a topic, given those that are set. @param inherited the values that it has from the cluster's defaults */
+/** Every config of a topic, given those that are set. @param inherited the values that the topic inherits from the cluster's defaults */
 export function topicEntries(configs: ConfigValues, inherited: ConfigValues): Entry[] {
   return DEFAULT_ENTRIES.map((byDefault) => {
     const { name } = byDefault;

@@ -9,7 +9,7 @@ import type { RequestContext } from '../server/contract.js';
 const TUNING =
   /^(errors|file|remote\.copy|remote\.log\.delete)\.|^(compression\.\w+\.level|max\.decompressed\.message\.bytes|preallocate|segment\.index\.bytes)$/;
 
-/** @param configs valid ones that a client has just set */
+/** @param configs valid configs that a client has just set */
 export function warnOfIgnored(
   { broker }: RequestContext,
   resource: string,

@@ -24,7 +24,10 @@ type ListResponse = ResponseOf<typeof ListPartitionReassignments>;
 
 const PREFERRED = 0;
 const UNCLEAN = 1;
-/** In Kafka, a reassignment that copies nothing has ended by the time of the response. It is given this long. */
+/**
+ * How long a response waits for a reassignment that copies nothing, since in Kafka such a reassignment has ended by the time of the
+ * response.
+ */
 const SHORT_MOVE_MS = 3000;
 
 export function serveReplicas(broker: Broker): void {

@@ -35,7 +35,7 @@ export function repeated<Key>(keys: readonly Key[]): Set<Key> {
   return new Set(keys.filter((key) => seen.size === seen.add(key).size));
 }
 
-/** One item for each name. */
+/** Removes duplicates, leaving one item for each name. */
 export function distinct<Item extends { readonly name: string }>(items: readonly Item[]): Item[] {
   return [...new Map(items.map((item) => [item.name, item])).values()];
 }

@@ -16,7 +16,10 @@ import {
 
 export const CONFIG_STORE = '__consumer_offsets';
 
-/** The throttled rates limit reassignments. The others tune parts of Kafka that Varve does not have, and have no effect. */
+/**
+ * The broker configs that clients can set. The throttled rates limit reassignments; the rest tune parts of Kafka that Varve does not
+ * have, and have no effect.
+ */
 export const BROKER_CONFIGS: ConfigTable = new Map([
   ['background.threads', int(10, 1)],
   ['follower.replication.throttled.rate', long(LONG_MAX, 0)],
@@ -50,7 +53,7 @@ const OFFSET_RESET: ConfigDefinition = {
   parse: (text) => (text === 'latest' || text === 'earliest' || durationMsOf(text) !== undefined ? text : undefined),
 };
 
-/** For groups of the KIP-848 protocol and share groups, with Kafka's default bounds. */
+/** The configs of KIP-848 consumer groups and share groups, with Kafka's default bounds. */
 export const GROUP_CONFIGS: ConfigTable = new Map([
   ['consumer.heartbeat.interval.ms', int(5000, 5000, 15_000)],
   ['consumer.session.timeout.ms', int(45_000, 45_000, 60_000)],

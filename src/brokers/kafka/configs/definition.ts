@@ -1,7 +1,7 @@
 /** The type and the valid values of one Kafka config. Values are text, in the form in which Kafka reports them. */
 import { KafkaError } from '../protocol/errors.js';
 
-/** The codes are those of DescribeConfigs (KIP-569). */
+/** The config type codes of DescribeConfigs (KIP-569). */
 export const CONFIG_TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
 
 export const INT_MAX: number = 2 ** 31 - 1;
@@ -61,7 +61,7 @@ export function boolean(value: boolean): ConfigDefinition {
   };
 }
 
-/** The first choice is the default. */
+/** Defines a config with a fixed set of values, of which the first is the default. */
 export function choice(...choices: readonly string[]): ConfigDefinition {
   return {
     type: 'string',
@@ -97,7 +97,7 @@ export function parseConfig(name: string, definition: ConfigDefinition, text: st
   );
 }
 
-/** A client's text, short enough for an error message. */
+/** Shortens a client's text for an error message. */
 export function excerpt(text: string): string {
   return text.length > 255 ? `${text.slice(0, 255)}...` : text;
 }

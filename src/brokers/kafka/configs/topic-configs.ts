@@ -27,7 +27,7 @@ const MIB = 1024 * KIB;
 const DAY_MS = 86_400_000;
 /** The engine's longest duration. */
 const CENTURY_MS = 100 * 365 * DAY_MS;
-/** The largest batch below feature level 5, and from it. */
+/** The maximum batch size below feature level 5, and from that level on. */
 const BATCH_LIMITS: readonly number[] = [4 * MIB, 20 * MIB];
 const PROPERTY_PREFIX = 'kafka.';
 
@@ -37,14 +37,14 @@ interface Mapping {
   readonly setting: keyof TopicSettings;
   /** @param config looks up the topic's other configs */
   toSetting(value: string, config: (name: string) => string): SettingValue;
-  /** Default: `String`. */
+  /** Converts the setting to the config's text. Default: `String`. */
   fromSetting?(setting: SettingValue): string;
 }
 
 export interface TopicConfigDefinition extends ConfigDefinition {
   /** The broker config that holds the default. */
   readonly synonym?: string;
-  /** Missing: the listener applies it, or it is ignored. */
+  /** How the config maps to a topic setting. Absent if the listener applies the config itself, or ignores it. */
   readonly mapping?: Mapping;
 }
 
@@ -52,7 +52,7 @@ function clamped(setting: keyof TopicSettings, min: number, max: number): Mappin
   return { setting, toSetting: (value) => Math.min(max, Math.max(min, Number(value))) };
 }
 
-/** -1 is no limit. An empty cleanup policy keeps everything. */
+/** Maps a retention config, in which -1 means no limit. An empty cleanup policy keeps everything. */
 function retention(setting: keyof TopicSettings, max: number): Mapping {
   const isLimit = (value: number): boolean => value >= 0 && value <= max;
   return {
@@ -145,7 +145,7 @@ function lookUp(configs: ConfigValues): (name: string) => string {
   return (name) => configs.get(name) ?? TOPIC_CONFIGS.get(name)!.default;
 }
 
-/** Every mapped setting except `compression`. */
+/** Converts configs to topic settings: every mapped setting except `compression`. */
 function settingsFor(configs: ConfigValues, maxBatchBytes: number): Record<string, SettingValue> {
   const config = lookUp(configs);
   const settings: Record<string, SettingValue> = {};
@@ -239,7 +239,7 @@ export const DEFAULTABLE: ReadonlyMap<string, string> = new Map(
   [...TOPIC_CONFIGS].flatMap(([name, { synonym, mapping }]) => (synonym && mapping ? [[synonym, name] as const] : [])),
 );
 
-/** The changes that turn the cluster's defaults into these. @param wanted from `checkTopicConfigs` */
+/** The changes that set the cluster's topic defaults to `wanted`. @param wanted configs from `checkTopicConfigs` */
 export function defaultChangesFor(view: ClusterView, wanted: ConfigValues): TopicChanges {
   if (wanted.get('cleanup.policy') === '')
     throw invalid('log.cleanup.policy must not be empty: to keep everything, set log.retention.ms to -1');
@@ -284,10 +284,10 @@ function invalid(message: string): KafkaError {
 }
 
 /**
- * The options of `createTopic` for a topic with these configs, and the cluster's or else Kafka's defaults for the others.
- * @param configs from `checkTopicConfigs`
- * @param maxBatchBytes of the cluster's view
- * @param defaults from `defaultConfigsOf`
+ * The options of `createTopic` for a topic with these configs. Unset configs take the cluster's defaults, or else Kafka's.
+ * @param configs the result of `checkTopicConfigs`
+ * @param maxBatchBytes the limit in the cluster's view
+ * @param defaults the result of `defaultConfigsOf`
  */
 export function topicOptionsFor(
   configs: ConfigValues = new Map(),
@@ -304,8 +304,8 @@ export function topicOptionsFor(
 
 /**
  * The changes that give a topic these configs. They name only what differs, so concurrent changes of other configs are kept.
- * @param configs from `checkTopicConfigs`
- * @param defaults the cluster's: they replace the configs that are removed, and those that came from them stay
+ * @param configs the result of `checkTopicConfigs`
+ * @param defaults the cluster's defaults, which replace removed configs; configs inherited from them stay
  */
 export function topicChangesFor(
   topic: TopicView,

@@ -12,11 +12,11 @@ import { ORDINARY_LENGTH } from './short-names.js';
 /** The share of `coordinatorMaxBytes` up to which each kind of addition is accepted. */
 const SHARES = { large: 1 / 2, newId: 3 / 4, other: 1 };
 const LARGE_BYTES = 16 * 1024;
-/** Charged for an id too long for V8 to hash, since each one slows down lookups of the others. */
+/** The bytes charged for an id too long for V8 to hash, since each such id slows down lookups of the others. */
 const UNHASHED_ID_BYTES = 1024 * 1024;
 const WARN_INTERVAL_MS = 60_000;
 
-/** An estimate, like all sizes of a coordinator's state. */
+/** The estimated memory of an id in a coordinator's state. */
 export function idBytes(id: string): number {
   return id.length > HASHED_LENGTH_MAX ? UNHASHED_ID_BYTES : 2 * id.length;
 }
@@ -26,7 +26,7 @@ export interface Addition {
   /** Nothing is stored under the id yet. */
   readonly isNew: boolean;
   readonly bytes: number;
-  /** The members among which the bytes are divided. Default 1. */
+  /** The number of group members among which the bytes are divided. Default 1. */
   readonly members?: number;
 }
 
@@ -43,7 +43,7 @@ export function coordinatorMaxBytes({ options, node }: Broker): number {
 }
 
 /**
- * @param additionOf called only if room is short
+ * @param additionOf computes the state's growth; called only if the coordinator is nearly full
  * @throws KafkaError `refusal`; during the memory alarm COORDINATOR_LOAD_IN_PROGRESS, after which clients wait and retry
  */
 export function checkCapacity(

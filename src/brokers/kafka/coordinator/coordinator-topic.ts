@@ -24,14 +24,17 @@ export interface CoordinatorSpec {
 export const GROUP_TOPIC: CoordinatorSpec = { name: '__consumer_offsets', machine: 'kafka-groups' };
 export const TRANSACTION_TOPIC: CoordinatorSpec = { name: '__transaction_state', machine: 'kafka-transactions' };
 
-/** Part of the stored format, like the hash: with another number, keys would be looked up in the wrong partition. */
+/**
+ * The number of a coordinator's partitions. Like the hash, it is part of the stored format: with another number, keys would be looked up
+ * in the wrong partition.
+ */
 export const COORDINATOR_PARTITIONS = 6;
 
 const CREATE_WAIT_MS = 5000;
 const LOAD_WAIT_MS = 500;
 const LOAD_POLL_MS = 10;
 
-/** Kafka's mapping: Java's `String.hashCode`, without its sign. */
+/** The coordinator partition of a key, by Kafka's mapping: Java's `String.hashCode`, without its sign. */
 export function partitionOf(key: string): number {
   let hash = 0;
   for (let i = 0; i < key.length; i++) hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0;
@@ -60,7 +63,7 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
     this.#spec = spec;
   }
 
-  /** According to this node's view. */
+  /** Whether the coordinator's topic exists, according to this node's view. */
   get exists(): boolean {
     return this.#node.cluster.view.topic(this.#spec.name)?.settings.machine === this.#spec.machine;
   }
@@ -74,7 +77,7 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
     await this.#creating;
   }
 
-  /** Works on any node. @throws KafkaError NOT_COORDINATOR if the topic does not exist */
+  /** The handle of a partition's state machine, which works on any node. @throws KafkaError NOT_COORDINATOR if the topic does not exist */
   handle(index: number): MachineHandle<Machine> {
     if (!this.exists) throw new KafkaError('NOT_COORDINATOR');
     return this.#node.machine<Machine>(this.#spec.name, index);
@@ -87,8 +90,8 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
   }
 
   /**
-   * This node's machine, if it is the coordinator.
-   * @param key or the index of a partition
+   * This node's state machine, if it is the coordinator.
+   * @param key a group id, a transactional id, or the index of a partition
    * @throws KafkaError NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS; COORDINATOR_NOT_AVAILABLE during an election
    */
   leading(key: string | number): RunningMachine<Machine> {
@@ -98,7 +101,7 @@ export class CoordinatorTopic<Machine extends AnyStateMachine> {
     throw new KafkaError(leader === 0 ? 'COORDINATOR_NOT_AVAILABLE' : 'NOT_COORDINATOR');
   }
 
-  /** As `leading`, but waits a moment for a new leader to be elected and to load: that is usually quicker than a client's backoff. */
+  /** Like `leading`, but waits a moment for a new leader to be elected and to load, which is usually quicker than a client's backoff. */
   async loaded(key: string | number): Promise<RunningMachine<Machine>> {
     const node = this.#node;
     const index = indexOf(key);

@@ -8,7 +8,7 @@ import { KafkaError } from '../protocol/errors.js';
 const PATTERN_MAX = 8192;
 /** Bounds the compiled program, in which `x{n}` is n copies of x, and the time that compiling takes. */
 export const PATTERN_COST_MAX = 10_000;
-/** A Unicode class is copied. Without regard to case, every character of a range is visited. */
+/** Extra costs of compiling a pattern: a Unicode class is copied, and case-insensitive matching visits every character of a range. */
 const COSTS = { unicodeClass: 50, foldedRange: 1000 };
 /** Bounds one match, which takes the length of the name times the size of the program. The rest of a longer name is not looked at. */
 const MATCH_COST_MAX = 128 * PATTERN_COST_MAX;
@@ -32,7 +32,7 @@ export async function matchNames(pattern: string, names: readonly string[], budg
   return results;
 }
 
-/** Appends to `results` for a while. Then it gives its memory back, since others may be waiting for it. */
+/** Matches names for a while, appending to `results`. Then it releases its memory, since other requests may be waiting for it. */
 async function matchSome(
   pattern: string,
   cost: number,
@@ -74,7 +74,10 @@ function classCost(pattern: string): number {
   return count(/\\p/gi) * COSTS.unicodeClass + foldedRanges * COSTS.foldedRange;
 }
 
-/** An upper bound, found without parsing: only a group, or an empty quote after one, can repeat more than one element, and RE2 nests up to 1,000 copies. */
+/**
+ * An upper bound on a pattern's length with repetitions expanded, found without parsing: only a group, or an empty quote after one, can
+ * repeat more than one element, and RE2 nests up to 1,000 copies.
+ */
 function expandedLength(pattern: string): number {
   let [copies, single] = [1, 0];
   for (const [, group, min, max] of pattern.matchAll(/(\)|\\E|)\{(\d+),?(\d*)\}/g)) {

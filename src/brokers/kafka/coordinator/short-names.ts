@@ -9,13 +9,16 @@ import { partitionOf } from './coordinator-topic.js';
 
 /** Ids up to this length are always listed as they are. */
 export const ORDINARY_LENGTH = 255;
-/** Kept, so that ACLs with a prefix still apply. */
+/** A shortened id keeps a prefix of this length, so that prefix ACLs still apply. */
 const PREFIX_LENGTH = 200;
 /** The total length of long ids that one listing shows in full. */
 const LISTED_LENGTH = 1024 * 1024;
 const ENDING = /\.\.\.[0-9a-f]{32}-\d$/;
 
-/** The id itself if it is ordinary. The last digit gives the stand-in the same coordinator. */
+/**
+ * Shortens a very long id; an ordinary one is returned unchanged. The last digit is chosen so that the short name has the same
+ * coordinator.
+ */
 export function shortName(id: string): string {
   if (id.length <= ORDINARY_LENGTH) return id;
   const prefix = id.slice(0, PREFIX_LENGTH).replace(/[\ud800-\udbff]$/, '');
@@ -41,7 +44,7 @@ export function stepsFor(id: string): number {
   return 1 + Math.floor(id.length / 100);
 }
 
-/** @returns what one listing shows for each id */
+/** @returns a function that gives the name to show for each id in one listing */
 export function listedNames(): (id: string) => string {
   let left = LISTED_LENGTH;
   return (id) => {

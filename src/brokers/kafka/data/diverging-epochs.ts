@@ -69,7 +69,7 @@ async function divergenceOf(key: string, position: Position, context: RequestCon
   }
 }
 
-/** The responses, with the divergences in place of what was read. */
+/** Returns the fetch responses, with the diverging epochs in place of the records that were read. */
 export function withDivergences(responses: readonly TopicResult[], divergences: Divergences): TopicResult[] {
   const byTopic = new Map(responses.map((each) => [each.topic ?? each.topicId!, each.partitions!]));
   for (const [key, results] of divergences) {

@@ -23,10 +23,7 @@ export function isElecting(node: Node, topic: TopicView | undefined, index: numb
   return now < elections.get(partition)!.deadline;
 }
 
-/**
- * Resolves when these topics have no election in progress, or the time is up.
- * @param index the only partition that matters
- */
+/** Resolves when these topics have no election in progress, or the time is up. @param index if given, only this partition is considered */
 export async function whenElected(node: Node, topics: Iterable<TopicView | undefined>, index?: number): Promise<void> {
   const { view } = node.cluster;
   const waits = (topic: TopicView | undefined): boolean => {

@@ -14,18 +14,21 @@ import type { Broker, ClientConnection, RequestContext } from '../server/contrac
 import { divergencesOf, namesEpochs, withDivergences } from './diverging-epochs.js';
 import { FetchedPartitions } from './fetched-partitions.js';
 
-/** Values of `sessionEpoch`. */
+/** Special values of a fetch request's `sessionEpoch`. */
 const OPEN_SESSION = 0;
 const NO_SESSION = -1;
 const MAX_EPOCH = 0x7fff_ffff;
 const MAX_SESSION_ID = 0x7fff_ffff;
-/** A request that is large enough to be charged must not keep its memory from the others for long. */
+/**
+ * The maximum wait of a fetch that is large enough to be charged for memory, so that it does not keep that memory from other requests for
+ * long.
+ */
 const CHARGED_WAIT_MS = 1000;
 
 /** The partitions that a connection is fetching: of its session, or of the one request in progress. */
 interface Fetcher {
   partitions: FetchedPartitions | undefined;
-  /** 0: there is no session. */
+  /** The fetch session's id; 0 if there is no session. */
   sessionId: number;
   nextEpoch: number;
 }

@@ -29,7 +29,7 @@ interface Entry {
   /** The topic's name or id. */
   readonly topic: string;
   position: Position;
-  /** Undefined until it is found. */
+  /** The partition; undefined until it has been found. */
   partition: Partition | undefined;
   /** The watermarks last sent; undefined after an error. */
   sent: Watermarks | undefined;
@@ -37,7 +37,7 @@ interface Entry {
   preferred?: number | undefined;
 }
 
-/** A session with more partitions that cannot be read is closed: they are names that the client has made up, in our memory. */
+/** A fetch session with more unreadable partitions than this is closed, since names that a client makes up would fill the node's memory. */
 const MAX_FAILED = 10_000;
 /** The memory of an entry, without its topic's name. */
 const ENTRY_BYTES = 500;
@@ -49,7 +49,7 @@ export class FetchedPartitions {
   readonly usesIds: boolean;
   /** The entries by topic and partition, in the order of the request. */
   readonly #topics = new Map<string, Map<number, Entry>>();
-  /** Invariant: every entry is in one of these two. */
+  /** Invariant: every entry is in either `#poll` or `#failed`. */
   readonly #poll: FetchSession<Entry>;
   readonly #failed = new Map<Entry, number>();
   #isolation: Isolation = 'read_uncommitted';
@@ -173,11 +173,11 @@ export class FetchedPartitions {
     const room = (): Promise<void> | undefined => (transport.writable ? transport.pace(0) : transport.whenWritable());
     for (let waiting = room(); waiting !== undefined; waiting = room()) await waiting;
     const count = (bytes: number): void => void transport.pace(bytes / READ_BYTES_PER_STEP);
-    // With a second's worth at most, the wait that follows stays short.
+    // Limit the response to a second's worth of quota, so that the throttling wait that follows stays short.
     const limit = Math.min(maxBytes, broker.options.fetchMaxBytes, transport.quota.bytesPerSecond('consume'));
     const results = await this.#poll.read(Math.max(0, limit), count);
     if (transport.writable) return results;
-    // Others have used up the memory while this one waited for the disk. The client asks again.
+    // Other requests have used up the memory while this one waited for the disk. The client fetches again.
     return results.map((result) => {
       if (result.read === undefined) return result;
       result.read.release?.();
@@ -239,7 +239,7 @@ export class FetchedPartitions {
     return this.#rack !== '' && this.#rack === node.options.rack;
   }
 
-  /** Whether a follower can serve the offset shows at the read. */
+  /** Whether a follower can serve the offset becomes known only when it is read. */
   #checkServed({ partition, position }: Entry, context: RequestContext): void {
     if (this.#isInRack(context)) checkEpoch(partition!, position.currentLeaderEpoch);
     else checkLeader(context.node, partition!, position.currentLeaderEpoch);

@@ -65,8 +65,8 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
     ? context.map(visible(), describe)
     : context.map([...(ids.size > 0 ? ids : namesOf(request))], ids.size > 0 ? byId : byName));
 
-  // A node that is cut off cannot tell who is down. Clients keep asking a node that they are connected to, so it names all the
-  // others and hangs up.
+  // A partitioned node cannot tell which nodes are down. Clients keep asking a node that they are connected to, so it lists all other
+  // nodes and closes the connection.
   const isCutOff = view.nodes.filter(({ isUp }) => isUp).length * 2 <= view.nodes.length;
   if (isCutOff && topics.some(lacksLeader)) context.connection.end();
   return {
@@ -81,7 +81,7 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
   };
 }
 
-/** @param node one with this listener */
+/** @param node a node that has this listener */
 export function endpointOf(
   { id, rack, advertised }: NodeView,
   listener: string,
@@ -124,7 +124,7 @@ async function createMissing(request: Request, context: RequestContext): Promise
         { timeoutMs: WAIT_MS },
       );
     } catch (error) {
-      // Other errors are ignored: another client was quicker, or nodes are missing.
+      // Other errors are ignored: another client created the topic first, or nodes are missing.
       if (errorCodeOf(error) === Errors.INVALID_TOPIC_EXCEPTION) errors.set(name, Errors.INVALID_TOPIC_EXCEPTION);
     }
     await whenLeadersKnown(node, name, WAIT_MS);

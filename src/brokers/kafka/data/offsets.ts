@@ -62,7 +62,7 @@ export function serveOffsets(broker: Broker): void {
   });
 }
 
-/** By topic and partition; undefined for a partition that is named more than once. */
+/** Indexes the request by topic and partition. The entry is undefined for a partition that is named more than once. */
 function byPartition(topics: ListRequest['topics']): Map<string, Map<number, ListQuery | undefined>> {
   const found = new Map<string, Map<number, ListQuery | undefined>>();
   for (const { name, partitions } of topics) {
@@ -159,8 +159,8 @@ async function firstToUpload(partition: Partition): Promise<PartitionOffset | un
 }
 
 /**
- * A committed offset as clients are told it. One among Raft's control batches at the end of a partition, as an older release or
- * `varve group` may have stored, would be beyond the end that clients see. It is moved back if this node has a replica.
+ * A committed offset as reported to clients. An offset among the Raft control batches at the end of a partition, which an older release
+ * or `varve group` may have stored, would be beyond the end that clients see. It is moved back if this node has a replica.
  */
 export function shownOffset(node: Node, topic: TopicView, index: number, offset: number): number {
   if (index < 0 || index >= topic.partitions.length) return offset;
@@ -191,7 +191,7 @@ async function endOfEpoch(context: RequestContext, name: string, query: EpochQue
     const partition = ledPartition(context, name, index, currentLeaderEpoch);
     if (leaderEpoch < 0 || leaderEpoch > partition.epoch) return { partition: index };
     const { epoch, end } = await partition.endOfEpoch(leaderEpoch);
-    // For an epoch before the log's start, Kafka says that it ended there. -1 would make clients ask for ever.
+    // For an epoch before the log start, Kafka reports the log start as its end. -1 would make clients ask forever.
     return { partition: index, leaderEpoch: epoch < 0 ? leaderEpoch : epoch, endOffset: end };
   } catch (error) {
     return { partition: index, errorCode: errorCodeOf(error) };

@@ -43,13 +43,13 @@ export function serveProduce(broker: Broker): void {
   broker.handle(Produce, [0, 13], (request, context) => new Production(request, context).run(), options);
 }
 
-/** One request in progress. */
+/** One Produce request in progress. */
 class Production {
   readonly #request: Request;
   readonly #context: RequestContext;
   readonly #options: AppendOptions;
   readonly #hints: LeaderHints;
-  /** Appends that have no result yet, and one more until all have begun. */
+  /** The number of appends that have no result yet, plus one until all have begun. */
   #open = 1;
   #onSettled: (() => void) | undefined;
   #hasFailed = false;
@@ -141,7 +141,7 @@ class Production {
     if (inflatingSince !== undefined) this.#countTimeSince(inflatingSince);
   }
 
-  /** Nothing in a compressed batch tells beforehand how much work it is. */
+  /** Charges the elapsed time as work, since a compressed batch does not reveal its cost in advance. */
   #countTimeSince(start: number): void {
     const { connection, node } = this.#context;
     void connection.transport.pace(Math.min(Pacer.SLICE_STEPS, 1000 * (node.environment.monotonic() - start)));
@@ -165,7 +165,7 @@ class Production {
     const verifying =
       header.producerId < 0 ? undefined : context.broker.hooks.verifyBatch(context, transactionalId, partition, header);
     if (verifying === undefined) return this.#append(topic, partition, batch, result);
-    // Wrapped in an object, so that later requests wait for the append to begin, not for its acknowledgement.
+    // The append's promise is wrapped in an object, so that later requests wait for the append to begin, not for its acknowledgement.
     const begun = verifying.then(async (checkAgain) => {
       // One answer of the coordinator may let many batches go on.
       let waiting = header.codec === 0 ? undefined : context.budget.pace(0);
@@ -207,7 +207,7 @@ class Production {
     result.currentLeader = this.#hints.leaderOf(partition, errorCode);
   }
 
-  /** Never throws: the other partitions of the request have their own outcomes. */
+  /** Converts an error to a partition's error fields. It never throws, since the other partitions of the request have their own outcomes. */
   #explain(error: unknown): { errorCode: number; errorMessage: string } {
     try {
       return errorFieldsOf(error);

@@ -11,7 +11,7 @@ const MAGIC_AT = 16;
 const HEADER_BYTES = 61;
 const ZSTD = 4;
 const NO_TIMESTAMP = -1;
-/** The limit per request, not counting each batch's first error. An error can be larger than its record. */
+/** The limit on record errors per request, not counting each batch's first error. An error can be larger than its record. */
 export const MAX_RECORD_ERRORS = 1000;
 const RECORDS_PER_STEP = 10;
 

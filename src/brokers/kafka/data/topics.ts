@@ -5,7 +5,7 @@ import type { AclOperation, RequestContext } from '../server/contract.js';
 
 /** How long a request that only reads waits for the controller. */
 const CATCH_UP_MS = 3000;
-/** Kafka's tools take a topic of this name for the metadata log. */
+/** Kafka's tools treat a topic of this name as the metadata log. */
 export const METADATA_TOPIC = '__cluster_metadata';
 
 export function isTopicName(name: string): boolean {
@@ -19,7 +19,7 @@ export function checkTopicName(name: string): void {
   throw new KafkaError('INVALID_TOPIC_EXCEPTION', `Topic name is invalid: ${rule}`);
 }
 
-/** Clients cannot create a topic of this name. */
+/** Whether the name is reserved, so that clients cannot create a topic with it. */
 export function isReserved(name: string): boolean {
   return isReservedTopicName(name) || name === METADATA_TOPIC;
 }
@@ -66,8 +66,8 @@ export function partitionOf(node: Node, topic: TopicView, index: number): Partit
 }
 
 /**
- * Checks that this node leads the partition, in the epoch that the client believes in (KIP-320).
- * @param epoch negative: any
+ * Checks that this node leads the partition, in the leader epoch that the client expects (KIP-320).
+ * @param epoch a negative value accepts any epoch
  * @throws KafkaError NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH
  */
 export function checkLeader(node: Node, partition: Partition, epoch = -1): void {

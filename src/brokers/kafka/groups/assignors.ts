@@ -26,7 +26,7 @@ export function assignorOf(group: ConsumerGroup): string {
   return ASSIGNOR_NAMES[votes.indexOf(Math.max(...votes))]!;
 }
 
-/** @param topics those that the members subscribe to and that exist */
+/** @param topics the existing topics that the members subscribe to */
 export function computeTargets(group: ConsumerGroup, topics: readonly SubscribedTopic[]): Assign['targets'] {
   const demands = new Map<string, Demand>();
   for (const { name, topicId, partitions: length } of topics) {
@@ -41,7 +41,10 @@ export function computeTargets(group: ConsumerGroup, topics: readonly Subscribed
   return shares.map(({ member, partitions }) => [member.memberId, listOf(partitions)]);
 }
 
-/** Consecutive partitions of each topic, so that topics of equal size are co-partitioned. Static members keep their order. */
+/**
+ * The range assignor gives each member consecutive partitions of each topic, so that topics of equal size are co-partitioned. Static
+ * members keep their order.
+ */
 function range(demands: readonly Demand[]): void {
   const nameOf = ({ member }: Share): string => member.instanceId ?? member.memberId;
   for (const { keys, subscribers } of demands) {
@@ -54,8 +57,8 @@ function range(demands: readonly Demand[]): void {
 }
 
 /**
- * Sticky and balanced: no partition is left with a member that has two more than another subscriber of its topic. If all members
- * have the same subscription, as few partitions as possible move.
+ * The uniform assignor is sticky and balanced: no partition stays with a member that has two more than another subscriber of its topic.
+ * If all members have the same subscription, as few partitions as possible move.
  */
 function uniform(demands: readonly Demand[]): void {
   const shares = [...new Set(demands.flatMap(({ subscribers }) => subscribers))];
@@ -74,7 +77,7 @@ function uniform(demands: readonly Demand[]): void {
     const total = demands.reduce((sum, { keys }) => sum + keys.length, 0);
     for (const key of takeExcess(shares, total)) owners.delete(key);
   }
-  // The first pass places every partition. Each move of a later one lowers the sum of the squared loads, so they end.
+  // The first pass places every partition. Each move in a later pass lowers the sum of the squared loads, so the loop ends.
   for (let pass = 0, hasMoved = true; hasMoved || pass < 2; pass++) {
     hasMoved = false;
     for (const { keys, subscribers } of demands) {
@@ -89,7 +92,7 @@ function uniform(demands: readonly Demand[]): void {
   }
 }
 
-/** Takes from each share what exceeds an even split. The remainder of that split stays with those that have the most. */
+/** Takes from each member the partitions that exceed an even split. The remainder of that split stays with the members that have the most. */
 function takeExcess(shares: readonly Share[], total: number): PartitionKey[] {
   const [quota, extra] = [Math.floor(total / shares.length), total % shares.length];
   const byLoad = [...shares].sort((a, b) => b.partitions.size - a.partitions.size);
@@ -100,7 +103,7 @@ function takeExcess(shares: readonly Share[], total: number): PartitionKey[] {
   });
 }
 
-/** Finds a share with the fewest partitions in amortized constant time, provided that the minimum never falls. */
+/** Finds a member with the fewest partitions in amortized constant time, provided that the minimum never falls. */
 function lightestOf(shares: readonly Share[]): () => Share {
   let level = -1;
   let at = shares.length;

@@ -17,7 +17,7 @@ type Joined = ResponseOf<typeof JoinGroup>;
 
 /** A member id begins with the client id, and must still fit a Kafka string. */
 const ID_PREFIX_MAX = 255;
-/** Real clients offer only a few. */
+/** The limit on a member's protocols. Real clients offer only a few. */
 const PROTOCOLS_MAX = 100;
 
 export const joinGroup: Handler<typeof JoinGroup> = async (request, context) => {
@@ -59,7 +59,7 @@ async function join(request: RequestOf<typeof JoinGroup>, context: RequestContex
   leader.touch(groupId, memberId);
   for (let next = command; ; next = { ...command, isNew: false }) {
     check(await store(context, leader, next));
-    // The profile now counts as part of the coordinator's state.
+    // The member's metadata now counts as part of the coordinator's state, so the request releases its memory.
     context.budget.release(MAX_REQUEST_BYTES);
     const response = await leader.waitFor(groupId, memberId, context.connection.closed, () =>
       joinResponse(leader.machine.classic(groupId), command, version),
@@ -71,7 +71,10 @@ async function join(request: RequestOf<typeof JoinGroup>, context: RequestContex
   }
 }
 
-/** Undefined: not yet. 'overtaken': the next rebalance has begun already, so the member has to join that one. */
+/**
+ * The JoinGroup response, or undefined if it is not ready yet. 'overtaken' means that the next rebalance has already begun, so the member
+ * has to join that one.
+ */
 function joinResponse(
   group: ClassicGroup | undefined,
   ref: MemberRef,

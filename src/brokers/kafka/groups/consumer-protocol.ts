@@ -30,14 +30,17 @@ import { TopicPatterns } from './topic-patterns.js';
 type Request = RequestOf<typeof ConsumerGroupHeartbeat>;
 type Response = ResponseOf<typeof ConsumerGroupHeartbeat>;
 
-/** An assignment costs as much as the group is large, so a large group gets one less often. Joins then cost the same at any size. */
+/**
+ * Computing an assignment takes time proportional to the group's size, so a large group is assigned less often. Joins then cost the same
+ * at any size.
+ */
 const ASSIGNMENT_PAUSE = { fromMembers: 100, msPerMember: 0.5 };
 
 export class ConsumerHeartbeats {
   readonly #broker: Broker;
   readonly #coordinator: GroupCoordinator;
   readonly #patterns = new TopicPatterns();
-  /** Rises whenever the topics may have changed. */
+  /** A counter that rises whenever the cluster's topics may have changed. */
   #viewVersion = 0;
   /** The version at which a profile's `matched`, or a group's `topics`, was found to be current. */
   readonly #checkedAt = new WeakMap<object, number>();
@@ -100,7 +103,7 @@ export class ConsumerHeartbeats {
     };
   }
 
-  /** @returns `known` itself if nothing has changed */
+  /** @returns the member's profile, which is `known` itself if nothing has changed */
   async #profileOf(
     request: Request,
     context: RequestContext,
@@ -159,7 +162,7 @@ export class ConsumerHeartbeats {
     if (!isDeepStrictEqual(this.#topicsOf(group), group.topics)) await this.#coordinator.syncTopics();
     if (!this.#isOutdated(group)) return;
     const topics = this.#topicsOf(group);
-    // Refused if the group has changed meanwhile; a later heartbeat tries again.
+    // The command is refused if the group has changed meanwhile; a later heartbeat tries again.
     await leader.submit({
       type: 'assign',
       group: groupId,

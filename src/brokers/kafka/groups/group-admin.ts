@@ -91,7 +91,7 @@ export function describeEach<Description extends { errorCode?: number | undefine
   return context.map(groupIds, describeOne);
 }
 
-/** The work of describing a group. */
+/** The number of work steps that describing a group takes. */
 function stepsOf(membership: Membership | undefined): number {
   let steps = 0;
   for (const member of membership?.members.values() ?? []) {

@@ -50,7 +50,10 @@ export class GroupCoordinator {
     return Promise.all(this.#topic.led.map((index) => this.#leaderAt(index)));
   }
 
-  /** Call it before taking a topic for missing: this node's view may be behind. @throws KafkaError a coordinator error */
+  /**
+   * Updates this node's view of the topics, which may be behind. Call it before treating a topic as missing.
+   * @throws KafkaError a coordinator error
+   */
   async syncTopics(): Promise<void> {
     try {
       await this.#broker.node.cluster.sync({ timeoutMs: SYNC_WAIT_MS });
@@ -60,8 +63,8 @@ export class GroupCoordinator {
   }
 
   /**
-   * Afterwards, the offsets of these groups have topic ids that are in this node's view, unless the topic is deleted.
-   * @returns the ids of the deleted ones
+   * Ensures that the offsets of these groups have topic ids that are in this node's view, unless the topic is deleted.
+   * @returns the ids of the deleted topics
    * @throws KafkaError a coordinator error
    */
   async resolveTopics(leader: GroupLeader, groupIds: Iterable<string>): Promise<string[]> {
@@ -113,7 +116,7 @@ export class GroupCoordinator {
   #cleanUpAll(): void {
     for (const leader of this.#loadedLeaders()) {
       this.#cleanUp(leader).catch((error: unknown) => {
-        // The next round tries again.
+        // A Kafka error is ignored, since the next round tries again.
         if (!(error instanceof KafkaError)) throw error;
       });
     }
@@ -140,7 +143,7 @@ export function authorizeGroup(context: RequestContext, operation: AclOperation,
   if (!context.allowed(operation, 'group', groupId)) throw new KafkaError('GROUP_AUTHORIZATION_FAILED');
 }
 
-/** As `leaderFor`, for the requests that refuse an empty group id. */
+/** Like `leaderFor`, for the requests that refuse an empty group id. */
 export function leaderForNamed(
   context: RequestContext,
   operation: AclOperation,

@@ -12,7 +12,7 @@ import type { GroupMachine, GroupObserver } from './machine/group-machine.js';
 /** Node.js treats a longer delay as 1 ms. */
 export const TIMER_MAX_MS = 0x7fff_ffff;
 
-/** Beyond this the oldest issued id is forgotten. Its client, if it still comes, is told to ask for another. */
+/** The memory limit of issued member ids, beyond which the oldest is forgotten. Its client, if it still joins, is told to ask for another. */
 const ISSUED_BYTES_MAX = 4 * 1024 * 1024;
 
 /** An id that was issued with MEMBER_ID_REQUIRED, and has not joined yet. */
@@ -76,7 +76,10 @@ export class GroupLeader implements GroupObserver {
     this.#startSession(groupId, memberId, timeoutMs);
   }
 
-  /** KIP-394: the id may join within the timeout. It is not replicated, so a client that never returns costs no write. */
+  /**
+   * Issues a member id that may join within the timeout (KIP-394). The id is not replicated, so a client that never returns costs no
+   * write.
+   */
   issue(groupId: string, memberId: string, timeoutMs: number): void {
     this.#issued.set(memberId, { groupId, expiresAt: this.#environment.monotonic() + timeoutMs });
     this.#issuedBytes += issuedBytes(groupId, memberId);

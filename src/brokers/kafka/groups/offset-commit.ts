@@ -59,7 +59,7 @@ export const txnOffsetCommit: Handler<typeof TxnOffsetCommit> = (request, contex
   });
 };
 
-/** The response to either request when all of it has failed. */
+/** The response to an OffsetCommit or TxnOffsetCommit that has failed as a whole. */
 export function failedCommit({ topics }: Request, errorCode: number): Response {
   return {
     topics: topics.map(({ name, topicId, partitions }) => {

@@ -19,7 +19,7 @@ type TopicRequest = Item<GroupRequest['topics']>;
 type GroupResponse = Item<ResponseOf<typeof OffsetFetch>['groups']>;
 type TopicResponse = Item<GroupResponse['topics']>;
 
-/** Charged for each returned offset that the request does not name. */
+/** Bytes charged for each returned offset that the request does not name. */
 const OFFSET_BYTES = 100;
 
 export const offsetFetch: Handler<typeof OffsetFetch> = async (request, context) => {
@@ -86,7 +86,7 @@ async function fetchGroup(
   });
 }
 
-/** A group that is repeated with other members or epochs has not been merged. */
+/** Removes repeated groups, which survive the merging of repeats if they name other members or epochs. */
 function distinctGroups(groups: readonly GroupRequest[]): GroupRequest[] {
   const seen = new Set<string>();
   return groups.filter(({ groupId }) => !seen.has(groupId) && seen.add(groupId));

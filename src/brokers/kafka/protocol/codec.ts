@@ -17,7 +17,7 @@ export interface Codec<Out = unknown, In = Out> {
   /** @throws VarveError PROTOCOL_ERROR */
   read(reader: Reader): Out;
   write(writer: Writer, value: In): void;
-  /** As `write`, but pauses now and then. Missing if a value has no arrays. */
+  /** Like `write`, but yields now and then. Absent for a value without arrays. */
   writeInSlices?(writer: Writer, value: In): Iterable<void>;
 }
 
@@ -200,7 +200,7 @@ interface Content<T> {
   write(writer: Writer, value: T, length: number): void;
 }
 
-/** A value after its length. @param empty is written for null in a version that has no null */
+/** A codec for a length-prefixed value. @param empty written instead of null in a version that has no null */
 function sized<T>(
   field: Field,
   prefix: Codec<number>,

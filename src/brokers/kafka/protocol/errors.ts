@@ -124,7 +124,7 @@ export class KafkaError extends Error {
   }
 }
 
-/** The usual meaning. Coordinators have their own codes for the same causes. */
+/** The usual mapping of Varve's error codes to Kafka's. Coordinators have their own codes for the same causes. */
 const FROM_VARVE: Partial<Record<ErrorCode, ErrorName>> = {
   INVALID_ARGUMENT: 'INVALID_REQUEST',
   INVALID_CONFIG: 'INVALID_CONFIG',
@@ -150,7 +150,7 @@ const FROM_VARVE: Partial<Record<ErrorCode, ErrorName>> = {
   NOT_ENOUGH_NODES: 'NOT_ENOUGH_REPLICAS',
   AUTHENTICATION_FAILED: 'SASL_AUTHENTICATION_FAILED',
   UNSUPPORTED_VERSION: 'UNSUPPORTED_VERSION',
-  // The one retriable code that no client takes for "nothing was done".
+  // REQUEST_TIMED_OUT is the one retriable code that no client takes for "nothing was done".
   OUTCOME_UNKNOWN: 'REQUEST_TIMED_OUT',
   TIMEOUT: 'REQUEST_TIMED_OUT',
   OVERLOADED: 'REQUEST_TIMED_OUT',

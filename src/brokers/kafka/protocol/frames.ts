@@ -21,7 +21,11 @@ const TAGS = codecOf({}, 0, true);
 
 export type RequestHeader = Decoded<typeof REQUEST_HEADER>;
 
-/** @param frame with its length; @returns the header, and a reader for `readRequest` @throws VarveError PROTOCOL_ERROR */
+/**
+ * @param frame a request frame including its length prefix
+ * @returns the header, and a reader for `readRequest`
+ * @throws VarveError PROTOCOL_ERROR
+ */
 export function readRequestHeader(frame: Buffer): { header: RequestHeader; reader: Reader } {
   const reader = new Reader(frame, LENGTH_BYTES);
   const header = HEADER.read(reader);
@@ -48,7 +52,7 @@ export function encodeResponse<A extends Api>(
   return finishFrame(writer);
 }
 
-/** As `encodeResponse`, with pauses. `finishFrame` gives the result. */
+/** Like `encodeResponse`, but yields between slices. `finishFrame` gives the result. */
 export function* encodeResponseInSlices<A extends Api>(
   api: A,
   version: number,
@@ -89,7 +93,7 @@ export function encodeRequest<A extends Api>(
   });
 }
 
-/** Used by clients only. @param frame with its length @throws VarveError PROTOCOL_ERROR */
+/** Decodes a response. Only clients use this. @param frame a response frame including its length prefix @throws VarveError PROTOCOL_ERROR */
 export function decodeResponse<A extends Api>(api: A, version: number, frame: Buffer): Decoded<A['response']> {
   const flexible = version >= api.flexible;
   const reader = new Reader(frame, LENGTH_BYTES + 4, false);

@@ -8,9 +8,9 @@ import { ByteReader } from '../../shared/bytes.js';
 /** The most elements of one message, counted over all its arrays and tagged fields. */
 export const MAX_ELEMENTS = 250_000;
 export const MAX_STRING_BYTES = 0x7fff;
-/** Counted over all strings and byte arrays of one message, without records. */
+/** The limit on bytes copied from one message, counted over all strings and byte arrays except records. */
 export const MAX_COPIED_BYTES = 16 * 1024 * 1024;
-/** V8 hashes a slightly longer string by its length alone, so a map of many takes quadratic time. */
+/** V8 hashes a string slightly longer than this by its length alone, so a map of many such strings takes quadratic time. */
 export const HASHED_LENGTH_MAX = 16_000;
 export const MAX_UNHASHED_STRINGS = 100;
 
@@ -70,7 +70,7 @@ export class Reader extends ByteReader {
     return Buffer.from(view);
   }
 
-  /** Call before reading an array. Every element takes at least one byte. */
+  /** Checks an array's element count before it is read. Every element takes at least one byte. */
   expectElements(count: number): void {
     if (count > this.remaining)
       throw malformed(`array of ${count} at byte ${this.offset}, with ${this.remaining} bytes left`);

@@ -23,10 +23,10 @@ interface Scalars {
   int16: number;
   uint16: number;
   int32: number;
-  /** Exact up to 2^53, rounded beyond. The largest and the smallest int64 survive a round trip. */
+  /** An int64 is exact up to 2^53, and rounded beyond. The largest and the smallest int64 survive a round trip. */
   int64: number;
   float64: number;
-  /** 32 hex digits, as Varve's topic ids. */
+  /** A UUID is 32 hex digits, like Varve's topic ids. */
   uuid: string;
   string: string;
   /** Bytes are decoded as a copy, so they can be kept. */
@@ -50,7 +50,7 @@ export interface Api<Req extends Fields = Fields, Res extends Fields = Fields> {
   readonly versions: VersionRange;
   /** The first version with compact lengths and tagged fields; Infinity if there is none. */
   readonly flexible: number;
-  /** Repeats in the request mean something, so its handler gets them, and must answer each at a small, fixed cost. */
+  /** Repeated elements in the request are meaningful and not merged, so the handler must answer each at a small, fixed cost. */
   readonly keepsRepeats?: true;
   readonly request: Req;
   readonly response: Res;
@@ -111,7 +111,7 @@ export interface Field {
   readonly type: ScalarType | Fields;
   readonly isArray: boolean;
   readonly versions: VersionRange;
-  /** The first version in which it may be null; Infinity if there is none. */
+  /** The first version in which the field may be null; Infinity if there is none. */
   readonly nullableFrom: number;
   readonly tag: number | undefined;
   /** The field's default value, as written after "=". */

@@ -6,7 +6,7 @@ const COPY_BELOW_BYTES = 1024;
 const FIRST_BYTES = 256;
 const BYTES_PER_STEP = 128;
 
-/** Thrown by a writer that has a limit. */
+/** Thrown by a writer that exceeds its limit on work steps. */
 export const TOO_MANY_STEPS: Error = new RangeError('the message is too long to be written at once');
 
 export class Writer extends ByteWriter {

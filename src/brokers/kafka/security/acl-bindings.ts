@@ -76,9 +76,9 @@ export function ruleOf(binding: Binding): AclRule {
   };
 }
 
-/** None for a rule on queues or exchanges; several for `admin`, and for a rule on everything. */
+/** The Kafka ACL bindings of a rule: none for a rule on queues or exchanges, and several for `admin` or a rule on everything. */
 export function bindingsOf({ who, may, on, name, isPrefix, isDeny, host = '*' }: AclRule): Binding[] {
-  // Denying `admin` takes nothing on a transactional id.
+  // Denying `admin` has no effect on a transactional id.
   const isVoid = (type: AclRule['on']): boolean => isDeny === true && may === 'admin' && type === 'transactionalId';
   return [...TYPES]
     .filter(([type]) => (on === type || on === 'all') && !isVoid(type))

@@ -65,7 +65,7 @@ export class KafkaBroker implements Broker {
     this.node.options.onEvent({ level, event, details });
   }
 
-  /** Closes the families, the last one first. */
+  /** Closes the API families in reverse order. */
   async close(): Promise<void> {
     this.#closing.abort();
     for (const close of this.#closers.splice(0).reverse()) await close();
@@ -82,7 +82,7 @@ export class KafkaBroker implements Broker {
     const { clientSoftwareName, clientSoftwareVersion, clusterId, nodeId } = request;
     const isNamed = version < 3 || (SOFTWARE.test(clientSoftwareName) && SOFTWARE.test(clientSoftwareVersion));
     if (!isNamed || (clusterId === null) !== (nodeId === -1)) return { errorCode: Errors.INVALID_REQUEST };
-    // KIP-1242: the client says whom it means to reach.
+    // KIP-1242: the client names the cluster and node that it means to reach.
     const self = this.node.options;
     if (clusterId !== null && (clusterId !== self.clusterId || nodeId !== self.nodeId)) {
       return { errorCode: Errors.REBOOTSTRAP_REQUIRED };

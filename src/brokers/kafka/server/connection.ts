@@ -18,7 +18,7 @@ import type { PipelinedConnection } from './context.js';
 import type { ClientConnection } from './contract.js';
 import { serveRequest } from './request.js';
 
-/** Requests in progress on one connection. */
+/** The maximum number of requests in progress on one connection. */
 const MAX_PIPELINED = 256;
 
 interface Slot {
@@ -94,7 +94,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     return head.length >= LENGTH_BYTES + 2 && head.readInt16BE(LENGTH_BYTES) === Produce.key;
   }
 
-  /** KIP-219: a response names the wait at once, and a client that does not keep it finds the connection muted. */
+  /** KIP-219: a response reports the throttle time at once, and the connection of a client that ignores it is muted. */
   quotaOf(head: Buffer): QuotaKind | undefined {
     if (head.length < LENGTH_BYTES + 2) return this.transport.quota.waitMs('consume') > 0 ? 'consume' : 'produce';
     return this.#broker.routes.get(head.readInt16BE(LENGTH_BYTES))?.quota;
@@ -129,7 +129,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     if (this.#isEnding && this.#running.length === 0) this.transport.close();
     if (this.#isPaused === this.#waiting.length > 0) return;
     this.#isPaused = !this.#isPaused;
-    // Done last, since resuming may deliver frames.
+    // Pause or resume last, since resuming may deliver frames.
     if (this.#isPaused) this.transport.pause();
     else this.transport.resume();
   }

@@ -6,7 +6,7 @@ import type { Api } from '../protocol/schema.js';
 import type { KafkaBroker } from './broker.js';
 import type { AclOperation, ClientConnection, RequestContext, ResourceType } from './contract.js';
 
-/** Items of one request that are in progress together. */
+/** The maximum number of a request's items that are processed concurrently. */
 const PARALLEL_ITEMS = 128;
 /** Work steps charged for the promises, lookups and error of one item of a request. */
 const ITEM_STEPS = 20;

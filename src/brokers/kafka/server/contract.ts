@@ -28,7 +28,7 @@ import type { ResolvedKafkaOptions } from './options.js';
 export const KAFKA_LISTENER = 'kafka';
 
 export interface Family {
-  /** By kind. They are passed to `Node.start`, before the listener exists. */
+  /** The API family's state machines, by kind. They are passed to `Node.start`, before the listener exists. */
   readonly machines?: Readonly<Record<string, MachineFactory | MachineKind>>;
   /** Called once per listener, before it accepts connections. Must not wait for the cluster, which may have no leader yet. */
   start(broker: Broker): void | Promise<void>;
@@ -40,7 +40,7 @@ export interface Broker {
   readonly options: ResolvedKafkaOptions;
   /** Aborted when the listener closes. */
   readonly closing: AbortSignal;
-  /** A family replaces the hooks that it implements. */
+  /** Hooks into request handling. An API family replaces the ones that it implements. */
   readonly hooks: Hooks;
   /** Serves these versions of an API. ApiVersions advertises exactly what is registered. */
   handle<A extends Api>(api: A, versions: VersionRange, handler: Handler<A>, options?: HandlerOptions<A>): void;
@@ -48,7 +48,7 @@ export interface Broker {
   service<T>(create: (broker: Broker) => T): T;
   /** Adds a finalized feature to ApiVersions (KIP-584), such as `transaction.version`. */
   feature(name: string, level: number): void;
-  /** Runs when the listener closes, after its connections. */
+  /** Registers a callback that runs when the listener closes, after its connections have closed. */
   onClose(close: () => void | Promise<void>): void;
   /** Where the clients of a listener reach a node; undefined if it is down or lacks that listener. */
   addressOf(nodeId: number, listener: string): Address | undefined;
@@ -96,21 +96,21 @@ export interface RequestContext {
   readonly node: Node;
   readonly api: Api;
   readonly version: number;
-  /** Empty if the client sent none. */
+  /** The request's client id; empty if the client sent none. */
   readonly clientId: string;
   /** The listener that the request came through. A response names only its addresses. */
   readonly listener: string;
   readonly connection: ClientConnection;
   readonly budget: RequestBudget;
-  /** As `Promise.all(items.map(work))`, but a few at a time, and other clients are served in between. */
+  /** Like `Promise.all(items.map(work))`, but runs a few at a time, and serves other clients in between. */
   map<Item, Result>(items: readonly Item[], work: (item: Item) => Result | Promise<Result>): Promise<Result[]>;
-  /** Whether the client may do this; a no is logged and counted as a denial. The cluster has no name. */
+  /** Whether the client may perform the operation; a refusal is logged and counted as a denial. The cluster resource has no name. */
   allowed(operation: AclOperation, resourceType: ResourceType, name?: string): boolean;
-  /** As `allowed`, where a no refuses nothing: to filter a listing, or to try one of several rights. */
+  /** Like `allowed`, but a refusal is not logged or counted. Use it to filter a listing, or to try one of several rights. */
   holds(operation: AclOperation, resourceType: ResourceType, name?: string): boolean;
   /** The bit set for a response's `authorizedOperations` (KIP-430). */
   authorizedOperations(resourceType: ResourceType, name?: string): number;
-  /** For a pipelined handler, before it first awaits: the next request starts only when this promise has settled. */
+  /** Delays the connection's next request until this promise has settled. A pipelined handler must call it before it first awaits. */
   holdNext(until: Promise<unknown>): void;
 }
 
@@ -118,7 +118,7 @@ export interface ClientConnection {
   readonly remote: Address;
   /** Aborted when the connection has closed. */
   readonly closed: AbortSignal;
-  /** For authentication and access rights. Handlers do not write to it. */
+  /** The underlying connection, for authentication and access rights. Handlers do not write to it. */
   readonly transport: BrokerConnection;
   /** While set, frames have no header and go to this function, whose result is sent back: SASL after SaslHandshake v0. */
   onToken: ((token: Buffer) => Uint8Array | Promise<Uint8Array>) | undefined;
@@ -135,7 +135,7 @@ export interface Hooks {
   admits(context: RequestContext): boolean;
   /** Backs `RequestContext.allowed`. Default: true. */
   allowed(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): boolean;
-  /** Called when `RequestContext.allowed` says no. */
+  /** Called when `RequestContext.allowed` refuses an operation. */
   denied?(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): void;
   /** Called by DeleteGroups before it removes an empty share group. */
   deleteShareState?(groupId: string): Promise<void>;

@@ -12,7 +12,7 @@ export interface KafkaSettings {
   readonly maxRequestBytes?: number;
   /** `fetch.max.bytes`: records in one fetch response, whatever the client asks for. Default 16 MiB. */
   readonly fetchMaxBytes?: number;
-  /** `connections.max.idle.ms`. Default 600,000. */
+  /** `connections.max.idle.ms`: a connection that is idle for this long is closed. Default 600,000. */
   readonly connectionIdleMs?: number;
   /** `transaction.max.timeout.ms`: the longest timeout that a transactional producer may ask for. Default 900,000. */
   readonly transactionMaxTimeoutMs?: number;
@@ -30,7 +30,7 @@ export interface KafkaSettings {
   readonly consumerHeartbeatIntervalMs?: number;
   /** `offsets.retention.minutes`: how long an offset is kept once its group no longer uses it, and a share group without members. Default 7 days. */
   readonly offsetsRetentionMs?: number;
-  /** `offsets.retention.check.interval.ms`. Default 600,000. */
+  /** `offsets.retention.check.interval.ms`: how often expired offsets are removed. Default 600,000. */
   readonly offsetsRetentionCheckMs?: number;
   /** Memory for each of the six group and six transaction coordinators; Kafka has no such limit. Default: 1/16 of the node's `memoryLimitBytes`. */
   readonly coordinatorMaxBytes?: number;
@@ -58,7 +58,7 @@ const DEFAULTS: Required<KafkaSettings> = {
   consumerHeartbeatIntervalMs: 5000,
   offsetsRetentionMs: 7 * 24 * 3600_000,
   offsetsRetentionCheckMs: 600_000,
-  // Follows the memory limit: ../coordinator/capacity.ts.
+  // 0 derives the limit from the node's memory limit: ../coordinator/capacity.ts.
   coordinatorMaxBytes: 0,
 };
 
@@ -75,7 +75,7 @@ const POSITIVE: readonly string[] = [
   'coordinatorMaxBytes',
 ];
 
-/** Separates the shared listener's options, which that checks itself. @throws VarveError INVALID_ARGUMENT */
+/** Resolves Kafka's options, and separates those of the shared listener, which validates them itself. @throws VarveError INVALID_ARGUMENT */
 export function resolveKafkaOptions(given: KafkaOptions): { options: ResolvedKafkaOptions; listener: ListenerOptions } {
   const settings: Record<string, unknown> = { ...DEFAULTS };
   const listener: Record<string, unknown> = {};

@@ -24,18 +24,18 @@ import { Context, type PipelinedConnection } from './context.js';
 
 /** Memory per array element of a request, including the handler's work and its part of the response. */
 const ELEMENT_BYTES = 640;
-/** A request that needs less is not charged, so it never waits for memory that others hold. */
+/** A request that needs less memory than this is not charged, so it never waits for memory that other requests hold. */
 const FREE_BYTES = 1024 * 1024;
 /** A response that takes more work steps than this is encoded in slices. */
 const RESPONSE_STEPS = 20_000;
-/** Reserved for a sliced response, which limits how many are written at a time. */
+/** Memory reserved for a response that is encoded in slices, which limits how many are written at a time. */
 const SLICED_RESPONSE_BYTES = 16 * 1024 * 1024;
-/** Clients take no larger response by default. */
+/** The response size limit, since clients accept no larger response by default. */
 const MAX_RESPONSE_BYTES = 100 * 1024 * 1024;
 const MAX_THROTTLE_MS = 0x7fff_ffff;
 
 /**
- * Calls the handler before it first awaits, or else holds the connection's next request back until it has.
+ * Serves one request. It calls the handler before its first await, or else holds the connection's next request back until it has.
  * @returns the response; empty if there is none. Rejects if the connection must be closed instead.
  */
 export async function serveRequest(
@@ -57,7 +57,7 @@ export async function serveRequest(
         `unsupported ${api.name} version ${version}: use ${versions.join(' to ')}`,
       );
     }
-    // KIP-511: the layout that every client can read, so that it can ask again.
+    // KIP-511: answer in version 0, which every client can read, so that it can retry with a supported version.
     return encodeResponse(ApiVersions, 0, correlationId, {
       errorCode: Errors.UNSUPPORTED_VERSION,
       apiKeys: broker.apiKeys,
@@ -66,7 +66,7 @@ export async function serveRequest(
   const context = new Context(broker, connection, budget, api, header);
   if (!broker.hooks.admits(context)) throw new VarveError('AUTHENTICATION_FAILED', `${api.name} before authentication`);
   const { quota } = connection.transport;
-  // Until its first other request, a client may still log in as somebody else.
+  // Until its first request other than ApiVersions or SASL, a client may still log in as another user.
   if (api !== ApiVersions && api !== SaslHandshake && api !== SaslAuthenticate) quota.admit();
   if (route.quota === 'produce') quota.count('produce', frame.length);
   const response = await dispatch(route, context, frame, reader);

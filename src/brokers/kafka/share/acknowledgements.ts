@@ -43,7 +43,7 @@ export function hasAcknowledgements({ topics }: Request): boolean {
   );
 }
 
-/** @param answersAll also for the partitions that have no acknowledgements */
+/** @param answersAll whether to return results for partitions without acknowledgements too */
 export function acknowledge(
   request: Request,
   session: ShareSession,

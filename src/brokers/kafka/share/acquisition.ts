@@ -17,17 +17,20 @@ type Request = RequestOf<typeof ShareFetch>;
 const BATCH_OPTIMIZED = 0;
 const FIRST_READ_BYTES = 256 * 1024;
 const MIN_READ_BYTES = 16 * 1024;
-/** A request that is large enough to be charged must not keep its memory from the others for long. */
+/**
+ * The maximum wait of a fetch that is large enough to be charged for memory, so that it does not keep that memory from other requests for
+ * long.
+ */
 const CHARGED_WAIT_MS = 1000;
 /** How long one partition's read may wait for the object store in each round. */
 const REMOTE_TURN_MS = 50;
-/** Clients repeat a failed fetch at once. */
+/** The pause before a failed fetch is answered, since clients repeat it at once. */
 const FAILURE_PAUSE_MS = 100;
 const PARTITION_STEPS = 10;
 
 export interface Fetched extends Pick<SessionPartition, 'topicId' | 'index'> {
   readonly errorCode?: number;
-  /** Set along with an error, if the partition exists. */
+  /** The partition that an error is about, if it exists. */
   readonly partition?: Partition | undefined;
   readonly records?: readonly Buffer[];
   readonly granted?: readonly Delivery[];
@@ -39,7 +42,7 @@ export class Acquisition {
   readonly #config: ShareConfig;
   readonly #context: RequestContext;
   readonly #results: Fetched[] = [];
-  /** The session, or the request's connection, has ended. */
+  /** Aborted when the share session or the request's connection has ended. */
   readonly #ended: AbortSignal;
   #recordsLeft = 0;
   #bytesLeft = 0;
@@ -164,7 +167,7 @@ export class Acquisition {
       if (offer.count === 0) read.release?.();
       else if (read.release !== undefined) connection.afterResponse(read.release);
       if (offer.count === 0 || hasOffered) return batches;
-      // If this claim gets nothing, the next attempt must do with the same part of the limits.
+      // If this claim acquires nothing, the next attempt must stay within the same share of the request's limits.
       hasOffered = true;
       options.maxRecords = Math.min(maxRecords, offer.count);
       allowedBytes = batches.bytes;
@@ -191,7 +194,10 @@ export class Acquisition {
   }
 }
 
-/** Undefined if the records are still on their way from the object store: the other partitions must not wait for them. */
+/**
+ * Reads a partition, or returns undefined if its records are still on their way from the object store: other partitions must not wait for
+ * them.
+ */
 async function readInTurn(
   node: Node,
   { topic, index }: Partition,

@@ -14,12 +14,12 @@ interface Batch {
 
 export class OfferedBatches {
   readonly bytes: number = 0;
-  /** The number of offsets in the batches, free or not. */
+  /** The number of offsets in the batches, whether or not they are available for acquisition. */
   readonly offsets: number = 0;
   readonly #read: PartitionRead;
   readonly #batches: Batch[] = [];
 
-  /** @param isWhole a batch is offered whole, even if that is more than was asked for */
+  /** @param isWhole whether to offer whole batches, even if that is more than was asked for */
   constructor(read: PartitionRead, offer: Offer, isWhole: boolean) {
     this.#read = read;
     const cursor = new ViewCursor(read.views);
@@ -61,11 +61,11 @@ export class OfferedBatches {
   }
 }
 
-/** Consecutive buffers as one sequence of bytes, of which ever later parts are taken. */
+/** Presents consecutive buffers as one byte sequence, from which ranges are taken in ascending order. */
 class ViewCursor {
   readonly #views: readonly Buffer[];
   #index = 0;
-  /** The position at which that view begins. */
+  /** The position at which the current buffer begins. */
   #base = 0;
 
   constructor(views: readonly Buffer[]) {

@@ -33,7 +33,7 @@ export const shareFetch: Handler<typeof ShareFetch> = async (request, context) =
     throw new KafkaError('SHARE_SESSION_LIMIT_REACHED', 'this connection has too many share sessions or partitions');
   }
   const config = shareConfigOf(context.node.cluster.view, groupId);
-  // Run both concurrently, so that one round of replication serves both.
+  // Acknowledge and fetch concurrently, so that one round of replication serves both.
   const [acknowledged, fetched] = await Promise.all([
     acknowledge(request, session, config, context, false),
     epoch === FINAL_EPOCH ? [] : new Acquisition(request, session, config, context).run(),

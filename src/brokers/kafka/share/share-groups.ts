@@ -43,7 +43,7 @@ export async function requireFeatureLevel(context: RequestContext): Promise<void
     );
 }
 
-/** Ids are repeated in every command. @throws KafkaError INVALID_REQUEST */
+/** Limits the length of a group or member id, since ids are repeated in every command. @throws KafkaError INVALID_REQUEST */
 export function checkId(what: 'group' | 'member', id: string | null): string {
   if (id !== null && id.trim() !== '' && id.length <= ORDINARY_LENGTH) return id;
   throw new KafkaError('INVALID_REQUEST', `the ${what} id must have 1 to ${ORDINARY_LENGTH} characters`);

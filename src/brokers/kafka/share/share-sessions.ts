@@ -15,7 +15,7 @@ const PARTITION_BYTES = 300;
 export interface SessionPartition {
   readonly topicId: string;
   readonly index: number;
-  /** The average of the last batches read; 0: unknown. */
+  /** The average record size in the last batches read; 0 if unknown. */
   bytesPerRecord: number;
 }
 

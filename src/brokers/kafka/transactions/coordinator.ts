@@ -9,7 +9,7 @@ import { makeRoom } from './retirement.js';
 import type { Accepted, Outcome, TransactionMachine } from './transaction-machine.js';
 import type { AddCommand, EndCommand, InitCommand } from './types.js';
 
-/** How long a request waits for markers. Clients back off for much longer than these usually take. */
+/** How long a request waits for transaction markers. Clients back off for much longer than markers usually take. */
 const MARKER_WAIT_MS = 1000;
 const PRODUCER_ID_WAIT_MS = 10_000;
 

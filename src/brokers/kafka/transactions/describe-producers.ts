@@ -53,7 +53,7 @@ async function describe(topic: string, partitionIndex: number, context: RequestC
   }
 }
 
-/** Coordinators do not use this request, so it only has to serve an operator. */
+/** Aborts a hanging transaction. Coordinators do not use WriteTxnMarkers, so it only has to serve an operator. */
 async function abort(marker: Marker, topic: string, index: number, context: RequestContext): Promise<void> {
   if (!context.allowed('alter', 'cluster')) throw new KafkaError('CLUSTER_AUTHORIZATION_FAILED');
   if (marker.transactionResult) throw new KafkaError('INVALID_REQUEST', 'only a coordinator commits a transaction');

@@ -10,7 +10,7 @@ import { checkTransactionalId, transactionTopic } from './coordinator.js';
 import type { TransactionMachine } from './transaction-machine.js';
 import type { Transaction } from './types.js';
 
-/** Kafka's states. The last two never occur here. */
+/** Kafka's transaction states. The last two never occur here. */
 const STATES: ReadonlySet<string> = new Set([
   'Empty',
   'Ongoing',
@@ -63,14 +63,14 @@ async function describe(
   };
 }
 
-/** Covers only the coordinators that this node leads: clients ask every node. */
+/** Lists only the transactions of the coordinators that this node leads, since clients ask every node. */
 async function list(
   { stateFilters, producerIdFilters, durationFilter, transactionalIdPattern }: RequestOf<typeof ListTransactions>,
   context: RequestContext,
 ): Promise<ResponseOf<typeof ListTransactions>> {
   const { led } = context.broker.service(transactionTopic);
   const machines = await Promise.all(led.map((index) => query(context, index, (machine) => machine))).catch(() => {
-    // The one code for which clients ask the same node again.
+    // COORDINATOR_LOAD_IN_PROGRESS is the one code for which clients ask the same node again.
     throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS');
   });
   const states = new Set(stateFilters);

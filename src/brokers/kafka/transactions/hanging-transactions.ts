@@ -16,10 +16,10 @@ import type { Participant } from './types.js';
 
 const SWEEP_MS = 10_000;
 
-/** A participant that this node leads. */
+/** A transaction participant (a partition or group coordinator) that this node leads. */
 export interface LedParticipant {
   readonly participant: Participant;
-  /** By producer id, a number that differs between two transactions of that producer. */
+  /** The open transactions: for each producer id, a number that differs between two transactions of that producer. */
   openTransactions(): ReadonlyMap<number, number>;
   /** Resolves once a majority has confirmed the leadership. */
   confirm(): Promise<unknown>;
@@ -29,7 +29,7 @@ export class HangingTransactions {
   readonly #broker: Broker;
   readonly #coordinators: CoordinatorTopic<TransactionMachine>;
   readonly #sources: (() => Iterable<LedParticipant>)[];
-  /** What the last sweep found, by participant. Younger transactions are not worth a question. */
+  /** The open transactions that the last sweep found, by participant. Younger ones are not worth asking their coordinator about. */
   #seen = new Map<string, ReadonlyMap<number, number>>();
   #timer: Timer | undefined;
 
@@ -110,7 +110,7 @@ function* unstablePartitions(node: Node): Iterable<LedParticipant> {
   }
 }
 
-/** A leadership has changed, or the node is closing. */
+/** Ignores an error from a leadership change or a closing node, leaving the work to the next sweep. */
 function leaveToNextSweep(error: unknown): void {
   if (!(error instanceof VarveError || error instanceof KafkaError)) throw error;
 }

@@ -10,9 +10,9 @@ import {
 } from './transaction-machine.js';
 import type { Participant } from './types.js';
 
-/** Leaves time to report the round. */
+/** Time out early, to leave time for reporting this round of markers. */
 const timeoutMs = ROUND_TIMEOUT_MS / 2;
-/** Keeps a report within one command. The next round has the rest. */
+/** The limit on participants in one report of written markers, so that it fits one command. The next round covers the rest. */
 const REPORTED_MAX = 2000;
 
 interface Waiter {
@@ -37,7 +37,7 @@ export class MarkerWriter implements TransactionEffects {
   }
 
   writeMarkers(round: MarkerRound): void {
-    // Without a report, the machine repeats the round.
+    // Errors are ignored: without a report, the state machine repeats the round of markers.
     this.#run(round).catch(ignoreVarveError);
   }
 
@@ -94,7 +94,8 @@ export class MarkerWriter implements TransactionEffects {
     try {
       await node.partition(topic, partition, { forward: true }).endTransaction({ ...marker, timeoutMs });
     } catch (error) {
-      // A partition takes a higher producer epoch only with a marker, or outside a transaction: none is open there.
+      // PRODUCER_FENCED means that no transaction is open there, since a partition accepts a higher producer epoch only with a marker or
+      // outside a transaction.
       if (!(error instanceof VarveError) || error.code !== 'PRODUCER_FENCED') throw error;
     }
     return true;

@@ -23,12 +23,12 @@ export function placeInSeries(id: string): { readonly series: string; readonly n
 export class RetiredIds {
   /** Estimated memory of the runs. */
   bytes = 0;
-  /** No run has an earlier `dayEnd`. It depends on the past, and sets a timer, so it is stored. */
+  /** A lower bound on the `dayEnd` of all runs of retired ids. It depends on history and sets a timer, so it is stored. */
   oldest = Number.POSITIVE_INFINITY;
-  /** The runs of a series are in order, and do not overlap. */
+  /** The runs of each id series, which are in order and do not overlap. */
   readonly #series = new Map<string, RetiredRun[]>();
 
-  /** The id must not be in a run. One that belongs to no series leaves nothing behind. */
+  /** Records a retired id, which must not be in a run yet. An id that belongs to no series leaves no trace. */
   add({ transactionalId, producerId, producerEpoch, timeoutMs, changedAt }: Transaction<unknown>): void {
     const place = placeInSeries(transactionalId);
     if (place === undefined) return;
@@ -53,7 +53,7 @@ export class RetiredIds {
     return this.#find(id) !== undefined;
   }
 
-  /** Whether this may be the identity that the id had when it was retired. */
+  /** Whether this producer id and epoch may be the ones that the transactional id had when it was retired. */
   mayResume(id: string, { producerId, producerEpoch }: ProducerIdentity): boolean {
     return this.hasProducer(id, producerId) && producerEpoch <= 1 && producerEpoch >= this.#find(id)!.run.minEpoch;
   }
@@ -63,7 +63,7 @@ export class RetiredIds {
     return run !== undefined && producerId >= run.minProducerId && producerId <= run.maxProducerId;
   }
 
-  /** For an id that is used again, since its next transaction may be aborted. @returns the run that had it */
+  /** Removes an id that is used again, since its next transaction may be aborted. @returns the run that contained it */
   delete(id: string): RetiredRun | undefined {
     const found = this.#find(id);
     if (found === undefined) return undefined;
@@ -76,7 +76,7 @@ export class RetiredIds {
     return run;
   }
 
-  /** Removes the runs of the days that had ended by then. */
+  /** Removes the runs of retired ids whose day had ended by `time`. */
   expire(time: number): void {
     if (this.oldest > time) return;
     const all = [...this.#series];

@@ -1,6 +1,6 @@
 /**
- * Chooses the transactional ids that make room. The leader does this, so the policy can change between releases. Only ids that were
- * used once qualify: a producer that reuses its id is likely to come back, and the record of an abort must stay.
+ * Chooses the transactional ids to retire when memory is short. The leader does this, so the policy can change between releases. Only ids
+ * that were used once qualify: a producer that reuses its id is likely to come back, and the record of an abort must stay.
  */
 import { Pacer, type RunningMachine } from '../../../main.js';
 import { coordinatorMaxBytes, hasBoundedState } from '../coordinator/capacity.js';
@@ -11,15 +11,18 @@ import { placeInSeries } from './retired-ids.js';
 import { isUsedOnce, type TransactionMachine } from './transaction-machine.js';
 import type { RetireCommand } from './types.js';
 
-/** The latest numbers of a series are likely to be in use. */
+/** This many of the latest ids in a numbered series are not retired, since they are likely to be in use. */
 const RECENT_NUMBERS = 16;
 const IDS_PER_COMMAND = 1000;
-/** Retiring a series loses nothing, so it begins long before room is short. */
+/** Retiring the ids of a numbered series loses nothing, so it begins at this state size, long before memory is short. */
 const SERIES_FROM_BYTES = 1024 * 1024;
-/** Other ids are lost to their producers, so they stay until new ids are about to be refused, at this share of the capacity. */
+/**
+ * Retiring an id outside a numbered series loses it for its producer, so such ids stay until new ones are about to be refused, at this
+ * share of the capacity.
+ */
 const SHORT_SHARE = 0.7;
 const IDLE_MS = 3_600_000;
-/** Unless the state has grown by an eighth, a search is not repeated sooner. */
+/** The minimum interval between searches for ids to retire, unless the state has grown by an eighth. */
 const SEARCH_INTERVAL_MS = 10_000;
 
 const lastSearches = new WeakMap<
@@ -28,8 +31,8 @@ const lastSearches = new WeakMap<
 >();
 
 /**
- * Call it before an id is added. It also brings the expiry in line with this node's setting. @throws KafkaError a coordinator
- * error
+ * Retires transactional ids if necessary; call it before an id is added. It also brings the expiry in line with this node's setting.
+ * @throws KafkaError a coordinator error
  */
 export async function makeRoom(broker: Broker, running: RunningMachine<TransactionMachine>): Promise<void> {
   const { node, options } = broker;
@@ -63,8 +66,9 @@ export async function makeRoom(broker: Broker, running: RunningMachine<Transacti
 }
 
 /**
- * Ids of a series go first, since they lose nothing. If there are few, the oldest others go, as if they had expired.
- * @param idleBefore others qualify if they were last used before this time
+ * Chooses the ids to retire. Ids of a numbered series go first, since they lose nothing. If there are few, the oldest other ids go, as if
+ * they had expired.
+ * @param idleBefore ids outside a series qualify if they were last used before this time
  */
 export async function planRetirement(
   machine: TransactionMachine,
@@ -80,7 +84,7 @@ export async function planRetirement(
     if (changedAt < idleBefore) others.push(id);
     const place = placeInSeries(id);
     if (place === undefined) return;
-    // Not the highest number: a job that is restored from a savepoint counts again from there.
+    // Track the most recent number instead of the highest: a job that is restored from a savepoint counts again from there.
     latest.set(place.series, place.number);
     numbered.push({ id, ...place });
   });

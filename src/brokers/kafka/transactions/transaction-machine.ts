@@ -50,13 +50,13 @@ export interface Accepted extends ProducerIdentity {
 
 export type Outcome = Accepted | ErrorResult;
 
-/** May this producer write to this participant? */
+/** A query whether a producer may write to a participant of its transaction. */
 export interface WriteCheck extends ProducerIdentity {
   readonly transactionalId: string;
   readonly participant: Participant;
 }
 
-/** Which of these producers are yours, and owe this participant no marker? */
+/** A query for those of the producers that belong to this coordinator, and owe the participant no marker. */
 export interface OwnerCheck {
   readonly participant: Participant;
   readonly producerIds: readonly number[];
@@ -76,16 +76,16 @@ export interface TransactionEffects {
   writeMarkers(round: MarkerRound): void;
   /** All markers are written: commands for this id are accepted again. */
   completed(transactionalId: string): void;
-  /** The next leader completes what is left, so `completed` will not be called for it here. */
+  /** Called when this node stops leading. The next leader completes the remaining transactions, so `completed` is not called for them here. */
   resigned(): void;
 }
 
 /** Kafka's default of transactional.id.expiration.ms. */
 export const ID_EXPIRY_MS = 7 * 24 * 3_600_000;
-/** A round that is not reported within this time is repeated. */
+/** A round of transaction markers that is not reported within this time is repeated. */
 export const ROUND_TIMEOUT_MS = 10_000;
 const RETRY_MS = { min: 20, max: 1000 };
-/** The last int16 is kept for fencing. */
+/** The highest producer epoch. The largest int16 is reserved for fencing. */
 export const MAX_PRODUCER_EPOCH = 0x7ffe;
 /**
  * From coordinator epoch `init`, InitProducerId replaces the producer id; from `begin`, no transaction begins. The field is an
@@ -93,7 +93,7 @@ export const MAX_PRODUCER_EPOCH = 0x7ffe;
  */
 export const COORDINATOR_EPOCH_LIMITS = { init: 2 ** 24, begin: 2 ** 31 - 2 ** 26 };
 
-/** Estimates of memory. */
+/** Estimated memory sizes of the transaction state. */
 const TRANSACTION_BYTES = 500;
 const PARTICIPANT_BYTES = 300;
 const IDS_PER_PART = 500;
@@ -117,7 +117,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
   readonly #open = new Map<string, LiveTransaction>();
   /** All other transactions, ordered by deadline. */
   readonly #idle = new Map<string, LiveTransaction>();
-  /** A cache of `#earliest`. */
+  /** The cached result of `#earliest`. */
   #next: LiveTransaction | undefined;
   #bytes = 0;
 
@@ -190,7 +190,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     return isPrepared(this.#open.get(transactionalId)?.state ?? 'Empty');
   }
 
-  /** Open transactions, then the others from the oldest. They are not copies. */
+  /** Lists the open transactions, and then the idle ones from the oldest. The results are not copies. */
   list(): Readonly<Transaction<unknown>>[] {
     return [...this.#open.values(), ...this.#idle.values()];
   }
@@ -224,7 +224,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     this.#next = undefined;
   }
 
-  /** The previous leader's rounds may never be reported. An empty report starts the next one without waiting for that. */
+  /** The previous leader's rounds of markers may never be reported. An empty report starts the next round without waiting for that. */
   lead(entry: Entry): void {
     for (const transaction of this.#open.values()) {
       if (isPrepared(transaction.state)) this.#writeMarkers(transaction, [], entry);
@@ -296,7 +296,10 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     }
   }
 
-  /** Brings a retired id back if its producer begins another transaction. With version 2, an abort may be all that arrives of one. */
+  /**
+   * Restores a retired transactional id if its producer begins another transaction. With transaction version 2, an abort may be the only
+   * request that arrives for it.
+   */
   #resume(command: ProducerCommand, entry: Entry): LiveTransaction | undefined {
     const begins =
       command.type === 'add' || (command.type === 'end' && command.bumpsEpoch && command.result === 'abort');
@@ -422,7 +425,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
       .map(({ transactionalId, producerId }) => ({ transactionalId, producerId }));
   }
 
-  /** Like a timeout: the producer's current transaction, if it has one, is aborted as well. */
+  /** Handles a hanging transaction like a timeout: the producer's current transaction, if it has one, is aborted as well. */
   #abortHanging(transaction: LiveTransaction, { producerId, participant }: AbortHangingCommand, entry: Entry): Outcome {
     if (producerId !== transaction.producerId) return UNKNOWN_PRODUCER;
     if (isPrepared(transaction.state)) return CONCURRENT;
@@ -500,7 +503,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
   }
 }
 
-/** Whether the id has had one instance, which has either committed its only transaction or begun none. */
+/** Whether the transactional id has had one producer instance, which has either committed its only transaction or begun none. */
 export function isUsedOnce({ state, producerEpoch, coordinatorEpoch, previous }: Transaction<unknown>): boolean {
   if (state === 'Empty') return producerEpoch === 0 && previous === null;
   // With transaction version 2, the commit has raised the epoch.

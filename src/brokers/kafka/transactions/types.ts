@@ -4,7 +4,7 @@
  */
 import type { TransactionResult } from '../../../main.js';
 
-/** Kafka's names, which DescribeTransactions reports. */
+/** A transaction's state, under the names that Kafka's DescribeTransactions reports. */
 export type TransactionState =
   | 'Empty'
   | 'Ongoing'
@@ -19,7 +19,7 @@ export interface ProducerIdentity {
   readonly producerEpoch: number;
 }
 
-/** A partition that gets a marker: of a user's topic, or of the group coordinator's. */
+/** A partition that gets a transaction marker, in a user's topic or in the group coordinator's. */
 export interface Participant {
   readonly topic: string;
   readonly topicId: string;
@@ -31,7 +31,10 @@ export interface Transaction<Participants = readonly Participant[]> {
   readonly transactionalId: string;
   producerId: number;
   producerEpoch: number;
-  /** What the same instance was before its last epoch bump, which it may have missed (KIP-360). Null after a new instance. */
+  /**
+   * The producer id and epoch of the same instance before its last epoch bump, which it may have missed (KIP-360). Null after a new
+   * instance.
+   */
   previous: ProducerIdentity | null;
   /** The epoch of the latest round of markers; 0 before the first. See transaction-machine.ts. */
   coordinatorEpoch: number;
@@ -41,9 +44,9 @@ export interface Transaction<Participants = readonly Participant[]> {
   readonly participants: Participants;
   /** When the transaction began; −1 in the state Empty. */
   startedAt: number;
-  /** When the state was entered. */
+  /** When the transaction entered its current state. */
   changedAt: number;
-  /** By state: when the transaction times out, the next round of markers begins, or the id expires. */
+  /** Depending on the state: when the transaction times out, the next round of markers begins, or the id expires. */
   deadline: number;
 }
 
@@ -51,7 +54,7 @@ export interface InitCommand {
   readonly type: 'init';
   readonly transactionalId: string;
   readonly timeoutMs: number;
-  /** Set if a running producer asks for a new epoch; null for a new instance. */
+  /** The current id and epoch if a running producer asks for a new epoch; null for a new instance. */
   readonly current: ProducerIdentity | null;
   /** A fresh producer id, used if the transactional id is new or its epochs are exhausted. */
   readonly unusedProducerId: number;
@@ -91,13 +94,13 @@ export interface AbortHangingCommand {
   readonly participant: Participant;
 }
 
-/** Removes those of the ids that were used once. It needs feature level 6. */
+/** Retires those of the listed transactional ids that were used once. It needs feature level 6. */
 export interface RetireCommand {
   readonly type: 'retire';
   readonly ids: readonly string[];
 }
 
-/** Sets how long idle ids are kept, the present ones too. It needs feature level 6. */
+/** Sets how long idle transactional ids are kept, including existing ones. It needs feature level 6. */
 export interface ConfigureCommand {
   readonly type: 'configure';
   readonly idExpiryMs: number;
@@ -112,7 +115,7 @@ export interface RetiredRun {
   last: number;
   minProducerId: number;
   maxProducerId: number;
-  /** 1 if every id committed with transaction version 2, else 0. */
+  /** The lowest producer epoch in the run: 1 if every id committed with transaction version 2, else 0. */
   minEpoch: number;
   readonly timeoutMs: number;
   readonly dayEnd: number;
@@ -124,7 +127,7 @@ export interface TransactionSnapshot {
   readonly transactions: readonly Transaction[];
 }
 
-/** From feature level 6, a snapshot has these parts. */
+/** A part of the transaction coordinator's snapshot, which is split from feature level 6 on. */
 export type TransactionsPart =
   | TransactionSnapshot
   | { readonly retired: RetiredSeries }

@@ -8,16 +8,19 @@ import { Errors, KafkaError } from '../protocol/errors.js';
 import type { Hooks, RequestContext } from '../server/contract.js';
 import type { Outcome, TransactionMachine, WriteCheck } from './transaction-machine.js';
 
-/** The client's connection waits meanwhile, so it is told to retry well before its own timeout. */
+/**
+ * How long a write waits for its coordinator. The client's connection is blocked meanwhile, so it is told to retry well before its own
+ * timeout.
+ */
 const COORDINATOR_WAIT_MS = 10_000;
-/** Between attempts to add a partition while the previous transaction's markers are written. */
+/** The pauses between attempts to add a partition while the previous transaction's markers are written. */
 const PAUSES_MS = [10, 30, 60];
 /** The first versions of Produce that understand TRANSACTION_ABORTABLE, and that add their partitions themselves. */
 const PRODUCE = { abortable: 11, adds: 12 };
 
 /**
- * Asks the coordinator, on whichever node.
- * @param adds transaction version 2: the write adds its partition to the transaction
+ * Asks the coordinator, on whichever node, whether a write is allowed.
+ * @param adds whether the write adds its partition to the transaction (transaction version 2)
  * @returns a coordinator epoch. The write must be refused if the participant has a marker of this producer with a higher one.
  * @throws KafkaError
  */
@@ -69,7 +72,7 @@ export const verifyBatch: Hooks['verifyBatch'] = (context, transactionalId, part
   }
   if (isOpen || !header.isTransactional) return undefined;
   if (known === undefined) checkFirstSequence(context, partition, header);
-  // Produce has refused a transactional batch without an id.
+  // The transactional id is set, since Produce refuses a transactional batch without one.
   return verifyFirstBatch(context, transactionalId!, partition, header);
 };
 

@@ -1,4 +1,4 @@
-/** A call as the transport and the methods see it. */
+/** A gRPC call as the transport and the methods see it. */
 import type { ClientAccess } from '../../../main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -7,7 +7,7 @@ import { checkName } from '../storage/names.js';
 import type { Name, Wire } from './schema.js';
 import { Code, withCode } from './status.js';
 
-/** Where the responses go. Both do nothing once the call is over. */
+/** The destination of a call's responses. Its methods do nothing once the call is over. */
 export interface Reply {
   /** @param body the rest of the message, which the caller holds in `LargeBodies` */
   write(message: Buffer, body?: Buffer): void;
@@ -21,9 +21,9 @@ export interface Call {
   onEnd(): void;
   /** Answers with this error's status. */
   fail(error: unknown): void;
-  /** The call is over, answered or not. */
+  /** Called when the call is over, whether or not it was answered. */
   cancel(): void;
-  /** The stream has closed before all responses were sent. */
+  /** Called when the stream has closed before all responses were sent. */
   onLost(): void;
 }
 

@@ -15,19 +15,19 @@ import type { Service } from './service.js';
 import { Session } from './session.js';
 import { CallError, Code } from './status.js';
 
-/** No frame of the remoting protocol is long enough to begin with either. */
+/** The first bytes of HTTP/2 and of TLS. No frame of the remoting protocol is long enough to begin with either. */
 const FIRST_BYTE = { Preface: 0x50, TlsHandshake: 0x16 };
 const PATH = '/apache.rocketmq.v2.MessagingService/';
 const PREFIX_BYTES = 5;
 const MIB = 2 ** 20;
-/** A body of 4 MiB and its properties. */
+/** The size limit of a gRPC message: a body of 4 MiB and its properties. */
 const MAX_MESSAGE_BYTES = 4 * MIB + 64 * 1024;
 const OPTIONS = {
   /** Node.js takes this limit in MiB. It covers unsent responses too. */
   maxSessionMemory: 96,
   settings: { maxConcurrentStreams: 1024, maxHeaderListSize: 8192, initialWindowSize: MIB },
 };
-/** About what an open stream takes. */
+/** The approximate memory of an open HTTP/2 stream. */
 const STREAM_BYTES = 4096;
 const MAX_CALLS_BEFORE_LOGIN = 16;
 /** The time that a client has to finish a message, or to read a response. */
@@ -86,7 +86,7 @@ export class Http2Connection implements FrameHandler {
     http2.on('connect', () => http2.destroyed || http2.setLocalWindowSize(4 * MIB));
     http2.on('close', () => this.#transport.close());
     http2.on('stream', (opened, headers) => {
-      // 'close' follows.
+      // Errors are handled by the 'close' event that follows.
       opened.on('error', () => {});
       if (this.#transport.closed) return opened.destroy();
       try {
@@ -130,14 +130,14 @@ class CallStream implements Reply {
   readonly #session: Session;
   readonly #stream: ServerHttp2Stream;
   readonly #call: Call | undefined;
-  /** Begins with the bytes of an unfinished message. It grows as they come, and is charged to the connection. */
+  /** The buffer for the bytes of an unfinished message. It grows as they arrive, and is charged to the connection. */
   #buffer = EMPTY;
   #filledBytes = 0;
   #unsentBytes = 0;
   #deadline: Timer | undefined;
   #hasEnded = false;
   #status: number | undefined;
-  /** Set from the first large body on: later writes wait for it. */
+  /** The send in progress, which later writes wait for. Set from the first large body on. */
   #sending: Promise<void> | undefined;
 
   constructor(session: Session, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) {
@@ -201,7 +201,7 @@ class CallStream implements Reply {
     else this.#sending = this.#sending.then(() => void (this.#stream.writable && send()));
   }
 
-  /** Slice by slice, since HTTP/2 copies all that the client's window allows. */
+  /** Sends a body slice by slice, since HTTP/2 copies all that the client's window allows. */
   async #sendBody(body: Buffer): Promise<void> {
     const [stream, { service, transport }] = [this.#stream, this.#session];
     invariant(service.bodies.hold(body), 'a large body is sent without having been held');
@@ -258,7 +258,7 @@ class CallStream implements Reply {
     }
     if (this.#hasEnded) return;
     if (at > 0) {
-      // The call keeps its messages, so the rest moves to new memory.
+      // The call keeps views of its messages, so the remaining bytes move to a new buffer.
       this.#resize(filledBytes - at, at);
       this.#onProgress();
     }

@@ -12,7 +12,7 @@ export class LargeBodies {
     return this.#budget.isExhausted;
   }
 
-  /** Call `release` afterwards. @returns false if there is no room, which a body that is held already does not need */
+  /** Holds a body until `release` is called. @returns false if there is no memory for it; a body that is already held needs none */
   hold(body: Buffer): boolean {
     const { isFull } = this;
     if (this.#bodies.hold(body) || !isFull) return true;

@@ -16,7 +16,7 @@ const LEASE_BYTES = 1000;
 export interface Lease {
   readonly session: Session;
   readonly clientId: string;
-  /** A client repeats this id if the answer did not arrive. */
+  /** The id of the receive attempt, which a client repeats if the response did not arrive. */
   readonly attemptId: string | undefined;
   readonly shared: SharedPartition;
   readonly holder: string;
@@ -91,7 +91,7 @@ export class Leases {
   }
 }
 
-/** The next renewal tries again, or the hold expires. */
+/** Ignores a failed renewal: the next one tries again, or the lease expires. */
 function leaveToTime(error: unknown): void {
   if (!(error instanceof VarveError)) throw error;
 }

@@ -20,7 +20,7 @@ const MAX_TIME = 253_402_300_799_000;
 /** RocketMQ's limits on a message. */
 const LIMITS = { properties: 128, propertyBytes: 16 * 1024, groupBytes: 63, idLength: 255 };
 
-/** Clients can neither set nor see these as user properties. */
+/** System properties, which clients can neither set nor see as user properties. */
 const SYSTEM_PROPERTIES: ReadonlySet<string> = new Set(
   `KEYS TAGS WAIT DELAY RETRY_TOPIC REAL_TOPIC REAL_QID TRAN_MSG PGROUP MIN_OFFSET MAX_OFFSET BUYER_ID ORIGIN_MESSAGE_ID
   TRANSFER_FLAG CORRECTION_FLAG MQ2_FLAG RECONSUME_TIME MSG_REGION TRACE_ON UNIQ_KEY EXTEND_UNIQ_INFO MAX_RECONSUME_TIMES
@@ -115,7 +115,7 @@ export function toWire(
     messageId: properties.get('UNIQ_KEY'),
     // Clients agree on the format of MD5, but not of CRC32.
     digest: { type: MD5, checksum: md5Of(body) },
-    // This stands for any of the classic client's codecs, which the Java client tells apart by their first bytes.
+    // Gzip stands for any of the classic client's codecs, which the Java client tells apart by their first bytes.
     encoding: sysFlag & SysFlag.Compressed ? Encoding.Gzip : Encoding.Identity,
     type: typesOf(properties)[0] ?? MessageType.Normal,
     bornAt: timestamp(bornAt),
@@ -139,7 +139,7 @@ function md5Of(body: Buffer): string {
   return digest;
 }
 
-/** Producers choose these times, and a client fails a whole receive for one after the year 9999. */
+/** Clamps a timestamp: producers choose these times, and a client fails a whole receive for one after the year 9999. */
 function timestamp(ms: number): Wire<'Time'> {
   return toTime(Math.min(Math.max(ms, 0), MAX_TIME));
 }

@@ -27,11 +27,11 @@ const SQL_FILTER = 2;
 /** The most messages that one receive returns, as in RocketMQ. */
 const MAX_BATCH_SIZE = 32;
 const MAX_WAIT_MS = 20_000;
-/** A response has at least one message, even if it exceeds this. */
+/** The size limit of a response, which has at least one message even if that exceeds it. */
 const MAX_BYTES = 1024 * 1024;
 /** Time left for the answer to reach the client before its deadline. */
 const MARGIN_MS = 500;
-/** Once it has messages, whose invisible time is running, a receive looks at further queues for so long. */
+/** Once a receive has messages, whose invisible time is running, it looks at further queues for this long. */
 const FILL_MS = 50;
 const RETRY_MS = 100;
 const MAX_ATTEMPT_ID_LENGTH = 64;
@@ -102,9 +102,9 @@ class Reception {
   readonly #messages = new WeakMap<Record, StoredMessage>();
   /** Why a queue could not be read in the latest round. */
   #failure: unknown;
-  /** The group was new to a queue in that round. */
+  /** Whether the group was new to a queue in the latest round. */
   #isNew = false;
-  /** That round found no room for a large body. */
+  /** Whether the latest round found no memory for a large body. */
   #lacksRoom = false;
   readonly #bodies: Buffer[] = [];
   #chargedBytes = 0;
@@ -124,7 +124,7 @@ class Reception {
     this.#choice = { type: filter?.type === SQL_FILTER ? 'SQL92' : 'TAG', expression: filter?.expression ?? '' };
   }
 
-  /** @returns nothing at the deadline, or when the call is over */
+  /** @returns no messages if the deadline is reached or the call is over */
   async poll(): Promise<Taken[]> {
     const { broker, shares, bodies } = this.#session.service;
     const { environment } = broker.node;
@@ -155,7 +155,7 @@ class Reception {
     return [];
   }
 
-  /** Gives back what `#admit` has taken. */
+  /** Releases the memory that `#admit` has reserved. */
   release(): void {
     for (const body of this.#bodies.splice(0)) this.#session.service.bodies.release(body);
     this.#context.budget.release(this.#chargedBytes);
@@ -181,7 +181,10 @@ class Reception {
     return stored;
   }
 
-  /** Looks at each queue once: from the highest down if they stand for priorities, and else from any, so that none starves. */
+  /**
+   * Reads each queue once: from the highest down if the queues stand for priorities, and otherwise from an arbitrary one, so that none
+   * starves.
+   */
   async #round(topic: TopicView, settings: GroupSettings): Promise<Taken[]> {
     const { broker, shares } = this.#session.service;
     const { environment } = broker.node;
@@ -228,7 +231,7 @@ class Reception {
     return taken;
   }
 
-  /** A queue that starts at its end must start now, although it may not have its turn for a long time. */
+  /** A group that starts at the end of a queue must fix its start offset now, although the queue may not be read for a long time. */
   async #begin(topic: TopicView): Promise<void> {
     const { broker, shares } = this.#session.service;
     const open = async (id: number): Promise<void> =>
@@ -264,7 +267,7 @@ class Reception {
     };
   }
 
-  /** Where the group's classic consumers stopped. As for those, a new group reads a young queue from its start. */
+  /** The offset at which the group's classic consumers stopped. As with classic consumers, a new group reads a young queue from its start. */
   async #startIn(topic: TopicView, queue: MessageQueue): Promise<Start> {
     const { groups, node } = this.#session.service.broker;
     this.#isNew = true;
@@ -275,7 +278,7 @@ class Reception {
     return isYoung && (await queue.bound('start')) === 0 ? 'start' : 'end';
   }
 
-  /** Moves the messages that have had all their attempts. One that cannot be moved gets another. */
+  /** Dead-letters the messages that have used up their delivery attempts. A message that cannot be moved gets another attempt. */
   async #withoutDeadLetters(
     { queue, shared, holder, received }: Taken,
     { maxRetries }: GroupSettings,

@@ -15,7 +15,7 @@ const TYPES = new Map<string | undefined, readonly number[]>([
   ['TRANSACTION', [Transaction]],
   ['PRIORITY', [Priority]],
 ]);
-/** Without priorities, which change the order in which the queues are read. */
+/** The message types of a mixed topic. Priority is left out, since it changes the order in which the queues are read. */
 const MIXED = [Normal, Fifo, Delay, Transaction];
 const READ_WRITE = 4;
 const ALL_QUEUES = -1;

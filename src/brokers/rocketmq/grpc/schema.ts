@@ -6,7 +6,10 @@ import { CallError, Code } from './status.js';
 
 const STATUS = { status: [1, 'Status'] } as const;
 
-/** By name: the field's number, its type, and whether it is a list. Enumerations are integers, and a map is a list of pairs. */
+/**
+ * The protobuf messages. Each field has its number, its type, and whether it is a list. Enumerations are integers, and a map is a list of
+ * pairs.
+ */
 const MESSAGES = {
   /** A timestamp or a duration. */
   Time: { seconds: [1, 'int64'], nanos: [2, 'int32'] },
@@ -131,7 +134,7 @@ export type Wire<N extends Name> = {
 
 export const MessageType = { Normal: 1, Fifo: 2, Delay: 3, Transaction: 4, Priority: 6 } as const;
 
-/** Smaller messages cannot have enough fields to matter. */
+/** Fields are counted only in messages of at least this size; smaller ones cannot have enough to matter. */
 const COUNTED_FROM_BYTES = 4096;
 const FIELD_BYTES = 128;
 const LENGTH_DELIMITED = 2;
@@ -161,7 +164,7 @@ export function encode<N extends Name>(name: N, message: Wire<N>): Buffer {
   return TYPES[name].encode(message).finish() as Buffer;
 }
 
-/** A ReceiveResponse with this message, up to the bytes of its body. */
+/** Encodes a ReceiveResponse with this message, up to the bytes of its body. */
 export function encodeBeforeBody({ body, ...fields }: Wire<'Message'>): Buffer {
   const prefix = ([id]: Field, length: number): Uint8Array =>
     protobuf.Writer.create()
@@ -172,7 +175,7 @@ export function encodeBeforeBody({ body, ...fields }: Wire<'Message'>): Buffer {
   return Buffer.concat([prefix(MESSAGES.ReceiveResponse.message, inner.length + body!.length), inner]);
 }
 
-/** @param budget pays for the objects before they are made @throws CallError, VarveError */
+/** @param budget charged for the decoded objects before they are created @throws CallError, VarveError */
 export function decode<N extends Name>(name: N, bytes: Buffer, budget?: RequestBudget): Wire<N> {
   try {
     if (budget !== undefined && bytes.length >= COUNTED_FROM_BYTES)

@@ -14,7 +14,7 @@ import { CallError, Code, OK, withCode } from './status.js';
 
 export const MAX_BODY_BYTES = 4 * 2 ** 20;
 const DECISIONS: Readonly<Record<number, 'commit' | 'rollback'>> = { 1: 'commit', 2: 'rollback' };
-/** Of a call's deadline, for storing its messages after a wait for the quota. */
+/** The part of a call's deadline that is kept for storing its messages after a wait for the quota. */
 const MARGIN_MS = 500;
 /** Deflate's maximum expansion ratio. */
 const INFLATED_RATIO = 1032;

@@ -8,9 +8,9 @@ import { LargeBodies } from './large-bodies.js';
 import { Leases } from './leases.js';
 import type { Peer } from './telemetry.js';
 
-/** The protocol name shown with each group. */
+/** The protocol name under which operators see gRPC consumer groups. */
 const PROTOCOL = 'rocketmq-grpc';
-/** Every receive needs its group's settings, so a change takes this long to reach a node. */
+/** How long a group's settings are cached, since every receive needs them. A change takes this long to reach a node. */
 const SETTINGS_MS = 1000;
 const FAREWELL_MS = 1000;
 
@@ -20,7 +20,7 @@ export class Service {
   readonly leases: Leases;
   readonly bodies = new LargeBodies();
   readonly peers = new Set<Peer>();
-  /** Each ends a connection gracefully, and resolves when it has closed. */
+  /** One callback per connection, which ends it gracefully and resolves when it has closed. */
   readonly farewells = new Set<() => Promise<void>>();
   /** Call counts by method. */
   readonly calls = new Map<string, number>();
@@ -64,7 +64,10 @@ export class Service {
       transport.close(new VarveError('NOT_ENOUGH_NODES', 'this node is cut off from the majority'));
   }
 
-  /** Before the listener closes. The Node.js client crashes if a telemetry stream that it has just given up is cut. */
+  /**
+   * Ends all connections gracefully before the listener closes. The Node.js client crashes if a telemetry stream that it has just given
+   * up is cut.
+   */
   async endConnections(): Promise<void> {
     const timer = new AbortController();
     const ended = Promise.all([...this.farewells].map((farewell) => farewell()));

@@ -14,7 +14,10 @@ import { acknowledge, changeInvisibleTime, forwardToDeadLetters } from './settli
 import { CallError, Code, OK, statusOf } from './status.js';
 import { heartbeat, type Peer, telemetry, terminate } from './telemetry.js';
 
-/** Its result is the last response to the request, with the status OK unless it has another. @throws what `statusOf` takes */
+/**
+ * A gRPC method. Its result is the last response to the request, with the status OK unless it has another.
+ * @throws any error that `statusOf` maps
+ */
 export type Method<Request extends Name, Response extends Name> = (
   session: Session,
   request: Wire<Request>,
@@ -124,7 +127,7 @@ export class Session {
         }
       },
       cancel: () => {
-        // With a reason of its own, an abort builds no exception.
+        // Abort with an explicit reason, so that no exception object is built.
         if (this.#calls.delete(call)) stop.abort(null);
       },
       onLost: () => onLost?.(),
@@ -162,7 +165,11 @@ export class Session {
     this.#wake();
   }
 
-  /** Counts a response that HTTP/2's flow control may hold back. @param bodyBytes are charged in `LargeBodies` @throws VarveError if there is no memory */
+  /**
+   * Counts a response that HTTP/2's flow control may hold back.
+   * @param bodyBytes bytes that are already charged in `LargeBodies`
+   * @throws VarveError if there is no memory
+   */
   addUnsent(bytes: number, bodyBytes = 0): void {
     this.transport.retained.charge(bytes, 'responses that the client has not read');
     this.#unsentBytes += bytes + bodyBytes;

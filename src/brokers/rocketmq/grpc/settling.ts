@@ -70,7 +70,7 @@ export const acknowledge: Method<'AckRequest', 'AckResponse'> = async ({ service
   };
 };
 
-/** This is also how a push consumer has a failed message retried. */
+/** Changes a message's invisible time, which is also how a push consumer has a failed message retried. */
 export const changeInvisibleTime: Method<'InvisibleRequest', 'InvisibleResponse'> = async (
   { service },
   request,
@@ -85,7 +85,7 @@ export const changeInvisibleTime: Method<'InvisibleRequest', 'InvisibleResponse'
   return { receipt: receiptOf(receipt.shared, receipt.offset, holder) };
 };
 
-/** Clients repeat this until it succeeds, so a message that is no longer theirs is no error: it is left to its new holder. */
+/** Clients repeat this request until it succeeds, so a message that they no longer hold is not an error: it is left to its new holder. */
 export const forwardToDeadLetters: Method<'DeadLetterRequest', 'Response'> = async ({ service }, request, context) => {
   const subscription = subscriptionIn(context, request);
   const receipt = await receiptIn(service, subscription, request.receipt);
@@ -98,7 +98,7 @@ export const forwardToDeadLetters: Method<'DeadLetterRequest', 'Response'> = asy
   return {};
 };
 
-/** Settle the message afterwards: a failure in between then repeats it, and does not lose it. */
+/** Copies a message to the dead-letter topic. Settle it afterwards, so that a failure in between repeats the message instead of losing it. */
 export async function copyToDeadLetters(
   { broker }: Service,
   { caller, budget }: CallContext,
@@ -128,7 +128,10 @@ async function receiptIn({ broker, shares }: Service, { group, name }: Subscript
   return { queue, shared: shares.partition(group, topic.name, Number(queueId)), offset: Number(offset), holder };
 }
 
-/** Renewals end even if this fails, or a client that gives up would keep the message for hours. @returns false if it is not held */
+/**
+ * Settles a message. Its renewals end even if that fails, or a client that gives up would keep the message for hours.
+ * @returns false if the message is not held
+ */
 function settle(
   { leases }: Service,
   { shared, offset, holder }: Receipt,

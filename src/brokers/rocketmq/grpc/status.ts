@@ -43,7 +43,7 @@ export interface CallStatus {
 
 export const OK: CallStatus = { code: Code.Ok, message: 'OK' };
 
-/** Answers a call with this code. The connection stays open. */
+/** An error that answers a gRPC call with its code. The connection stays open. */
 export class CallError extends Error {
   readonly code: number;
 
@@ -54,8 +54,8 @@ export class CallError extends Error {
 }
 
 /**
- * Maps the errors of the code that both protocols share. Unmapped ones, here and below, become internal errors, which clients
- * retry.
+ * Maps the errors of the code that both protocols share to gRPC statuses. Unmapped errors, in this table and the next, become internal
+ * errors, which clients retry.
  */
 const OF_REFUSAL: Readonly<Record<number, number>> = {
   [Status.NotSupported]: Code.NotImplemented,

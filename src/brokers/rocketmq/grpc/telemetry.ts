@@ -17,19 +17,19 @@ const METRIC = { isOn: false };
 /** The retry policy for producers, as in RocketMQ. */
 const SEND_BACKOFF = { maxAttempts: 3, exponential: { initial: toTime(10), max: toTime(1000), multiplier: 2 } };
 const PUSH_BATCH_SIZE = 32;
-/** A push consumer that shuts down waits for its long polls to end. */
+/** The long-poll time of push consumers is short, because one that shuts down waits for its long polls to end. */
 const PUSH_WAIT_MS = 5000;
-/** About what it takes to remember that a producer answers for a topic. */
+/** The approximate memory for registering a producer as one that answers a topic's transaction checks. */
 const REGISTRATION_BYTES = 512;
 
-/** A client with an open stream. */
+/** A client with an open telemetry stream. */
 export class Peer implements CheckedProducer {
   readonly transport: Session;
   readonly producerGroups = new Set<string>();
   readonly context: CallContext<'Command'>;
-  /** Set for a consumer. */
+  /** The client's consumer group; undefined unless it is a consumer. */
   group: string | undefined;
-  /** It is a push consumer that takes care of the order within a batch. */
+  /** Whether the client is a push consumer that preserves the order within a batch. */
   isFifo = false;
 
   constructor(session: Session, context: CallContext<'Command'>) {
@@ -46,7 +46,7 @@ export class Peer implements CheckedProducer {
     });
   }
 
-  /** Makes it one of the producers that are asked about this topic's half messages, if it may send there. */
+  /** Registers the client as a producer that is asked about this topic's half messages, if it may send there. */
   answerFor(topic: string): void {
     const group = producerGroupOf(topic);
     if (!this.#mayProduce(topic)) return;

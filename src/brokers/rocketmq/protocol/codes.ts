@@ -71,7 +71,7 @@ export const Status = {
   ConsumerNotOnline: 206,
 } as const;
 
-/** Answers a request with a status and a remark. The connection stays open. */
+/** An error that answers a request with a status and a remark. The connection stays open. */
 export class RemotingError extends Error {
   readonly status: number;
 
@@ -81,7 +81,7 @@ export class RemotingError extends Error {
   }
 }
 
-/** A client's text, for a remark. */
+/** Quotes a client's text for the remark of an error response. */
 export function quote(text: string): string {
   return JSON.stringify(text.length > 260 ? `${text.slice(0, 260)}…` : text);
 }

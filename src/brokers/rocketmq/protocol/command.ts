@@ -15,7 +15,7 @@ import { isObject } from '../../../arguments.js';
 
 export const PREFIX_BYTES = 8;
 export const Flag = { Response: 1, OneWay: 2 } as const;
-/** Properties take up to 32 KiB, and JSON needs up to six bytes for one. */
+/** The size limit of a header. Properties take up to 32 KiB, and JSON needs up to six bytes for each byte. */
 const MAX_HEADER_BYTES = 256 * 1024;
 /** The limit for the body of a heartbeat or lock request. */
 export const MAX_JSON_BYTES = 2 * 1024 * 1024;
@@ -27,7 +27,7 @@ const ITEM_BYTES = 64;
 /** Bytes that begin an item: in JSON, in the binary encoding's lengths, and in properties, which JSON escapes. */
 const BEGINS_ITEM = Uint8Array.from({ length: 256 }, (_, byte) => +',[{\0\x02\\'.includes(String.fromCharCode(byte)));
 
-/** By their number in the binary encoding. Older admin tools know no others. */
+/** Client languages, indexed by their number in the binary encoding. Older admin tools know no others. */
 const LANGUAGES = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS'.split(' ');
 
 /** The language and version of a client library. */
@@ -38,7 +38,7 @@ export interface Release {
 
 /** The content of a command, without the fields that match a response to its request. */
 export interface Content {
-  /** Default: success. */
+  /** The request or status code. Default: success. */
   readonly code?: number;
   readonly remark?: string;
   readonly fields?: Readonly<Record<string, string>>;
@@ -78,7 +78,7 @@ export class Command {
     return value;
   }
 
-  /** A Java long. Beyond 2^53 it is rounded. */
+  /** Reads a field that is a Java long, rounding values beyond 2^53. */
   long(name: string, fallback?: number): number {
     const text = this.optional(name);
     if (text === undefined && fallback !== undefined) return fallback;
@@ -128,7 +128,7 @@ export function frameBytes(head: Buffer): number {
   return bytes;
 }
 
-/** @param frame as long as `frameBytes` says; @throws VarveError PROTOCOL_ERROR */
+/** @param frame a whole frame, of the length that `frameBytes` gave @throws VarveError PROTOCOL_ERROR */
 export function decodeCommand(frame: Buffer): Command {
   const bodyAt = PREFIX_BYTES + frame.readUIntBE(5, 3);
   const body = bodyAt === frame.length ? EMPTY : frame.subarray(bodyAt);
@@ -156,7 +156,7 @@ function decodeBinary(header: HeaderReader, body: Buffer): Command {
   return new Command(code, opaque, flag, true, fields, body, language, version);
 }
 
-/** The frame up to its body. A string stands for its bytes in Latin-1. */
+/** Encodes a frame up to its body. A string result stands for its bytes in Latin-1. */
 export function encodeHead(content: Content, opaque: number, flag: number, isBinary: boolean): Buffer | string {
   const bodyBytes = (content.body?.length ?? 0) + (content.more?.reduce((sum, { length }) => sum + length, 0) ?? 0);
   if (!isBinary) {

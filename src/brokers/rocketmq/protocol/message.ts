@@ -154,7 +154,7 @@ export function decodeBatchBody(
   return messages;
 }
 
-/** @param messages with properties of up to `MAX_PROPERTIES_BYTES` */
+/** @param messages messages whose properties take at most `MAX_PROPERTIES_BYTES` */
 export function encodeDelivered(
   { topic, queueId, number, storeHost }: Origin,
   messages: readonly StoredMessage[],
@@ -200,7 +200,7 @@ const BEFORE_BODY_BYTES = 72;
 const BODY_CRC_AT = 8;
 const bodyCrcs = new WeakMap<Buffer, number>();
 
-/** As `encodeDelivered`, but a single large body is not copied, so that it exists once however many consumers get it. */
+/** Like `encodeDelivered`, but a single large body is not copied, so that it exists once however many consumers get it. */
 export function encodePulled(origin: Origin, messages: readonly StoredMessage[]): { body: Buffer; more?: Buffer[] } {
   const { message } = messages[0]!;
   const { body } = message;

@@ -31,7 +31,7 @@ export class Broker {
   readonly address: Address;
   readonly topics: Topics;
   readonly groups: Groups;
-  /** The progress of gRPC consumers, set by their service. It takes a commit while they run. */
+  /** The committed offsets of gRPC consumers, set by their service. This store accepts a commit while they run. */
   grpcGroups!: GroupStore;
   readonly held: HeldMessages;
   readonly checkBacks: CheckBacks;
@@ -66,7 +66,7 @@ export class Broker {
     this.#removeActivity = node.addActivity({ members: () => this.#members() });
   }
 
-  /** Waits for a majority of the nodes. */
+  /** Opens the broker, which waits for a majority of the nodes. */
   static async open(node: Node, settings: ResolvedRocketmqSettings, address: Address): Promise<Broker> {
     const onError = ({ message }: Error): void =>
       node.options.onEvent({ level: 'warn', event: 'queue-work-failed', details: { message } });
@@ -78,7 +78,7 @@ export class Broker {
     return new Broker(node, settings, { address, groups, held, consumers });
   }
 
-  /** Creates a topic unless it exists. Each takes every node's time, so a client creates one at a time. */
+  /** Creates a topic unless it exists. Each creation takes time on every node, so a client creates one at a time. */
   async ensureTopic(client: Client, name: string, queues: number): Promise<TopicView> {
     return this.topics.known(name) ?? client.creations.run(() => this.topics.ensure(name, queues));
   }

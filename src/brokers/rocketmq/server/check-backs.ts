@@ -12,18 +12,18 @@ const PREFETCH = 64;
 export interface CheckedProducer {
   readonly transport: Pick<BrokerConnection, 'closed' | 'writable' | 'whenWritable'>;
   readonly producerGroups: Set<string>;
-  /** Asks it about a half message. @returns false if the ACLs no longer allow that */
+  /** Asks the producer about a half message. @returns false if the ACLs no longer allow that */
   check(group: string, half: HeldMessage, delivery: Delivery): boolean;
 }
 
 interface ProducerGroup {
-  /** Least recently asked first. */
+  /** The group's producers, least recently asked first. */
   readonly clients: Set<CheckedProducer>;
   consumer: Promise<QueueConsumer | undefined> | undefined;
 }
 
 export class CheckBacks {
-  /** Checks sent. */
+  /** The number of transaction checks sent. */
   count = 0;
   readonly close: () => void;
   readonly #held: HeldMessages;
@@ -37,7 +37,7 @@ export class CheckBacks {
     });
   }
 
-  /** Heartbeats repeat this, which also replaces a consumer that was lost. */
+  /** Registers a producer. Heartbeats repeat the registration, which also replaces a lost consumer of half messages. */
   register(client: CheckedProducer, name: string): void {
     if (client.transport.closed) return;
     const group = this.#groups.get(name) ?? { clients: new Set(), consumer: undefined };

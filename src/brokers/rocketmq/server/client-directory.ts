@@ -7,7 +7,10 @@ import type { Subscription } from './filters.js';
 
 /** How long to wait for an answer: less than mqadmin's timeout of 5 s. */
 const ANSWER_MS = 4000;
-/** mqadmin sends one reset to every node, and a Java consumer pauses for 10 s each time that it is told. */
+/**
+ * A repeated offset reset is suppressed for this long: mqadmin sends one to every node, and a Java consumer pauses for 10 s each time
+ * that it is told.
+ */
 const REPEAT_MS = 5000;
 
 /** A client connection, described with RocketMQ's field names. */
@@ -131,7 +134,7 @@ function connectionOf({ transport, release }: Client, clientId = transport.name)
   return { clientId, clientAddr: `${transport.remote.host}:${transport.remote.port}`, ...release };
 }
 
-/** Keeps the first of each. */
+/** Keeps the first item with each key. */
 function distinct<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
   return [...new Map(items.toReversed().map((item) => [keyOf(item), item])).values()].reverse();
 }

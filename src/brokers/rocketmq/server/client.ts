@@ -27,7 +27,7 @@ export const MAX_GROUPS = 1024;
 const CONCURRENT_READS = 16;
 
 export class Client {
-  /** Unique in its listener. */
+  /** The connection's id, unique in its listener. */
   readonly id: number;
   readonly transport: BrokerConnection;
   readonly bornHost: Buffer;
@@ -43,13 +43,13 @@ export class Client {
   release: Release = { language: 'OTHER', version: 0 };
   /** Callbacks that await the client's responses, by opaque. */
   readonly #askers = new Map<number, (response: Content) => void>();
-  /** The groups whose change the client has not been told yet. */
+  /** The groups whose membership change the client has not been told of yet. */
   readonly #changed = new Set<string>();
   #requests = 0;
-  /** Most requests name the same topic as the one before. */
+  /** The last topic name that was checked, cached because most requests name the same topic as the one before. */
   #lastTopic: { readonly topic: string; readonly group: string | undefined; readonly resource: Resource } | undefined;
 
-  /** @param port the listener's main one, for message ids: clients derive the VIP port from it */
+  /** @param port the listener's main port, which goes into message ids; clients derive the VIP port from it */
   constructor(transport: BrokerConnection, id: number, port = transport.local.port) {
     this.id = id;
     this.transport = transport;
@@ -121,9 +121,8 @@ export class Client {
   }
 
   /**
-   * Checks a topic's name and the client's right. A client that may consume as a group may also use its retry and dead-letter
-   * topics.
-   * @param operation undefined: any
+   * Checks a topic's name and the client's right. A client that may consume as a group may also use its retry and dead-letter topics.
+   * @param operation undefined if any right will do
    * @throws RemotingError
    */
   topic(operation: Operation | undefined, given: unknown): string {
@@ -138,7 +137,7 @@ export class Client {
     throw denied(access, operation ?? 'any', resource);
   }
 
-  /** Whether listings show it this topic. */
+  /** Whether listings show this topic to the client. */
   mayKnow(topic: string): boolean {
     const group = groupOf(topic);
     if (group !== undefined && this.mayConsumeAs(group)) return true;
@@ -154,7 +153,7 @@ export class Client {
     return this.#require('consume', { type: 'group', name: checkName('group', given) });
   }
 
-  /** As `group`, for a transactional producer group. @throws RemotingError */
+  /** Like `group`, for a transactional producer group. @throws RemotingError */
   producerGroup(given: unknown): string {
     return this.#require('produce', { type: 'transactionalId', name: checkName('group', given) });
   }

@@ -86,13 +86,13 @@ const STATUSES: Partial<Record<ErrorCode, number>> = {
   OUTCOME_UNKNOWN: Status.SystemError,
 };
 
-/** What every unanswered frame is charged covers a header up to this size. */
+/** A header up to this size is covered by the fixed charge for every unanswered frame. */
 const SMALL_HEADER_BYTES = 1024;
 
 export class RocketmqConnection implements FrameHandler {
   readonly frameBytes = frameBytes;
   readonly #client: Client;
-  /** Set before the first frame. */
+  /** The broker, which is set before the first frame is handled. */
   #broker!: Broker;
 
   constructor(broker: Promise<Broker>, transport: BrokerConnection, id: number, port?: number) {
@@ -132,7 +132,7 @@ export class RocketmqConnection implements FrameHandler {
     this.#broker?.replies.forget(client);
     this.#broker?.directory.local.delete(client);
     for (const group of client.producerGroups) this.#broker.checkBacks.unregister(client, group);
-    // If this fails, the node's session has ended, and with it all its members.
+    // If leaving fails, the node's state machine session has ended, and with it all its group members.
     for (const group of client.memberships.keys()) leave(this.#broker, client, group).catch(() => {});
   }
 
@@ -176,7 +176,7 @@ export class RocketmqConnection implements FrameHandler {
   }
 }
 
-/** The connection closes after the answer. @throws VarveError OVERLOADED */
+/** Counts the connection against its quota. A refused one is closed after the response. @throws VarveError OVERLOADED */
 function admit(transport: BrokerConnection): void {
   try {
     transport.quota.admit();

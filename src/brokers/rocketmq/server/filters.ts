@@ -18,7 +18,7 @@ const MAX_EXPRESSION_LENGTH = 32_768;
 /** The total length of cached expressions, each counted with at least `MIN_CACHED_LENGTH`. */
 const MAX_CACHED_LENGTH = 256 * 1024;
 const MIN_CACHED_LENGTH = 1024;
-/** Every pull names its filter. Oldest first. */
+/** A cache of parsed filters, oldest first, since every pull names its filter. */
 const selectors = new Map<string, Filter>();
 let cachedLength = 0;
 /** The selector gives up after this many steps. */

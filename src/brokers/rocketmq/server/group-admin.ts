@@ -124,7 +124,7 @@ export const resetOffsets: Handler = async (broker, client, request) => {
   return { body };
 };
 
-/** @param timestamp -1: the end */
+/** @param timestamp the time to reset to; -1 for the end of the queue */
 async function resetTarget(queue: MessageQueue, request: Command, timestamp: number): Promise<number> {
   const end = await queue.bound('end');
   const offset = request.int('queueId', -1) < 0 ? -1 : request.long('offset', -1);

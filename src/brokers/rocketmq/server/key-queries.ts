@@ -14,24 +14,24 @@ import { Gate } from './gate.js';
 import { routedBrokers } from './name-server.js';
 import { MAX_CHARGED_BYTES } from './reading.js';
 
-/** 64 MiB of filters, for 16 million messages with one key each. */
+/** The limit on index blocks: 64 MiB of Bloom filters, for 16 million messages with one key each. */
 const MAX_BLOCKS = 32_768;
 const IDLE_MS = 10_000;
-/** After a page, the background rests this many times as long as it took. */
+/** After indexing a page, the background indexer pauses `factor` times as long as that took. */
 const REST = { factor: 200, minMs: 50 };
-/** Clients wait for 9 s or longer. */
+/** The time limit of a query. Clients wait for 9 s or longer. */
 const QUERY_MS = 8000;
-/** RocketMQ's limit. */
+/** RocketMQ's limit on the results of a query. */
 const MAX_RESULTS = 64;
-/** A response has at least one message, even if it exceeds this. */
+/** The size limit of a response, which has at least one message even if that exceeds it. */
 const MAX_RESULT_BYTES = 8 * 2 ** 20;
 
 export class KeyIndexes {
   readonly #node: Node;
   readonly #topics: Topics;
-  /** Least recently extended first. */
+  /** The index of each queue, least recently extended first. */
   readonly #indexes = new Map<MessageQueue, KeyIndex>();
-  /** One page is decoded at a time, however many ask. */
+  /** One page is decoded at a time, however many queries are running. */
   readonly #gate = new Gate(1);
   #blocks = 0;
   #timer: Timer | undefined;
@@ -49,8 +49,8 @@ export class KeyIndexes {
   }
 
   /**
-   * Reports the newest `count` matches, or more. Each keeps its page in memory, so `onFound` should copy it.
-   * @returns false if it had to stop first
+   * Reports the newest `count` matches, or more. Each match keeps its page in memory, so `onFound` should copy it.
+   * @returns false if the search had to stop early
    */
   async search(
     queue: MessageQueue,
@@ -106,7 +106,7 @@ export class KeyIndexes {
     this.#timer.unref();
   }
 
-  /** Indexes one page. @returns the time to rest */
+  /** Indexes one page. @returns how long to pause before the next */
   async #work(): Promise<number> {
     const { environment, cluster } = this.#node;
     const began = environment.monotonic();
@@ -127,7 +127,7 @@ export class KeyIndexes {
           return index.extend();
         });
       } catch {
-        // A query meets the same error, and reports it.
+        // The error is ignored here, since a query meets the same one and reports it.
         return IDLE_MS;
       }
       return Math.min(IDLE_MS, Math.max(REST.minMs, REST.factor * (environment.monotonic() - began)));
@@ -149,11 +149,11 @@ export const queryByKey: Handler = async (broker, client, request, budget) => {
   const routed = routedBrokers(broker, client).map(({ nodeId }) => nodeId);
   const deadline = environment.monotonic() + QUERY_MS;
   const mayGoOn = (): boolean => environment.monotonic() < deadline && !client.transport.closed;
-  /** Newest first. */
+  /** The matches, newest first. */
   const results: { readonly storedAt: number; readonly bytes: Buffer }[] = [];
   let isComplete = true;
   for (const [queueId, { leader }] of topic.partitions.entries()) {
-    // The lowest node stands in for a leader that is missing from the route.
+    // The node with the lowest id answers for a leader that is missing from the route.
     if ((routed.includes(leader) ? leader : Math.min(...routed)) !== cluster.view.nodeId) continue;
     const queue = broker.topics.queue(topic, queueId);
     const origin = { topic: name, queueId, number: await broker.groups.numberOf(queue), storeHost: client.storeHost };

@@ -64,7 +64,7 @@ export const heartbeat: Handler = async (broker, client, request, budget) => {
     // A rebalance makes the client look for the new topic.
     client.rebalance(group);
   });
-  // The request stays charged until all have ended.
+  // Wait for all joins, so that the request's memory stays charged until they have ended.
   await Promise.allSettled(joins);
   await Promise.all(joins);
   return {};
@@ -172,7 +172,7 @@ export const unlock: Handler = async (broker, client, request, budget) => {
   return {};
 };
 
-/** Queues that do not exist are left out. */
+/** Parses a lock request, leaving out queues that do not exist. */
 async function lockRequest(
   { topics }: Broker,
   client: Client,

@@ -27,7 +27,7 @@ export const REPLY_TOPIC = `${CLUSTER_NAME}_REPLY_TOPIC`;
 export const TRACE_TOPIC = 'RMQ_SYS_TRACE_TOPIC';
 /** The topic property for the attribute `message.type`. */
 export const MESSAGE_TYPE = 'rocketmq.message.type';
-/** Removals, RocketMQ's defaults, and types of messages, of which every topic takes all. */
+/** The topic attributes that are accepted: removals, RocketMQ's defaults, and message types, since every topic takes all types. */
 const HONOURED_ATTRIBUTE =
   /^(?:|-.*|\+message\.type=(?:UNSPECIFIED|NORMAL|FIFO|DELAY|PRIORITY|TRANSACTION|MIXED)|\+cleanup\.policy=DELETE|\+queue\.type=SimpleCQ)$/;
 export const Permission = { Write: 2, ReadWrite: 6, Inherit: 1 };
@@ -40,8 +40,8 @@ export interface RoutedBroker {
 }
 
 /**
- * This node, and then the others that are up, at the addresses of the client's listener. Before feature level 5, a consumer can be a
- * member through only one.
+ * The brokers of a route: this node, and then the other live nodes, at the addresses of the client's listener. Before feature level 5, a
+ * consumer can be a member through only one.
  */
 export function routedBrokers({ node, address: first, settings }: Broker, { transport }: Client): RoutedBroker[] {
   const { nodes, nodeId } = node.cluster.view;
@@ -61,7 +61,7 @@ export function routedBrokers({ node, address: first, settings }: Broker, { tran
   return [{ name: BROKER_NAME, nodeId, address }, ...standbys];
 }
 
-/** Not JSON: the Go client cuts the addresses apart by hand, and expects the broker id without quotes. */
+/** The broker data is not valid JSON: the Go client parses the addresses by hand, and expects the broker id without quotes. */
 function brokerData({ name, address: { host, port } }: RoutedBroker): string {
   return `{"brokerAddrs":{0:${JSON.stringify(`${host}:${port}`)}},"brokerName":"${name}","cluster":"${CLUSTER_NAME}"}`;
 }

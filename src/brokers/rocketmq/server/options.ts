@@ -2,7 +2,7 @@
 import { VarveError } from '../../../main.js';
 import type { ListenerOptions } from '../../shared/listener.js';
 
-/** Settings of RocketMQ's protocol. Give every node the same. */
+/** Settings of RocketMQ's protocol, which should be the same on every node. */
 export interface RocketmqSettings {
   /** Create an unknown topic when a producer sends to it. Default false; true in `startRocketmq`. */
   readonly autoCreateTopics?: boolean;
@@ -14,7 +14,7 @@ export interface RocketmqSettings {
   readonly delayLevels?: readonly string[];
   /** An undecided half message is first checked after this long. Default 6,000. */
   readonly transactionTimeoutMs?: number;
-  /** The time between checks. Default 30,000. */
+  /** The time between checks of an undecided half message. Default 30,000. */
   readonly transactionCheckIntervalMs?: number;
   /** A half message is rolled back after this many checks without a decision. Default 15. */
   readonly transactionCheckMax?: number;

@@ -55,7 +55,7 @@ const SHORT_NAMES: typeof LONG_NAMES = {
 const DEFAULT_MAX_RETRIES = 16;
 const FIRST_RETRY_LEVEL = 3;
 export const MAX_DELAY_MS = 3650 * 86_400_000;
-/** Left free in a message's properties and its batch for those that retries and checks add. */
+/** Bytes left free in a message's properties and its batch, for the properties that retries and transaction checks add. */
 export const RESERVED_BYTES = 512;
 const RELATIVE_DELAYS = ['DELAY', 'TIMER_DELAY_SEC', 'TIMER_DELAY_MS'];
 /** The properties that ask the broker for a feature that it lacks. */
@@ -251,7 +251,7 @@ export const endTransaction: Handler = async ({ held }, client, request) => {
   return {};
 };
 
-/** Stores a message in a group's retry topic. @param delayMs undefined: in its dead-letter topic */
+/** Stores a message in a group's retry topic. @param delayMs undefined stores it in the group's dead-letter topic instead */
 export async function retry(
   broker: Broker,
   client: Client,
@@ -261,7 +261,7 @@ export async function retry(
   budget: RequestBudget,
 ): Promise<Content> {
   const name = (delayMs === undefined ? DLQ_PREFIX : RETRY_PREFIX) + group;
-  // A long poll may have outlasted the right, and one on the retry topic alone does not cover dead letters.
+  // The client may have lost its right during a long poll, and a right on the retry topic alone does not cover dead letters.
   if (!client.mayConsumeAs(group)) client.topic('produce', name);
   const topic = await broker.ensureTopic(client, name, 1);
   const queue = broker.topics.queue(topic, 0);
@@ -335,13 +335,19 @@ function isZlib({ sysFlag }: Message): boolean {
   return (sysFlag & SysFlag.Compressed) !== 0 && (codec === 0 || codec === SysFlag.Zlib);
 }
 
-/** For a send that waits before it is inflated: the connection would read on, and all would inflate at once. */
+/**
+ * Charges the inflated size in advance, for a send that waits before it is inflated. Otherwise the connection would keep reading, and all
+ * sends would inflate at once.
+ */
 function chargeUntilInflated(message: Message, budget: RequestBudget): void {
   if (isZlib(message))
     budget.charge(Math.min(INFLATED.bytes, INFLATED.ratio * message.body.length), 'the inflated body');
 }
 
-/** Clients of other protocols should see the payload. A body that would not fit stays as it is, as do other codecs than zlib. */
+/**
+ * Inflates a body, so that clients of other protocols see the payload. A body that would not fit, or uses another codec than zlib, stays
+ * as it is.
+ */
 function inflated(message: Message, topic: TopicView, budget: RequestBudget): Message {
   if (!isZlib(message)) return message;
   const maxOutputLength = Math.max(1, topic.settings.maxBatchBytes - overheadBytes(message) - RESERVED_BYTES);
@@ -376,7 +382,7 @@ export function checkProperties(properties: Properties, reservedBytes: number): 
 
 const mostBytes = (text: string): number => 3 * text.length;
 
-/** @returns an upper bound on their size as records */
+/** @returns an upper bound on the messages' size as records */
 export function checkSize({ name, settings }: TopicView, messages: readonly Message[], reservedBytes: number): number {
   const bound = storedBytes(messages, mostBytes);
   const bytes = bound + reservedBytes <= settings.maxBatchBytes ? bound : storedBytes(messages);
@@ -386,7 +392,7 @@ export function checkSize({ name, settings }: TopicView, messages: readonly Mess
   );
 }
 
-/** The delay that the properties ask for. Relative ones are removed, so that a consumer can forward the message as it is. */
+/** The delay that the properties ask for. Relative delay properties are removed, so that a consumer can forward the message as it is. */
 export function takeDelay(properties: Properties, { node, settings }: Broker): number {
   if (!properties.has('TIMER_DELIVER_MS') && !RELATIVE_DELAYS.some((name) => properties.has(name))) return 0;
   const number = (name: string): number | undefined => {
@@ -400,7 +406,8 @@ export function takeDelay(properties: Properties, { node, settings }: Broker): n
   for (const name of RELATIVE_DELAYS) properties.delete(name);
   if (level > 0) return delayOf(level, settings.delayLevelsMs);
   const { now, testClock, isTimeAgreed } = node.environment;
-  // The date becomes a delay, which would keep this clock's error. Clocks are compared from feature level 5 on.
+  // A delivery date is converted to a delay, which would inherit this node's clock error. Nodes compare their clocks from feature level 5
+  // on.
   if (at !== undefined && (seconds ?? ms) === undefined && isTimeAgreed?.() === false && isUpgraded(node))
     throw new RemotingError(Status.ServiceNotAvailable, 'this node has not yet compared its clock with a majority');
   // A client's clock does not follow a test's `advanceTime`.

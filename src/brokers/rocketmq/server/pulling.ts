@@ -26,14 +26,14 @@ const PullFlag = { Commit: 1, Suspend: 2, Subscription: 4, ClassFilter: 8 };
 const MAX_WAIT_MS = 60_000;
 /** How long a pull that does not wait for messages waits for its quota. */
 const MIN_THROTTLED_MS = 1000;
-/** A response has at least one message, even if it exceeds this. */
+/** The size limit of a response, which has at least one message even if that exceeds it. */
 const MAX_PULL_BYTES = 256 * 1024;
-/** About what a delivered message has besides its body and its properties. */
+/** The approximate size of a delivered message without its body and properties. */
 const DELIVERED_BYTES = 100;
 /** The cost of a search by time, which may decode a batch. */
 const SEARCH_STEPS = 1000;
 
-/** The queue that a request names. @param operation undefined: any right will do */
+/** The queue that a request names. @param operation undefined if any right will do */
 export async function queueIn(
   { topics }: Broker,
   client: Client,
@@ -121,7 +121,7 @@ function addRegion({ properties }: Message): void {
     properties.set('MSG_REGION', 'DefaultRegion');
 }
 
-/** The chosen messages at the start of a page, and how many records it took to find them. */
+/** The messages at the start of a page that match the filter, and how many records it took to find them. */
 async function select(
   queue: MessageQueue,
   { records, bytes: pageBytes }: Page,

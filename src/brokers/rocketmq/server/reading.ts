@@ -1,10 +1,10 @@
-/** Reads a page of a queue for a request, within its budget. Call these through `Client.reads`. */
+/** Reads a page of a queue for a request, within the request's budget. Call these functions through `Client.reads`. */
 import { decodePage, type PartitionRead, VarveError } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
 import type { MessageQueue, Page } from '../storage/message-queue.js';
 
 const PAGE_BYTES = 4 * 2 ** 20;
-/** A larger record is still served, since its queue would be stuck otherwise. */
+/** The most memory charged for a page. A larger record is still served, since its queue would be stuck otherwise. */
 export const MAX_CHARGED_BYTES = 32 * 2 ** 20;
 const SCANNED_BYTES_PER_STEP = 256;
 const WHAT = 'the messages that were read';
@@ -14,7 +14,7 @@ export function isOffset(value: number): boolean {
 }
 
 /**
- * Charges the page and as much again, for a response or a copy.
+ * Reads a page, and charges twice its size to cover a response or a copy.
  * @param arrived what a long poll has read at this offset
  * @returns undefined if the offset is out of range
  */

@@ -11,7 +11,10 @@ import { CLUSTER_NAME } from './name-server.js';
 export const REPLY_TO = 'REPLY_TO_CLIENT';
 /** Requests awaiting a reply, per connection. Beyond this, the oldest is forgotten. */
 const MAX_AWAITED = 65_536;
-/** The Go client gives its TTL in seconds and Java's in milliseconds, so that cannot end the wait. */
+/**
+ * The minimum time for which a request awaits its reply. Its TTL cannot end the wait, since the Go client gives it in seconds and Java's
+ * in milliseconds.
+ */
 const MIN_WAIT_MS = 300_000;
 const ENTRY_BYTES = 200;
 
@@ -22,7 +25,7 @@ interface Reply {
 }
 
 export class Replies {
-  /** Replies that were pushed to this node's clients. */
+  /** The number of replies that were pushed to this node's clients. */
   count = 0;
   readonly close: () => void;
   readonly #node: Node;
@@ -53,13 +56,13 @@ export class Replies {
     this.#requesters.set(key, client);
   }
 
-  /** Call it when a connection has closed. */
+  /** Forgets a client's pending requests. Call it when the connection has closed. */
   forget(client: Client): void {
     for (const key of this.#awaited.get(client)?.keys() ?? []) this.#requesters.delete(key);
     this.#awaited.delete(client);
   }
 
-  /** @param fields of the push, without the properties @throws RemotingError */
+  /** @param fields the header fields of the push, without the properties @throws RemotingError */
   async deliver(properties: Properties, fields: Record<string, string>, body: Buffer): Promise<void> {
     const { environment, cluster } = this.#node;
     properties.set('PUSH_REPLY_TIME', String(environment.now()));

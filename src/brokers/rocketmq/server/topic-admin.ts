@@ -16,7 +16,10 @@ const THREAD_POOL_FIGURES = ['send', 'pull']
 
 export type QueueEntry<T> = readonly [topic: string, queueId: number, value: T];
 
-/** Not JSON: RocketMQ writes a map with objects as its keys. The Go client cuts it apart by hand, and allows no spaces. */
+/**
+ * The offset table is not valid JSON: RocketMQ writes a map with objects as its keys. The Go client parses it by hand, and allows no
+ * spaces.
+ */
 export function offsetTable(entries: readonly QueueEntry<unknown>[]): Required<Pick<Content, 'body'>> {
   const members = entries.map(
     ([topic, queueId, value]) =>
@@ -86,7 +89,7 @@ export const brokerStatus: Handler = ({ node, counts }) => {
     nodeId: node.cluster.view.nodeId,
     msgPutTotalTodayNow: counts.sent + counts.delayed + counts.half,
     msgGetTotalTodayNow: counts.pulled,
-    // mqadmin prints "null" for each of these that is missing. There are no thread pools.
+    // Varve has no thread pools, but mqadmin prints "null" for each of their figures that is missing.
     ...Object.fromEntries(THREAD_POOL_FIGURES.map((name) => [name, 0])),
   };
   return jsonBody({ table: Object.fromEntries(Object.entries(table).map(([name, value]) => [name, String(value)])) });

@@ -6,7 +6,7 @@ import type { RunningListener } from '../../shared/start-listener.js';
 
 const VIP_DISTANCE = 2;
 
-/** Adds the port to a listener, which is closed if that fails. @throws VarveError INVALID_CONFIG */
+/** Adds the VIP port to a listener, which is closed if that fails. @throws VarveError INVALID_CONFIG */
 export async function withVipPort(
   node: Node,
   listener: RunningListener,

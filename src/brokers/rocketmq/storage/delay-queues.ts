@@ -12,14 +12,14 @@ export const ROUTER = 'rocketmq';
 const PREFIX = '@rocketmq:delayed:';
 const SWEEP_MS = { afterChange: 1000, regular: 60_000 };
 
-/** Finds or declares the queue of a topic. @param name as clients call the topic */
+/** Finds or declares the delay queue of a topic. @param name the topic's name as clients know it */
 export function delayQueue(
   node: Node,
   engine: QueueEngine,
   name: string,
   { topic, topicId }: StoredTopic,
 ): Queue | Promise<Queue> {
-  // Older nodes do not look at the owner, so a queue has none while they run.
+  // Older nodes ignore a delay queue's owning topic, so none is recorded while they run.
   const metadata = isUpgraded(node) ? { topic, topicId } : undefined;
   const fits = (queue: Queue): boolean => metadata === undefined || ownerOf(queue)?.topicId === topicId;
   const [plain, qualified] = [PREFIX + name, `${PREFIX}${name}@${topicId}`];
@@ -52,7 +52,7 @@ export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
   const sweepSoon = (): void => {
     soon ??= environment.after(SWEEP_MS.afterChange, () => {
       soon = undefined;
-      // The next sweep tries again.
+      // Errors are ignored, since the next sweep tries again.
       sweep().catch(() => {});
     });
     soon.unref();
@@ -68,7 +68,10 @@ export function sweepDelayQueues(node: Node, engine: QueueEngine): () => void {
   };
 }
 
-/** Undefined for a queue that was declared before feature level 5. It gets no more messages afterwards. */
+/**
+ * The topic that owns a delay queue. Undefined for a queue declared before feature level 5, which gets no more messages from that level
+ * on.
+ */
 function ownerOf({ settings }: Queue): StoredTopic | undefined {
   return settings.metadata as StoredTopic | undefined;
 }

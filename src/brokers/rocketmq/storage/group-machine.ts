@@ -5,7 +5,7 @@
 import { type Entry, invariant, type SessionInfo, type StateMachine } from '../../../main.js';
 import { QUEUE_NUMBERS } from '../protocol/message.js';
 
-/** As in RocketMQ. A client renews its locks every 20 s, and stops using one after 30 s without a renewal. */
+/** How long a queue lock lasts, as in RocketMQ. A client renews its locks every 20 s, and stops using one after 30 s without a renewal. */
 export const LOCK_MS = 60_000;
 /**
  * A client times its lock by its own clock, so a jump of the cluster's time must not end it. While locks are held, a timer ticks this
@@ -13,7 +13,7 @@ export const LOCK_MS = 60_000;
  */
 const TICK_MS = 10_000;
 
-/** Estimates of memory. */
+/** Estimated memory of a group, a member and a queue. */
 const BYTES = { group: 900, member: 400, queue: 350 };
 
 /** A partition, by the name and id of its Varve topic. */
@@ -29,7 +29,10 @@ export interface GroupSettings {
 }
 
 export type GroupCommand =
-  /** Both answer with the nodes whose members must rebalance. A `leave` with a connection spares a client that has reconnected. */
+  /**
+   * `join` and `leave` answer with the nodes whose members must rebalance. A `leave` that names a connection does not affect a client
+   * that has reconnected.
+   */
   | {
       readonly type: 'join';
       readonly group: string;
@@ -45,7 +48,7 @@ export type GroupCommand =
       readonly group: string;
       readonly client: string;
       readonly queues: readonly QueueRef[];
-      /** Starts the ticks. It needs feature level 5. */
+      /** Starts the timer that extends locks after a jump of the cluster's time. It needs feature level 5. */
       readonly ticks?: boolean;
     }
   /** `reset` and `delete` answer false, and do nothing, while the group has members. */
@@ -79,7 +82,7 @@ interface Lock {
 }
 
 interface Group {
-  /** By client id. Each has at least one link, and at most one to a node. */
+  /** The members' connections, by client id. Each member has at least one, and at most one to each node. */
   readonly members: Map<string, readonly Link[]>;
   readonly offsets: Map<string, Committed>;
   readonly locks: Map<string, Lock>;
@@ -102,7 +105,7 @@ interface Snapshot {
 }
 
 type StoredGroup = Snapshot['groups'][number];
-/** A snapshot without its groups comes first. */
+/** A part of a snapshot. The first part is the snapshot without its groups. */
 type Part = Snapshot | StoredGroup;
 
 export class GroupMachine implements StateMachine<GroupCommand, unknown, Snapshot> {

@@ -24,12 +24,12 @@ import type { MessageQueue } from './message-queue.js';
 
 export const GROUP_MACHINE = 'rocketmq-groups';
 const GROUP_TOPIC = '__rocketmq_groups';
-/** Every pull carries an offset. They are written this often, or before any other call. */
+/** Every pull carries an offset to commit. Those offsets are written this often, or before any other call. */
 const COMMIT_MS = 200;
 const PRUNE_MS = 60_000;
-/** All group names must fit one answer of the machine. */
+/** The limit on groups, since all their names must fit one answer of the state machine. */
 const MAX_GROUPS = 50_000;
-/** RocketMQ's defaults. */
+/** RocketMQ's default settings of a subscription group. */
 export const DEFAULT_SETTINGS: GroupSettings = { isOrdered: false, maxRetries: 16 };
 const ignore = (): void => {};
 
@@ -73,7 +73,7 @@ export class Groups implements GroupStore {
     return this.#session.close();
   }
 
-  /** Call it before a command that may create the group. Only a node with a replica can tell. @throws RemotingError */
+  /** Checks the limit on groups; call it before a command that may create one. Only a node with a replica can tell. @throws RemotingError */
   admit(group: string): string {
     const machine = this.#handle.local?.machine;
     if (machine === undefined || machine.has(group)) return group;
@@ -88,7 +88,7 @@ export class Groups implements GroupStore {
     const nodes = await this.#submit<number[]>(
       command.type === 'join' && isUpgraded(this.#node) ? { ...command, keepsOthers: true } : command,
     );
-    // A client that misses this rebalances by itself within 20 s.
+    // A client that misses this notification rebalances by itself within 20 s.
     for (const node of nodes) this.#changes.request(node, command.group).catch(ignore);
   }
 
@@ -106,7 +106,7 @@ export class Groups implements GroupStore {
     return new Map(isUpgraded(this.#node) ? await this.#ask<[string, GroupSettings][]>({ type: 'configured' }) : []);
   }
 
-  /** @param settings null: remove them @throws RemotingError */
+  /** @param settings null removes the group's settings @throws RemotingError */
   async configure(group: string, settings: GroupSettings | null): Promise<void> {
     if (isUpgraded(this.#node)) await this.#submit({ type: 'configure', group, settings });
     else if (settings !== null) throw notUpgraded();
@@ -154,7 +154,7 @@ export class Groups implements GroupStore {
     return queue.number;
   }
 
-  /** Undefined if no queue has this number, or its topic is gone. */
+  /** The queue with this number; undefined if there is none, or its topic is gone. */
   async queueOf(number: number): Promise<{ readonly topic: TopicView; readonly queueId: number } | undefined> {
     const queue = await this.#ask<QueueRef | undefined>({ type: 'queue', number });
     if (queue === undefined) return undefined;
@@ -252,7 +252,7 @@ export class Groups implements GroupStore {
   }
 }
 
-/** Every node supports feature level 5. */
+/** Whether every node supports feature level 5. */
 export function isUpgraded({ cluster }: Node): boolean {
   return cluster.view.featureLevel >= BROKER_SAFETY_LEVEL;
 }

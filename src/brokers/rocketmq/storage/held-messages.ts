@@ -20,7 +20,7 @@ import { encodeEnvelope, openEnvelope, toRecord } from './records.js';
 
 export const HALF_PREFIX = '@rocketmq:half:';
 
-/** A message and where it is to go. */
+/** A delayed or half message, and its destination. */
 export interface HeldMessage {
   readonly message: Message;
   /** The topic's name as clients know it. */
@@ -48,13 +48,13 @@ export class HeldMessages {
     engine.route(ROUTER, (letter) => this.#route(letter));
   }
 
-  /** Why no message can be stored. The memory alarm stops only those that wait here. */
+  /** Why no message can be stored. The memory alarm, by contrast, stops only delayed and half messages. */
   get diskAlarm(): string | undefined {
     const { blocked } = this.engine;
     return blocked === this.#node.memory.alarm ? undefined : blocked;
   }
 
-  /** @throws VarveError OVERLOADED during the memory alarm. A retry is part of consuming, so it is taken until the limit. */
+  /** @throws VarveError OVERLOADED during the memory alarm. A retry is part of consuming, so it is accepted up to the memory limit. */
   async delay(held: HeldMessage, delayMs: number): Promise<void> {
     if (!held.topic.startsWith(RETRY_PREFIX) || this.#node.memory.isFull) this.#checkMemory();
     const queue = delayQueue(this.#node, this.engine, held.topic, held.partition);
@@ -84,7 +84,10 @@ export class HeldMessages {
     if (alarm !== undefined) throw new VarveError('OVERLOADED', alarm);
   }
 
-  /** The engine then moves the message to `<queue>/refused`. @throws Error if its sender has lost the right */
+  /**
+   * Checks that a held message's sender still has the right. If not, the engine moves the message to `<queue>/refused`.
+   * @throws Error if the sender has lost the right
+   */
   async #checkRight({ principal, topic, partition }: HeldMessage): Promise<void> {
     if (principal === undefined) return;
     await this.#node.access.whenCurrent();

@@ -7,13 +7,13 @@ import { decodePage, type Record } from '../../../main.js';
 import type { Properties, StoredMessage } from '../protocol/message.js';
 import type { MessageQueue } from './message-queue.js';
 
-/** With 16 bits and 8 probes for each key, a full filter is wrong once in 1,700 times. */
+/** The size of a Bloom filter. With 16 bits and 8 probes for each key, a full filter has one false positive in 1,700. */
 const FILTER_BITS = 16_384;
 const PROBES = 8;
 const BLOCK = { keys: FILTER_BITS / 16, bytes: 2 ** 20 };
 const PAGE_BYTES = 2 ** 20;
 
-/** The offsets from `start` to before `end`. */
+/** An index block, which covers the offsets in [start, end). */
 export interface Block {
   readonly start: number;
   end: number;
@@ -21,7 +21,7 @@ export interface Block {
   maxTime: number;
   keys: number;
   bytes: number;
-  /** Undefined: it was given up to save memory, and the block may hold any key. */
+  /** The block's Bloom filter; undefined if it was dropped to save memory, so that the block may hold any key. */
   readonly filter: Uint8Array | undefined;
 }
 
@@ -33,7 +33,7 @@ export interface KeyQuery {
 
 export class KeyIndex {
   readonly queue: MessageQueue;
-  /** Oldest first. */
+  /** The index's blocks, oldest first. */
   #blocks: Block[] = [];
   #end = 0;
 
@@ -130,7 +130,7 @@ function keysOf(properties: Properties): string[] {
   return [properties.get('UNIQ_KEY')!, ...(properties.get('KEYS')?.split(' ') ?? [])];
 }
 
-/** FNV-1a, mixed again for each probe. */
+/** The Bloom filter bits of a key: its FNV-1a hash, mixed again for each probe. */
 function bitsOf(key: string): number[] {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);

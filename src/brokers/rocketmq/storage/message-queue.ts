@@ -39,7 +39,7 @@ export interface Page {
 
 /** A pull takes 32 messages of a batch that may hold thousands. The rest is kept for a moment, so that it is decoded once. */
 export class ReadAhead {
-  /** Oldest first. */
+  /** The pages that were read ahead, oldest first. */
   readonly #pages = new Map<string, { readonly page: Page; readonly bytes: number; readonly at: number }>();
   readonly #environment: Environment;
   #bytes = 0;
@@ -102,8 +102,8 @@ export class MessageQueue {
 
   /**
    * Appends messages, all or none, together with others that arrive in the same read from a socket.
-   * @param bytes at least their size as records, at most the topic's `maxBatchBytes`
-   * @param onAppended gets the offset of the first
+   * @param bytes at least the messages' size as records, and at most the topic's `maxBatchBytes`
+   * @param onAppended gets the offset of the first message
    */
   append<T>(
     topic: TopicView,
@@ -167,8 +167,8 @@ export class MessageQueue {
   }
 
   /**
-   * Waits for records. All who wait at one offset share one read, and may be woken early.
-   * @param wakers has a function that ends the wait, while it lasts
+   * Waits for records. All polls at one offset share one read, and may be woken early.
+   * @param wakers holds a function that ends the wait, for as long as it lasts
    * @returns undefined if the caller has to read for itself
    */
   poll(offset: number, maxWaitMs: number, wakers: Set<() => void>): Promise<PartitionRead | undefined> {
@@ -195,7 +195,7 @@ export class MessageQueue {
     });
   }
 
-  /** Keeps what a pull has left of a page. @returns the offset at which it begins */
+  /** Caches the part of a page that a pull has not used. @returns the offset at which that part begins */
   keep(page: Page, used: number): number {
     const offset = page.records[used]?.offset;
     if (offset === undefined) return page.nextOffset;

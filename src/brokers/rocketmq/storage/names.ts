@@ -3,7 +3,7 @@ import { quote, RemotingError, Status } from '../protocol/codes.js';
 
 export const RETRY_PREFIX = '%RETRY%';
 export const DLQ_PREFIX = '%DLQ%';
-/** RocketMQ's limits. */
+/** RocketMQ's limits on the length of names. */
 const MAX_LENGTH = { topic: 127, group: 120 };
 const NAME = /^[\w%|-]+$/;
 
@@ -27,7 +27,7 @@ export function groupOf(topic: string): string | undefined {
   return topic.startsWith(DLQ_PREFIX) ? topic.slice(DLQ_PREFIX.length) : undefined;
 }
 
-/** @param topic checked by `checkName` */
+/** @param topic a RocketMQ topic name that has passed `checkName` */
 export function varveName(topic: string): string {
   if (!/[%|]/.test(topic)) return topic;
   const group = groupOf(topic);

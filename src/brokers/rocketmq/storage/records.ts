@@ -23,7 +23,7 @@ const ENVELOPE = 'rocketmq';
 const HOST_AT = 20;
 const STORED_FLAGS = SysFlag.Compressed | SysFlag.MultiTags | SysFlag.Rollback | SysFlag.Codec;
 const NO_ENVELOPE: Buffer = Buffer.alloc(HOST_AT + IPV4_HOST_BYTES);
-/** A batch's header, a record's lengths and the envelope. */
+/** The minimum overhead of a stored message: a batch's header, a record's lengths and the envelope. */
 export const MIN_OVERHEAD_BYTES = 160;
 const UNIQUE_KEY_BYTES = 42;
 
@@ -60,8 +60,8 @@ export function overheadBytes({ properties }: Message, bytesOf: (text: string) =
 }
 
 /**
- * Any record as a message. Keys and headers that RocketMQ's properties cannot express are left out.
- * @param queueKey 20 hex digits that tell the partition from others, for the id of a message that has none
+ * Converts any record to a message. Keys and headers that RocketMQ's properties cannot express are left out.
+ * @param queueKey 20 hex digits that identify the partition, used in the id of a message that has none
  */
 export function fromRecord({ key, value, headers, offset, timestamp }: Record, queueKey: string): StoredMessage {
   const first = headers[0]?.key === ENVELOPE ? (headers[0].value as Buffer | null) : null;

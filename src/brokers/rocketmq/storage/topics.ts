@@ -13,14 +13,14 @@ import { MessageQueue, ReadAhead } from './message-queue.js';
 import { isTopicName, rocketmqName, varveName } from './names.js';
 
 const REPLICAS = 3;
-/** The most that a log accepts, and RocketMQ's limit for a body. */
+/** The largest message that a log accepts, which is also RocketMQ's limit for a body. */
 const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
 const CATCH_UP_MS = 2500;
 
 export class Topics {
   readonly #node: Node;
   readonly #queues = new WeakMap<Partition, MessageQueue>();
-  /** Spares a send the lookup of its partition. */
+  /** The queues of each topic view, cached so that a send need not look up its partition. */
   readonly #queuesOfView = new WeakMap<TopicView, MessageQueue[]>();
   readonly #newlyUsed: MessageQueue[] = [];
   readonly #readAhead: ReadAhead;
@@ -32,7 +32,7 @@ export class Topics {
     this.#readAhead = new ReadAhead(node.environment);
   }
 
-  /** As far as this node knows. The logs of state machines are hidden. */
+  /** Finds a topic in this node's view, which may be behind. The logs of state machines are hidden. */
   known(name: string): TopicView | undefined {
     const topic = this.#node.cluster.view.topic(varveName(name));
     return topic?.settings.machine === undefined ? topic : undefined;
@@ -48,7 +48,7 @@ export class Topics {
     return shown.map(({ name }) => rocketmqName(name)).filter(isTopicName);
   }
 
-  /** Catches up first if the topic, or this queue of it, is not known here. */
+  /** Finds a topic, first catching up with the controller if this node does not know the topic or the given queue. */
   async find(name: string, queueId = 0): Promise<TopicView | undefined> {
     if (queueId >= (this.known(name)?.partitions.length ?? 0))
       await this.#node.cluster.sync({ timeoutMs: CATCH_UP_MS });

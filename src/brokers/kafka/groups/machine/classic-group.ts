@@ -42,7 +42,7 @@ export class ClassicGroup {
   readonly type = 'classic';
   state: ClassicState = 'Empty';
   generation = 0;
-  /** Empty for a group that only stores offsets. */
+  /** The group's protocol type; empty for a group that only stores offsets. */
   protocolType = '';
   protocolName: string | null = null;
   leader = '';
@@ -53,7 +53,7 @@ export class ClassicGroup {
   /** How many members have `hasJoined`, and how many `hasSynced`. */
   #joined = 0;
   #synced = 0;
-  /** The ids of removed members, until the machine takes them. */
+  /** The ids of removed members, until the group state machine collects them. */
   readonly removed: string[] = [];
   /** Set while the first rebalance waits for more members: the latest time to which they can move `deadline`. */
   #initialDelayLimit: number | null = null;
@@ -116,7 +116,7 @@ export class ClassicGroup {
     return member.profile.protocols.find(({ name }) => name === this.protocolName)?.metadata ?? NO_BYTES;
   }
 
-  /** The wanted topics that its members subscribe to; undefined if that is unknown, which counts as all. */
+  /** The wanted topics that the group's members subscribe to; undefined if that is unknown, which counts as all. */
   subscribedTopics(isWanted: (topic: string) => boolean): ReadonlySet<string> | undefined {
     const topics = new Set<string>();
     if (this.state !== 'Empty' && this.protocolType !== 'consumer') return undefined;
@@ -126,7 +126,10 @@ export class ClassicGroup {
     return topics;
   }
 
-  /** Afterwards the member waits for the next generation if `hasJoined` is set, and otherwise belongs to the current one. */
+  /**
+   * Applies a JoinGroup. Afterwards the member waits for the next generation if `hasJoined` is set, and otherwise belongs to the current
+   * one.
+   */
   join(join: Join, time: number): number {
     const { memberId, instanceId, protocolType, profile } = join;
     const isNew = join.isNew && !this.members.has(memberId);
@@ -146,7 +149,7 @@ export class ClassicGroup {
       this.#delete(replaced);
       member = this.#add({ ...replaced, memberId, profile });
       if (this.leader === replaced.memberId) this.leader = memberId;
-      // While completing, the leader may be assigning to the old member id.
+      // While the rebalance is completing, the group leader may be assigning partitions to the old member id.
       needsRebalance = this.state !== 'Stable' || this.#vote() !== this.protocolName;
     } else {
       member = this.#add({ memberId, instanceId, profile, assignment: NO_BYTES, hasJoined: false, hasSynced: false });
@@ -166,7 +169,7 @@ export class ClassicGroup {
     return Errors.NONE;
   }
 
-  /** Afterwards the member waits until the group is stable. */
+  /** Applies a SyncGroup. Afterwards the member waits until the group is stable. */
   sync(sync: Sync): number {
     const error = this.checkClaim(sync);
     if (error !== Errors.NONE) return error;
@@ -301,7 +304,7 @@ function sameProtocols(a: readonly Protocol[], b: readonly Protocol[]): boolean 
   );
 }
 
-/** Every version of a consumer's subscription starts with an int16 version and an array of topics. False: it is malformed. */
+/** Adds a subscription's topics, and returns false if it is malformed. Every version starts with an int16 version and an array of topics. */
 function addSubscription(topics: Set<string>, metadata: Buffer, isWanted: (topic: string) => boolean): boolean {
   if (metadata.length < 6) return false;
   for (let left = metadata.readInt32BE(2), at = 6; left > 0; left--) {

@@ -69,7 +69,7 @@ export interface ConsumerProfile {
   readonly rebalanceTimeoutMs: number;
   /** The names of the subscribed topics, sorted. */
   readonly topicNames: readonly string[];
-  /** Empty: none. */
+  /** The subscription's regular expression; empty if there is none. */
   readonly regex: string;
   /** The topics that match `regex` and that the member may describe, sorted. */
   readonly matched: readonly string[];
@@ -77,7 +77,7 @@ export interface ConsumerProfile {
 }
 
 export interface ConsumerClaim extends Claim {
-  /** The partitions that the member reports as its own; null: as in its last report. */
+  /** The partitions that the member reports as its own; null if they are unchanged since its last report. */
   readonly owned: PartitionList | null;
 }
 
@@ -98,7 +98,7 @@ export interface SubscribedTopic {
 export interface Assign {
   readonly type: 'assign';
   readonly group: string;
-  /** The group epoch that it was computed for. */
+  /** The group epoch for which the assignment was computed. */
   readonly epoch: number;
   readonly topics: readonly SubscribedTopic[];
   readonly targets: readonly (readonly [memberId: string, partitions: PartitionList])[];
@@ -127,7 +127,7 @@ export interface ShareTopics {
   readonly topics: readonly SubscribedTopic[];
 }
 
-/** Creates a share group, or finds that it has no members. */
+/** Creates a share group, or checks that an existing one has no members. */
 export interface ShareCreate {
   readonly type: 'share-create';
   readonly group: string;
@@ -163,7 +163,7 @@ export interface DeleteGroup {
   readonly group: string;
 }
 
-/** Skips the topics that the group subscribes to. */
+/** Deletes committed offsets, except those of topics that the group subscribes to. */
 export interface DeleteOffsets {
   readonly type: 'delete-offsets';
   readonly group: string;
@@ -175,7 +175,7 @@ export interface CleanUp {
   readonly type: 'clean-up';
   readonly retentionMs: number;
   readonly deletedTopicIds: readonly string[];
-  /** From feature level 6: only these are visited, and the empty share groups among them become idle. */
+  /** From feature level 6, only the groups in this list are cleaned up, and the empty share groups among them become idle. */
   readonly groups?: readonly string[];
 }
 

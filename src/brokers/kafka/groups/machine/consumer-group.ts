@@ -29,18 +29,18 @@ import {
 import { MemberMap } from './member-map.js';
 
 export const JOIN_EPOCH = 0;
-/** A static member leaves, and its partitions wait for its next instance. */
+/** The member epoch with which a static member leaves, while its partitions wait for its next instance. */
 export const STATIC_LEAVE_EPOCH = -2;
 
 export interface ConsumerMember extends MemberRef {
   profile: ConsumerProfile;
   epoch: number;
-  /** Still accepted, in case the response that raised the epoch was lost. */
+  /** The member's previous epoch is still accepted, in case the response that raised the epoch was lost. */
   previousEpoch: number;
   /** Maps each partition to the member epoch in which it was assigned. */
   assigned: Record<PartitionKey, number>;
   revoking: Record<PartitionKey, number>;
-  /** When it is removed unless it has given up `revoking`; null if that is empty. */
+  /** When the member is removed unless it has given up its `revoking` partitions; null if there are none. */
   deadline: number | null;
   target: readonly PartitionKey[];
 }
@@ -56,7 +56,10 @@ export interface ConsumerSnapshot {
 export class ConsumerGroup {
   readonly type = 'consumer';
   readonly protocolType = 'consumer';
-  /** Rises when the members, their subscriptions or those topics change. Never 0, which in a heartbeat means "join". */
+  /**
+   * The group epoch rises when the members, their subscriptions or the subscribed topics change. It is never 0, which in a heartbeat
+   * means "join".
+   */
   epoch = 1;
   /** The group epoch that the targets were computed for. */
   assignmentEpoch = 1;
@@ -65,7 +68,7 @@ export class ConsumerGroup {
   readonly members = new MemberMap<ConsumerMember>();
   readonly #instances = new Map<string, ConsumerMember>();
   readonly #owned = new Set<PartitionKey>();
-  /** The members with a deadline. */
+  /** The members that have a deadline for revoking partitions. */
   readonly #revoking = new Set<ConsumerMember>();
 
   static restore({ type, members, ...fields }: ConsumerSnapshot): ConsumerGroup {
@@ -123,7 +126,7 @@ export class ConsumerGroup {
     return epoch === member.epoch ? Errors.NONE : Errors.STALE_MEMBER_EPOCH;
   }
 
-  /** An earlier epoch is good for the partitions that the member has owned ever since (KIP-1251). */
+  /** A commit with an earlier member epoch is valid for the partitions that the member has owned ever since (KIP-1251). */
   checkCommit(commit: Commit): number {
     if (commit.epoch < 0 && this.members.size === 0) return Errors.NONE;
     if (commit.transaction !== undefined && isAnonymous(commit)) return Errors.NONE;

@@ -27,7 +27,7 @@ import { membershipBytes } from './sizes.js';
 export type Membership = ClassicGroup | ConsumerGroup | ShareGroup;
 
 export interface Group {
-  /** Changes its protocol only while it is empty, and never to or from that of a share group. */
+  /** The group's members. A group changes its protocol only while it is empty, and never to or from that of a share group. */
   membership: Membership;
   readonly offsets: GroupOffsets;
   /** When the group's last member left; 0 if it never had one. */
@@ -39,11 +39,11 @@ export type OffsetRow = readonly [topic: string, topicId: string, partition: num
 /** Asks for the offsets of a group, or else for the ids of all groups. Earlier releases know only `group`. */
 export interface GroupQuestion {
   readonly group?: string;
-  /** Very long ids are given by their short names. */
+  /** Lists very long group ids by their short names. */
   readonly isListing?: boolean;
   /** Lists share groups instead of consumer groups. */
   readonly isShare?: boolean;
-  /** Only the ids that have this short name. */
+  /** Restricts the answer to the group ids that have this short name. */
   readonly standsFor?: string;
 }
 
@@ -68,7 +68,7 @@ export interface GroupObserver {
   resigned(): void;
 }
 
-/** Far longer than a request or a marker can be under way. */
+/** How long a producer's latest transaction marker is remembered: far longer than a request or a marker can be in flight. */
 const MARKER_RETENTION_MS = 24 * 3600_000;
 const MARKERS_PER_PART = 2000;
 const MARKER_BYTES = 120;

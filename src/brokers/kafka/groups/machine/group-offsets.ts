@@ -14,7 +14,7 @@ export interface CommittedOffset {
   readonly time: number;
   /** The log offset of the command that committed this offset. */
   readonly order: number;
-  /** Null: the coordinator's default. */
+  /** The offset's retention; null for the coordinator's default. */
   readonly retentionMs: number | null;
 }
 
@@ -70,7 +70,7 @@ export class GroupOffsets {
     return this.committed.size === 0 && this.pending.size === 0;
   }
 
-  /** Both committed and pending offsets. */
+  /** Iterates over both committed and pending offsets. */
   *all(): Iterable<CommittedOffset> {
     for (const offsets of [this.committed, ...this.pending.values()]) yield* offsets.values();
   }

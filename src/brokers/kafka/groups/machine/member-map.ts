@@ -9,7 +9,7 @@ const NAME_BYTES = 40;
 
 export type Member = ClassicMember | ConsumerMember | ShareMember;
 
-/** After a change of a member's profile, assignment or target, `set` it again. */
+/** A map of members that keeps totals. After a change of a member's profile, assignment or target, `set` the member again. */
 export class MemberMap<Each extends Member> extends Map<string, Each> {
   /** Estimated memory of the members. */
   bytes = 0;

@@ -24,14 +24,17 @@ export class ShareGroup {
   readonly type = 'share';
   readonly protocolType = 'share';
   readonly deadline = null;
-  /** Rises when the members, their subscriptions or those topics change. Never 0, which in a heartbeat means "join". */
+  /**
+   * The group epoch rises when the members, their subscriptions or the subscribed topics change. It is never 0, which in a heartbeat
+   * means "join".
+   */
   epoch = 1;
   topics: readonly SubscribedTopic[] = [];
   /** The members, in the order in which they joined. */
   readonly members = new MemberMap<ShareMember>();
-  /** When a clean-up first found it without members. It expires from then. */
+  /** When a clean-up first found the group without members. Its expiry counts from then. */
   idleSince: number | undefined;
-  /** A cache, by topic: each subscriber's place among them. */
+  /** A cache of each member's rank among the subscribers of each topic. */
   #ranks: Map<string, Map<string, number>> | undefined;
 
   static restore({ epoch, topics, members, idleSince }: ShareSnapshot): ShareGroup {
@@ -80,14 +83,17 @@ export class ShareGroup {
     return new Set([...this.members.names.keys()].filter(isWanted));
   }
 
-  /** Every partition has a member, and every member a partition of each of its topics. Not stored, so it may change between releases. */
+  /**
+   * Computes a member's assignment: every partition has a member, and every member a partition of each of its topics. The result is not
+   * stored, so the algorithm may change between releases.
+   */
   assignmentOf(memberId: string): PartitionList {
     if (this.#ranks === undefined) {
       this.#ranks = new Map(this.topics.map(({ name }) => [name, new Map()]));
       for (const [id, { profile }] of this.members) this.#rank(id, profile);
     }
     const assignment: [string, number[]][] = [];
-    // Partitions are dealt in turn. Each topic goes on where the one before has stopped, so that the remainders are spread.
+    // Partitions are assigned round-robin. Each topic continues where the previous one stopped, so that the remainders are spread.
     let dealt = 0;
     for (const { name, topicId, partitions } of this.topics) {
       const ranks = this.#ranks.get(name)!;

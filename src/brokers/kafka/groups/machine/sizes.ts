@@ -17,7 +17,7 @@ import { offsetBytes } from './group-offsets.js';
 import type { Member } from './member-map.js';
 
 const GROUP_BYTES = 2000;
-/** Includes the member's session on the leader. */
+/** The estimated memory of a member, including its session on the leader. */
 const MEMBER_BYTES = 1000;
 const PROTOCOL_BYTES = 200;
 const TOPIC_NAME_BYTES = 40;
@@ -57,7 +57,7 @@ export function storedMemberBytes(member: Member): number {
   return memberBytes(member) + ('assignment' in member ? member.assignment.length : 0);
 }
 
-/** All of a group but its offsets. */
+/** The estimated memory of a group without its offsets. */
 export function membershipBytes(groupId: string, membership: Membership): number {
   const { protocolType, members } = membership;
   let bytes = GROUP_BYTES + idBytes(groupId) + 2 * protocolType.length;

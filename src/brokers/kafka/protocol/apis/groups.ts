@@ -350,7 +350,7 @@ export const ConsumerGroupDescribe = api({
   },
 });
 
-/** Versions 0 to 3, never flexible, after an int16 with the version. */
+/** A classic consumer's subscription. It has versions 0 to 3, is never flexible, and follows an int16 with the version. */
 export const ConsumerProtocolSubscription = {
   topics: 'string[]',
   userData: 'bytes? =null',
@@ -359,7 +359,7 @@ export const ConsumerProtocolSubscription = {
   rackId: 'string? 3+ =null',
 } as const;
 
-/** Versions 0 to 3, never flexible, after an int16 with the version. */
+/** A classic consumer's assignment. It has versions 0 to 3, is never flexible, and follows an int16 with the version. */
 export const ConsumerProtocolAssignment = {
   assignedPartitions: ['[]', { topic: 'string', partitions: 'int32[]' }],
   userData: 'bytes? =null',
