@@ -145,7 +145,7 @@ describe.runIf(process.env['PACKAGE'] === '1')('installing', { timeout: 10 * 60_
     });
   });
 
-  test.concurrent('from the folder of a fresh clone, for production', async () => {
+  test.concurrent('from the folder of a fresh clone, without development dependencies, gives a working package', async () => {
     const project = emptyProject('folder-project');
     await run(project, 'npm', ['install', '--omit=dev', await freshClone('linked')]);
     await expectReadmeExample(project);

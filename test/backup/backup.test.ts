@@ -317,7 +317,7 @@ describe('changes during the backup', () => {
     expect(earlier).toEqual([...earlier.keys()]);
   });
 
-  test('the copy continues on the next leader', async () => {
+  test('a backup continues its copy on the next leader', async () => {
     const original = await startCluster(3);
     await produce(original.node(1), records('events', 'a', 'b'));
     beforeRead('events', async () => original.stopNode(await original.leader()));

@@ -8,7 +8,7 @@ import { adminOf, brokersOf, consume, produce, values } from './clients.js';
 
 const record = (value: string, topic = 'events') => ({ topic, value });
 
-test('the survivor says what may be lost, serves what it has, refuses the old disks, and grows again', async () => {
+test('a sole surviving node reports what may be lost, serves what it has, refuses the old disks, and grows again', async () => {
   const cluster = await startCluster(3);
   const admin = adminOf(...cluster.nodes);
   await until('all are registered', async () => (await admin.describeCluster()).nodes.length === 3);
@@ -87,7 +87,7 @@ test('the survivor says what may be lost, serves what it has, refuses the old di
   expect(values(await consume(cluster.node(1), 'events'))).toEqual(['kept', 'new 1', 'new 2', 'new 3']);
 });
 
-test('a dry run leaves the node a member, and the command can be repeated', async () => {
+test('a dry run of survivor recovery leaves the node a member, and the command can be repeated', async () => {
   const cluster = await startCluster(3);
   await produce(cluster.node(1), [record('a')]);
   await adminOf(...cluster.nodes).listTopics();

@@ -61,7 +61,7 @@ function leftOver(): string[] {
 }
 
 describe('varve bench, on a real cluster', () => {
-  test('measures a cell against its baseline, reads every record back, and survives a kill of the leader', async () => {
+  test('measures a setting against its baseline, reads every record back, and survives a kill of the leader', async () => {
     const args = [
       '--acks',
       'all',

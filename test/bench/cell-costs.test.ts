@@ -104,7 +104,7 @@ test.each([
   ['node', 16, 50, [110, 35, 35], 0.9],
   ['node', 16, 30, [60, 35, 35], 0],
 ])(
-  'the %s is the limit with %i cores, a client at %i and nodes at %j percent',
+  'the %s is reported as the bottleneck with %i cores, a client at %i and nodes at %j percent CPU',
   (limit, cores, client, nodes, syncing) => {
     const busy = (cpuPercent: number) => ({ cpuPercent });
     expect(limitOf([busy(client)], nodes.map(busy), syncing, cores)).toBe(limit);

@@ -75,7 +75,7 @@ test('a load that is closed after a failure sends nothing to its closed producer
   expect(clients.ledger.sent).toBe(8);
 });
 
-test('a process that ends by itself fails the measurement, and the others are closed', async () => {
+test('a client process that ends by itself fails the measurement, and the others are closed', async () => {
   const { port } = floor.server.address() as AddressInfo;
   const clients = await ClientProcesses.open(2, { kind: 'floor', port }, SOURCE, { producers: 2, window: 4 }, {});
   const [first] = clientPids();

@@ -29,7 +29,7 @@ test.each([
     ['1,"two\n\n""lines"""', '2,5" nail', '3;"a\nb"'],
     'CSV',
   ],
-])('%s is split into its events, also with gzip', (name, text, events, format) => {
+])('the events file %s is split into its events, also with gzip', (name, text, events, format) => {
   expect(read(name, text)).toEqual({ events, format: expect.stringContaining(format) });
   expect(read(`${name}.gz`, gzipSync(text))).toEqual({ events, format: expect.stringMatching(`^gzip, .*${format}`) });
 });

@@ -81,7 +81,7 @@ test('the ring file wraps around, and refuses a write larger than itself', async
   ring.close();
 });
 
-test('the sync loop counts what it wrote, and leaves nothing behind', async () => {
+test('the fsync baseline loop counts what it wrote, and leaves no file behind', async () => {
   const { records, syncs, seconds } = await runSyncLoop(folder, SOURCE, 16, 50);
   expect(syncs).toBeGreaterThan(0);
   expect(records).toBe(16 * syncs);

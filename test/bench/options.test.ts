@@ -4,7 +4,7 @@ import { cellName, cellsOf, floorOf, roundSteps } from '../../bench/plan/plan.js
 import { parseScenario } from '../../bench/plan/scenario-file.js';
 
 describe('flags become a plan', () => {
-  test('without any, it is the whole matrix: 34 cells', () => {
+  test('without any flags, the plan is the whole matrix: 34 cells', () => {
     const plan = planFrom({});
     expect(plan.rounds).toBe(3);
     expect(cellsOf(plan)).toHaveLength(34);
@@ -50,7 +50,7 @@ describe('flags become a plan', () => {
     expect(() => parseScenario('size: 1k\nroundTrip: far', 's.yaml')).toThrow(/s\.yaml:2.* roundTrip: invalid/);
   });
 
-  test('lists pick what is measured', () => {
+  test('flags with lists of values select the settings that are measured', () => {
     const plan = planFrom({ acks: '0,all', flush: 'async', batch: '1,16k', compression: 'zstd', size: '1k' });
     expect(plan).toMatchObject({ acks: [0, 'all'], flush: ['async'], batch: ['record', 16384], recordBytes: [1024] });
     expect(cellsOf(plan).map(cellName)).toEqual([
@@ -104,7 +104,7 @@ describe('a bad flag is refused, by name', () => {
     [{ seed: '-1' }, /--seed/],
     [{ preset: 'fast' }, /--preset: invalid value "fast": expected one of default, start/],
     [{ window: '100000', size: '512k' }, /MiB in flight/],
-  ])('%j', (flags, message) => {
+  ])('the flags %j are refused with a message that names the problem', (flags, message) => {
     expect(() => planFrom(flags)).toThrowError(
       expect.objectContaining({ code: 'INVALID_CONFIG', message: expect.stringMatching(message) }),
     );

@@ -81,7 +81,7 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
     });
   });
 
-  test('has the answers and the picture on its first screen', async () => {
+  test('shows the conclusions and the summary chart on its first screen', async () => {
     await open(DESK, 'light', async (page) => {
       const { y, height } = (await page.locator('figure').boundingBox())!;
       expect(y + height).toBeLessThan(DESK.height);

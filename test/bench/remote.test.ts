@@ -31,7 +31,7 @@ async function topics(): Promise<string[]> {
 test.each([
   ['kafka', []],
   ['broker', ['--flush', 'sync']],
-])('--%s reads every record back, answers, and deletes only its own topics', async (kind, more) => {
+])('--%s reads every record back, reports its conclusions, and deletes only its own topics', async (kind, more) => {
   await open.createTopic({ name: `varve-bench-of-${kind}` });
   const before = await topics();
   const flags = [...SHORT, ...more, '--acks', '0,all', '--compression', 'none,zstd', '--partitions', '2'];
@@ -65,7 +65,7 @@ test('a run stops at --max-bytes, and deletes its topic', async () => {
   expect(await topics()).toEqual(before);
 });
 
-test('Ctrl-C deletes the topic', async () => {
+test('Ctrl-C deletes the benchmark topic', async () => {
   const before = await topics();
   const flags = ['--kafka', addressOf('kafka'), '--rate', '10', '--seconds', '1h', '--warmup', '0', '--json', json];
   const child = spawn(process.execPath, [compiled('src/cli/main.js'), 'bench', ...flags], { stdio: 'ignore' });

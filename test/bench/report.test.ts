@@ -118,7 +118,7 @@ describe('the terminal', () => {
     expect(rows).toHaveLength(2 * 34);
   });
 
-  test('ends with the three answers and the picture, in under 40 lines with the paths of two files', () => {
+  test('ends with the three conclusions and the summary table, in under 40 lines with the paths of two files', () => {
     const lines = resultText({ ...cannedResult('start'), warnings: [] })
       .trim()
       .split('\n');

@@ -26,7 +26,7 @@ describe('a mistake is refused with its line', () => {
     ['acks: { all: true }', 'a.yaml:1: acks has no value'],
     ['- acks', 'a.yaml:1: a scenario is a mapping'],
     ['', 'a.yaml:1: a scenario is a mapping'],
-  ])('%j', (text, message) => {
+  ])('the scenario %j is refused with its line', (text, message) => {
     expect(() => parseScenario(text, 'a.yaml')).toThrowError(
       expect.objectContaining({ code: 'INVALID_CONFIG', message: expect.stringContaining(message) }),
     );

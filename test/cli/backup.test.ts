@@ -13,7 +13,7 @@ async function varve(...args: string[]): Promise<string> {
   return `${code} ${stdout}${stderr}`;
 }
 
-test('replicate, back up, verify, restore and recover', async () => {
+test('the commands to replicate, back up, verify, restore and recover work in sequence', async () => {
   const cluster = await startCluster(1);
   await produce(cluster.node(1), [{ topic: 'events', value: 'a' }]);
   const broker = ['--broker', `${brokersOf(cluster.node(1))}`];

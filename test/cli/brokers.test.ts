@@ -40,7 +40,7 @@ test.each([
   ['kafka: { listen: "a:1", plaintext: true, tls: { certFile: a, keyFile: b } }', '--kafka-plaintext contradicts'],
   ['kafka: { tls: { certfile: a } }', 'node.yaml:5: unknown setting "kafka.tls.certfile"; did you mean "certFile"'],
   ['kafka: 9092', 'node.yaml:5: kafka must be a mapping'],
-])('%s is refused', (text, message) => {
+])('the broker configuration %s is refused', (text, message) => {
   expect(() => brokersOf(text)).toThrow(message);
 });
 

@@ -39,7 +39,7 @@ test('- reads standard input, --json is the verdict as one object', async () => 
   });
 });
 
-test('--show says how many of each kind are shown', async () => {
+test('--show sets how many anomalies of each kind are shown', async () => {
   const { stdout } = await check(['--show', '0', `${HISTORIES}poll-skip.jsonl`]);
   expect(stdout).toContain('POLL-SKIP × 1');
   expect(stdout).toContain('… and 1 more');

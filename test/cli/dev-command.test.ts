@@ -83,7 +83,7 @@ test('a port in use is named', async () => {
   });
 });
 
-test('a command finds what was declared, its exit code is passed on, and the folder is removed', async () => {
+test('a command run by varve dev finds what was declared, its exit code is passed on, and the folder is removed', async () => {
   const config = file('varve.yaml', 'nodes: 1\nport: 0\namqp: 0\nusers: { alice: s3:cret }\nqueues: jobs, mail');
   const program = `
     const connection = await (await import('amqplib')).connect(process.env.AMQP_URL);

@@ -23,7 +23,7 @@ test('a folder that cannot be created gives a one-line error and exit code 2', a
   });
 });
 
-test('records go in and come out, also after a node was killed and after the cluster was stopped', async () => {
+test('records are produced and consumed, also after a node was killed and after the cluster was stopped', async () => {
   const [port] = await freePorts(1);
   const data = temporaryDirectory();
   const args = ['--nodes', '1', '--port', String(port), '--data', data, '--topic', 'lines:partitions=2'];

@@ -46,7 +46,7 @@ async function produce(input: string | Buffer, flags: string[] = [], options: Cr
 }
 
 describe('input as Windows saves it', () => {
-  test('UTF-16 with CRLF, and a tab typed as \\t', async () => {
+  test('UTF-16 with CRLF is read, and a key separator typed as \\t is a tab', async () => {
     const input = Buffer.from('\ufeffMüller\t日本\r\nb\t2\r\n', 'utf16le');
     expect(await produce(input, ['--key-separator', '\\t', '--acks', '-1'])).toEqual({
       code: 0,
@@ -66,7 +66,7 @@ describe('input as Windows saves it', () => {
 });
 
 describe('a refused record is named, and nothing after it is written', () => {
-  test('one that is too large', async () => {
+  test('the refused record is too large', async () => {
     expect(await produce(`a\nb\n${'x'.repeat(2000)}\nd\n`, [], { maxBatchBytes: 1024 })).toEqual({
       code: 1,
       stderr: expect.stringMatching(/^varve: BATCH_TOO_LARGE: line 3: .* 2 records written: lines 1-2$/),
@@ -74,7 +74,7 @@ describe('a refused record is named, and nothing after it is written', () => {
     });
   });
 
-  test('one without a key in a compacted topic', async () => {
+  test('the refused record has no key in a compacted topic', async () => {
     expect(await produce('a:1\nb:2\nnokey\nc:3\n', ['--key-separator', ':'], { cleanup: 'compact' })).toEqual({
       code: 1,
       stderr: expect.stringMatching(/separator ":" was not found in 1 line .*\n.*INVALID_BATCH: line 3: .* lines 1-2$/),

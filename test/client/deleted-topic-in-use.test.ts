@@ -25,7 +25,7 @@ test('a client with more topics than requests in flight still learns new leaders
   expect(client.leaderOf('t4999', 0)).toBe(1);
 });
 
-test('a client with many topics does not ask for all of them because one needs it', async () => {
+test('a client with many topics refreshes only the metadata of the topic that needs it', async () => {
   const { client } = await outdatedClient();
   await client.refresh('t4999');
   expect([client.leaderOf('t4998', 0), client.leaderOf('t4999', 0)]).toEqual([0, 1]);

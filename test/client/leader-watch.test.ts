@@ -38,7 +38,7 @@ test('one refresh serves all partitions, and wakes those with a newer leader', a
   expect(ended.get(2)).toBe(false);
 });
 
-test('a leader that is known already is not waited for', async () => {
+test('a client does not wait for a leader that it already knows', async () => {
   const { watch, refresh } = watching([4]);
   expect(await watch.wait('t', 0, 3, LONG_MS)).toBe(true);
   expect([refresh.mock.calls.length, vi.getTimerCount()]).toEqual([0, 0]);

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { startCluster } from '../cluster/harness.js';
 import { compileExample } from '../example-project.js';
 
-it('writes to a replicated topic and reads it back, and ends with 1 when there is no such topic', async () => {
+it('the quickstart writes to a replicated topic and reads it back, and exits with 1 when there is no such topic', async () => {
   const cwd = await compileExample('quickstart');
   const { host, port } = (await startCluster(3)).peers[0]!;
   const run = (...args: string[]) =>

@@ -18,7 +18,7 @@ test.each([
   ['another result than the listed one', 'a: 3', 'a: 1', 'a: 2'],
   ['a listed difference that is gone', 'a: 1', 'a: 1', 'a: 2'],
   ['a listed difference that is none', 'a: 1', 'a: 1', 'a: 1'],
-])('%s is a problem', (_, actual, recorded, listed) => {
+])('the comparison with recorded answers reports %s as a problem', (_, actual, recorded, listed) => {
   expect(check(actual, recorded, listed).problems).toHaveLength(1);
 });
 
@@ -26,7 +26,7 @@ test('a listed difference passes and is counted', () => {
   expect(check('a: 2', 'a: 1', 'a: 2')).toEqual({ equal: 0, different: 1, problems: [] });
 });
 
-test('a name cannot be printed twice', () => {
+test('a result name that is printed twice is refused', () => {
   expect(() => parseAnswers('a: 1\na: 2')).toThrow('"a" was printed twice');
 });
 

@@ -31,7 +31,7 @@ describe('ACLs', () => {
     ['CN:anybody', 'consume', 'public', true],
     ['CN:anybody', 'produce', 'public', false],
     ['CN:*', 'produce', 'orders', false],
-  ])('%s, %s of %s: %s', (name, operation, topic, expected) => {
+  ])('whether %s may %s on the topic %s is %s', (name, operation, topic, expected) => {
     expect(may({ names: [name], operation, topic })).toBe(expected);
   });
 
@@ -41,7 +41,7 @@ describe('ACLs', () => {
     expect(onlyTopics({ names: [], operation: 'admin', topic: undefined })).toBe(false);
   });
 
-  test('an empty list allows nothing', () => {
+  test('an empty rule list allows nothing', () => {
     expect(parseAccessRules('rules: []', 'access.yaml')({ names: ['CN:a'], operation: 'consume', topic: 'a' })).toBe(
       false,
     );
@@ -73,7 +73,7 @@ describe('ACLs', () => {
     ['rules:\n  - who: CN:a\n    may: admin\n    topics:\n', /^access\.yaml:4: topics has no value/],
     ['rules:\n  - who: CN:a\n    who: CN:b\n    may: admin\n', /^access\.yaml:3: Map keys must be unique/],
     ['rules: x', /^access\.yaml:1: expected a list of rules/],
-  ])('%j is refused with its line', (text, message) => {
+  ])('the ACL file %j is refused with its line', (text, message) => {
     expect(() => parseAccessRules(text, 'access.yaml')).toThrow(message);
     expect(() => parseAccessRules(text, 'access.yaml')).toThrow(expect.objectContaining({ code: 'INVALID_CONFIG' }));
   });

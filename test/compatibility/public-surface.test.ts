@@ -29,7 +29,7 @@ describe.each(RELEASES)('release %s', (release) => {
     ['HTTP routes', 'route'],
     ['metrics', 'metric'],
     ['JSON fields', 'json'],
-  ])('its %s are still there', (_, section) => {
+  ])('its public %s still exist', (_, section) => {
     const facts = pinned.filter((fact) => fact.startsWith(`${section} `));
     expect(facts).not.toEqual([]);
     const found = section === 'type' ? describeTypes(ROOT, scratch, new Set(pinned)) : current[section];

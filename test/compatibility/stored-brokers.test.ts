@@ -62,7 +62,7 @@ test.each([
   ['6c923a3', 'killed', FEATURE_LEVEL],
   ['adf4a5a2', 'clean', 5],
   ['adf4a5a2', 'killed', FEATURE_LEVEL],
-])('the data of %s (%s) at feature level %i', async (release, how, featureLevel) => {
+])('data stored by release %s (%s) is served at feature level %i', async (release, how, featureLevel) => {
   const hasLevel5 = release !== '6c923a3';
   const folder = newFolder();
   execFileSync('tar', ['--no-same-owner', '-xzf', fixture(release, how), '-C', folder]);

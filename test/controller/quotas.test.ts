@@ -52,7 +52,7 @@ test.each([
   [{ user: 'a', produceBytesPerSecond: 0 }, 'an integer of at least 1'],
   [{ user: 'a', consumeBytesPerSecond: '1MB' }, 'an integer of at least 1'],
   [{ user: 'a', maxConnection: 1 }, 'maxConnections'],
-])('%j is refused', (change, message) => {
+])('the quota change %j is refused', (change, message) => {
   expect(() => checkQuotaChanges([change])).toThrow(message);
 });
 

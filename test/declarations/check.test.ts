@@ -27,7 +27,7 @@ test.each<[object, string]>([
   [{ users: { alice: undefined } }, 'users.alice: expected text, but there is no value'],
   [{ definitions: { name: 'my-package' } }, 'definitions: these are not RabbitMQ definitions'],
   [{ definitions: { queues: [{ vhost: '/' }] } }, 'definitions: queues[0]: the key "name" is missing'],
-])('%j is refused with its location', (declarations, message) => {
+])('the declaration %j is refused with its location', (declarations, message) => {
   expect(() => checkDeclarations(declarations as Declarations)).toThrow(message);
 });
 

@@ -43,7 +43,7 @@ test('a CRC of any range agrees with the definition and continues from any cut',
   );
 });
 
-test('a scan reports each batch as its row of numbers, from any position', () => {
+test('a batch scan reports the header fields of each batch, from any position', () => {
   const bytes = Buffer.concat([Buffer.from('head'), batch(7, 3), batch(8, 4)]);
   const { end, validEnd, batches } = scanBatches(bytes, 4, bytes.length, 7, 3, 100);
   expect({ end, validEnd }).toEqual({ end: 'complete', validEnd: bytes.length });
@@ -51,7 +51,7 @@ test('a scan reports each batch as its row of numbers, from any position', () =>
   expect(batches.length).toBe(2 * SCAN_STRIDE);
 });
 
-test('a scan says why it stopped', () => {
+test('a batch scan reports why it stopped', () => {
   const good = batch(0);
   const flipped = Buffer.from(good);
   flipped[61]! ^= 1;

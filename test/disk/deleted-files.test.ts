@@ -101,19 +101,22 @@ test('a view of a deleted segment keeps its bytes, also without a descriptor', a
   expect([disk.released, view.equals(BYTES)]).toEqual([[], true]);
 });
 
-test.each(['gets short of space', 'is closed'])('a disk that %s waits for no reader', async (what) => {
-  const root = await temporaryDirectory();
-  const path = largeFile(root);
-  const reader = fs.openSync(path, 'r');
-  onTestFinished(() => fs.closeSync(reader));
-  const { disk, deleted, remove } = deletedFiles();
-  await remove(path);
-  expect(descriptorsIn(root)).toBe(2);
-  if (what === 'is closed') await deleted.close();
-  else disk.freeBytes = 9;
-  await until(() => descriptorsIn(root) === 1);
-  expect(disk.released).toEqual([]);
-});
+test.each(['gets short of space', 'is closed'])(
+  'a disk that %s frees a deleted file without waiting for its reader',
+  async (what) => {
+    const root = await temporaryDirectory();
+    const path = largeFile(root);
+    const reader = fs.openSync(path, 'r');
+    onTestFinished(() => fs.closeSync(reader));
+    const { disk, deleted, remove } = deletedFiles();
+    await remove(path);
+    expect(descriptorsIn(root)).toBe(2);
+    if (what === 'is closed') await deleted.close();
+    else disk.freeBytes = 9;
+    await until(() => descriptorsIn(root) === 1);
+    expect(disk.released).toEqual([]);
+  },
+);
 
 test('at most 16 deleted files wait to be freed, without a warning', async () => {
   const root = await temporaryDirectory();

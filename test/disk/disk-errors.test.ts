@@ -25,7 +25,7 @@ test.each<[string, string, string, RegExp]>([
   ],
   ['ENOSPC', 'mkdir', 'DISK_FULL', /ENOSPC: permission denied; nothing was changed, free some space/],
   ['ENOSPC', 'write', 'DISK_FAILED', /write of \/d failed: ENOSPC: permission denied$/],
-])('%s of %s is %s and says what to do', (code, syscall, expected, message) => {
+])('the error %s of %s is reported as %s, with advice', (code, syscall, expected, message) => {
   const error = diskError(systemError(code, syscall, `${code}: permission denied, ${syscall} '/d'`), '/d');
   expect(error).toMatchObject({ code: expected, message: expect.stringMatching(message) });
 });

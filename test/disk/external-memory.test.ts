@@ -18,7 +18,7 @@ vi.mock('../../src/disk/addon.js', () => ({
 
 const mapSegment = () => new NativeSegment('a.log', 16 * MIB, {}, () => {}).view(0, 1);
 
-it('tells V8 of mappings in a few large steps, and never deducts more than it has added', () => {
+it('V8 is told of mappings in a few large steps, and no more is deducted than was added', () => {
   mapSegment();
   expect(v8).toEqual({ advance: 0, surges: 0 });
 

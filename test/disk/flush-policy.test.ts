@@ -65,7 +65,7 @@ test('direct flush also begins when each run takes seconds', () => {
   expect(new Writer({ ...VOLUME, kibPerMs: 1 }).run(200_000, 1, 4096)).toBeGreaterThan(0.8);
 });
 
-test('one stall and the backlog after it stay in the journal', () => {
+test('a single stall and the backlog after it do not switch from the journal to direct flush', () => {
   const writer = new Writer(NVME);
   writer.run(100, 1, 64);
   writer.device = { ...NVME, fsyncMs: 500 };

@@ -206,7 +206,7 @@ test.each(WRITERS)('%s: a finished segment frees exactly the space allocated aft
   expect(stored.subarray(0, segment.size).equals(view)).toBe(true);
 });
 
-test('a tail that was kept for live views is not freed', async () => {
+test('preallocated space that was kept for live views is not freed', async () => {
   const { disk, root } = await temporaryDisk();
   const bytes = Buffer.alloc(MIB, 'x');
   const segment = disk.createSegment('s.log', { reserveBytes: 4 * MIB });

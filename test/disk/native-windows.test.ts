@@ -38,7 +38,7 @@ test('sequential readers at two positions need few buffers, which cover little m
   expect(countedBytes(views)).toBeLessThan(180 * MIB);
 });
 
-test('two live windows may begin at the same address', async () => {
+test('two live views may begin at the same address', async () => {
   const { segment, size } = await fullSegment();
   const [short, long] = [segment.view(size - MIB, 1), segment.view(size - MIB, MIB)];
   expect([short.buffer === long.buffer, short.byteOffset, long.byteOffset]).toEqual([false, 0, 0]);

@@ -29,7 +29,7 @@ test.each<[string, DiskChoice | undefined, string]>([
   ['portable', undefined, 'portable'],
   ['portable', 'auto', 'portable'],
   ['portable', 'native', 'native'],
-])('with VARVE_DISK=%s and disk: %s a store is %s', async (variable, disk, expected) => {
+])('with VARVE_DISK=%s and disk: %s a store uses the backend %s', async (variable, disk, expected) => {
   vi.stubEnv('VARVE_DISK', variable);
   const options = { create: true, journalFileBytes: 64 * 1024, reserveBytes: 0, ...(disk && { disk }) };
   const store = await openStore(await temporaryDirectory(), options);

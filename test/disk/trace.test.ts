@@ -136,7 +136,7 @@ const HARMLESS: readonly TraceFault[] = [
   { error: 'short write', call: 1, repeat: true },
 ];
 
-test.each(HARMLESS)('a permanent $error does no harm', async (fault) => {
+test.each(HARMLESS)('a store keeps working when every call meets $error', async (fault) => {
   const root = await temporaryDirectory();
   const trace = new Trace();
   trace.fail(fault);

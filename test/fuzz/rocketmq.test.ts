@@ -92,6 +92,6 @@ test.each([
   ['::1', `${'0'.repeat(31)}1`],
   ['fe80::a:b%eth0', `fe80${'0'.repeat(20)}000a000b`],
   ['', '00000000'],
-])('the host %s is encoded', (host, hex) => {
+])('the host address %s is encoded', (host, hex) => {
   expect(encodeHost({ host, port: 258 }).toString('hex')).toBe(`${hex}00000102`);
 });

@@ -20,7 +20,7 @@ test.each([
   ['a skipped step fails with STRICT=1', "STRICT=1; step a sh -c 'exit 3'", 0, 1],
   ['a background step that is never started fails', 'background a true; step b true', 1, 1],
   ['a background step fails if its shell dies', 'renice() { exit; }; background a true; start_background', 0, 1],
-])('%s', (_, steps, passed, failed) => {
+])('in the CI script, %s', (_, steps, passed, failed) => {
   const { status, lines } = run(steps);
   expect([status, lines.at(-1)]).toEqual([failed, `${passed} passed, ${failed} failed`]);
 });

@@ -161,7 +161,7 @@ test('a reset is previewed, and then shows as lag', async () => {
   expect(await call('GET /v1/group', { group: 'g', protocol: 'varve' })).toMatchObject({ lag: 6 });
 });
 
-test('a queue shows ready, delayed and held messages, and who holds them', async () => {
+test('a queue shows ready, delayed and unacknowledged messages, and who holds them', async () => {
   for (const name of ['a', 'b', 'c']) await call('POST /v1/queue/publish', { queue, body: utf8(name) });
   await call('POST /v1/queue/publish', { queue, body: utf8('later'), delayMs: 3_600_000 });
   const channel = await rabbit.createChannel();
@@ -269,7 +269,7 @@ test("a refusal of RabbitMQ's API does not make the console's browser ask for a 
   ]);
 });
 
-test('reading a body needs consume', async () => {
+test('reading a message body needs the consume right', async () => {
   const reads = ['topic/records', 'topic/record', 'topic/export', 'queue/messages', 'queue/message'];
   for (const route of [...reads.map((path) => `GET /v1/${path}`), 'POST /v1/queue/redrive', 'POST /v1/queue/resend']) {
     expect((await send(route, SAMPLES[route as RouteName]!, basic('writer'))).status, route).toBe(403);

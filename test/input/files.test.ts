@@ -14,12 +14,12 @@ const { cert, key, ca } = readTlsCredentials(tls);
 const history = readFileSync(new URL('../torture/checker/histories/aborted-read.jsonl', import.meta.url), 'utf8');
 
 describe.each(ENCODINGS)('%s', (_, encode) => {
-  test('PEM files, indented as in a YAML block', () => {
+  test('PEM files are read, even if indented as in a YAML block', () => {
     for (const [path, text] of pemFiles) writeFileSync(path, encode(text.replaceAll(/^/gm, '  ')));
     expect(readTlsCredentials(tls)).toMatchObject({ cert, key, ca });
   });
 
-  test('a history', async () => {
+  test('a history gets the same verdict as in UTF-8', async () => {
     const check = (bytes: Buffer) => checkHistoryStream(Readable.from([bytes]));
     const verdict = await check(encode(`${history}\n\n`));
     expect(verdict.clean).toBe(false);

@@ -23,7 +23,7 @@ test.each([
   [['1.5GiB'], 1_610_612_736],
   [['2T'], 2_199_023_255_552],
   [['0.1k', '102b'], 102],
-])('sizes %j are %d bytes', (texts, bytes) => {
+])('the sizes %j are parsed as %d bytes', (texts, bytes) => {
   expect(texts.map((text) => parseSize(text))).toEqual(texts.map(() => bytes));
 });
 
@@ -57,21 +57,21 @@ test('-1 is accepted where the bounds allow it, and bounds are named with their 
   expect(() => parseDuration('2m', 'ms', [1, 60_000])).toThrow(refused('expected 1ms to 60000ms'));
 });
 
-test('integers', () => {
+test('integers are parsed in every spelling, and ambiguous ones are refused', () => {
   expect(['42', ' 042', '0x2A', '1_000', '1e3'].map((text) => parseInteger(text))).toEqual([42, 42, 42, 1000, 1000]);
   for (const text of ['', '1.000', '1,000', '-1', '4x', '5m', '1KiB', '1.0005k', '9007199254740993']) {
     expect(() => parseInteger(text)).toThrow(refused('an integer, at least 0'));
   }
 });
 
-test('acks', () => {
+test('acks are parsed in any case, -1 means all, and other values are refused', () => {
   expect(['0', '1', 'all', 'ALL', '-1', ' All '].map(parseAcks)).toEqual([0, 1, 'all', 'all', 'all', 'all']);
   expect(() => named('--acks', () => parseAcks('2'))).toThrow(
     refused('--acks: invalid acks "2": expected 0, 1 or all'),
   );
 });
 
-test('booleans, choices and lists', () => {
+test('booleans, choices and lists are parsed, and invalid ones are refused', () => {
   expect(['yes', 'TRUE', 'on', 'No', 'false', 'off'].map(parseBoolean)).toEqual([
     true,
     true,
@@ -86,7 +86,7 @@ test('booleans, choices and lists', () => {
   for (const text of ['', ',', 'a,,b']) expect(() => parseList(text)).toThrow(refused('invalid list'));
 });
 
-test('broker lists', () => {
+test('broker lists are parsed, and invalid addresses are refused', () => {
   expect(parseBrokers('a:1, [::1]:2 ,10.0.0.1:65535').map(formatAddress)).toEqual(['a:1', '[::1]:2', '10.0.0.1:65535']);
   expect(parseAddress('a:0')).toEqual({ host: 'a', port: 0 });
   for (const text of ['a', 'a:0', 'a:65536', '::1:2', 'a:1 b:2', 'a:1;b:2']) {

@@ -139,7 +139,7 @@ test('predicts what recovery does after kill -9, a power cut, corruption and a t
   }
 });
 
-test('a torn write is a matter for recovery, not damage', async () => {
+test('a torn write is reported as work for recovery, not as damage', async () => {
   const directory = await fill(false);
   const file = fileOf(directory, '.log', 2);
   const bytes = readFileSync(file);

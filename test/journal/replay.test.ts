@@ -98,7 +98,7 @@ const checkpointed: LogState = {
   ],
 };
 
-test('appends and rolls of a new log', () => {
+test('the appends and segment rolls of a new log are replayed', () => {
   const result = fold(empty, [stored(0, 0, 5), stored(0, 5, 8, 0, 4), stored(8, 8, 9)]);
   expect(pieces(result)).toEqual(['0@0+50=[0,5)', '0@50+30=[5,8)', '8@0+10=[8,9)']);
   expect(result.segments).toEqual([
@@ -211,7 +211,7 @@ test('a compaction swap that the checkpoint covers changes nothing', () => {
 
 const withEpoch: LogState = { ...checkpointed, epochs: [[0, 0]] };
 
-test('a durable mark moves the durable end without bytes, and journalled bytes join on at it', () => {
+test('a durable mark advances the durable end without carrying bytes, and later journalled bytes continue from it', () => {
   const result = fold(withEpoch, [stored(10, 20, 22, 2), durableMark(10, 30, 2), stored(10, 30, 31, 2)]);
   expect(pieces(result)).toEqual(['10@100+20=[20,22)', '10@200+10=[30,31)']);
   expect(result.directEnds).toEqual([{ segmentBase: 10, position: 200, offset: 30 }]);
@@ -248,7 +248,7 @@ test('a truncation overrides an earlier durable mark', () => {
   expect(result.directEnds).toEqual([]);
 });
 
-test('the last vote of the highest term and the highest log start count', () => {
+test('replay keeps the last vote of the highest term, and the highest log start', () => {
   const result = fold({ ...empty, term: 3, vote: 1 }, [
     record(RecordType.HardState, 0, encodeHardState({ term: 2, vote: 3 })),
     record(RecordType.HardState, 0, encodeHardState({ term: 4, vote: 0 })),

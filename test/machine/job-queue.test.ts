@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { freePorts } from '../cluster/harness.js';
 import { compileExample } from '../example-project.js';
 
-test('every job is finished once, though a worker sleeps and the leader stops', async () => {
+test('the example job queue finishes every job once, though a worker sleeps and the leader stops', async () => {
   const project = await compileExample('job-queue');
   const ports = (await freePorts(3)).map(String);
   const args = ['job-queue.js', join(project, 'data'), ...ports];

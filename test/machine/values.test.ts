@@ -17,10 +17,13 @@ const released = {
   objects: [...boundaries.slice(0, -1).map(keyed), { a: undefined }],
 };
 
-test.each(Object.entries(released))('%s decode equal, also as format version 1 encoded them', (_, values) => {
-  expect(isDeepStrictEqual(unpack(pack(values)), values)).toBe(true);
-  expect(isDeepStrictEqual(unpack(new Packr({ useRecords: false }).pack(values)), values)).toBe(true);
-});
+test.each(Object.entries(released))(
+  '%s are equal after encoding and decoding, also as format version 1 encoded them',
+  (_, values) => {
+    expect(isDeepStrictEqual(unpack(pack(values)), values)).toBe(true);
+    expect(isDeepStrictEqual(unpack(new Packr({ useRecords: false }).pack(values)), values)).toBe(true);
+  },
+);
 
 test.each([
   ['negative zero', -0],
@@ -30,11 +33,11 @@ test.each([
   ['a view of part of a buffer', Int32Array.of(1, 2, 3, 4).subarray(1, 3)],
   ['dates', [new Date(-1), new Date(1001), new Date(8.64e15), new Date(-8.64e15)]],
   ['a large bigint', [2n ** 70n, -(2n ** 70n), 2n ** 64n - 1n]],
-])('%s decodes equal', (_, value) => {
+])('%s is equal after encoding and decoding', (_, value) => {
   expect(isDeepStrictEqual(unpack(pack(value)), value)).toBe(true);
 });
 
-test('a copy keeps no view of its bytes, nor of those of the next value', () => {
+test('a decoded copy keeps no view of its bytes, nor of those of the next value', () => {
   const values = [...Object.values(released).flat(), Float64Array.of(1.5), 2n ** 70n, [Buffer.of(1), Buffer.of(2)]];
   const copies = values.map((value) => {
     const bytes = Buffer.concat([Buffer.of(0), pack(value)]);
@@ -59,7 +62,7 @@ test.each([
   [{ list: Object.assign([1], { name: 'x' }) }, 'command.list: the array has named properties'],
   [{ [Symbol('key')]: 1 }, 'command: it has a symbol as a key'],
   [{ circular }, 'it is circular'],
-])('refuses %#: $1', (value, message) => {
+])('the encoder refuses unsupported value %#: $1', (value, message) => {
   const writer = new ValueWriter();
   expect(() => writer.value(value, 'command')).toThrow(
     expect.objectContaining({ code: 'INVALID_ARGUMENT', message: expect.stringContaining(message) }),
@@ -67,7 +70,7 @@ test.each([
   expect(writer.length).toBe(0);
 });
 
-test.each([1, 3, 50, 1000])('items are found in chunks of %i bytes', (chunkBytes) => {
+test.each([1, 3, 50, 1000])('length-prefixed items are reassembled from chunks of %i bytes', (chunkBytes) => {
   const values = ['', 'x'.repeat(120), [1, 2], null];
   const writer = new ValueWriter(16);
   for (const value of values) writer.item(() => writer.value(value, 'item'));

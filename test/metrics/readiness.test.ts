@@ -39,7 +39,7 @@ test('a silent node is not ready, and the other two stay ready throughout', () =
     ]);
   }));
 
-test('queues whose machines have ended are stalled, although their logs have leaders', () =>
+test('readiness reports queues as stalled when their state machines have ended, although their logs have leaders', () =>
   SimulatedCluster.run(2, async (cluster) => {
     const nodes = await whenReady(cluster);
     for (const node of nodes) node.machine('__queue_shards', 1).local!.close();
@@ -48,7 +48,7 @@ test('queues whose machines have ended are stalled, although their logs have lea
     );
   }));
 
-test('queues that an earlier release has deleted are gone', () =>
+test('readiness reports queue topics that an earlier release has deleted', () =>
   SimulatedCluster.run(3, async (cluster) => {
     const [node] = await whenReady(cluster);
     const { topicId } = node!.cluster.view.topic('__queue_shards')!;

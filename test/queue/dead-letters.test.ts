@@ -114,7 +114,7 @@ test('dead letters that a router cannot process are set aside; one that fails on
   await reported('moved to queue "odd/refused": cannot route throws');
 });
 
-test('a repeat is stored once after many other producers, and stored if it had been refused', async () => {
+test('a resent message is stored once after many other producers, and is stored if its first attempt was refused', async () => {
   const send = (queue: Queue, producer: string, sequence: number, body = '') =>
     engine.publish([queue], { body: Buffer.from(body), producer, sequence });
   const busy = await declare('busy');

@@ -211,7 +211,7 @@ test('a transaction over two shards is applied whole or not at all', async () =>
   expect(await publish(full, 'd')).toEqual([false]);
 });
 
-test('entries are deleted with the objects that they refer to, and every node has a change when it resolves', async () => {
+test('topology entries are deleted with the objects that they refer to, and every node has a change when it resolves', async () => {
   const owner = engine.owner();
   const { queue } = await engine.declare('owned', {}, owner);
   expect(await engines[1]!.declare('owned', { ttlMs: 1 })).toMatchObject({ isNew: false, queue: { owner: owner.id } });

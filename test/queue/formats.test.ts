@@ -7,7 +7,7 @@ import { hashOf } from '../../src/queue/shard/shard-commands.js';
 
 const hex = (...parts: string[]) => Buffer.from(parts.join('').replaceAll(' ', ''), 'hex');
 
-test('the stored format of a message', () => {
+test('a message is encoded in the fixed stored format', () => {
   const message = {
     ...{
       protocol: 'p',
@@ -54,7 +54,7 @@ test('an unknown field is skipped, and an unknown version refused', () => {
   expect(() => decodeMessage(hex('02 00000005'))).toThrow('upgrade this node');
 });
 
-test('message references in a snapshot', () => {
+test('message references are packed in the fixed snapshot format', () => {
   const first = {
     ...{
       offset: 1,
@@ -76,7 +76,7 @@ test('message references in a snapshot', () => {
   expect(unpackRefs(stored)).toEqual(refs);
 });
 
-test('the hash that places queues', () => {
+test('the hash that assigns queues to shards does not change', () => {
   // FNV-1a of "foobar" is 0xbf9cf968.
   expect(hashOf('foobar')).toBe(0xbf9c46f4);
 });

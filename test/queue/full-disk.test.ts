@@ -38,7 +38,7 @@ async function expectWhole(engine: QueueEngine, queue: Queue, count: number): Pr
 }
 
 test.skipIf(noSmallDisk)(
-  'a backlog blocks its publishers, and a purge frees it from behind parked messages',
+  'a backlog blocks its publishers, and a purge frees its disk space although older messages stay',
   async () => {
     const { cluster, engines, declare } = await start(1);
     const engine = engines[0]!;
@@ -97,7 +97,7 @@ test.skipIf(noSmallDisk)(
 );
 
 test.skipIf(noSmallDisk)(
-  'one full disk of three blocks nobody, and two block every node',
+  'one full disk of three blocks no publisher, and two block publishers on every node',
   async () => {
     const { cluster, disks, engines, declare } = await start(3);
     const queue = await declare('jobs');

@@ -77,7 +77,7 @@ test('a full node fans dead letters out only as their targets are drained', () =
     expect(await times(2, (i) => engine.purge(queues[i]))).toEqual([1, 1]);
   }));
 
-test('a consumer without a prefetch holds a bounded number, and leaves room for the next', () =>
+test('a consumer without a prefetch holds a bounded number of deliveries, and leaves room for the next', () =>
   run(
     async (cluster) => {
       const engine = cluster.engine(1);

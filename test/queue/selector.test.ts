@@ -47,11 +47,11 @@ test.each<[boolean | null, ...string[]]>([
   ],
   [null, 'no', 'no = 1', '1 <> no', 'no + 1 > 0', 's * 2 = 1', "no IN ('a')", "no NOT LIKE '%'", 'no AND t', 'no OR f'],
   [null, 'no BETWEEN 1 AND 2', 'no NOT BETWEEN 1 AND 2'],
-])('JMS: %s for %s and others', (expected, ...texts) => {
+])('a JMS selector evaluates to %s for %s and similar expressions', (expected, ...texts) => {
   for (const text of texts) expect(truth(text, TYPED), text).toBe(expected);
 });
 
-test('the other dialects convert strings', () => {
+test('the selector dialects other than JMS convert strings', () => {
   for (const dialect of ['jms-strings', 'rocketmq'] as const) {
     for (const text of [
       'n = 5',

@@ -379,7 +379,7 @@ test('the archive of sequences is bounded, forgets the oldest first, and outlive
   }
 });
 
-test.each([1, 2])('version %i judges repeats by its own rules', (version) => {
+test.each([1, 2])('shard version %i detects duplicates by its own rules', (version) => {
   const driver = Object.assign(new Driver([new ShardMachine(0, 1024)]), { version });
   const send = (producer: string, sequence: number, session = 1) =>
     driver.apply(['publish', [256], [0, 0, 0, null, 0, 0, '', producer, sequence]], session, Buffer.of(0));
@@ -452,31 +452,37 @@ test.each([
 test.each([
   [2, [0, 0]],
   [3, [5000, 0]],
-])('under version %i, messages of many queues that expire at once leave %j', async (version, left) => {
-  const { driver, countdown } = filled(version, 25, 1000, { ttlMs: 10 });
-  driver.time += 10;
-  expect(await countdown(2)).toEqual(left);
-});
+])(
+  'under version %i, when messages of many queues expire at once, successive entries leave %j',
+  async (version, left) => {
+    const { driver, countdown } = filled(version, 25, 1000, { ttlMs: 10 });
+    driver.time += 10;
+    expect(await countdown(2)).toEqual(left);
+  },
+);
 
 test.each([
   [2, [21_000, 21_000]],
   [3, [20_000, 21_000]],
-])('under version %i, the end of a session returns its deliveries as %j', async (version, ready) => {
-  const { driver, ids, countdown } = filled(version, 21, 1000);
-  for (const id of ids) driver.apply(['consume', id, id, { prefetch: 0, priority: 0, limit: 2000 }], 2);
-  driver.apply(['declare', 'exclusive', {}, 'owner'], 2);
-  driver.entry(2, undefined, (each, entry) => each.sessionEnded(entry.session, entry));
-  expect(driver.machines[0].feed({ session: 2, offset: 0, after: 0 })).toBe('ended');
-  expect(await countdown(2)).toEqual(ready);
-  for (const machine of driver.machines)
-    expect([machine.state.sessions.has(2), machine.state.queues.size, machine.wakeAt()]).toEqual([
-      false,
-      21,
-      undefined,
-    ]);
-});
+])(
+  'under version %i, when a session ends, successive entries make %j of its deliveries ready',
+  async (version, ready) => {
+    const { driver, ids, countdown } = filled(version, 21, 1000);
+    for (const id of ids) driver.apply(['consume', id, id, { prefetch: 0, priority: 0, limit: 2000 }], 2);
+    driver.apply(['declare', 'exclusive', {}, 'owner'], 2);
+    driver.entry(2, undefined, (each, entry) => each.sessionEnded(entry.session, entry));
+    expect(driver.machines[0].feed({ session: 2, offset: 0, after: 0 })).toBe('ended');
+    expect(await countdown(2)).toEqual(ready);
+    for (const machine of driver.machines)
+      expect([machine.state.sessions.has(2), machine.state.queues.size, machine.wakeAt()]).toEqual([
+        false,
+        21,
+        undefined,
+      ]);
+  },
+);
 
-test('many short queues are packed, keep their order, and give all their memory back', async () => {
+test('many short queues are stored compactly, keep their order, and give all their memory back', async () => {
   const machine = new ShardMachine(0, 1 << 30, 0);
   const driver = Object.assign(new Driver([machine]), { version: 3 });
   const ids = Array.from({ length: 50 }, (_, i) => driver.apply(['declare', `q${i}`, {}, undefined]).queue.id);
@@ -490,7 +496,7 @@ test('many short queues are packed, keep their order, and give all their memory 
   expect([machine.memoryBytes(), machine.state.session(1).holds.bytes]).toEqual([0, 0]);
 });
 
-test('ids and producers are counted until they expire, also in a queue that gets no more messages', () => {
+test('the memory of message ids and producers is counted until they expire, also in a queue that gets no more messages', () => {
   const { driver, ids } = filled(3, 1, 1, { deduplicationMs: 1000, maxLength: 0 });
   const [machine] = driver.machines;
   const empty = machine.memoryBytes();

@@ -73,7 +73,7 @@ test.each<[object, RegExp]>([
   [{ baseSequence: undefined }, /baseSequence undefined/],
   [{ transactional: 1 }, /transactional 1: expected true or false/],
   [{ sequence: 1 }, /no option "sequence"/],
-])('%j is refused, and the records stay', async (wrong, message) => {
+])('the producer fields %j are refused, and the records stay in the builder', async (wrong, message) => {
   const refused = expect.objectContaining({ code: 'INVALID_ARGUMENT', message: expect.stringMatching(message) });
   const builder = new BatchBuilder();
   builder.append(1000, null, 'a');

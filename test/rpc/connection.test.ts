@@ -341,7 +341,7 @@ describe('a handshake', () => {
     expect(unpackHeader(frames[0]!.header)[0]).toBe('TIMEOUT');
   });
 
-  test('afterwards, an incomplete frame times out', async () => {
+  test('after the handshake, an incomplete frame times out', async () => {
     const { socket, frames, ended } = await raw(await listen({ frameTimeoutMs: 40 }));
     socket.write(handshakeFrame([PROTOCOL_VERSION, 'client', 'demo', 0, '', '', 'client']));
     const frame = encodeFrame(FrameType.Produce, 1, [], 1000);
@@ -352,7 +352,7 @@ describe('a handshake', () => {
     expect(unpackHeader(frames[1]!.header)).toEqual(['TIMEOUT', expect.stringContaining('a frame was not complete')]);
   });
 
-  test('after it, a large frame of a client waits until there is room for it, and one of a node does not', async () => {
+  test('after the handshake, a large frame of a client waits until there is memory for it, and one of a node does not', async () => {
     const clientFrameRoom = new FrameRoom(1_000_000);
     const listener = await listen({ connection: { clientFrameRoom } });
     const { socket, frames } = await raw(listener);
@@ -376,7 +376,7 @@ describe('a handshake', () => {
     expect(clientFrameRoom.takenBytes).toBe(0);
   });
 
-  test('after it, a frame over the limit closes the connection with FRAME_TOO_LARGE', async () => {
+  test('after the handshake, a frame over the limit closes the connection with FRAME_TOO_LARGE', async () => {
     const listener = await listen({ connection: { maxFrameBytes: 100_000 } });
     const connection = await open(listener);
     const ended = closed(connection);

@@ -12,7 +12,7 @@ test.each([
   ['DNS:"x, DNS:node-1.test", DNS:mine', ['DNS:mine']],
   ['DNS:"x\\", DNS:node-1.test, \\"", DNS:mine', ['DNS:mine']],
   ['DNS:"x", DNS:node-1.test"', []],
-])('the names in %j', (text, names) => {
+])('the alternative names in %j are parsed, and quoted ones are ignored', (text, names) => {
   expect(namesOf(text)).toEqual(names);
 });
 

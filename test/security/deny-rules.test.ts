@@ -50,7 +50,7 @@ test.each([
   ['2001:DB8::/33', '2001:db8:7fff::1', true],
   ['2001:db8::/33', '2001:db8:8000::1', false],
   ['::/0', '10.1.2.3', false],
-])('%s contains %s: %s', (block, address, isInside) => {
+])('whether the address block %s contains %s is %s', (block, address, isInside) => {
   expect(networkOf(address)!.startsWith(networkOf(block)!)).toBe(isInside);
 });
 
@@ -61,7 +61,7 @@ test.each(['example.com', '10.1.2', '10.0.0.0/33', '::1/129', ''])(
   },
 );
 
-test('denying a finer right takes only that from Kafka, and all of admin from the other listeners', async () => {
+test('denying a fine-grained right removes only that right in Kafka, and all of admin in the other listeners', async () => {
   const access = node.security.accessOf('bob');
   const rights = () => ({
     admin: access.allows('admin', orders),
@@ -75,7 +75,7 @@ test('denying a finer right takes only that from Kafka, and all of admin from th
   expect(rights()).toEqual({ admin: false, knows: false, exactly: [] });
 });
 
-test('only the administrators that the ACL file names keep the cluster when everybody is denied it', async () => {
+test('when everybody is denied the cluster, only the administrators that the ACL file names keep their access', async () => {
   await deny({ on: 'all', name: '' });
   const [root, bob] = [node.security.accessOf('root'), node.security.accessOf('bob')];
   expect([root.allows('admin'), root.allows('admin', orders), bob.allows('admin')]).toEqual([true, false, false]);

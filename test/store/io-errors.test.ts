@@ -55,7 +55,7 @@ describe('bytes that a failed sync lost', async () => {
   ];
 
   test.skipIf(missing).each(CASES)(
-    '$what are on the disk after a failed sync, a new start and another crash',
+    '$what are on the disk after a failed sync, a restart and another crash',
     async (one) => {
       const { flush, records: count, bytes, segmentBytes } = one;
       // Large records are mostly zeros, like the space after the last record.
@@ -174,7 +174,7 @@ describe('failed sync is never retried', () => {
     return events.slice(latch).flatMap(({ kind, path, asked }) => (kind === 'sync-begin' && !asked ? [path] : []));
   }
 
-  test('the directory of a journal file that is being prepared', async () => {
+  test('after it failed on the directory of a journal file that is being prepared', async () => {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
     const log = await store.openLog('t', 0);
@@ -193,7 +193,7 @@ describe('failed sync is never retried', () => {
     expect(syncsAfterLatch(trace.take())).toEqual([]);
   });
 
-  test('the file of a checkpoint: the journal syncs nothing any more either', async () => {
+  test('after it failed on a checkpoint file, and the journal syncs nothing more either', async () => {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
     const logs = [await store.openLog('t', 0), await store.openLog('t', 1)];

@@ -90,7 +90,7 @@ describe("a directory with somebody else's files", () => {
 });
 
 describe('a directory that cannot be made', () => {
-  test('below a file', async () => {
+  test('below a file is refused with the cause', async () => {
     const file = join(temporaryDirectory(), 'file');
     writeFileSync(file, '');
     await expect(openStore(join(file, 'a', 'b'), { create: true })).rejects.toMatchObject({
@@ -102,12 +102,15 @@ describe('a directory that cannot be made', () => {
   });
 
   // In /proc, mkdir fails with ENOENT even if the parent exists.
-  test.skipIf(!existsSync('/proc/self'))('in /proc (skipped where there is none)', async () => {
-    await expect(openStore('/proc/varve-test/data', { create: true })).rejects.toMatchObject({
-      code: 'DIRECTORY_MISSING',
-      message: expect.stringContaining('cannot create the data directory'),
-    });
-  });
+  test.skipIf(!existsSync('/proc/self'))(
+    'in /proc is refused with the cause (skipped where there is no /proc)',
+    async () => {
+      await expect(openStore('/proc/varve-test/data', { create: true })).rejects.toMatchObject({
+        code: 'DIRECTORY_MISSING',
+        message: expect.stringContaining('cannot create the data directory'),
+      });
+    },
+  );
 });
 
 test('formatting again does not modify a crashed directory', async () => {

@@ -84,7 +84,7 @@ test.each([
   ['tool', 'finds its disk read-only', "console.error('Read-only file system'); process.exit(1);"],
   ['crash', 'aborts', "process.kill(process.pid, 'SIGSEGV');"],
   ['crash', 'throws', "throw new Error('planted');"],
-])('%s: a node that %s', async (kind, _, script) => {
+])('the failure kind is %s for a node that %s', async (kind, _, script) => {
   expect((await attackScript(script)).failure?.kind).toBe(kind);
 });
 

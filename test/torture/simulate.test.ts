@@ -44,7 +44,7 @@ test.each([
   [1, { simulatedMs: 1.5 }, 'simulatedMs: 1.5'],
   [1, { nodes: 0 }, 'nodes: 0'],
   [1, { simulatedMS: 5 }, 'did you mean "simulatedMs"'],
-])('%s %j is refused', async (seed, options, message) => {
+])('the seed %s with the options %j is refused', async (seed, options, message) => {
   await expect(simulate(seed, options as object)).rejects.toMatchObject({
     code: 'INVALID_ARGUMENT',
     message: expect.stringContaining(message),

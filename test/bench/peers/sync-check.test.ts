@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { fewestNodes, syncsOf } from '../../../bench/peers/sync-check.js';
 
-test('syncs are found in what strace wrote, also those that were interrupted by another thread', () => {
+test('fsyncs are found in strace output, also those that were interrupted by another thread', () => {
   const trace = `17 1700000000.100000 fdatasync(9) = 0 <0.000250>
 18 1700000000.200000 fsync(9 <unfinished ...>
 17 1700000000.200100 fdatasync(8) = -1 EIO (Input/output error) <0.000100>

@@ -47,7 +47,7 @@ function requestsOf(seed: number) {
   return { ...random, selector, properties };
 }
 
-test.each(seeds(1))('STOMP, seed %d', async (seed) => {
+test.each(seeds(1))('extreme STOMP requests are handled in paced steps, seed %d', async (seed) => {
   const { pick, count, repeats, selector, properties } = requestsOf(seed);
   const expectPaced = watchEngine();
   const [producer, subscriber] = [await broker.stomp(), await broker.stomp()];
@@ -77,7 +77,7 @@ test.each(seeds(1))('STOMP, seed %d', async (seed) => {
   expectPaced();
 });
 
-test.each(seeds(1))('OpenWire, seed %d', async (seed) => {
+test.each(seeds(1))('extreme OpenWire requests are handled in paced steps, seed %d', async (seed) => {
   const { pick, count, repeats, compressible, selector, properties } = requestsOf(seed);
   const expectPaced = watchEngine();
   const [producer, subscriber] = [await broker.openWire(), await broker.openWire()];

@@ -65,7 +65,7 @@ function outcomeOf(decode) {
   }
 }
 
-test.each([9, 12])('in version %d, the frequent frames are as the table describes them', (version) => {
+test.each([9, 12])('in version %d, the frequent frames are encoded as the schema table describes them', (version) => {
   const consumerId = { type: 'ConsumerId', connectionId: 'é', sessionId: 5, value: 6 };
   const full = { ...MESSAGE, groupId: 'g', groupSequence: 7, jmsType: 'j', expiration: 2 ** 50, compressed: true };
   const stored = { ...toJms({ ...full, type: 'MapMessage' }), originalDestination: queue('o') };
@@ -104,7 +104,7 @@ test('a message is stored in a form that other protocols read, and comes back as
   expect(wire.properties).toHaveLength(properties.length);
 });
 
-test('any Java string survives as a field, a property and a body', () => {
+test('any Java string survives a round trip as a field, a property and a body', () => {
   fc.assert(
     fc.property(javaString, (text) => {
       expect(new DataReader(new DataWriter().utf(text).take()).utf()).toBe(text);
@@ -124,9 +124,12 @@ test('Java can read any bytes that another protocol calls text', () => {
   expect(long.utf()).toBe('é'.repeat(32_767));
 });
 
-test.each([0, -1, 2 ** 31, -(2 ** 40) - 1, Number.MAX_SAFE_INTEGER])('the long %d survives', (value) => {
-  expect(new DataReader(new DataWriter().int64(value).take()).int64()).toBe(value);
-});
+test.each([0, -1, 2 ** 31, -(2 ** 40) - 1, Number.MAX_SAFE_INTEGER])(
+  'the Java long %d survives a round trip',
+  (value) => {
+    expect(new DataReader(new DataWriter().int64(value).take()).int64()).toBe(value);
+  },
+);
 
 test('a compressed body ends at its stated length, and cannot inflate without limit', () => {
   const compressed = (length, bytes) => ({
@@ -186,11 +189,11 @@ test.each([
   ['a.>', 'a.b.c', true],
   ['a.>', 'ab.c', false],
   ['a*.>', 'ab.c', false],
-])('%s matches %s: %s', (pattern, name, expected) => {
+])('whether the wildcard %s matches the destination %s is %s', (pattern, name, expected) => {
   expect(matches(pattern, name)).toBe(expected);
 });
 
-test("no name of a queue reaches the broker's own queues", () => {
+test('no queue name that a client gives can refer to an internal queue of the broker', () => {
   for (const name of ['@jms:scheduled', '@jms:temp-queue/t', '@%2F/x', '@vhost/q', 'plain']) {
     expect(destinationOf(queueNameOf(queue(name)))).toEqual(queue(name));
   }

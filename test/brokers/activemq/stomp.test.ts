@@ -44,7 +44,7 @@ async function open(port: number, headers = {}): Promise<RawStomp> {
 
 const statsOf = (name: string) => engine.stats(engine.topology.queue(name)!);
 
-test('one call starts a broker', async () => {
+test('startStomp starts a broker that accepts a connection', async () => {
   const broker = await startStomp();
   onTestFinished(() => broker.close());
   expect((await open(broker.port)).connected.headers).toMatchObject({ version: '1.2', server: 'Varve' });

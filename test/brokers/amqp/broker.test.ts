@@ -272,7 +272,7 @@ test('incomplete messages are limited in sum, and an announced size costs nothin
   expect(await client.nextMethod()).toMatchObject({ name: 'connection.close', replyCode: 506 });
 });
 
-test('damaged conversations never cause an internal error, and lose no message', async () => {
+test('corrupted client traffic never causes an internal error, and loses no message', async () => {
   const { session, raw } = await serve();
   const channel = await session.channel();
   await fill(channel, await declare(channel, 'kept'), 'a', 'b');
@@ -309,7 +309,7 @@ test('damaged conversations never cause an internal error, and lose no message',
 });
 
 test.each([{ vhosts: [] }, { vhosts: 'a' }, { maxMessageBytes: 2 ** 27 + 1 }, { consumerTimeoutMs: -1 }])(
-  '%j is refused',
+  'the listener options %j are refused',
   async (options) => {
     const message = expect.stringContaining(Object.keys(options)[0]);
     await expect(listenAmqp(node, options)).rejects.toMatchObject({ code: 'INVALID_CONFIG', message });

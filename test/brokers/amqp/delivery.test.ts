@@ -188,7 +188,7 @@ test('a body above 16 MiB is stored, dead-lettered and delivered once the limit 
   expect((await dead.take(1))[0].content.equals(body)).toBe(true);
 });
 
-test('a secret is updated, and after close-ok the socket is left to the client', async () => {
+test('update-secret is accepted, and after close-ok the client is left to close the socket', async () => {
   const client = await RawClient.connect(addresses[0]);
   onTestFinished(() => void client.socket.destroy());
   await client.open();

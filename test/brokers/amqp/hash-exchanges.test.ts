@@ -41,15 +41,18 @@ test('a new binding takes its share of the keys, and no other key moves', () => 
   expect(placement(matcher)).toEqual(before);
 });
 
-test.each(['x-consistent-hash', 'x-modulus-hash'])('nodes agree on %s, in whatever order they load it', (type) => {
-  const bindings = [binding('c', 1, 1), binding('a', 3, 2), binding('b', 2, 2), binding('c', 9, 3)];
-  const placed = placement(matcherOf(type, bindings));
-  expect(new Set(placed)).toEqual(new Set('abc'));
-  expect(placement(matcherOf(type, bindings.toReversed()))).toEqual(placed);
-  expect(chosen(matcherOf(type, []), 'key')).toBe('');
-});
+test.each(['x-consistent-hash', 'x-modulus-hash'])(
+  'nodes agree on the routing of %s, in whatever order they load its bindings',
+  (type) => {
+    const bindings = [binding('c', 1, 1), binding('a', 3, 2), binding('b', 2, 2), binding('c', 9, 3)];
+    const placed = placement(matcherOf(type, bindings));
+    expect(new Set(placed)).toEqual(new Set('abc'));
+    expect(placement(matcherOf(type, bindings.toReversed()))).toEqual(placed);
+    expect(chosen(matcherOf(type, []), 'key')).toBe('');
+  },
+);
 
-test('a header or a property takes the place of the routing key', () => {
+test('a hash exchange can hash a header or a property instead of the routing key', () => {
   const bindings = [binding('a', 1, 1), binding('b', 1, 2), binding('c', 1, 3)];
   const by = (name, value) => matcherOf('x-consistent-hash', bindings, tableOf({ [name]: Field.text(value) }));
   const [byHeader, byId] = [by('hash-header', 'h'), by('hash-property', 'message_id')];

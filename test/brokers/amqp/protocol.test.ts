@@ -67,7 +67,7 @@ test('properties that are decoded and encoded again keep every byte', () => {
   expect(decodeProperties(bytes).headers.get('short').integer).toBe(-2);
 });
 
-test('nesting is limited', () => {
+test('the nesting of field tables is limited', () => {
   const decode = (depth) => {
     let field = Field.long(1);
     for (let i = 1; i < depth; i++) field = i % 2 ? Field.array([field]) : Field.table(tableOf({ field }));

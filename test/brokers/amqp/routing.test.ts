@@ -36,7 +36,7 @@ test.each([
   fc.assert(property, { seed: 1, numRuns: 1500 });
 });
 
-test('a pattern that would backtrack for ever is answered', () => {
+test('a topic pattern that would backtrack for ever is matched in bounded time', () => {
   const matcher = MATCHERS.topic();
   matcher.add({ key: `${'#.a.'.repeat(60)}b`, arguments: NO_FIELDS });
   expect(matching(matcher, 'a.'.repeat(127))).toEqual([]);

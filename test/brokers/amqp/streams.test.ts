@@ -273,7 +273,7 @@ test('a message that the topic cannot take, or not durably, is refused alone', a
   ]);
 });
 
-test('keys are placed as in Kafka, and a consumer reads every partition, also a new one', async () => {
+test('keys are partitioned as in Kafka, and a consumer reads every partition, also a new one', async () => {
   await createTopic('wide', { partitions: 3 });
   const channel = await open();
   await channel.bindQueue(await declare(channel, 'wide', STREAM), 'amq.topic', 'wide.*');

@@ -68,7 +68,7 @@ describe('messages', () => {
     expect(Buffer.concat(chunks).toString('latin1')).toContain('&\0\x01b\0\0&\0\x017\0\x01y&\0\x01b\0\x01z');
   });
 
-  test('no more than Receive Maximum are unacknowledged, and one that is too large is skipped', async () => {
+  test('no more than Receive Maximum messages are unacknowledged, and one that is too large is skipped', async () => {
     const client = await subscriber('w', { properties: { receiveMaximum: 1, maximumPacketSize: 100 } });
     for (const payload of ['1', 'x'.repeat(100), '2']) await client.publish('w', payload);
     const first = await client.next('publish');
@@ -85,7 +85,7 @@ describe('messages', () => {
     expect(await client.receive()).toMatchObject({ payload: 'x', qos: 1 });
   });
 
-  test('AMQP and MQTT clients hear each other', async () => {
+  test('AMQP and MQTT clients receive messages from each other', async () => {
     const connection = await amqplib.connect(`amqp://127.0.0.1:${amqp.port}`);
     onTestFinished(() => connection.close());
     const channel = await connection.createConfirmChannel();
@@ -173,7 +173,7 @@ describe('sessions', () => {
 });
 
 describe('retained messages', () => {
-  test('the last of each topic comes before live ones, over several pages', async () => {
+  test('the last retained message of each topic comes before live messages, over several pages', async () => {
     const publisher = await open();
     const large = 'x'.repeat(300_000);
     const all = [
@@ -196,7 +196,7 @@ describe('retained messages', () => {
     expect(['', 'c']).toContain(payloads(messages.slice(2)).join());
   });
 
-  test('beyond the limits they are refused, and a purge removes them', async () => {
+  test('retained messages beyond the limits are refused, and a purge removes the stored ones', async () => {
     await broker.purge();
     const client = await open();
     const codes = [];

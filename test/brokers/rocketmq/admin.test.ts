@@ -169,7 +169,7 @@ test('a delivery date is refused until the node has compared its clock with a ma
   expect(() => delayOf('TIMER_DELIVER_MS', false)).toThrow(expect.objectContaining({ status: 14 }));
 });
 
-test('the VIP port serves sends, whose ids name the main port', async () => {
+test('the VIP port serves sends, whose message ids name the main port', async () => {
   await listener.close();
   const isTaken = ({ message }: Error): boolean => message.includes('EADDRINUSE');
   // The system chooses only the main port.

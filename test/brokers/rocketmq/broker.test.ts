@@ -144,7 +144,7 @@ test('a message that cannot be stored is refused, delayed or not, and its neighb
   expect(texts(await client.read(topic, 2)).sort()).toEqual(['after', 'before']);
 });
 
-test('a pull outside the queue is told where to continue', async () => {
+test('a pull outside the offset range of its queue is told where to continue', async () => {
   const { client, topic } = await setUp();
   for (const text of 'abc') await client.send(topic, text);
   await node.partition(topic, 0).deleteBefore(2);

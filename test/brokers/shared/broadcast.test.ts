@@ -211,7 +211,7 @@ test.for(Object.keys(PROTOCOLS))('%s: subscribers share one copy of a message', 
   expect(charged).toBeLessThan((SUBSCRIBERS / 2) * BODY.length);
 });
 
-test('http: clients that ask for a message and do not read it leave other requests served', async ({ annotate }) => {
+test('http: clients that request a message and do not read it do not block other requests', async ({ annotate }) => {
   await (await amqpChannel()).channel.assertQueue('http');
   for (let i = 0; i < 3; i++) await amqpPublish('', 'http');
   const get = (path: string) => fetch(`http://127.0.0.1:${ports.httpPort}${path}`).then((response) => response.json());

@@ -319,7 +319,7 @@ test('memory may be reused once afterSent says so, however slowly the client rea
 test.each([
   ['that have logged in', {}, 25 * MIB],
   ['that have not', { users: { alice: 'secret' } }, MIB],
-])('lengths from clients %s hold little memory', async (_, options, maxBytes) => {
+])('frame lengths announced by clients %s reserve little memory', async (_, options, maxBytes) => {
   const { client } = await serve(options, undefined, true);
   for (let i = 0; i < 100; i++) client().socket.write(frame('abcd', 8 * MIB));
   await until(async () => expect(await metric('received_bytes_total')).toBe(800));

@@ -141,7 +141,7 @@ describe('in the configuration file', () => {
   };
   const kafka = (list: string) => `kafka:\n  listen: 127.0.0.1:2\n  listeners: ${list}`;
 
-  test('they are a list in the section of their protocol', async () => {
+  test('named listeners are a list in the section of their protocol', async () => {
     const list = `
     - name: external
       listen: 0.0.0.0:9094
@@ -177,5 +177,5 @@ describe('in the configuration file', () => {
     [`kafka:\n  listeners: [{ ${a} }]`, 'kafka.listeners needs --kafka-listen'],
     [`kafka:\n  listener: [{ ${a} }]`, /unknown setting "kafka.listener".*listeners/],
     [`http:\n  listeners: [{ ${a} }]`, 'unknown setting "http.listeners"'],
-  ])('%j is refused', (text, message) => expect(read(text)).rejects.toThrow(message));
+  ])('the configuration %j is refused', (text, message) => expect(read(text)).rejects.toThrow(message));
 });

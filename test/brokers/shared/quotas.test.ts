@@ -75,7 +75,7 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
     await until('every message has arrived', () => consumer!.received === 180);
   });
 
-  test('a long wait costs no heartbeat and no connection, and ends with its quota', async () => {
+  test('a long quota wait loses no heartbeat and no connection, and ends when the quota is removed', async () => {
     const node = await startNode({ user: null, produceBytesPerSecond: 100 });
     const producer = await (await serve(node, dialect))('producer');
     producer.publish(5);
@@ -222,7 +222,7 @@ test("RocketMQ's gRPC clients get their rates", async () => {
   expectWithinTenPercent(rates[1], 50);
 });
 
-test('client ids beyond the bound of the meters share one, until idle meters make room', async () => {
+test('client ids beyond the limit on quota meters share one meter, until idle meters make room', async () => {
   const meters = new Meters(await startNode({ clientId: null, produceBytesPerSecond: 1000 }));
   const count = (id: number, now: number) =>
     meters.count(meters.shareOf('produceBytesPerSecond', 'u', `${id}`)!, 2000, now);

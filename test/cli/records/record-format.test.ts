@@ -15,7 +15,7 @@ test.each([
   ['%d %T %d{iso} %h', '1000 1000 1970-01-01T00:00:01.000Z a=1,b='],
   ['%v{hex} %v{base64} 100%%v \\\\n', 'c3a9256b w6klaw== 100%v \\n'],
   ['{"offset":%o}', '{"offset":2}'],
-])('%s prints its fields', (template, expected) => {
+])('the record format %s prints its fields', (template, expected) => {
   expect(recordFormat(template)(record).toString()).toBe(expected);
 });
 
@@ -24,6 +24,6 @@ test('bytes that are not text stay as they are, and "json" is --json', () => {
   expect(JSON.parse(recordFormat('json')(record).toString())).toMatchObject({ offset: 2, value: 'é%k' });
 });
 
-test.each(['%x', '%v %', '%v{upper}', '%v\\q', 'csv', ''])('%j is refused', (template) => {
+test.each(['%x', '%v %', '%v{upper}', '%v\\q', 'csv', ''])('the record format %j is refused', (template) => {
   expect(() => recordFormat(template)).toThrow(/invalid format/);
 });

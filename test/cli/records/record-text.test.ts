@@ -60,7 +60,7 @@ describe('JSON', () => {
     ['{"value":"x","timestamp":"now"}', /timestamp/],
     ['{"value":"x","headers":{"a":"b"}}', /headers/],
     ['{"value":"x","headers":[{"value":"b"}]}', /header/],
-  ])('%s is refused', (line, message) => {
+  ])('the line %s is refused', (line, message) => {
     expect(() => jsonLine(Buffer.from(line))).toThrow(message);
   });
 });

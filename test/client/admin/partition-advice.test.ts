@@ -60,7 +60,7 @@ test.each([
       /node 3 is learner/,
     ],
   ],
-])('leader %i of %j', (leader, states, sentences) => {
+])('the advice for leader %i and replica states %j names the expected actions', (leader, states, sentences) => {
   const given = advice(leader, ...(states as ReplicaState[]));
   expect(given).toEqual(sentences.map((sentence) => expect.stringMatching(sentence)));
 });

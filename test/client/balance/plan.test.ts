@@ -44,7 +44,7 @@ test('large replicas are exchanged for small ones where the counts are even alre
   expect(spread(after('bytes'))).toBeLessThan(100 * MIB);
 });
 
-test('racks come before counts, also for the internal logs, and fixed partitions stay', () => {
+test('balancing puts rack spread before replica counts, also for the internal logs, and fixed partitions stay', () => {
   const partitions = [
     ...topicOf('t', 12),
     ...topicOf('__controller', 1, () => ({ isInternal: true })),
@@ -56,7 +56,7 @@ test('racks come before counts, also for the internal logs, and fixed partitions
   expect(moves.map(({ topic }) => topic)).not.toContain('fixed');
 });
 
-test('a copy that an interrupted run began is used, and one beside a voter of its node is dropped', () => {
+test('a replica that an interrupted balancing began to copy is used, and one beside a voter of its node is dropped', () => {
   const nodes = nodesIn('a', 'b', 'c', 'c');
   const [used] = makePlan(
     nodes,
@@ -108,7 +108,7 @@ test.each([
   [['a', 'b'], ''],
   [['a', 'a', 'b', 'c'], 'a'],
   [['a', 'a', 'b', 'b', 'c'], ''],
-])('of voters in the racks %j, the critical one is %j', (racks, critical) => {
+])('with voters in the racks %j, the rack that holds a majority is %j', (racks, critical) => {
   const nodes = nodesIn(...racks);
   expect(new Racks(nodes).critical(nodes.map(({ id }) => id))).toBe(critical);
 });

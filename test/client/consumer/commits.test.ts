@@ -128,7 +128,7 @@ test('consumers of one group that read different partitions do not disturb each 
   expect((await read(next, 4)).sort()).toEqual(['2', '2', '3', '3']);
 });
 
-test('run commits each processed batch, and redelivers one that failed', async () => {
+test('run() commits each processed batch, and redelivers one that failed', async () => {
   const cluster = await simulateCluster(1);
   await send(cluster, numbers(0, 3));
   const done: string[] = [];
@@ -161,7 +161,7 @@ test('run commits each processed batch, and redelivers one that failed', async (
   expect(await read(consumer(cluster), 1)).toEqual(['5']);
 });
 
-test('run ends when the consumer is closed, also from inside', async () => {
+test('run() ends when the consumer is closed, also from inside its handler', async () => {
   const cluster = await simulateCluster(1);
   await send(cluster, ['0']);
   const closing = consumer(cluster);

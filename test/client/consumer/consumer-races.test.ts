@@ -57,7 +57,7 @@ test('an earlier commit does not undo a later one', async () => {
   expect(state.positionsOf('billing').find(([, partition]) => partition === 0)![2]).toBe(2);
 });
 
-test('records that run is processing are not delivered to another caller', async () => {
+test('records that run() is processing are not delivered to another caller', async () => {
   const { consumer } = await opened();
   const reader = consumer({ topic: 't', partition: 0, maxBytes: 1 });
   let fail: (error: Error) => void = () => {};
@@ -80,7 +80,7 @@ test('records that run is processing are not delivered to another caller', async
   expect((await reader.poll())[0]).toMatchObject({ offset: 0 });
 });
 
-test('"earliest" is looked up again when retention was faster', async () => {
+test('"earliest" is looked up again if retention has deleted that offset meanwhile', async () => {
   const { cluster, consumer } = await opened();
   cluster.intercept = ({ type, proceed }) => {
     const log = cluster.partition();

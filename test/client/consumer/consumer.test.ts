@@ -342,7 +342,7 @@ describe('fetchBatches', () => {
 });
 
 describe('a change of leader', () => {
-  it('is only a delay', async () => {
+  it('only delays the consumer', async () => {
     const cluster = await start(3);
     await append(cluster.partition(), ['a']);
     const c = consumer(cluster);
@@ -356,7 +356,7 @@ describe('a change of leader', () => {
     expect(values(await c.poll())).toEqual(['c']);
   });
 
-  it('is only a delay also when the old leader says that it is closing', async () => {
+  it('only delays the consumer, also when the old leader says that it is closing', async () => {
     const cluster = await start(2);
     const c = consumer(cluster);
     cluster.intercept = ({ type, node, connection, correlationId }) => {

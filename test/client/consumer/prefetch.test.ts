@@ -34,7 +34,7 @@ test('the next fetch is sent before a large response is returned', async () => {
 test.each([
   ['assign', 0, (consumer: Consumer) => consumer.assign(consumer.assignment)],
   ['seek', 2, (consumer: Consumer) => consumer.seek(2)],
-])('after %s at that moment, reading continues at offset %i', async (_, offset, interrupt) => {
+])('after %s while a prefetch is in flight, reading continues at offset %i', async (_, offset, interrupt) => {
   let fetches = 0;
   const consumer: Consumer = await withBacklog(() => ++fetches === 2 && interrupt(consumer));
   expect(await consumer.poll()).toHaveLength(0);

@@ -37,7 +37,7 @@ const ok = (value: string, offset: number): Outcome => ({ value, error: null, of
 const failed = (value: string, error: string): Outcome => ({ value, error, offset: -1 });
 
 describe('request contents', () => {
-  it('everything sent in one turn goes out in one request, one part per partition, one batch each', async () => {
+  it('everything sent in one event-loop turn goes out in one request, with one batch per partition', async () => {
     const bench = new Bench();
     for (const value of ['a', 'b', 'c']) bench.send(value, 0);
     bench.send('d', 3);

@@ -41,7 +41,7 @@ interface Sent {
   offset: number;
 }
 
-it('keeps order, never appends twice and reports correct outcomes, whatever the leader answers', async () => {
+it('a producer keeps order, never appends twice and reports correct outcomes, whatever the leader answers', async () => {
   const script = fc.array(step, { minLength: 1, maxLength: 40 });
   await fc.assert(
     fc.asyncProperty(

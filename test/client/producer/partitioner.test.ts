@@ -32,7 +32,7 @@ describe('murmur2', () => {
 });
 
 describe('partitionOfKey', () => {
-  it('puts a string where its UTF-8 bytes belong, whatever its length and script', () => {
+  it('gives a string the partition of its UTF-8 bytes, whatever its length and script', () => {
     fc.assert(
       fc.property(unicode(2000), fc.integer({ min: 1, max: 1000 }), (key, partitions) => {
         const partition = partitionOfKey(key, partitions);

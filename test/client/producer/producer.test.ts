@@ -50,7 +50,7 @@ function holdNextProduce(cluster: FakeCluster): Promise<FakeRequest> {
 }
 
 describe('send', () => {
-  it('fills a batch of one partition after the other for records without a key, also when none of them waits', async () => {
+  it('records without a key fill a batch of one partition after the other, also when none of them waits', async () => {
     const cluster = await start(1, { t: 3 });
     const p = producer(cluster, { batchBytes: 1000 });
     await p.send({ topic: 't', value: 'first' });

@@ -20,6 +20,6 @@ it.each([
   ['such a node once it has recovered', 100, [2, 40, 3], 5],
   ['a distant node', 100, [80, 100], 5],
   ['a slow node, if requests have few batches', 4, [2, 40], 5],
-])('the request window for %s', (_, batches, latenciesMs, requests) => {
+])('the request window for %s admits the expected number of requests', (_, batches, latenciesMs, requests) => {
   expect(admitted(batches, latenciesMs)).toBe(requests);
 });

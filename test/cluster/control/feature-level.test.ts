@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { simulateCluster, until } from '../harness.js';
 
-test.each([5, 6])('level %i begins once every node supports it, and watchers hear of it', async (level) => {
+test.each([5, 6])('feature level %i begins once every node supports it, and watchers are notified', async (level) => {
   const cluster = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: level - 1 } : {}));
   await cluster.leader();
   await cluster.stopNode(3);

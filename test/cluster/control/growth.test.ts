@@ -31,7 +31,7 @@ async function untilRegistered(admin: Admin, count: number): Promise<void> {
   );
 }
 
-test('a cluster grown from one node to three survives the first', async () => {
+test('a cluster grown from one node to three survives the loss of the first', async () => {
   const cluster = await simulateCluster(1, { topics: [{ name: 'static', targetReplicas: 3 }] });
   await adminOf(cluster).createTopic('__shards', { partitions: 6, targetReplicas: 3 });
   const producer = new Producer({ brokers: brokersOf(cluster) }, cluster.runtime);
@@ -164,7 +164,7 @@ test('new replicas go to other racks first', async () => {
   await untilVoters(cluster, [1, 3, 4], 't');
 });
 
-test('a new node is not ready while the internal logs gain voters, and the present voter is', async () => {
+test('a new node is not ready while the internal logs gain voters, but the existing voter is', async () => {
   const cluster = await simulateCluster(1);
   await cluster.leader();
   await until('it is ready', () => notReadyBecause(cluster.node(1).figures()).length === 0);

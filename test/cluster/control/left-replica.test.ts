@@ -20,7 +20,7 @@ test.each<[string, boolean, Partial<LeftReplica>, number[]]>([
     [1, 2, 4],
   ],
   ['stays when it was alone once', false, { configurations: [of(3), of(1, 2, 3)] }, [1, 2, 4]],
-])('a replica %s', (_, expected, more, replicas) => {
+])('a replica that may have been moved away %s', (_, expected, more, replicas) => {
   const replica: LeftReplica = {
     term: 5,
     isLeader: false,

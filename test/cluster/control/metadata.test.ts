@@ -61,6 +61,6 @@ test.each<[string, Leadership | undefined, Leadership | undefined, unknown]>([
     { leader: 1, term: 5, replicas: [1, 2, 4] },
     [0, 7, [1, 2, 3]],
   ],
-])('clients ask a node for the leader of a replica %s', (_, own, told, expected) => {
+])('the leader reported to clients is correct for a replica %s', (_, own, told, expected) => {
   expect(toldToClients(own, told)).toEqual(expected);
 });

@@ -181,9 +181,12 @@ test('TLS connections send a host name as SNI, and no IP address', async () => {
 const CONFIG = 'id: 1\nclusterId: c\ndata: /d\nlisten: 127.0.0.1:1\nadvertise: ';
 const optionsWith = (yaml: string) => nodeSettings(parseConfig(CONFIG + yaml, 'node.yaml')).node;
 
-test.each(['[a:1, kafka=b:2]', '{ varve: a:1, kafka: b:2 }', 'a:1,kafka=b:2'])('advertise: %s', (yaml) => {
-  expect(optionsWith(yaml).advertise).toEqual({ varve: { host: 'a', port: 1 }, kafka: { host: 'b', port: 2 } });
-});
+test.each(['[a:1, kafka=b:2]', '{ varve: a:1, kafka: b:2 }', 'a:1,kafka=b:2'])(
+  'the setting advertise: %s gives an address for each listener',
+  (yaml) => {
+    expect(optionsWith(yaml).advertise).toEqual({ varve: { host: 'a', port: 1 }, kafka: { host: 'b', port: 2 } });
+  },
+);
 
 test.each([
   [{ varve: { host: '0.0.0.0', port: 1 } }, /cannot connect to 0\.0\.0\.0/],

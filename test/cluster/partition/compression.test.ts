@@ -101,7 +101,7 @@ test('log append time is kept, and a wrong max timestamp is corrected', async ()
 });
 
 describe('while a batch is being compressed', () => {
-  test('later writes wait for it: retries, conditions, batches in the right codec, and markers', async () => {
+  test('later writes wait for the batch: retries, conditional appends, batches in the right codec, and markers', async () => {
     const { partition, release } = await stalledCluster(1);
     const first = transactional(7, 0, long('a'));
     const writes = [
@@ -133,7 +133,7 @@ describe('while a batch is being compressed', () => {
     expect([partition.producer(7), partition.producer(8)]).toMatchObject(expected);
   });
 
-  test('a change of the leader refuses it, even if the node leads again by then', async () => {
+  test('a change of leader refuses the batch, even if the node leads again by then', async () => {
     const { cluster, partition, release, seen } = await stalledCluster(3);
     const { leader } = partition;
     const batch = produced(7, 0, [long('a')]);
@@ -147,7 +147,7 @@ describe('while a batch is being compressed', () => {
     expect(await readAll(partition)).toEqual(['0:b', '1:a']);
   });
 
-  test('its timeout runs', async () => {
+  test('the append can still time out', async () => {
     const { partition, release } = await stalledCluster(1);
     const appending = partition.append(batchOf('none', long('a')), { timeoutMs: 100 });
     await expect(appending).rejects.toMatchObject(code('OUTCOME_UNKNOWN'));

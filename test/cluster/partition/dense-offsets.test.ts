@@ -71,7 +71,7 @@ test('a new leader serves no record whose deletion was acknowledged, although it
   }
 });
 
-test('a large batch is not copied', async () => {
+test('a large batch is read with dense offsets without being copied', async () => {
   const partition = await onLeader(await denseCluster(1));
   await partition.append(Buffer.concat([batchOf('small'), batchOf(large('large')), batchOf('tail')]));
   const { views, bytes } = await partition.read(0);

@@ -139,7 +139,7 @@ describe('follower over its limit of unflushed data', () => {
     };
   }
 
-  test('a record is not acknowledged under acks all while every follower is over that limit', async () => {
+  test('a record is not acknowledged under acks all while every follower is over its limit of unflushed data', async () => {
     const cluster = await simulateCluster(3, { topics: [{ name: 'events', flush: 'async' }] });
     const leader = await cluster.leader();
     const client = await cluster.client(leader);

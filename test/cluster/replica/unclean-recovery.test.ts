@@ -135,7 +135,7 @@ describe('only replica that may have lost unflushed data', () => {
     expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
   });
 
-  test('such a voter does not lead alone after a restart before it has caught up', async () => {
+  test('a sole initial voter that has discarded its log does not lead alone after a restart before it has caught up', async () => {
     const founded = await foundedAlone(3);
     const { cluster, admin, founder, others } = founded;
     await admin.moveReplicas('events', 0, [founder, ...others]);

@@ -21,7 +21,7 @@ test.each<[string, boolean, Event, number]>([
   ['a listener', false, (_, onConnect) => onConnect(), NEVER_MS],
   ['silence', false, () => {}, 1],
   ['an abort', false, (_, __, aborter) => aborter.abort(), NEVER_MS],
-])('%s: refused is %s, and the stream is closed', async (_, refused, event, timeoutMs) => {
+])('after %s, the probe reports refused as %s, and closes the stream', async (_, refused, event, timeoutMs) => {
   let isDestroyed = false;
   const stream = Object.assign(new EventEmitter(), {
     destroy: () => {

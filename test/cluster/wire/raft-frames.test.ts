@@ -29,15 +29,18 @@ const field = fc.oneof(
 );
 const entry = fc.tuple(fc.constantFrom('a', 'b', 'c'), fc.nat(), fc.array(field, { maxLength: 9 }), fc.string());
 
-test.each([RaftListBuilder, RaftTableBuilder])('%o: frame after frame arrives as it was built', (Builder) => {
-  const builder: RaftFrameBuilder = new Builder();
-  const arrives = (entries: Entry[]): void => {
-    for (const [topicId, partition, fields, body] of entries) builder.add(topicId, partition, fields, body.length);
-    expect(builder.length).toBe(entries.length);
-    expect(read(builder.type, builder.take(), entries.map(([, , , body]) => body).join(''))).toEqual(entries);
-  };
-  fc.assert(fc.property(fc.array(entry, { maxLength: 40 }), arrives), { seed: 1 });
-});
+test.each([RaftListBuilder, RaftTableBuilder])(
+  'with %o, consecutive Raft frames are decoded as they were built',
+  (Builder) => {
+    const builder: RaftFrameBuilder = new Builder();
+    const arrives = (entries: Entry[]): void => {
+      for (const [topicId, partition, fields, body] of entries) builder.add(topicId, partition, fields, body.length);
+      expect(builder.length).toBe(entries.length);
+      expect(read(builder.type, builder.take(), entries.map(([, , , body]) => body).join(''))).toEqual(entries);
+    };
+    fc.assert(fc.property(fc.array(entry, { maxLength: 40 }), arrives), { seed: 1 });
+  },
+);
 
 test.each<[string, unknown[]]>([
   ['lacks its topics or its rows', [['t']]],

@@ -29,7 +29,7 @@ describe('compact of a log that keeps everything', () => {
   });
 
   test.each(['compact', 'compact,delete'] as const)(
-    'compact() of a log whose cleanup is %s is done',
+    'compact() of a log whose cleanup is %s compacts it',
     async (cleanup) => {
       const store = await openStore(temporaryDirectory(), { create: true });
       const log = await store.openLog('t', 0, { cleanup });

@@ -239,7 +239,7 @@ describe('log start in a refused batch', () => {
     return { store, log };
   }
 
-  test('another leader may have a batch that begins at the log start', async () => {
+  test('a batch from another leader that begins at the log start is accepted', async () => {
     const { store, log } = await openAfterRefusal(temporaryDirectory());
     const bytes = batch(LOG_START, 3);
     expect(log.appendReplicated(bytes, 0, bytes.length, 5)).toEqual({ baseOffset: 100, lastOffset: 102 });

@@ -39,7 +39,7 @@ test('an expected offset that is invalid or beyond the end stores nothing', asyn
   expect(log.end).toBe(0);
 });
 
-test('a signal ends its own read, and no other', async () => {
+test('an abort signal ends its own read, and no other', async () => {
   const log = await openLog();
   const stop = new AbortController();
   const [aborted, other] = [stop.signal, undefined].map((signal) => log.read(0, { maxWaitMs: Infinity, signal }));

@@ -117,7 +117,7 @@ test.each([2 ** 31, Number.POSITIVE_INFINITY])('a read that may wait %d ms waits
 
 // The log start may lie inside a batch, and replication sends that batch as a whole. Regression: it was not read ahead, so a cold
 // one was read from the disk on the event loop.
-test('the batch that holds the log start is read ahead for replication', async () => {
+test('the batch that holds the log start is prefetched for replication', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, { create: true });
   const log = await store.openLog('t', 0);

@@ -74,7 +74,7 @@ test('views hold whole batches, at least one, however many segments they come fr
   await store.close();
 });
 
-test('reads that the ring of recent batches no longer covers find the same batches', async () => {
+test('reads of batches that have left the ring of recent batches find the same batches', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0);
   for (let i = 0; i < 10_000; i++) produce(log, [`${i}`]);

@@ -22,7 +22,7 @@ function fullLog(mappedSegments = 1) {
   };
 }
 
-test('nothing is prepared for the first appends after a start, or for a slow log', () => {
+test('nothing is preallocated for the first appends after a start, or for a slow log', () => {
   expect(fullLog()(10, 100, 0)).toBe(0);
   expect(fullLog()(10_000, KIB, 100)).toBe(0);
   expect(fullLog()(20, MIB, 60_000)).toBe(0);

@@ -63,7 +63,7 @@ test.for(HISTORIES)('a truncation after %s reads from the last multiple of 4 MiB
   expect(await seal(replica)).toBe(3);
 });
 
-test('a segment that rolled just before a crash is read by recovery alone', async () => {
+test('a segment that rolled just before a crash is read only by recovery, and not again for its seal', async () => {
   const replica = await nearlyFull();
   await appendTo(replica.log, 41);
   expect(await seal(await crash(replica))).toBe(0);

@@ -8,9 +8,9 @@ import scenarios from './scenarios.js';
 
 const require = createRequire(import.meta.url);
 
-test('fixture', () => scenarios.fixture(testing));
+test('the test fixture works from the installed package', () => scenarios.fixture(testing));
 require('./readme.js')(test);
-test('in process', () => scenarios.inProcess(varve, kafka));
+test('an in-process broker works from the installed package', () => scenarios.inProcess(varve, kafka));
 test('import and require give the same classes', async () => {
   for (const name of scenarios.EXPORTS) assert.deepEqual({ ...require(name) }, { ...(await import(name)) });
 });

@@ -5,6 +5,6 @@ import { test } from 'vitest';
 import readme from './readme.js';
 import { fixture, inProcess, TIMEOUT_MS } from './scenarios.js';
 
-test('fixture', () => fixture(testing), TIMEOUT_MS);
-test('in process', () => inProcess(varve, kafka), TIMEOUT_MS);
+test('the test fixture works from the installed package', () => fixture(testing), TIMEOUT_MS);
+test('an in-process broker works from the installed package', () => inProcess(varve, kafka), TIMEOUT_MS);
 readme((name, body) => test(name, body, TIMEOUT_MS));

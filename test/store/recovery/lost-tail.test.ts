@@ -84,13 +84,13 @@ describe('with four batches acknowledged, of which the first is synced', () => {
     expect(await recovered(image)).toMatchObject({ end, abstains: true });
   });
 
-  test('a replica abstains without the witness file, although nothing is missing and there was no reboot', async () => {
+  test('a replica abstains without the file that records its log tail, although nothing is missing and there was no reboot', async () => {
     const image = await killed();
     volatileFileOf(image).remove();
     expect(await recovered(image)).toMatchObject({ end: 4, abstains: true });
   });
 
-  test('the witness file of an earlier process is not trusted', async () => {
+  test('the log tail recorded by an earlier process is not trusted', async () => {
     const first = await killed();
     const stale = volatileFileOf(first).read();
     await (await replica('none', {}, first)).acknowledge(2);
@@ -104,7 +104,7 @@ describe('with four batches acknowledged, of which the first is synced', () => {
   test.each([
     ['abstains if its tail was lost', shorten, true],
     ['votes if nothing was lost', () => {}, false],
-  ])('wherever its opening is interrupted, it %s', async (_, damage, abstains) => {
+  ])('wherever the opening of a replica is interrupted, the replica %s', async (_, damage, abstains) => {
     const image = await killed();
     damage(image);
     const interrupted = [];
@@ -124,7 +124,7 @@ describe('with four batches acknowledged, of which the first is synced', () => {
   test.each([
     ['votes after a kill', () => {}, false],
     ['abstains if its synced segment is gone', (image) => rmSync(segmentOf(image)), true],
-  ])('a directory of release 0.1.0, which has no witness, %s', async (_, damage, abstains) => {
+  ])('a directory of release 0.1.0, which records no log tail, %s', async (_, damage, abstains) => {
     const { path, store, acknowledge } = await replica();
     await acknowledge(1);
     await store.checkpoint();

@@ -32,7 +32,7 @@ describe('journal file gone', () => {
     return { path, firstFile: join(path, 'journal', journalFileName(journalFile)) };
   }
 
-  test('a journal that opens', async () => {
+  test('a store with an intact journal opens with all its records', async () => {
     const { path } = await image(2);
     const store = await openStore(path);
     expect((await store.openLog('first', 0)).end).toBe(4);
@@ -111,7 +111,7 @@ describe('lost journal file', () => {
     ['cut to nothing', (file) => truncateSync(file, 0)],
   ];
 
-  test('the records of the second run are in the journal alone', async () => {
+  test('records of the second run, which only the journal has, are recovered', async () => {
     expect(await endOf(await image())).toBe(6);
   });
 
@@ -152,7 +152,7 @@ describe('lost journal file', () => {
     return { path, last: join(path, 'journal', journalFileName(named + 1)), end };
   }
 
-  test('the records after the roll are in the file that no checkpoint names', async () => {
+  test('records after a journal roll are recovered from the file that no checkpoint names', async () => {
     const { path, last, end } = await rolledImage();
     const names = readdirSync(join(path, 'journal')).sort();
     expect(names.indexOf(journalFileName(checkpointOf(path).journalFile))).toBe(0);
@@ -187,7 +187,7 @@ describe('lost journal file', () => {
     await expect(openStore(path, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
   });
 
-  test('a file that rolls under flush none is named by the first sync in it', async () => {
+  test('a lost journal file that was begun under flush none is detected once it has had a sync', async () => {
     const { path, last } = await rolledImage(['sync', 'none']);
     rmSync(last);
     await expect(openStore(path, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });

@@ -33,7 +33,7 @@ test.each(Object.keys(anomalies))('%s: a similar but valid history passes', asyn
   expect(verdict.clean).toBe(true);
 });
 
-test.each(Object.entries(others))('%s', async (name, expected) => {
+test.each(Object.entries(others))('the history %s gives exactly the expected anomalies', async (name, expected) => {
   const verdict = await checkHistoryFile(`${folder}${name}.jsonl`);
   expect(Object.keys(verdict.counts)).toEqual(expected);
 });

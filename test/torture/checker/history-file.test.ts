@@ -65,7 +65,7 @@ test.each([
     2,
     'needs "partition" and "offset"',
   ],
-])('%s', async (_, text, line, message) => {
+])('an invalid history is refused with its line: %s', async (_, text, line, message) => {
   const path = join(temporaryDirectory(), 'history.jsonl');
   writeFileSync(path, text);
   const error = await checkHistoryFile(path).then(

@@ -50,7 +50,7 @@ function isMeeting(problems: readonly string[]): boolean {
 const MEETINGS_MAX = 2;
 
 test.each(cases)(
-  '$error at any call of $name, $how',
+  'a store handles $error at any disk call of $name, $how',
   async ({ workload, error, repeat, how }) => {
     const outcomes = new Map<Outcome, number>();
     const failures: string[] = [];

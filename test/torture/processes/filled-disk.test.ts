@@ -31,7 +31,7 @@ test.each(FILE_SYSTEMS)('%s: the free space is filled, and then released', async
 test.skipIf(missing).each([
   [1, 'full disks'],
   [5, 'space became free again each of 5 times that the disk was filled'],
-])('a node frees space %i times just as its disk is full: %s', async (times, outcome) => {
+])('filling a disk from which a node frees space %i times at the last moment reports: %s', async (times, outcome) => {
   const disk = await PoweredDisk.create(join(temporaryDirectory(), 'machine'), DISK_BYTES);
   onTestFinished(() => disk.remove());
   const reserves = Array.from({ length: times }, (_, i) => join(disk.path, `reserve-${i}`));

@@ -9,7 +9,7 @@ test.each([
   ['a power cut: what was durable', word(9, 5), [false], 5],
   ['a power cut: not what a leader may have cut off since', word(3, 5), [false], 3],
   ['a power cut, and kill -9 before it said more: what was durable', word(9, 5), [false, true], 5],
-])('after %s', (_, said, crashes, logEnd) => {
+])('the log end is checked after %s', (_, said, crashes, logEnd) => {
   const ends = new KeptEnds(2);
   ends.said(said);
   for (const keepsPageCache of crashes) ends.crashed(keepsPageCache);

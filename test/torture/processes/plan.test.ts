@@ -7,7 +7,7 @@ import { attackReplayLine } from '../../../torture/processes/report.js';
 
 const seeds = Array.from({ length: 50 }, (_, seed) => seed);
 
-test.each(LEVELS.filter((level) => nemesesOf(level).length > 0))('%s: a seed brings the same faults', (level) => {
+test.each(LEVELS.filter((level) => nemesesOf(level).length > 0))('%s: the same seed gives the same faults', (level) => {
   const options = { level, strikes: 10, records: 100 };
   const plans = seeds.map((seed) => planOf(seed, options));
   expect(seeds.map((seed) => planOf(seed, options))).toEqual(plans);

@@ -35,7 +35,7 @@ describe('waits', () => {
     expect(() => waits.check(5000)).toThrow(/node 2 waited 5001 ms.*freeze 3/);
   });
 
-  test('a wait counts although it never ends, or ends with its own node', async () => {
+  test('a wait counts although it never ends, or ends when its own node fails', async () => {
     const { clock, waits } = healthy();
     waits.asked(1, true);
     clock.ms += 6000;
@@ -48,7 +48,7 @@ describe('waits', () => {
   });
 
   test.each([[[1, 2, 3]], [[1, 2, 3, 4, 5]]])(
-    'of nodes %j, waits count once all but one have recovered',
+    'in a cluster of the nodes %j, waits count once all but one have recovered',
     async (ids) => {
       const { clock, waits, trip } = healthy(ids);
       waits.asked(1, true);
@@ -111,7 +111,7 @@ describe('a restored backup', () => {
     ['a b c d e', 1, /^torn: 1 .* g#2$/],
     ['a b c', 2, /^torn: 2 /],
     ['a b c d e f', 3, /^phantom: 1 .* f$/],
-  ])('of Kafka with the records %s and the offset %i: %s', (records, offset, anomaly) => {
+  ])('of Kafka with the records %s and the offset %i is judged as: %s', (records, offset, anomaly) => {
     const ledger = new Ledger();
     ledger.confirmed(['a']);
     for (const [i, values] of [['b', 'c'], ['d', 'e'], ['f']].entries()) ledger.sending(values, `g#${i + 1}`);

@@ -162,7 +162,7 @@ test('a machine that throws is detected, and a failed check reports its message'
   expect(found).toMatchObject({ kind: 'correctness', message: expect.stringContaining('is above 50') });
 });
 
-test('bytes are plain data, and an answer may be anything', async () => {
+test('the simulation accepts bytes as plain data, and an answer of any type', async () => {
   class Bytes implements StateMachine<Uint8Array, () => void, Uint8Array> {
     #last: Uint8Array = new Uint8Array();
     apply(bytes: Uint8Array): () => void {

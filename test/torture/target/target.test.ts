@@ -29,7 +29,7 @@ function variant(properties: string): string {
 test.concurrent.each([
   ['swaps', /FAILED \(correctness\).*nonmonotonic-send/s],
   ['crashes', /FAILED \(crash\).*node 1 ended by itself.*cannot recover/s],
-])('a broker that %s fails', async (setting, message) => {
+])('a torture run fails for a broker that %s', async (setting, message) => {
   await expect(tortureTarget(TOY, { ...SHORT, setting })).rejects.toThrow(message);
 });
 
@@ -37,7 +37,7 @@ test.concurrent.each(['swaps-openly', 'doubles-openly'])('the promises of %s per
   expect(await tortureTarget(TOY, { ...SHORT, setting })).toMatchObject({ lost: 0, happened: { kills: 1 } });
 });
 
-test('a loss is saved with its timeline, and the replay line fails again', async () => {
+test('a loss is saved with its timeline, and the replay command fails again', async () => {
   const { report } = await tortureTarget(TOY, { ...SHORT, setting: 'forgets' }).catch((error) => error);
   expect(report.lost).toBeGreaterThan(0);
   expect(readFileSync(join(report.folder, 'timeline.html'), 'utf8')).toMatch(/<title>[^<]*unstable-read[^<]* at /);
@@ -77,7 +77,7 @@ test.each([
   [() => checkTarget({ ...toy, settings: { a: { flush: 'async' } } }), 'settings.a.flushMs is undefined'],
   [() => checkCommand(['server', undefined]), 'item 1 of command() is undefined'],
   [() => checkRecords([{ offset: '1-0', value: 'a' }]), 'a record from read()'],
-])('a breach of the contract is named (%#)', (check, message) => {
+])('a target module that breaches its contract gets an error that says how (%#)', (check, message) => {
   expect(check).toThrow(message);
 });
 
@@ -87,7 +87,7 @@ test.each([
   ['connect: () => missing', 'connect() failed: ReferenceError: missing is not defined (line 2)'],
   ["connect: () => new Promise(() => Promise.reject(new Error('stray')))", 'uncaught Error: stray'],
   ["connect: () => ({ send: () => 'OK', read: () => [], close() {} })", "the result of send() is 'OK'"],
-])('a module with "%s" is refused', async (properties, message) => {
+])('a target module with "%s" is refused', async (properties, message) => {
   const ended = await varve('torture', '--target', variant(properties), '--only', 'kill', '--out', out);
   expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining(message) });
 });

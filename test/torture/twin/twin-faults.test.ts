@@ -120,55 +120,59 @@ function createSegment(side: Side, path: string): void {
   side.segments.push(side.disk.createSegment(path, { reserveBytes: 1024 * 1024 }));
 }
 
-test.each(faults)('$kind of $path fails once with $error', async ({ kind, path, error }) => {
-  const root = fastDirectory();
-  onTestFinished(() => removeDirectory(root));
-  const trace = new Trace();
-  const fileSystem = new TwinFileSystem();
-  const scheduler = new PromptScheduler();
-  let isArmed = false;
-  const twinFaults = (call: { operation: TwinOperation; path: string }): 'EIO' | 'ENOSPC' | undefined => {
-    if (!isArmed || !OPERATIONS[kind]!.includes(call.operation) || !call.path.includes(path)) return undefined;
-    isArmed = false;
-    return error;
-  };
-  const side = (disk: Disk): Side => ({ disk, segments: [], journal: undefined, said: '' });
-  const native = side(await openDisk(root, { trace }));
-  onTestFinished(() => native.disk.close().catch(() => {}));
-  const twin = side(new TwinDisk(fileSystem, { scheduler, root, processId: process.pid, faults: twinFaults }));
-  for (const { disk } of [native, twin]) await disk.makeDirectory('journal');
-  trace.fail({ error, call: 1, kinds: [kind], path });
-  isArmed = true;
+test.each(faults)(
+  'on the simulated and the real disk, $kind of $path fails once with $error',
+  async ({ kind, path, error }) => {
+    const root = fastDirectory();
+    onTestFinished(() => removeDirectory(root));
+    const trace = new Trace();
+    const fileSystem = new TwinFileSystem();
+    const scheduler = new PromptScheduler();
+    let isArmed = false;
+    const twinFaults = (call: { operation: TwinOperation; path: string }): 'EIO' | 'ENOSPC' | undefined => {
+      if (!isArmed || !OPERATIONS[kind]!.includes(call.operation) || !call.path.includes(path)) return undefined;
+      isArmed = false;
+      return error;
+    };
+    const side = (disk: Disk): Side => ({ disk, segments: [], journal: undefined, said: '' });
+    const native = side(await openDisk(root, { trace }));
+    onTestFinished(() => native.disk.close().catch(() => {}));
+    const twin = side(new TwinDisk(fileSystem, { scheduler, root, processId: process.pid, faults: twinFaults }));
+    for (const { disk } of [native, twin]) await disk.makeDirectory('journal');
+    trace.fail({ error, call: 1, kinds: [kind], path });
+    isArmed = true;
 
-  // A thread creates the next journal file in advance, but skips it if the store has failed by then.
-  const isMadeAhead = (file: string): boolean => {
-    if (isArmed || !file.endsWith('.wal') || existsSync(join(root, file))) return false;
-    return (
-      fileSystem
-        .files()
-        .get(file)
-        ?.every((byte) => byte === 0) ?? false
-    );
-  };
+    // A thread creates the next journal file in advance, but skips it if the store has failed by then.
+    const isMadeAhead = (file: string): boolean => {
+      if (isArmed || !file.endsWith('.wal') || existsSync(join(root, file))) return false;
+      return (
+        fileSystem
+          .files()
+          .get(file)
+          ?.every((byte) => byte === 0) ?? false
+      );
+    };
 
-  const answers: string[] = [];
-  const watch = new JournalWatch(trace);
-  for (const [name, step] of STEPS) {
-    const [a, b] = [await outcome(() => step(native)), await outcome(() => step(twin))].map((each) =>
-      JSON.stringify(each),
-    );
-    answers.push(`${name} → ${b}`);
-    if (a !== b) throw new Error(`${answers.join('\n')}\nthe native disk answered ${a}`);
-    await settle(() => {
-      // A full disk is retried every 100 ms.
-      scheduler.advance(100);
-      if (native.said !== twin.said) return `${answers.join('\n')}\n'${native.said}' (native), '${twin.said}' (twin)`;
-      // A file that is not there may be one that failed to be made, or one whose turn is still to come.
-      if (trace.injected !== (isArmed ? 0 : 1)) return `the fault was met ${trace.injected} times on the native disk`;
-      return (isArmed ? watch.making() : undefined) ?? difference(sizesOf(root), fileSystem.sizes(), isMadeAhead);
-    });
-  }
-  if (isArmed || trace.injected !== 1) throw new Error(`the fault was met ${trace.injected} times; twin: ${!isArmed}`);
-  const found = difference(filesOf(root), fileSystem.files(), isMadeAhead);
-  if (found !== undefined) throw new Error(`${answers.join('\n')}\n${found}`);
-});
+    const answers: string[] = [];
+    const watch = new JournalWatch(trace);
+    for (const [name, step] of STEPS) {
+      const [a, b] = [await outcome(() => step(native)), await outcome(() => step(twin))].map((each) =>
+        JSON.stringify(each),
+      );
+      answers.push(`${name} → ${b}`);
+      if (a !== b) throw new Error(`${answers.join('\n')}\nthe native disk answered ${a}`);
+      await settle(() => {
+        // A full disk is retried every 100 ms.
+        scheduler.advance(100);
+        if (native.said !== twin.said) return `${answers.join('\n')}\n'${native.said}' (native), '${twin.said}' (twin)`;
+        // A file that is not there may be one that failed to be made, or one whose turn is still to come.
+        if (trace.injected !== (isArmed ? 0 : 1)) return `the fault was met ${trace.injected} times on the native disk`;
+        return (isArmed ? watch.making() : undefined) ?? difference(sizesOf(root), fileSystem.sizes(), isMadeAhead);
+      });
+    }
+    if (isArmed || trace.injected !== 1)
+      throw new Error(`the fault was met ${trace.injected} times; twin: ${!isArmed}`);
+    const found = difference(filesOf(root), fileSystem.files(), isMadeAhead);
+    if (found !== undefined) throw new Error(`${answers.join('\n')}\n${found}`);
+  },
+);

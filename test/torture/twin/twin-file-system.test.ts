@@ -53,7 +53,7 @@ test('a second power cut loses the writes since the first', () => {
   expect(content(left.afterPowerCut('f', everything, false)).toString()).toBe('new');
 });
 
-test('torn: each sector of a page is at a version of its own', () => {
+test('with torn pages, each sector of a page is at a version of its own', () => {
   const file = new TwinFile();
   file.write(0, Buffer.alloc(PAGE_BYTES, 'a'));
   file.finishSync(file.beginSync());

@@ -183,7 +183,7 @@ describe('configs', () => {
     expect(await overrides(TOPIC, 'none')).toBe('UNKNOWN_TOPIC_OR_PARTITION');
   });
 
-  test('compression.type is the setting compression, whichever side changes it', async () => {
+  test('compression.type and the native setting compression stay equal, whichever side changes it', async () => {
     await create('packed', { replicationFactor: 3, configs: pairs({ 'compression.type': 'uncompressed' }) });
     const both = async () => [viewOf('packed').settings.compression, await overrides(TOPIC, 'packed')];
     expect(await both()).toEqual(['none', { 'compression.type': 'uncompressed' }]);

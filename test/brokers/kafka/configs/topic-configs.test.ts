@@ -46,7 +46,7 @@ test.each([
     { 'min.insync.replicas': '3', 'unclean.leader.election.enable': 'TRUE' },
     { minInSyncReplicas: 3, uncleanRecovery: 'longest-log' },
   ],
-])('%j gives the settings %j', (configs, settings) => {
+])('the Kafka configs %j give the settings %j', (configs, settings) => {
   expect(topicWith(configs).settings).toMatchObject(settings);
 });
 
@@ -74,7 +74,7 @@ test.each([
   { 'min.compaction.lag.ms': '2', 'max.compaction.lag.ms': '1' },
   { 'remote.storage.enable': 'true', 'cleanup.policy': 'compact' },
   { 'remote.storage.enable': 'true', 'retention.ms': '5', 'local.retention.ms': '6' },
-])('%j is refused', (configs) => {
+])('the Kafka config %j is refused', (configs) => {
   expect(() => checked(configs)).toThrow(expect.objectContaining({ errorCode: Errors.INVALID_CONFIG }));
 });
 

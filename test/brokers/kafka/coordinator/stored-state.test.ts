@@ -200,7 +200,7 @@ describe('a coordinator that fills up', () => {
 describe('the memory alarm', () => {
   const { kafka, commit, init } = useCoordinators();
 
-  test('makes new groups and ids wait, while the others go on', async () => {
+  test('makes new groups and transactional ids wait, while existing ones go on', async () => {
     const { memory } = kafka.node();
     expect([await commit('old'), await init('old')]).toEqual([0, 0]);
     const holders = memory.usage().holders.filter(({ bytes }) => bytes > 0);

@@ -170,7 +170,7 @@ describe('Produce', () => {
     await client.closed;
   });
 
-  test('sequences: any first one, a wrap, five duplicates, a gap, a higher and a lower epoch', async () => {
+  test('any first sequence is accepted, sequences wrap, five duplicates are recognized, and a gap or a lower epoch is refused', async () => {
     const { name, client } = await setUp();
     const send = async (baseSequence: number, producerEpoch = 0) => {
       const { errorCode, baseOffset } = await produce(

@@ -44,7 +44,7 @@ describe('the wire format', () => {
   });
 
   test.each(['7fffffffffffffff', '8000000000000000', '001fffffffffffff', 'ffffffff00000000'])(
-    'the int64 %s survives',
+    'the int64 %s survives a round trip',
     (text) => {
       expect(encode({ n: 'int64' }, 0, decode({ n: 'int64' }, 0, hex(text)))).toEqual(hex(text));
     },
@@ -71,7 +71,7 @@ describe('lengths are checked before anything is allocated', () => {
     ['string', 'ffffffffff01', true, 'varint of more than 5 bytes'],
     ['int8 tag:0', '01 00 00 07', true, '1 bytes expected'],
     ['int8', '00 ffffffff0f', true, '1 bytes expected'],
-  ])('%s from %s', (field, bytes, flexible, message) => {
+  ])('decoding a field %s from the bytes %s is refused', (field, bytes, flexible, message) => {
     expect(() => decode({ field }, 0, hex(bytes), flexible)).toThrow(message);
   });
 

@@ -168,7 +168,7 @@ test('a marker between the check and the append refuses the write', async () => 
   expect(await committed(it.name)).toEqual([]);
 });
 
-test('a batch does not take the place of a refused first batch', async () => {
+test('a later batch of a producer is not stored in place of its refused first batch', async () => {
   const it = await setUp();
   await it.write('first', 0);
   await it.add();

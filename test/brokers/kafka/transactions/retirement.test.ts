@@ -114,7 +114,7 @@ test('an expired, aborted id is not mistaken for a retired one, and ranges of re
   expect([commits[0](), it.machine.bytes, it.machine.wakeAt()]).toEqual([UNKNOWN, 0, undefined]);
 });
 
-test('other ids are evicted only if no series can be retired: oldest first, and never one that was reused', async () => {
+test('other transactional ids are evicted only if no series of ids can be retired: oldest first, and never one that was reused', async () => {
   const it = new Coordinator();
   for (const id of ['billing', 'billing', 'a', 'b', ...SERIES]) it.run(id);
   await it.retire(1);
@@ -137,7 +137,7 @@ describe('through the listener', () => {
   const parallelism = count > 600 ? 100 : 2;
   const kafka = useKafka({ kafka: { coordinatorMaxBytes: parallelism * 16 * 1024 } });
 
-  test(`a job commits ${count} ids, and can still resume its first and use it again`, async () => {
+  test(`a job commits under ${count} transactional ids, and can still resume its first id and use it again`, async () => {
     const { name } = await kafka.createTopic();
     await until('feature level 6', () => kafka.node().cluster.view.featureLevel >= 6);
     const subtask = async (_: unknown, index: number): Promise<void> => {
