@@ -47,7 +47,8 @@ export const TOPIC_SETTING_NAMES: readonly string[] = Object.keys(TOPIC_SETTINGS
 
 /** Every setting of a topic: its own value, or else the default, or else null. */
 export function effectiveSettings(settings: TopicSettings): Record<string, string | number | null> {
-  return { ...DEFAULT_LOG_OPTIONS, ...DEFAULT_PARTITION_SETTINGS, targetReplicas: null, ...settings };
+  const unset = { targetReplicas: null, localRetentionMs: null, localRetentionBytes: null };
+  return { ...DEFAULT_LOG_OPTIONS, ...DEFAULT_PARTITION_SETTINGS, ...unset, ...settings };
 }
 
 /** Commas separate the settings of a spec, so both policies together are written "compact+delete" there. */
