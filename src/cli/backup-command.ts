@@ -20,7 +20,7 @@ import { tlsOf } from './tls-flags.js';
 
 const EXIT_CODES = 'Exit code: 0 success, 1 failure, 2 usage error.';
 const BACKUP_ARGUMENT = ['<directory>', 'the backup, or the URL of the object store that has it'] as const;
-const BACKUP_FLAG = ['--backup <id>', 'which backup of the object store (default: the newest)'] as const;
+const BACKUP_FLAG = ['--backup <backup-id>', 'which backup of the object store (default: the newest)'] as const;
 const STORE_ARGUMENT = ['<url>', 'the object store: s3://bucket/prefix or file:///path'] as const;
 
 interface RestoreFlags {
