@@ -5,9 +5,9 @@
  * connection, and epochs only grow, so the writes that succeed take effect in call order.
  */
 import { abortable } from '../../abort.js';
+import { checkInteger, checkOptionNames } from '../../arguments.js';
 import { type ErrorCode, VarveError } from '../../errors.js';
 import type { Isolation, ProducerDescription } from '../../log/log.js';
-import { checkInteger, checkOptionNames } from '../../arguments.js';
 import type { NodeId } from '../../raft/types.js';
 import type { Reply } from '../../rpc/connection.js';
 import {
@@ -98,6 +98,10 @@ export class ForwardedPartition implements Partition {
 
   get sizeBytes(): number {
     return this.#local.sizeBytes;
+  }
+
+  get tier(): Partition['tier'] {
+    return this.#local.tier;
   }
 
   /** Whether another node is the leader. Without a known leader, the local replica gives the error. */

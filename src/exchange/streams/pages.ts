@@ -46,7 +46,8 @@ export class Pages {
   readonly #isUserGenuine: (record: TopicRecord) => boolean;
   readonly #pacer: Pacer;
   readonly #reads = new Map<number, Promise<Page>>();
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  /** Reads of the object store take turns among themselves, so that a slow store delays no other. */
+  readonly #lastTurn = { local: Promise.resolve(), remote: Promise.resolve() };
   /** The last stable offset, when this node last heard of it. */
   #end = 0;
 
@@ -70,10 +71,11 @@ export class Pages {
     let page = this.#reads.get(offset);
     if (page === undefined) {
       const isBehind = offset < this.#end;
-      page = isBehind ? this.#lastTurn.then(() => this.#read(offset, 0)) : this.#read(offset, POLL_MS);
+      const lane = offset < (this.partition.tier?.local.offset ?? 0) ? 'remote' : 'local';
+      page = isBehind ? this.#lastTurn[lane].then(() => this.#read(offset, 0)) : this.#read(offset, POLL_MS);
       const forget = (): void => void this.#reads.delete(offset);
       const done = page.then(forget, forget);
-      if (isBehind) this.#lastTurn = done;
+      if (isBehind) this.#lastTurn[lane] = done;
       this.#reads.set(offset, page);
     }
     return page;
