@@ -1,0 +1,25 @@
+import { expect, test } from 'vitest';
+import type { ProducerEntry } from '../../src/log/producers/producer-history.js';
+import { seedHeaders, seedsAt } from '../../src/log/producers/producer-seeds.js';
+import { ControlKind, encodeControlBatch } from '../../src/record/control-batch.js';
+
+const LOCAL_START = 1_000_000;
+
+/** A producer with five batches of one record, the last at an offset. */
+function producerOf(producerId: number, lastOffset: number): ProducerEntry {
+  const batches = [0, 1, 2, 3, 4].map((sequence) => {
+    const offset = sequence === 4 ? lastOffset : 10 * producerId + sequence;
+    const sequences = { firstSequence: sequence, lastSequence: sequence };
+    return { ...sequences, baseOffset: offset, lastOffset: offset, timestamp: 0, hiddenBelow: 1 };
+  });
+  const noTransaction = { coordinatorEpoch: -1, txnFirstOffset: -1, txnHiddenBelow: 0 };
+  return { producerId, epoch: 0, timestamp: 0, seenAt: 0, batches, ...noTransaction };
+}
+
+test('producers with local batches do not displace those that a new replica would not know at all', () => {
+  const producers = Array.from({ length: 6000 }, (_, id) => producerOf(id, id < 3000 ? 10 * id + 4 : LOCAL_START + id));
+  const headers = seedHeaders(producers, LOCAL_START);
+  const batch = encodeControlBatch(ControlKind.LogStart, Buffer.alloc(8), 2 * LOCAL_START, 1, 0, undefined, headers);
+  expect(seedsAt(batch, 0)).toEqual([...producers.slice(1000, 3000), ...producers.slice(5500)]);
+  expect(batch.length).toBeLessThan(2 ** 19);
+});
