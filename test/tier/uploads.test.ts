@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
-import { eventually, simulateCluster, sleep, until, withNewNode } from '../cluster/harness.js';
+import { batchOf, eventually, simulateCluster, sleep, until, withNewNode } from '../cluster/harness.js';
 import { readAll, TieredCluster, TOPIC } from './tiered-cluster.js';
 
 const MIB = 2 ** 20;
@@ -97,6 +97,42 @@ describe('uploads', () => {
     await tiered.fill(1);
     await sleep(30_000);
     expect(tiered.store.calls.put).toBe(1);
+  });
+
+  it('continues where it stopped when tiering is turned on again, also after a deletion in between', async () => {
+    const tiered = await TieredCluster.start(3);
+    const { cluster } = tiered.cluster.node(1);
+    await tiered.fill(2);
+    for (const start of [1, 9]) {
+      await cluster.alterTopic(TOPIC, { localRetentionBytes: null });
+      const { put } = tiered.store.calls;
+      for (let i = 0; i < 2; i++) await tiered.append().then(() => tiered.roll());
+      await sleep(3000);
+      expect(tiered.store.calls.put).toBe(put);
+      const { partition } = await tiered.leader();
+      await partition.deleteBefore(tiered.written[start].offset);
+      await cluster.alterTopic(TOPIC, { localRetentionBytes: 0 });
+      await tiered.offload();
+      expect(await readAll(partition)).toEqual(tiered.expected().slice(start));
+    }
+  });
+
+  it('begins for a static topic once the configuration asks for it', async () => {
+    const { cluster, store } = await TieredCluster.start(1);
+    const restartWith = async (settings: object) => {
+      await cluster.stopNode(1);
+      const node = await cluster.startNode(1, { topics: [{ name: 'events', ...settings }] });
+      await until('it leads', () => node.replica('events', 0).mayRead);
+      return { partition: node.partition('events', 0), log: node.replica('events', 0).log };
+    };
+    await cluster.node(1).partition('events', 0).append(batchOf('old'));
+    const { partition, log } = await restartWith({ localRetentionBytes: 0, segmentMs: 100 });
+    await sleep(200);
+    log.reconfigure(log.options);
+    await until('the record is remote', () => log.start >= 2);
+    expect(store.calls.put).toBeGreaterThan(0);
+    expect(await readAll(partition)).toMatchObject([{ value: 'old' }]);
+    expect(await readAll((await restartWith({})).partition)).toMatchObject([{ value: 'old' }]);
   });
 
   it('stops if a node has another store than the one with the objects', async () => {
