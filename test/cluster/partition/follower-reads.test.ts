@@ -65,6 +65,8 @@ test('a forwarding handle asks the leader for what its replica does not know to 
 test('a leader that expects readers on its followers announces each commit at once', () =>
   SimulatedCluster.run(3, async (cluster) => {
     const { partitionOn, leader, follower, append } = await setUp(cluster);
+    // A follower learns of a commit only once it has synced the batch, so a stalled disk would look like a late announcement.
+    for (const { machine } of cluster.nodes) machine.disk = { ...machine.disk, stall: 0 };
     const worstDelay = async () => {
       let worst = 0;
       for (let i = 0; i < 20; i++) {
