@@ -31,8 +31,11 @@ export interface ClientAccess {
   holds(right: AclRight, resource?: Resource): boolean;
   /** Whether the client has the right or one that implies it, by Kafka's rules: only a deny rule for this exact right overrides that. */
   allowsExactly(right: Exclude<AclRight, 'admin' | 'all'>, resource?: Resource): boolean;
-  /** Whether a deny rule forbids the client this operation. `allows` already takes that into account. */
-  isDenied(operation: Operation, resource?: Resource): boolean;
+  /**
+   * Whether a deny rule forbids the client this operation. `allows` already takes that into account.
+   * @param operation 'any' for seeing the resource at all
+   */
+  isDenied(operation: Operation | 'any', resource?: Resource): boolean;
   /**
    * Logs and counts a denial. Call it when a request is refused, and not when a listing is filtered.
    * @param operation 'any' after `mayKnow`

@@ -7,10 +7,11 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vi
 import { networkOf } from '../../src/access/networks.js';
 import { listenStomp } from '../../src/exports/activemq.js';
 import { amqpMachines, listenAmqp } from '../../src/exports/amqp.js';
+import { listenHttp } from '../../src/http/main.js';
 import type { AclRule, Node } from '../../src/main.js';
 import { varve } from '../cli/varve.js';
 import { RawStomp } from '../clients/activemq/raw-stomp.mjs';
-import { simulateCluster, TestCluster } from '../cluster/harness.js';
+import { simulateCluster, TestCluster, until } from '../cluster/harness.js';
 import { sharedDirectory } from '../temporary-directory.js';
 import { Authority } from './authority.js';
 
@@ -126,6 +127,28 @@ test('a denied queue is not reached through the default exchange, a wildcard or 
   const denied = ['/queue/hr.>', '/queue/*.pay', '/topic/>', '/queue/Consumer.a.VirtualTopic.pay'];
   for (const destination of denied) expect(await isRefused(destination), destination).toBe(true);
   expect(await isRefused('/queue/it.>')).toBe(false);
+});
+
+test.each(['monitoring', 'administrator'])('the tag %s does not show what a rule hides', async (tag) => {
+  await node.access.change([{ type: 'set-user', name: tag, password: 'secret', tags: [tag] }]);
+  onTestFinished(() => node.access.change([{ type: 'remove-user', name: tag }]));
+  const http = await listenHttp(node, { requireLogin: true });
+  onTestFinished(() => http.close());
+  const headers = { authorization: `Basic ${btoa(`${tag}:secret`)}`, 'content-type': 'application/json' };
+  const call = (path: string, init = {}) => fetch(`http://127.0.0.1:${http.port}${path}`, { headers, ...init });
+  for (const name of ['hidden', 'shown'])
+    await call(`/api/queues/%2F/${name}`, { method: 'PUT', body: '{"durable":true}' });
+  const paths = ['/api/queues', '/api/queues/%2F/hidden', '/v1/queues', '/v1/queue?queue=hidden'];
+  const shows = async (path: string, name = 'hidden') => {
+    const response = await call(path);
+    return response.ok && (await response.text()).includes(`"${name}"`);
+  };
+  for (const path of paths) await until(`${path} shows the queue`, () => shows(path));
+  await deny({ on: 'queue', name: 'hidden' });
+  for (const path of paths) expect(await shows(path), path).toBe(false);
+  expect(await shows('/api/queues', 'shown')).toBe(true);
+  await deny({ on: 'cluster', name: '' });
+  expect((await call('/api/connections')).status).toBe(401);
 });
 
 test("Kafka's Read gives no DescribeConfigs, and does not narrow a rule that does", async () => {

@@ -26,7 +26,12 @@ export class Caller {
 
   /** Whether the caller may see the names and counts of all queues, exchanges and connections. That gives no right on their messages. */
   get isMonitor(): boolean {
-    return this.tags.includes('monitoring') || this.isAdmin;
+    return (this.tags.includes('monitoring') && !this.access.isDenied('any')) || this.isAdmin;
+  }
+
+  /** Whether the caller sees a queue or exchange as a monitor, which a deny rule overrides. */
+  monitors(resource: Resource): boolean {
+    return this.isMonitor && !this.access.isDenied('any', resource);
   }
 
   /** @param operation the operation, or 'any' for at least one right @param resource the resource, or undefined for the cluster */

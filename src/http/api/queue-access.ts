@@ -4,7 +4,7 @@
  */
 import { isAdopted } from '../../exchange/routing/queue-declaration.js';
 import { topicNameOf } from '../../exchange/streams/topics.js';
-import type { Operation } from '../../access/access-rules.js';
+import type { Operation, Resource } from '../../access/access-rules.js';
 import { placeOf } from '../../access/queue-names.js';
 import { VarveError } from '../../errors.js';
 import type { Queue } from '../../queue/main.js';
@@ -18,13 +18,15 @@ const CURRENT_WAIT_MS = 5000;
 /** A fast visibility test, for long lists of queues. */
 export function queueFilterOf(caller: Caller): (name: string) => boolean {
   const { isAdmin, isMonitor } = caller;
-  return (name) =>
-    (isAdmin || placeOf(name) !== undefined) && (isMonitor || caller.may('any', { type: 'queue', name }));
+  const maySee = (queue: Resource): boolean =>
+    isMonitor ? !caller.access.isDenied('any', queue) : caller.may('any', queue);
+  return (name) => (isAdmin || placeOf(name) !== undefined) && maySee({ type: 'queue', name });
 }
 
 /** @throws VarveError NOT_AUTHORIZED */
 export function requireOnQueue(caller: Caller, operation: Operation | 'any', name: string): void {
-  if (operation !== 'any' || !caller.isMonitor) caller.require(operation, { type: 'queue', name });
+  const queue = { type: 'queue', name } as const;
+  if (operation !== 'any' || !caller.monitors(queue)) caller.require(operation, queue);
   if (placeOf(name) === undefined) caller.require('admin');
 }
 

@@ -10,12 +10,12 @@ import type { Caller } from '../api/caller.js';
 export const DECLARATION = { passive: false };
 
 export function maySee(caller: Caller, resource: Resource): boolean {
-  return caller.isMonitor || caller.may('any', resource);
+  return caller.monitors(resource) || caller.may('any', resource);
 }
 
 /** @throws VarveError NOT_AUTHORIZED */
 export function requireSight(caller: Caller, resource: Resource): void {
-  if (!caller.isMonitor) caller.require('any', resource);
+  if (!caller.monitors(resource)) caller.require('any', resource);
 }
 
 /** "amq.default" names the default exchange, since a path segment cannot be empty. */
