@@ -2,7 +2,7 @@
  * Keeps the retention of the streams' own topics in step with their arguments and policies. A topic records what was last applied, so
  * a setting that its administrator has changed stays until the stream asks for something new.
  */
-import type { TopicSettings } from '../../main.js';
+import type { TopicSettings, TopicView } from '../../main.js';
 import type { Queue } from '../../queue/main.js';
 import type { Table } from '../format/field-table.js';
 import { argumentsInForce } from '../routing/policies.js';
@@ -11,6 +11,8 @@ import type { Router } from '../routing/router.js';
 import { topicOf } from './topics.js';
 
 const APPLIED_PROPERTY = 'amqp.retention';
+/** What the topic got from the cluster's defaults. It returns to that, since later defaults do not apply to existing topics. */
+const INHERITED_PROPERTY = 'amqp.inherited-retention';
 const MIB = 2 ** 20;
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const RETRY_MS = 1000;
@@ -29,8 +31,20 @@ export function retentionOf(args: Table): Retention {
   };
 }
 
+type RecordedRetention = Retention & { properties: Record<string, string> };
+
+/** The settings and the properties of a stream's new topic. */
+export function firstRetention(router: Router, stream: Queue): RecordedRetention {
+  const { retentionMs, retentionBytes, segmentBytes } = router.node.cluster.view.topicDefaults;
+  const inherited = JSON.stringify({ retentionMs, retentionBytes, segmentBytes });
+  const wanted = wantedRetention(router, stream);
+  return inherited === '{}'
+    ? wanted
+    : { ...wanted, properties: { ...wanted.properties, [INHERITED_PROPERTY]: inherited } };
+}
+
 /** The settings and the property that a stream's own topic should have. */
-export function wantedRetention(router: Router, stream: Queue): Retention & { properties: Record<string, string> } {
+function wantedRetention(router: Router, stream: Queue): RecordedRetention {
   const retention = retentionOf(argumentsInForce(stream, router.access));
   return { ...retention, properties: { [APPLIED_PROPERTY]: JSON.stringify(retention) } };
 }
@@ -40,7 +54,16 @@ export async function applyRetention(router: Router, stream: Queue): Promise<voi
   const topic = isAdopted(stream) ? undefined : topicOf(cluster.view, stream);
   const wanted = wantedRetention(router, stream);
   if (topic === undefined || topic.properties[APPLIED_PROPERTY] === wanted.properties[APPLIED_PROPERTY]) return;
-  await cluster.alterTopic(topic.name, { retentionMs: null, retentionBytes: null, segmentBytes: null, ...wanted });
+  await cluster.alterTopic(topic.name, { ...inheritedBy(topic), ...wanted });
+}
+
+/** Null stands for the built-in default. An administrator can write anything to the property. */
+function inheritedBy({ properties }: TopicView): Record<keyof Retention, number | null> {
+  const of = (name: keyof Retention): number | null => {
+    const digits = new RegExp(`"${name}":(-?\\d+)`).exec(properties[INHERITED_PROPERTY] ?? '')?.[1];
+    return digits === undefined ? null : Number(digits);
+  };
+  return { retentionMs: of('retentionMs'), retentionBytes: of('retentionBytes'), segmentBytes: of('segmentBytes') };
 }
 
 /** After a change of the policies, the node that leads the controller applies them; failing that, the next one that does. */

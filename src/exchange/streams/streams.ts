@@ -36,7 +36,7 @@ import type { Router } from '../routing/router.js';
 import { type Readers, type StreamConsumeOptions, StreamConsumer } from './consumer.js';
 import { Pages } from './pages.js';
 import { toRecord } from './records.js';
-import { applyRetention, followPolicies, type Retention, retentionOf, wantedRetention } from './retention.js';
+import { applyRetention, firstRetention, followPolicies, type Retention, retentionOf } from './retention.js';
 import { subscriptionOf } from './subscription.js';
 import { isOwnedBy, OWNER_PROPERTY, topicNameFor, topicNameOf, topicOf } from './topics.js';
 import { beginSigning, isUserGenuine, signed, signOlderStreams } from './user-signatures.js';
@@ -144,7 +144,7 @@ export class Streams {
     const name = topicNameOf(stream);
     if (isNew) await beginSigning(this.#router, stream, true);
     if (cluster.view.topic(name) === undefined && !isAdopted(stream)) {
-      const retention = wantedRetention(this.#router, stream);
+      const retention = firstRetention(this.#router, stream);
       const properties = { ...retention.properties, [OWNER_PROPERTY]: stream.name };
       const options = { ...retention, targetReplicas: REPLICAS, maxBatchBytes: cluster.view.maxBatchBytes, properties };
       // The cluster's default may be compaction, which refuses messages without a key.

@@ -314,6 +314,42 @@ test('retention follows the arguments and, while there is one, the policy', asyn
   await until('the topic follows', () => retention() === '7200000 5000000');
 });
 
+test("a policy leaves the retention that a stream got from the cluster's defaults, and later defaults do not apply", async () => {
+  await node.cluster.alterTopicDefaults({ retentionMs: 60_000, retentionBytes: 7_000_000 });
+  onTestFinished(() => node.cluster.alterTopicDefaults({ retentionMs: null, retentionBytes: null }));
+  await declare(await open(), 'heir', STREAM);
+  await node.cluster.alterTopicDefaults({ retentionMs: 1000 });
+  const { settings: first } = topic('heir');
+  const policy = { vhost: '/', name: 'p', pattern: '^heir', applyTo: 'streams', priority: 0 };
+  await node.access.change([{ type: 'set-policy', policy: { ...policy, definition: { 'max-age': '1D' } } }]);
+  await until('the topic follows', () => topic('heir').settings.retentionMs === 86_400_000);
+  expect(topic('heir').settings.retentionBytes).toBe(7_000_000);
+  await node.access.change([{ type: 'remove-policy', vhost: '/', name: 'p' }]);
+  await until('the topic follows', () => topic('heir').settings.retentionMs !== 86_400_000);
+  expect(topic('heir').settings).toEqual({ ...first, retentionMs: 60_000, retentionBytes: 7_000_000 });
+});
+
+test.each(['gzip', 'snappy', 'lz4', 'zstd'])('a stream writes and reads a topic with compression %s', async (name) => {
+  await createTopic(name, { compression: name });
+  const channel = await open();
+  await declare(channel, name, STREAM);
+  const bodies = [...'abc'].map((letter) => letter.repeat(2000));
+  await publish(channel, '', name, bodies[0]);
+  await append(name, bodies[1]);
+  // A transaction is stored through the engine. amqplib has no methods for it.
+  const session = new Session([address], '');
+  onTestFinished(() => session.close());
+  const plain = await (await session.connect()).createChannel();
+  const [SELECT, COMMIT] = [0x5a_000a, 0x5a_0014];
+  await plain.rpc(SELECT, {}, SELECT + 1);
+  plain.sendToQueue(name, Buffer.from(bodies[2]));
+  await plain.rpc(COMMIT, {}, COMMIT + 1);
+  expect((await (await subscribe(channel, name, FIRST)).take(3)).map(text)).toEqual(bodies);
+  const last = await subscribe(channel, name, { arguments: { 'x-stream-offset': 'last' } });
+  expect((await last.take(1)).map(text)).toEqual([bodies[2]]);
+  expect((await node.partition(name, 0).read(0)).bytes).toBeLessThan(2000);
+});
+
 test('a binary key arrives in a header', () => {
   const key = Buffer.from([0, 255]);
   const { envelope } = fromRecord({ offset: 0, timestamp: 0, key, value: null, headers: [] }, 's', undefined);
