@@ -1,15 +1,17 @@
-/** Digests of the users and ACLs in a node's own files and settings, which `varve doctor` compares between nodes. */
+/** Digests of the users, ACLs and token issuer in a node's own files and settings, which `varve doctor` compares between nodes. */
 import { createHash } from 'node:crypto';
 import { ruleKey } from './access-state.js';
 import type { AccessRules } from './access-rules.js';
+import { TOKEN_ALGORITHMS, type TokenOptions } from './token-options.js';
 import type { User } from './users.js';
 
-export type AccessDigests = { readonly users: string; readonly acls: string };
+export type AccessDigests = { readonly users: string; readonly acls: string; readonly tokens?: string };
 
 export interface AclSettings {
   readonly clusterId: string;
   readonly enforceAcls?: 'auto' | 'on' | 'off';
   readonly virtualTopicAcls?: boolean;
+  readonly tokens?: TokenOptions | undefined;
 }
 
 /** The digest is so short that it cannot single out a plain-text password among many guesses. */
@@ -17,7 +19,7 @@ const HEX_DIGITS = 4;
 
 /** Computes digests of the node's users and ACLs, ignoring comments and the order of entries. */
 export function accessDigestsOf(
-  { clusterId, enforceAcls, virtualTopicAcls }: AclSettings,
+  { clusterId, enforceAcls, virtualTopicAcls, tokens }: AclSettings,
   users: ReadonlyMap<string, User> | undefined,
   rules: AccessRules | undefined,
 ): AccessDigests {
@@ -29,5 +31,19 @@ export function accessDigestsOf(
   return {
     users: digest(users && Array.from(users, (entry) => JSON.stringify(entry)).sort()),
     acls: digest(rules?.list.map(ruleKey).sort(), enforceAcls, virtualTopicAcls),
+    ...(tokens && { tokens: digest(meaningOf(tokens)) }),
   };
+}
+
+/** Token settings with their defaults filled in, and their lists in order. */
+function meaningOf(tokens: TokenOptions): unknown[] {
+  const {
+    issuer,
+    audience,
+    jwksUrl,
+    userClaim = 'sub',
+    groupsClaim = 'groups',
+    algorithms = TOKEN_ALGORITHMS,
+  } = tokens;
+  return [issuer, [audience].flat().sort(), jwksUrl, userClaim, groupsClaim, [...algorithms].sort()];
 }

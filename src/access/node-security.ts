@@ -17,7 +17,6 @@ import { printable } from '../input/terminal-text.js';
 import { readSettingsFile } from '../input/settings-file.js';
 import { type AccessRules, type Authorizer, parseAccessRules } from './access-rules.js';
 import { Grants, namesOf, userOf } from './grants.js';
-import type { TokenOptions } from './token-options.js';
 import { Tokens } from './tokens.js';
 import { decodeUser, parseUsers, type User } from './users.js';
 import { RenewedFiles } from './renewed-files.js';
@@ -35,7 +34,6 @@ interface SecurityOptions extends AclSettings {
   readonly tls: TlsOptions | undefined;
   readonly accessFile: string | undefined;
   readonly usersFile?: string | undefined;
-  readonly tokens?: TokenOptions | undefined;
   readonly allowPlaintext: boolean;
   readonly authorize: Authorizer | undefined;
   readonly onEvent: (event: NodeEvent) => void;

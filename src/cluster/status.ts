@@ -19,10 +19,10 @@ export interface NodeStatus {
   /** How far the node's clock is ahead of the time that the nodes agree on. Nodes of earlier releases do not report it. */
   readonly clockSkewMs?: number;
   /**
-   * Digests that are equal on nodes with the same users file, and the same ACL file and settings. Nodes of earlier releases do not report
-   * them.
+   * Digests that are equal on nodes with the same users file, the same ACL file and settings, and the same token settings, if any. Nodes of
+   * earlier releases do not report them.
    */
-  readonly accessDigests?: { readonly users: string; readonly acls: string };
+  readonly accessDigests?: { readonly users: string; readonly acls: string; readonly tokens?: string };
   /** The process's memory usage in bytes. */
   readonly memory: { readonly rss: number; readonly heapUsed: number; readonly external: number };
   /** The memory that stored state takes. Nodes of earlier releases do not report it. */

@@ -218,8 +218,8 @@ function judgeCertificates(endpoints: readonly Endpoint[]): readonly Finding[] {
 function judgeAccess(statuses: readonly NodeStatus[]): readonly Finding[] {
   const known = statuses.filter(({ accessDigests }) => accessDigests !== undefined);
   if (known.length < 2) return [];
-  const compare = (key: 'users' | 'acls', what: string, advice: string): Finding[] => {
-    const groups = new Map<string, number[]>();
+  const compare = (key: 'users' | 'acls' | 'tokens', what: string, advice: string): Finding[] => {
+    const groups = new Map<string | undefined, number[]>();
     for (const { nodeId, accessDigests } of known)
       groups.set(accessDigests![key], [...(groups.get(accessDigests![key]) ?? []), nodeId]);
     const sides = Array.from(groups.values(), (ids) => `node ${ids.join(', ')}`).join(' and ');
@@ -228,6 +228,7 @@ function judgeAccess(statuses: readonly NodeStatus[]): readonly Finding[] {
   return orOk('access', 'the nodes have the same users and ACLs', [
     ...compare('users', 'the users files', 'Copy the current file to every node: some may accept an old password.'),
     ...compare('acls', 'the ACLs', 'Give every node the same ACL file, enforceAcls and virtualTopicAcls.'),
+    ...compare('tokens', 'the token settings', 'Give every node the same "tokens" section.'),
   ]);
 }
 

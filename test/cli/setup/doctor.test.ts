@@ -3,6 +3,7 @@ import { chmodSync, copyFileSync, readdirSync, readFileSync, writeFileSync } fro
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from '../../../harness/free-ports.js';
+import { accessDigestsOf } from '../../../src/access/access-digests.js';
 import { checkCluster, judgeCluster } from '../../../src/cli/setup/cluster-checks.js';
 import { type Finding, judgeFsync } from '../../../src/cli/setup/findings.js';
 import { judgeFileSystem, judgeLimits, judgePorts } from '../../../src/cli/setup/host-checks.js';
@@ -92,6 +93,15 @@ test('mistakes in the files of a host are found before its node starts', async (
   expect(await found()).toEqual([expect.stringContaining('did you mean "rack"?')]);
 });
 
+test("a named listener's certificate must name the host that it advertises", async () => {
+  const { config, edit, unused } = await initialized();
+  const entry = `{ name: external, listen: "127.0.0.1:${unused}", advertise: "outside.example:443" }`;
+  edit('\nkafka:\n', `\nkafka:\n  listeners: [${entry}]\n`);
+  expect(problems((await doctor('--config', config, '--no-cluster')).host, 'config', 'certificates')).toEqual([
+    expect.stringMatching(/^failure: .*is not valid for the advertised host outside.example/),
+  ]);
+});
+
 test('disks, limits and ports are checked', () => {
   const ext4 = { type: 0xef53, bavail: 5e6, blocks: 1e7, bsize: 4096 };
   const levelOf = (changes: object) => judgeFileSystem('/d', { ...ext4, ...changes })[0]!.level;
@@ -115,17 +125,18 @@ test('disks, limits and ports are checked', () => {
   ]);
 });
 
+const at = (host: string, port = 9101) => ({ host, port });
+const node = (id: number, host: string, advertised: object, isUp = true) => {
+  return { id, ...at(host, 9100 + id), rack: '', isUp, advertised };
+};
+const replica = { membership: { configuration: { voters: [], learners: [], outgoing: [] } } };
+const status = (nodeId: number, changes: object) => ({
+  ...{ nodeId, version: '1', peers: [], warnings: [], missingFounders: [], replication: { offline: 0 } },
+  ...{ controller: replica, positions: replica, partitions: [], diskFailure: '', store: { full: false } },
+  ...{ clockSkewMs: 0, journal: { syncLatencyBuckets: [0, 0, 9] }, ...changes },
+});
+
 test('differences between nodes are reported', () => {
-  const at = (host: string, port = 9101) => ({ host, port });
-  const node = (id: number, host: string, advertised: object, isUp = true) => {
-    return { id, ...at(host, 9100 + id), rack: '', isUp, advertised };
-  };
-  const replica = { membership: { configuration: { voters: [], learners: [], outgoing: [] } } };
-  const status = (nodeId: number, changes: object) => ({
-    ...{ nodeId, version: '1', peers: [], warnings: [], missingFounders: [], replication: { offline: 0 } },
-    ...{ controller: replica, positions: replica, partitions: [], diskFailure: '', store: { full: false } },
-    ...{ clockSkewMs: 0, journal: { syncLatencyBuckets: [0, 0, 9] }, ...changes },
-  });
   const expired = new X509Certificate(readFileSync(new Authority().issue({ commonName: 'k', days: -1 }).certFile));
   const findings = judgeCluster({
     cluster: {
@@ -158,4 +169,41 @@ test('differences between nodes are reported', () => {
     'warning: node 3, since its start: the median fsync takes 49.2 ms',
   ]);
   expect(findings.filter(({ level, advice }) => level !== 'ok' && !advice)).toEqual([]);
+});
+
+test('a named listener may be out of reach or on loopback, but every node needs it, at an address of its own', () => {
+  const external = { 'kafka.external': {} };
+  const check = (third: object, ...addresses: object[]) =>
+    judgeCluster({
+      cluster: { controller: 1, nodes: [node(1, 'a', external), node(2, 'b', external), node(3, 'c', third)] },
+      endpoints: [
+        { node: 1, listener: 'varve', address: at('a') },
+        ...addresses.map((each, i) => ({ node: i + 1, listener: 'kafka.external', ...each })),
+      ],
+      statuses: [],
+    });
+  const unreached = { address: at('far'), error: 'ENOTFOUND' };
+  const sound = check(external, unreached, { address: at('localhost') });
+  expect(problems(sound)).toEqual([]);
+  expect(sound.find(({ check }) => check === 'addresses')!.message).toContain('except those of kafka.external');
+  expect(check({}, unreached, unreached).filter(({ level }) => level !== 'ok')).toMatchObject([
+    { message: 'the kafka.external listener is missing on node 3', advice: expect.stringContaining('kafka.listeners') },
+    { message: 'node 2 advertises far:9101 for kafka.external, as node 1 does' },
+  ]);
+});
+
+test('token settings are compared by what they mean', () => {
+  const tokens = { issuer: 'https://login.example', audience: ['a', 'b'] };
+  const given = [
+    tokens,
+    { ...tokens, audience: ['b', 'a'], userClaim: 'sub' },
+    { ...tokens, groupsClaim: 'roles' },
+    undefined,
+  ];
+  const statuses = given.map((each, i) =>
+    status(i + 1, { accessDigests: accessDigestsOf({ clusterId: 'test', tokens: each }, undefined, undefined) }),
+  );
+  expect(problems(judgeCluster({ cluster: { controller: 1, nodes: [] }, endpoints: [], statuses }))).toEqual([
+    'failure: the token settings differ between node 1, 2 and node 3 and node 4',
+  ]);
 });
