@@ -54,6 +54,11 @@ export class SimulatedHost {
     this.runtime = this.startProcess();
   }
 
+  /** Turns off the disk's occasional slow syncs. */
+  stopDiskStalls(): void {
+    this.#machine.disk = { ...this.#machine.disk, stall: 0 };
+  }
+
   freePorts(count: number): number[] {
     return Array.from({ length: count }, () => ++this.#lastPort);
   }

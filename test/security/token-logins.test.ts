@@ -187,6 +187,18 @@ test("a token's user has only what rules give it or its groups", async () => {
   expect(headers.get('www-authenticate')).toContain('error="invalid_token"');
 });
 
+test("a quota counts the token's user, whatever name comes with the token", async () => {
+  await node.quotas.change([{ user: 'limited', maxConnections: 0 }]);
+  onTestFinished(() => node.quotas.change([{ user: 'limited', maxConnections: null }]));
+  await connectAmqp(await issuer.token(ops), 'limited');
+  const token = await issuer.token({ ...ops, sub: 'limited' });
+  await expect(connectAmqp(token)).rejects.toThrow();
+  expect(await LOGINS['rocketmq']!(token)).toBe(false);
+  const client = await connectKafka();
+  expect((await bearer(client, token)).errorCode).toBe(Errors.NONE);
+  await expect(client.send(Metadata, 12, { topics: [] })).rejects.toThrow('closed');
+});
+
 test('a password that looks like a token still works', async () => {
   const headers = { authorization: `Basic ${btoa('root:eyJa.looks.like-a-token')}` };
   expect(await (await http('/api/whoami', { headers })).json()).toMatchObject({ name: 'root' });

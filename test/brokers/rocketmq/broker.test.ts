@@ -92,6 +92,25 @@ test('sends in flight together keep their bytes and their order across many smal
   expect(texts(await client.read(topic, 200))).toEqual(bodies);
 });
 
+test.each(['gzip', 'snappy', 'lz4', 'zstd'] as const)(
+  'a topic with compression %s is written and read',
+  async (compression) => {
+    const { client, topic } = await setUp({ compression });
+    const bodies = [...'abcd'].map((letter) => letter.repeat(2000));
+    const receipts = await Promise.all([
+      client.send(topic, bodies[0]!, { KEYS: 'wanted' }),
+      client.call(320, sendFields(topic, {}, { m: true }), batchBody(bodies[1]!, bodies[2]!)),
+      client.send(topic, deflateSync(bodies[3]!), {}, { f: 0x301 }),
+    ]);
+    expect(receipts.map(({ extFields }) => extFields['queueOffset'])).toEqual(['0', '1', '3']);
+    expect(texts(await client.read(topic, 4))).toEqual(bodies);
+    expect(texts(messagesIn((await client.pull(topic, 2)).body))[0]).toBe(bodies[2]);
+    const query = { topic, key: 'wanted', maxNum: 32, beginTimestamp: 0, endTimestamp: Number.MAX_SAFE_INTEGER };
+    expect(texts(messagesIn((await client.call(12, query)).body))).toEqual([bodies[0]]);
+    expect((await node.partition(topic, 0).read(0)).bytes).toBeLessThan(2000);
+  },
+);
+
 test('other clients read the inflated body, the keys and the properties', async () => {
   const { client, topic } = await setUp();
   await client.send(topic, deflateSync('payload'), { KEYS: 'k', TAGS: 'grün' }, { f: 0x301 });

@@ -110,12 +110,13 @@ describe.each(Object.entries<Dialect>(DIALECTS))('%s', (name, dialect) => {
   });
 });
 
-test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the p90 of a light one', async (name) => {
+test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the p99 of a light one', async (name) => {
   const node = await startNode({ clientId: 'greedy', produceBytesPerSecond: 4 * RATE });
   const connect = await serve(node, DIALECTS[name]);
   const [greedy, light] = await Promise.all([connect('greedy'), connect('light')]);
-  // The simulated disk stalls in one of 200 syncs, which would decide the p99.
-  const p90 = async (): Promise<number> => {
+  // A stall in one of 200 syncs would decide the p99.
+  SimulatedHost.current!.stopDiskStalls();
+  const p99 = async (): Promise<number> => {
     const latencies: number[] = [];
     for (let stored = light.stored + 1; latencies.length < 100; stored++) {
       const sentAt = node.environment.monotonic();
@@ -123,12 +124,12 @@ test.each(['kafka', 'amqp'] as const)('%s: a greedy producer at most doubles the
       await until('it is stored', () => light.stored === stored);
       latencies.push(light.heardAt - sentAt);
     }
-    return latencies.sort((a, b) => a - b)[89]!;
+    return latencies.sort((a, b) => a - b)[98]!;
   };
-  const alone = await p90();
+  const alone = await p99();
   greedy.publish(200);
   await sleep(1000);
-  expect(await p90()).toBeLessThanOrEqual(2 * alone);
+  expect(await p99()).toBeLessThanOrEqual(2 * alone);
   expect(greedy.stored).toBeLessThan(200);
 });
 

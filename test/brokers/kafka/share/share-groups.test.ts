@@ -83,6 +83,20 @@ test('a group starts at a time, skips aborted records and markers, and waits for
   expect(await waiting).toEqual(['6-106#1']);
 });
 
+test("a share fetch returns one second's worth of the client's quota, and reports the wait", async () => {
+  const topic = await kafka.createTopic();
+  for (let batch = 0; batch < 3; batch++) await append(topic.name, 100);
+  const { client } = await memberOf('limited', 'a', topic);
+  await kafka.node().quotas.change([{ user: null, consumeBytesPerSecond: 1 }]);
+  onTestFinished(() => kafka.node().quotas.change([{ user: null, consumeBytesPerSecond: null }]));
+  const topics = [{ topicId: topic.topicId, partitions: [{}] }];
+  const request = { groupId: 'limited', memberId: 'a', shareSessionEpoch: 0, maxRecords: 1000, topics, ...WAIT };
+  const { throttleTimeMs, responses } = await client.send(apis.ShareFetch, 2, request);
+  const { acquiredRecords, records } = responses[0].partitions[0];
+  expect(acquiredRecords).toMatchObject([{ firstOffset: 0, lastOffset: 99 }]);
+  expect(throttleTimeMs / 1000 / Buffer.concat([records].flat()).length).toBeCloseTo(1, 0);
+});
+
 test('operators see a share group, and can reset and delete it once it is empty', async () => {
   const topic = await kafka.createTopic();
   await append(topic.name, 5);
