@@ -131,7 +131,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     simulatePowerCut: true,
     curves: false,
     // With this time budget, installing, building and running a fresh clone takes 4.5 minutes.
-    budgetSeconds: 205,
+    budgetSeconds: 200,
     about: 'one change at a time at 1 KiB, local and in an emulated cloud, in 3 minutes',
   },
   quick: {
