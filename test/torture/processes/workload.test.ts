@@ -11,7 +11,13 @@ import { temporaryDirectory } from '../../temporary-directory.js';
 test('a wait for acknowledgements during a fault times out', async () => {
   const history = new HistoryRecorder(join(temporaryDirectory(), 'history.jsonl'), 1000);
   const { until } = ProcessCluster.prototype;
-  const cluster = { brokers: ['127.0.0.1:1'], partitions: [], until, patienceMs: 100 } as unknown as ProcessCluster;
+  const cluster = {
+    brokers: ['127.0.0.1:1'],
+    topics: TOPIC_NAMES,
+    partitions: [],
+    until,
+    patienceMs: 100,
+  } as unknown as ProcessCluster;
   const workload = new Workload(cluster, history, new Prng(1), 0);
   onTestFinished(async () => {
     await workload.stop();
