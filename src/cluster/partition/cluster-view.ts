@@ -8,9 +8,6 @@ import type { Address, ResolvedNodeOptions, TopicOptions } from '../node-options
 import { DEFAULT_PARTITION_SETTINGS } from '../partition-settings.js';
 import type { TopicDefaults } from '../topic-commands.js';
 
-/** The settings that have no default. */
-type Unset = 'machine' | 'localRetentionMs' | 'localRetentionBytes';
-
 /** A node of the cluster. */
 export interface NodeView {
   readonly id: number;
@@ -33,7 +30,10 @@ export interface TopicView {
    */
   readonly isInternal: boolean;
   /** The topic's settings, with the defaults filled in. */
-  readonly settings: Required<Omit<TopicOptions, 'name' | 'partitions' | Unset>> & Pick<TopicOptions, Unset>;
+  readonly settings: Required<
+    Omit<TopicOptions, 'name' | 'partitions' | 'machine' | 'localRetentionMs' | 'localRetentionBytes'>
+  > &
+    Pick<TopicOptions, 'machine' | 'localRetentionMs' | 'localRetentionBytes'>;
   /** Properties that brokers store with the topic; they mean nothing to Varve. */
   readonly properties: Readonly<Record<string, string>>;
   readonly partitions: readonly PartitionState[];
