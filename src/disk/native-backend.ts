@@ -1,7 +1,6 @@
 /** The backend for production: the addon's mapped segments, journal thread and flock. Linux only. */
 import type { VarveError } from '../errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
-import { ColdReads } from './cold-reads.js';
 import { DeletedFiles } from './deleted-files.js';
 import { refuseIfHeld } from './directory-lock.js';
 import type {
@@ -42,7 +41,6 @@ export class NativeBackend implements DiskBackend {
   /** Closed stores of this directory, as long as views keep their mappings. */
   #earlier: NativeStoreHandle[];
   readonly #deleted: DeletedFiles;
-  readonly #coldReads = new ColdReads();
   #journal: NativeJournal | undefined;
 
   /** @throws VarveError DIRECTORY_LOCKED */
@@ -101,7 +99,7 @@ export class NativeBackend implements DiskBackend {
     onError: OnError,
   ): SegmentFile {
     const handle = this.#native.createSegment(this.#store, file, reserveBytes, WRITERS[writer]);
-    return new NativeSegment(path, reserveBytes, handle, onError, this.#coldReads);
+    return new NativeSegment(path, reserveBytes, handle, onError);
   }
 
   openSegment(path: string, file: string, options: OpenSegmentOptions, onError: OnError): SegmentFile {
@@ -109,7 +107,7 @@ export class NativeBackend implements DiskBackend {
     const handle = writable
       ? this.#native.openSegment(this.#store, file, reserveBytes, size!, WRITERS[writer], keepTail ? 1 : 0)
       : this.#native.openSegmentReadOnly(this.#store, file);
-    return new NativeSegment(path, reserveBytes, handle, onError, this.#coldReads, writable);
+    return new NativeSegment(path, reserveBytes, handle, onError, writable);
   }
 
   stats(): SegmentStats {
@@ -124,7 +122,7 @@ export class NativeBackend implements DiskBackend {
   }
 
   openJournal(target: string, options: JournalOptions): BackendJournal {
-    this.#journal = new NativeJournal(this.#store, target, options, this.#coldReads);
+    this.#journal = new NativeJournal(this.#store, target, options);
     return this.#journal;
   }
 

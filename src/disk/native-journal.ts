@@ -3,7 +3,6 @@
  */
 import { VarveError } from '../errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
-import type { ColdReads } from './cold-reads.js';
 import type {
   FlushMode,
   Journal,
@@ -28,12 +27,10 @@ export class NativeJournal implements Journal {
   readonly #waiters: JournalWaiters;
   readonly #nextTurn: JournalOptions['nextTurn'];
   #lastTicket = 0;
-  /** One awaited record at a time is timed, for `ColdReads`. */
-  #timed: { readonly ticket: number; readonly sinceMs: number } | undefined;
   #hasReplicas = false;
   #isPlugged = false;
 
-  constructor(store: NativeStoreHandle, directory: string, options: JournalOptions, coldReads: ColdReads) {
+  constructor(store: NativeStoreHandle, directory: string, options: JournalOptions) {
     const native = this.#native;
     this.#store = store;
     this.#nextTurn = options.nextTurn;
@@ -59,13 +56,8 @@ export class NativeJournal implements Journal {
       options.relaxedDirectFlushBytes,
       options.directMarkMaxMs,
       options.spareFiles,
-      (durableTicket, error, stopped, directBytes, space, started) => {
-        if (this.#timed !== undefined && this.#timed.ticket <= durableTicket) {
-          coldReads.onWrite(performance.now() - this.#timed.sinceMs);
-          this.#timed = undefined;
-        }
-        this.#waiters.progress({ durableTicket, error, stopped, directBytes, space: SPACES[space]!, started });
-      },
+      (durableTicket, error, stopped, directBytes, space, started) =>
+        this.#waiters.progress({ durableTicket, error, stopped, directBytes, space: SPACES[space]!, started }),
     );
   }
 
@@ -109,7 +101,6 @@ export class NativeJournal implements Journal {
       hwFloor,
       MODES[mode],
     );
-    if (mode === 'sync') this.#timed ??= { ticket: this.#lastTicket, sinceMs: performance.now() };
     return this.#lastTicket;
   }
 

@@ -7,7 +7,6 @@
  */
 import { VarveError } from '../errors.js';
 import { addon, type NativeSegmentHandle } from './addon.js';
-import type { ColdReads } from './cold-reads.js';
 import type { SegmentFile } from './disk.js';
 import { countWindow } from './external-memory.js';
 import { noteMapped, windowLength } from './mapped-buffers.js';
@@ -47,7 +46,6 @@ export class NativeSegment implements SegmentFile {
   readonly #handle: NativeSegmentHandle;
   /** Sees every error of an append or a mapping before it is thrown. */
   readonly #onError: (error: unknown) => void;
-  readonly #coldReads: ColdReads;
   readonly #mappedBytes: number;
   #size: number;
   /** The ArrayBuffers over parts of the mapping, newest first. */
@@ -59,10 +57,8 @@ export class NativeSegment implements SegmentFile {
     reserveBytes: number,
     handle: NativeSegmentHandle,
     onError: (error: unknown) => void,
-    coldReads: ColdReads,
     isWritable = true,
   ) {
-    this.#coldReads = coldReads;
     this.#onError = onError;
     this.path = path;
     this.reserveBytes = reserveBytes;
@@ -117,7 +113,7 @@ export class NativeSegment implements SegmentFile {
   async touch(position: number, length: number): Promise<void> {
     this.#checkRange('touch', position, length);
     try {
-      await this.#coldReads.run(length, () => this.#native.touchSegment(this.#handle, position, length));
+      await this.#native.touchSegment(this.#handle, position, length);
     } catch (error) {
       this.#onError(error);
       throw error;
