@@ -57,7 +57,7 @@ export function checkTokenOptions(options: TokenOptions, allowPlaintext: boolean
   if (obstacle !== undefined) throw invalid(`${jwksUrl === undefined ? 'issuer' : 'jwksUrl'} ${obstacle}`);
 }
 
-/** Whoever can change the keys on their way can log in as anybody. */
+/** Says why keys may not be fetched from this URL. Without TLS, an attacker could replace them and log in as any user. */
 export function obstacleToFetching(url: string, allowPlaintext: boolean): string | undefined {
   const parsed = URL.canParse(url) ? new URL(url) : undefined;
   if (parsed?.username || parsed?.password) return 'must not contain a user or a password';

@@ -69,7 +69,7 @@ interface Run {
   readonly last: number;
   readonly key: number;
   readonly deliveries: number;
-  /** Who holds the records, and until when; null while they are available. */
+  /** The member that holds the records, and until when; null while they are available. */
   readonly hold: { readonly holder: string; readonly until: number; readonly maxDeliveries: number } | null;
 }
 

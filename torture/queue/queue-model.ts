@@ -23,7 +23,7 @@ export interface ModelMessage {
   readonly bodySize: number;
   priority: number;
   readonly group: number;
-  /** Who holds the message, as "session/consumer". */
+  /** The consumer that holds the message, as "session/consumer". */
   holder: string | undefined;
   deadline: number;
   isPinned: boolean;

@@ -55,7 +55,7 @@ export interface Inspection {
 export interface InspectedPage extends BrowsePage {
   /** The sort key of each row. */
   readonly keys: MessageKey[];
-  /** Who holds each row's message, and since when. Only for unacknowledged messages. */
+  /** The consumer that holds each row's message, and since when. Only for unacknowledged messages. */
   readonly holds: (readonly [session: number, consumer: number, since: number])[];
   /** How many messages are in this state. */
   readonly total: number;
