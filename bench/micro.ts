@@ -1,4 +1,4 @@
-/** `varve bench micro`: the pieces that every record passes through, each alone in this process. */
+/** `varve bench micro`: in-process microbenchmarks of the components that every record passes through. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { Command } from 'commander';

@@ -32,7 +32,7 @@ export class CellProducer implements TargetProducer {
   }
 }
 
-/** The producer's options for a cell; `bufferBytes` must hold all that the load has in flight. */
+/** The producer options for a cell (one combination of settings). `bufferBytes` must fit all records in flight. */
 export function producerOptions(cell: CellSettings, brokers: readonly string[], bufferBytes: number): ProducerOptions {
   return {
     brokers,

@@ -1,6 +1,6 @@
 /**
- * The cluster that is measured: three `varve node` processes on the loopback interface, one topic per flush mode, one
- * partition each. Everything lies in one folder, which the caller removes.
+ * The benchmarked cluster: three `varve node` processes on the loopback interface, with one single-partition topic
+ * per flush mode. All of its files are in one folder, which the caller removes.
  */
 import { Admin } from '../../src/client/admin/admin.js';
 import { Consumer } from '../../src/client/consumer/consumer.js';
@@ -15,7 +15,7 @@ import { deviceWrittenBytes } from '../../harness/process-cost.js';
 
 export const NODES = 3;
 const MAJORITY = 2;
-/** States of absent replicas, which may have records that the others lost. */
+/** States of unavailable replicas. Such a replica may still hold records that the others lost. */
 const AWAY: ReadonlySet<string> = new Set(['unreachable', 'unconfigured', 'stopped']);
 const CLUSTER_ID = 'varve-bench';
 const FLUSH_MODES: readonly FlushMode[] = ['sync', 'async', 'none'];
@@ -97,7 +97,7 @@ export class BenchCluster {
     return cluster;
   }
 
-  /** Lets one node lead all three topics. Else a comparison of flush modes would also compare processes, and their compiled code. */
+  /** Moves all three topics' leaders to one node, so that flush modes are compared on one process and its JIT state. */
   async gatherLeaders(): Promise<void> {
     for (const topic of FLUSH_MODES.map(topicOf)) {
       await this.#until(`node 1 to lead ${topic}`, async () => {
@@ -107,7 +107,7 @@ export class BenchCluster {
     }
   }
 
-  /** A counter of what was written to the nodes' disk; NaN where the system does not tell. */
+  /** Cumulative bytes written to the nodes' disk; NaN if the OS does not report them. */
   deviceBytes(): number {
     const pids = this.nodes.flatMap((node) => node.pids);
     return deviceWrittenBytes(this.#launched.dataFolders[0]!, pids) ?? Number.NaN;
@@ -170,14 +170,14 @@ export class BenchCluster {
     return topic;
   }
 
-  /** The node that leads the topic's partition, once it answers as its leader. */
+  /** Waits until the topic's partition has a leader that responds, and returns its node id. */
   async leader(topic: string): Promise<number> {
     return this.#orFail(this.#admin.waitForLeader(topic, 0));
   }
 
   async counters(topic: string): Promise<LeaderCounters> {
     const nodes = await this.#orFail(Promise.all(this.nodeIds.map((id) => this.status(id))));
-    // Asking the leader to confirm would wait for whatever replication backlog there is.
+    // Take the leader from the node statuses: a confirmed lookup would wait for the replication backlog.
     const leads = ({ partitions }: NodeStatus): boolean =>
       partitions.some((one) => one.topic === topic && one.partition === 0 && one.role === 'leader');
     const node = nodes.find(leads)?.nodeId ?? (await this.leader(topic));
@@ -207,7 +207,7 @@ export class BenchCluster {
     await this.#orFail(this.#admin.deleteRecords(topic, partition, before));
   }
 
-  /** Gives whole batches of [start, end), in order, as the leader serves them; the last may go beyond `end`. */
+  /** Reads the batches in [start, end) from the leader, in order. The last batch may extend beyond `end`. */
   async readBatches(
     topic: string,
     start: number,
@@ -242,7 +242,7 @@ export class BenchCluster {
     return this.#failure.or(promise);
   }
 
-  /** Polls until `ask` returns a value. @throws VarveError as `untilReady` */
+  /** Polls until `ask` returns a value. @throws VarveError in the same cases as `untilReady` */
   #until<T>(what: string, ask: () => Promise<T | undefined>): Promise<T> {
     return untilReady(
       what,

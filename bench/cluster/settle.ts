@@ -1,4 +1,4 @@
-/** Waits until all of a load's surviving records are readable. */
+/** Waits until every record that a load stored in the topic is readable. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TopicReader } from './cluster.js';
 
@@ -12,7 +12,7 @@ const QUIET_EXACT_MS = 20_000;
 const POLL_MS = 3;
 
 export interface Expectation {
-  /** The topic must at least reach this offset. */
+  /** The minimum end offset that the topic must reach. */
   readonly least: number;
   /** True if no send failed, so the end is exactly `least`. Otherwise wait for a quiet period. */
   readonly isExact: boolean;

@@ -98,7 +98,7 @@ function paired(
 
 function reached(cell: CellResult): ReadonlyMap<number, number> {
   const rounds = quotable(cell.rounds.filter(({ extra }) => extra === undefined));
-  // The baseline says nothing about an emulated or a remote cluster.
+  // Only local results are normalized: the baseline does not apply to an emulated or remote cluster.
   const isLocal = cell.settings.environment === undefined;
   return new Map(rounds.map((one) => [one.round, Math.log(isLocal ? one.ratioToFloor! : one.recordsPerSecond)]));
 }

@@ -1,4 +1,4 @@
-/** Whether two runs did the same work, and what else was different between them. */
+/** Checks that two runs had the same workload, and lists their other differences. */
 import { limitsText } from '../../harness/emulation/limits.js';
 import { VarveError } from '../../src/errors.js';
 import { type BenchPlan, cellName } from '../plan/plan.js';
@@ -13,7 +13,10 @@ const MACHINE: Readonly<Partial<Record<keyof Environment, string>>> = {
   fileSystem: 'file system',
   disk: 'disk',
 };
-/** A shorter run gets less JIT optimization, which slows the nodes more than the baseline. */
+/**
+ * Run durations affect the comparison: a shorter run gets less JIT optimization, which slows Varve more than the
+ * baseline.
+ */
 const TIMES: Readonly<Partial<Record<keyof BenchPlan, string>>> = {
   warmUpSeconds: 'seconds of warm-up',
   seconds: 'seconds of a measurement',

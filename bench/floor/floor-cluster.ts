@@ -1,4 +1,4 @@
-/** Starts the servers of the replicated baseline (server.ts). Their files lie in the folder given; the caller removes it. */
+/** Starts the baseline's servers (server.ts). Their files are in the given folder, which the caller removes. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Cleanup } from '../../harness/cleanup.js';

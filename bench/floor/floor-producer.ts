@@ -104,7 +104,7 @@ export class FloorProducer implements TargetProducer {
     this.#queue = this.#accumulator.queue('floor', 0);
   }
 
-  /** `bufferBytes` must hold all that a caller has in flight. */
+  /** @param bufferBytes the producer's buffer size, which must fit all records in flight */
   static connect(port: number, bufferBytes: number): Promise<FloorProducer> {
     return new Promise((resolve, reject) => {
       const socket = connect({ port, host: '127.0.0.1', noDelay: true }, () => {

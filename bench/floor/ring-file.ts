@@ -11,7 +11,7 @@ export class RingFile {
   readonly #bytes: number;
   #position = 0;
 
-  /** Creates the file (which must not exist) and writes all of it once. Blocks while it does. */
+  /** Creates the file, which must not exist, and synchronously fills it with zeros. */
   constructor(path: string, bytes: number) {
     this.#bytes = bytes;
     this.#fd = openSync(path, 'wx');
@@ -21,7 +21,7 @@ export class RingFile {
     fsyncSync(this.#fd);
   }
 
-  /** One gathered write and one `fdatasync`; `done` runs when the bytes are on disk. One call at a time. */
+  /** Does one vectored write and one `fdatasync`, then calls `done`. Calls must not overlap. */
   commit(chunks: readonly Buffer[], length: number, done: (error: Error | null) => void): void {
     writev(this.#fd, chunks, this.#take(length), (error, written) => {
       if (error || written < length) done(error ?? new Error(`only ${written} of ${length} bytes were written`));

@@ -27,7 +27,7 @@ export interface FloorServerOptions {
 
 const RING_BYTES = 64 * 1024 * 1024;
 
-/** Stores what it is given, all pending bytes at a time, and reports the cumulative count that is stored. */
+/** Writes all pending bytes as one group, and reports the cumulative number of bytes stored. */
 class FloorStore {
   readonly #ring: RingFile | undefined;
   readonly #memory: Buffer | undefined;
@@ -80,7 +80,7 @@ class FloorStore {
   }
 }
 
-/** Runs `work` once at the end of the turn of the event loop in which it was first asked for. */
+/** Returns a function that schedules `work` to run once at the end of the current event-loop turn. */
 function oncePerTurn(work: () => void): () => void {
   let asked = false;
   return () => {
@@ -106,13 +106,13 @@ function follow(socket: Socket, file: string | undefined): void {
   });
 }
 
-/** Tracks where each turn's frames of one client end in the replicated stream. */
+/** A client connection. Tracks where its frames end in the replicated byte stream, so that they can be acknowledged. */
 class FloorClient {
   readonly #socket: Socket;
   readonly #ends: { readonly streamEnd: number; readonly frames: number }[] = [];
   /** The number of frames received completely. */
   frames = 0;
-  /** Pieces of the frame that is arriving. */
+  /** The chunks of the partially received frame. */
   pieces: Buffer[] = [];
   #header = Buffer.alloc(4);
   #headerFilled = 0;

@@ -81,7 +81,7 @@ async function searchOn(cluster: BenchCluster, { cell, measure }: SingleCell, li
   return { ratePerSecond, isOpen, fullPerSecond: full.recordsPerSecond, points };
 }
 
-/** The backlog counts too, since unsent records have no latency yet. */
+/** The backlog must meet the latency limit too, since unsent records have no measured latency yet. */
 function holds({ p99Ms, behindMs }: RatePoint, limitMs: number): boolean {
   return p99Ms <= limitMs && behindMs <= limitMs;
 }

@@ -6,14 +6,14 @@ import type { MeasuredCell } from '../round/round.js';
 /** The loads at which a curve is measured, as fractions of the closed-loop throughput. */
 export const CURVE_LOADS = [0.1, 0.3, 0.5, 0.7, 0.85];
 
-/** The default setting, and those that give up the majority or the fsync. */
+/** Settings that get a curve: the default, and those that do not wait for a majority or for an fsync. */
 const CURVES: readonly Pick<CellSettings, 'acks' | 'flush'>[] = [
   { acks: 'all', flush: 'sync' },
   { acks: 1, flush: 'sync' },
   { acks: 'all', flush: 'async' },
 ];
 
-/** The cells of the plan that get a curve, at its largest records. */
+/** Selects the plan's cells that get a throughput-latency curve. Only the largest record size is used. */
 export function curveCells(plan: BenchPlan): CellSettings[] {
   if (plan.curves !== true) return [];
   const { batch, compression } = gridOf(plan);

@@ -7,7 +7,7 @@ export type Arrivals = (typeof ARRIVALS)[number];
 export interface OfferedRate {
   /** Records per second, summed over all producers. */
   readonly perSecond: number;
-  /** Records that are overdue by more than this are skipped, so no burst follows an outage. Default: none are. */
+  /** Records overdue by more than this are skipped, so that no burst follows an outage. Default: no limit. */
   readonly backlogMsMax?: number;
   /** The arrival pattern. Default: 'constant'. */
   readonly arrivals?: Arrivals;
@@ -15,7 +15,7 @@ export interface OfferedRate {
 
 const BURST_MS = 100;
 
-/** Milliseconds from one record of a producer to its next one; they are `meanMs` on average. */
+/** Returns a generator of the delays between a producer's records, in milliseconds, with a mean of `meanMs`. */
 export function gapsOf(arrivals: Arrivals, meanMs: number, random: () => number): () => number {
   switch (arrivals) {
     case 'constant':

@@ -25,10 +25,7 @@ export interface Measured {
   readonly records: number;
   /** Latencies in microseconds. Final once the load is drained, since records due in the measured interval may be acknowledged later. */
   readonly latency: hdr.Histogram;
-  /**
-   * Open loop: records that were due and not sent when the measured time ended. The measurement is invalid if they exceed the
-   * windows.
-   */
+  /** Open loop only: records that were due but unsent when the measurement ended. Too many invalidate the result. */
   readonly behindRecords: number;
   readonly timeline: TimelineFigures;
 }
@@ -51,7 +48,7 @@ export function latencyHistogram(): hdr.Histogram {
   });
 }
 
-/** Notified of each answer; `sentMs` is when the record was handed to the target. */
+/** Notified when each send completes. `sentMs` is when the record was handed to the target. */
 export interface LoadObserver {
   completed(producer: number, sequence: number, sentMs: number, error: Error | null, offset: number): void;
 }
@@ -103,7 +100,7 @@ class LoadState {
   }
 }
 
-/** One record in flight: a slot of a producer's window. Its buffer and its callback are made once. */
+/** A slot of a producer's window, holding one record in flight. Its buffer and callback are reused. */
 interface Slot {
   readonly buffer: Buffer;
   readonly done: (error: Error | null, offset: number) => void;
@@ -160,7 +157,7 @@ class LoadProducer {
     this.#nextDueMs = performance.now();
   }
 
-  /** Records that are due and wait for a slot. */
+  /** The number of records that are due but still wait for a free window slot. */
   behind(nowMs: number): number {
     if (this.#intervalMs === undefined || nowMs < this.#nextDueMs) return 0;
     return Math.floor((nowMs - this.#nextDueMs) / this.#intervalMs);
@@ -242,7 +239,7 @@ interface Pace {
   readonly backlogMsMax: number | undefined;
 }
 
-/** A load that is under way, from its construction until `drain`. */
+/** A running load. It starts on construction and stops on `drain`. */
 export class Load {
   readonly #state: LoadState;
   readonly #targets: readonly TargetProducer[];
@@ -292,8 +289,8 @@ export class Load {
   }
 
   /**
-   * Resolves when the target is warm: as many records were acknowledged in the last half of `ms` as in the half before, within a
-   * quarter. Not before `ms`, and not after three times as long.
+   * Resolves when throughput is steady: two consecutive samples of `ms / 2` differ by at most a quarter.
+   * Waits at least `ms`, and gives up after three times `ms`.
    */
   async warmUp(ms: number): Promise<void> {
     const latest = performance.now() + WARM_UP_TIMES * ms;
@@ -308,7 +305,7 @@ export class Load {
     }
   }
 
-  /** Counts what completes from now on, for about `ms`. */
+  /** Measures the records that complete in about the next `ms`. */
   async measure(ms: number): Promise<Measured> {
     const state = this.#state;
     state.latency.reset();
@@ -329,7 +326,7 @@ export class Load {
     };
   }
 
-  /** From now on the load is an open loop at this constant rate. */
+  /** Switches the load to an open loop at the given constant rate. */
   changeRate(perSecond: number): void {
     for (const producer of this.#producers) producer.pace((1000 * this.#producers.length) / perSecond);
     this.#timer ??= setInterval(() => this.#pump(), 1);

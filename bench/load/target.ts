@@ -1,7 +1,7 @@
 /** The target of a load: Varve with one cell's settings, or a baseline server. */
 import type { Acks, SendCallback } from '../../src/client/options.js';
 
-/** One producer. `send` never waits: the load keeps to its window. */
+/** A producer for the target. `send` never blocks, since the load itself limits the records in flight. */
 export interface TargetProducer {
   readonly acks?: Acks | undefined;
   /**

@@ -125,7 +125,7 @@ class RunTally {
 /** Reads a log in order from an offset, and compares it with everything sent since. */
 export class Verifier {
   readonly #runs: readonly RunTally[];
-  /** The last record's run, tried first for the next record. */
+  /** The index of the run that the previous record belonged to. It is tried first for the next record. */
   #latest = 0;
   #nextOffset: number;
   #foreign = 0;
@@ -176,7 +176,7 @@ export class Verifier {
     this.#note(`foreign: at offset ${offset}`);
   }
 
-  /** Offsets [from, to) are covered by a batch, or by batches. */
+  /** Marks the offsets [from, to) as present in the log, and reports any gap before them. */
   cover(from: number, to: number): void {
     if (from > this.#nextOffset) {
       this.#holes += from - this.#nextOffset;
@@ -208,7 +208,7 @@ export class Verifier {
 
   #addBatch(batch: Buffer): void {
     const first = baseOffsetAt(batch, 0);
-    // A fetch may begin inside a batch that was given before.
+    // Skip batches that were already verified, since a fetch may return a batch again.
     if (first < this.#nextOffset) return;
     this.cover(first, lastOffsetAt(batch, 0) + 1);
     if (isControlAt(batch, 0)) return;

@@ -3,7 +3,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { quantile } from '../../harness/statistics.js';
 
 const TIMERS = 41;
-/** A late timer sends the records due meanwhile as a burst. Below this delay, the error is about a tenth of a typical open-loop latency. */
+/**
+ * The largest tolerated timer delay. Late timers cause bursts, which up to here add about a tenth to a typical latency.
+ */
 const LATE_MS = 2;
 
 /** How late a 1 ms timer fires. */

@@ -10,7 +10,7 @@ export interface Workspace {
   readonly cleanup: Cleanup;
 }
 
-/** Everything that `work` starts is ended, and unless `keep` is set its folder is removed, before this returns or throws. */
+/** Runs `work` in a new folder. Always stops its processes, and removes the folder unless `keep` is set. */
 export async function inWorkspace<T>(
   { dir, keep }: { readonly dir?: string | undefined; readonly keep?: boolean | undefined },
   work: (workspace: Workspace) => Promise<T>,
@@ -39,7 +39,7 @@ export function jsonText(result: unknown): string {
   return `${JSON.stringify(result, null, 1)}\n`;
 }
 
-/** Writes the file, if one was asked for, and says where it is. */
+/** Writes a result file, if one was requested, and prints its path. */
 export async function writeResult(
   what: string,
   path: string | undefined,

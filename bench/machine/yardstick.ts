@@ -40,7 +40,7 @@ export function readYardstick(folder: string): YardstickReading {
   return { medianMs: quantile(times, 0.5), p90Ms: quantile(times, 0.9), maxMs: Math.max(...times) };
 }
 
-/** Writes the page cache back, so that this does not happen during a measurement. Windows has no such command. */
+/** Flushes the page cache now, so that writeback does not disturb a measurement. Does nothing on Windows. */
 export function syncDisks(): Promise<void> {
   return new Promise((resolve) => execFile('sync', () => resolve()));
 }

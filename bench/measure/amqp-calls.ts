@@ -1,7 +1,7 @@
 /**
- * The server CPU of two things that throughput tests miss, on three nodes of RabbitMQ and then of Varve: a call that is answered by
- * direct reply-to, and a connection that logs in, opens a channel and closes. Varve replicates the requests of either type of queue,
- * RabbitMQ only those of a quorum queue.
+ * Measures server CPU for two operations that throughput tests miss, on three nodes of RabbitMQ and then of Varve:
+ * an RPC answered by direct reply-to, and a connection that logs in, opens a channel and closes. Varve replicates the
+ * requests for both queue types, RabbitMQ only for quorum queues.
  */
 import { randomUUID } from 'node:crypto';
 import { type ChannelModel, connect } from 'amqplib';
@@ -49,7 +49,7 @@ const flags = script(
   .parse()
   .opts<{ only?: string; seconds: number; dir?: string }>();
 
-/** The caller and the server, which acknowledges each request, are on different nodes. */
+/** An RPC load. The caller and the responder, which acknowledges each request, connect to different nodes. */
 function calls(type: 'classic' | 'quorum', atOnce: number): Load {
   const prepare: Load['prepare'] = async ({ address, otherAddresses }, open) => {
     const server = await (await open(address)).createChannel();
@@ -84,7 +84,7 @@ const connections: Load = {
     },
 };
 
-/** The busy loads come first, since they warm up the rest. */
+/** The high-concurrency loads run first, since they warm up the servers for the others. */
 const LOADS = [calls('quorum', 50), calls('classic', 50), calls('quorum', 1), calls('classic', 1), connections];
 
 /** @returns operations per second */

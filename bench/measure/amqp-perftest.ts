@@ -50,7 +50,7 @@ interface Result {
   readonly system: keyof typeof SYSTEMS;
   readonly load: Load;
   readonly full: Sample;
-  /** The run at half of RabbitMQ's rate, if that is known. */
+  /** The sample taken at half of RabbitMQ's maximum rate; undefined if that rate is unknown. */
   readonly paced: Sample | undefined;
 }
 
@@ -65,7 +65,7 @@ const flags = script('measure -- amqp-perftest', "RabbitMQ's PerfTest on RabbitM
   .opts<{ only?: string; queues?: string; seconds: number; dir?: string }>();
 const classPath = join(install(PERF_TEST, console.log), 'libs', '*');
 
-/** A backlog that one run leaves would slow the next. */
+/** Deletes the queues, since a backlog left by one run would slow the next. */
 async function deleteQueues(address: string, count: number): Promise<void> {
   const connection = await connect(address, { noDelay: true });
   const remove = async (name: string): Promise<unknown> => (await connection.createChannel()).deleteQueue(name);

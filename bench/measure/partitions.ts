@@ -1,4 +1,6 @@
-/** `npm run measure -- partitions <idle|cost|pauses|restart>`: what many partitions cost three real nodes, and their producers. */
+/**
+ * `npm run measure -- partitions <idle|cost|pauses|restart>`: measures the overhead of many partitions on three nodes.
+ */
 import { readdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument } from 'commander';
@@ -38,7 +40,7 @@ const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   restart: { partitions: 3000, rounds: 3, round: restart },
 };
 
-/** One record to each partition; resolves when all are acknowledged. */
+/** Sends one record to each partition, and resolves when all are acknowledged. */
 async function sweep({ groups }: GroupCluster, producer: Producer): Promise<void> {
   const send = (_: unknown, partition: number): Promise<unknown> =>
     producer.send({ topic: TOPIC, partition, value: VALUE });

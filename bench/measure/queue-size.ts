@@ -75,7 +75,7 @@ const SCENARIOS: Readonly<Record<string, SizeScenario>> = {
       const queue = await declare(engine, 'busy');
       await engine.publish([queue], { body: small });
       await engine.get(queue);
-      // A burst ends when it is consumed: a backlog would be live data, which rightly takes space.
+      // Each burst waits until it is consumed, since a backlog would be live data that cannot be reclaimed.
       const consumed: (() => void)[] = [];
       await engine.consume(queue, { onDelivery: (delivery) => delivery.ack().then(consumed.shift()) });
       const body = Buffer.alloc(16 * 1024, 'x');
@@ -97,7 +97,7 @@ async function inBursts(count: number, call: (index: number) => Promise<unknown>
   }
 }
 
-/** On a busy machine, restoring a large shard can take longer than a call waits. */
+/** Waits for the queue's shard to be restored, which on a busy machine can exceed a single call's timeout. */
 async function whenRestored(engine: QueueEngine, queue: Queue): Promise<void> {
   try {
     await engine.stats(queue);

@@ -1,4 +1,7 @@
-/** `npm run measure -- size [part…]`: whether a node's costs follow its traffic, and not the amount that it stores. */
+/**
+ * `npm run measure -- size [part…]`: checks that a node's resource usage depends on its traffic, not on its stored
+ * data.
+ */
 import { Argument } from 'commander';
 import { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';

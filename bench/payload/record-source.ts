@@ -35,7 +35,7 @@ export interface RecordIdentity {
   readonly sequence: number;
 }
 
-/** The bodies of all records: that of record `n` is `bodyBytes(n)` bytes of `bytes` from `start(n)` on. */
+/** The bodies of all records. Record `n` has `bodyBytes(n)` bytes, starting at `start(n)` in `bytes`. */
 export interface RecordTemplates {
   /** The record size including the header; the mean if sizes vary. */
   readonly recordBytes: number;

@@ -15,7 +15,7 @@ export interface RecordsPlan {
   readonly wholeEvents?: boolean;
   /** If set, records are generated text with this zstd compression ratio instead of events. */
   readonly compressible?: number;
-  /** Batch sizes: no part of the payload repeats within the largest. */
+  /** The run's batch sizes. The payload must not repeat within the largest batch. */
   readonly batch?: readonly ('record' | number)[];
 }
 
@@ -77,7 +77,7 @@ async function calibrated(slices: RecordTemplates, ratio: number): Promise<Recor
   }));
 }
 
-/** Text in which a part of every 64 characters is random. */
+/** Generates text with the given compression ratio, by making part of every 64 characters random. */
 async function generated(ratio: number, recordBytes: number, batchBytes: number): Promise<Payload> {
   const withRandomPart = (part: number): RecordTemplates => {
     const random = new Prng(1);

@@ -42,9 +42,9 @@ export interface Broker {
   /** The system's role in the comparison. Default: 'peer'. */
   readonly role?: Contender['role'];
   readonly addressHelp?: string;
-  /** What `--install` installs. Varve's own listeners have none. */
+  /** The server package that `--install` installs. Undefined for Varve's own listeners. */
   readonly server?: Package;
-  /** How to use a server that was installed in another way. */
+  /** Help text on how to use a server that was not installed by `--install`. */
   readonly alternative?: string;
   readonly driver: () => DriverPackage;
   /** @see Contender.warmUpFactor */

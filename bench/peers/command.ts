@@ -214,7 +214,7 @@ async function compare(plan: PeersPlan, flags: PeersFlags, rows: readonly TableR
   });
 }
 
-/** The files are written again after every fault, so that a run that is broken off keeps what it has found. */
+/** Runs the fault tests. Result files are rewritten after every fault, so an interrupted run keeps its results. */
 async function strikePeers(names: readonly string[], flags: PeersFlags): Promise<void> {
   const unknown = names.find((name) => !STRIKE_PEERS.includes(name));
   if (unknown !== undefined) {

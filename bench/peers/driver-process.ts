@@ -26,7 +26,7 @@ export class DriverProcess {
     this.#child.once('error', (error) => {
       this.#failure = `did not start: ${error.message}`;
     });
-    // A driver that has gone is reported by the end of its output.
+    // Ignore write errors: a driver's exit is detected when its stdout closes.
     this.#child.stdin?.on('error', () => {});
     this.#lines = createInterface({ input: this.#child.stdout as Readable })[Symbol.asyncIterator]();
   }

@@ -1,6 +1,6 @@
 /**
- * Libraries instead of servers: better-sqlite3 and lmdb, and Varve's store used as one. What is sent in one turn of the event loop is
- * committed together, as programs that use them do.
+ * Benchmarks embedded stores: better-sqlite3, lmdb and Varve's store. Records sent in one event-loop turn are
+ * committed together, as applications typically do.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

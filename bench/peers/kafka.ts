@@ -48,7 +48,7 @@ const ROWS: readonly Row[] = [
 
 const rows = (info: Reply) => ROWS.filter(({ options }) => Number(options?.['replicas']) <= Number(info['nodes']));
 
-/** The folder of jars: in KAFKA_HOME, in the cache, or beside a start script on the PATH (libexec is Homebrew's). */
+/** Finds Kafka's jars: in KAFKA_HOME, in the cache, or beside a start script on the PATH (Homebrew uses libexec). */
 function findJars(): string | undefined {
   const script = findProgram('kafka-server-start.sh');
   const release = script && dirname(dirname(realpathSync(script)));

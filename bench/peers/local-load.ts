@@ -55,8 +55,8 @@ export function localLoad(connect: Connect): Pick<EmptyLog, 'start' | 'probe'> {
 }
 
 /**
- * A sub-millisecond wall clock that matches strace's, calibrated on the ticks of Date.now(). A busy CPU sees ticks late, so the
- * earliest observation wins.
+ * Returns a sub-millisecond wall clock that matches strace's, calibrated on the ticks of Date.now(). A busy CPU
+ * sees ticks late, so the earliest observation is used.
  */
 function wallClock(): () => number {
   const offsets = Array.from({ length: CLOCK_TICKS }, () => {

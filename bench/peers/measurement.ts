@@ -54,7 +54,7 @@ export async function measureLoad(
   return { figures, acknowledged };
 }
 
-/** Measures on a new log, which is removed afterwards. @throws VarveError as `untilStored` */
+/** Measures writes to a new log, then deletes the log. @throws VarveError in the same cases as `untilStored` */
 export async function measureWrites(
   subject: Subject,
   shape: Parameters<EmptyLog['start']>[0],

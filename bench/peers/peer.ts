@@ -10,7 +10,7 @@ import type { Disk } from '../../harness/cluster/launcher.js';
 import type { RecordSource } from '../payload/record-source.js';
 import type { LatencyMs } from '../result/result.js';
 
-/** Where a record is when it is acknowledged; the strongest first. */
+/** Acknowledgement guarantees, strongest first: where a record is stored when it is acknowledged. */
 export const ACK_CLASSES = {
   'majority-disk': 'fsynced on a majority of 3 nodes',
   'majority-memory': 'in memory on a majority of 3 nodes',
@@ -21,7 +21,7 @@ export const ACK_CLASSES = {
 
 export type AckClass = keyof typeof ACK_CLASSES;
 
-/** One way of writing to a system. */
+/** A system under benchmark, with one write configuration. */
 export interface Subject {
   /** A name for reports, such as `RabbitMQ, quorum queue`. */
   readonly name: string;
@@ -40,9 +40,9 @@ export interface Contender extends Subject {
   readonly settings: string;
   /** Whether this is the system's default configuration. */
   readonly isDefault: boolean;
-  /** 'floor': the baseline, an upper bound. 'listener': Varve with a peer's protocol and client. */
+  /** 'floor': the baseline, an upper bound on speed. 'listener': Varve, driven by another system's client. */
   readonly role: 'varve' | 'floor' | 'peer' | 'listener';
-  /** Scales the load before the first round, which lets JIT compilers finish. Default: 1, which suits Node.js. */
+  /** Multiplies the warm-up time, so that JIT compilation can finish. Default: 1, which suits Node.js. */
   readonly warmUpFactor?: number;
 }
 
@@ -52,7 +52,7 @@ export interface Span {
   readonly end: number;
 }
 
-/** What a consumer at the tail saw. Latency runs from when a record was due until the consumer had it. */
+/** Results of a consumer that tails the log. Latency runs from when a record was due until it was consumed. */
 export interface TailFigures {
   readonly endToEndP50Ms: number;
   readonly endToEndP99Ms: number;

@@ -31,7 +31,7 @@ interface Ports {
   readonly distribution: number;
 }
 
-/** Without a port for the stream protocol, the stream is written over AMQP. */
+/** RabbitMQ's rows in the result table. Without `streamPort`, the stream is written over AMQP. */
 function rows(info: Reply, streamPort: number | undefined): Row[] {
   return [
     {
@@ -58,7 +58,7 @@ function rows(info: Reply, streamPort: number | undefined): Row[] {
   ];
 }
 
-/** Packages link to a wrapper that changes the user and the folder. The real script lies beside the wrapper. */
+/** Resolves the real start script. Distribution packages link to a wrapper that changes the user and directory. */
 function unwrapped(program: string): string {
   const script = join(dirname(realpathSync(program)), 'rabbitmq-server');
   return existsSync(script) ? script : program;
@@ -139,7 +139,7 @@ export const rabbitmq: Broker = {
       const env = { ...shared, ...configure(home, i, ports) };
       const machines = placeData(home, disks?.[i]);
       servers.push(startServer({ name, command: unwrapped(program), args: [], env, folder: home, machines }, cleanup));
-      // A node listens once it has joined the first one.
+      // A node opens its AMQP port only after it has joined the first node's cluster.
       await untilReady(name, servers, () => reach(ports.amqp));
     }
     const [address, ...otherAddresses] = nodes.map(({ amqp }) => `amqp://guest:guest@127.0.0.1:${amqp}`);

@@ -1,4 +1,4 @@
-/** Old data beside new: a partition that is not in the page cache is read, and copied to a second node on the same disk. */
+/** Measures how reading a cold partition, or copying it to a second node on the same disk, affects a live producer. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, rmSync } from 'node:fs';
@@ -21,7 +21,7 @@ export async function measureCopy({ copyBytes, seconds }: Sizes, { folder, clean
   await cluster.fill(records, BULK_RECORD_BYTES);
   const source = join(cluster.data, readdirSync(cluster.data).find((name) => name.startsWith(TOPIC))!);
 
-  /** The nodes restart, since the kernel does not drop mapped pages. */
+  /** Restart the nodes to empty the page cache, since the kernel does not drop mapped pages. */
   const cold = async (name: string, work: () => Promise<unknown>): Promise<{ rate: number; p99: number }> => {
     say(`measuring: ${name}`);
     await cluster.stop();

@@ -86,7 +86,9 @@ export async function measureNode(sizes: Sizes, { folder, cleanup }: Workspace):
   console.log(`  after kill -9 with ${Math.round(freeBytes / MIB)} MiB free: ${outcome}`);
 }
 
-/** The copies get no seal files: a seal names its partition, and only the scrubber reads it. */
+/**
+ * Reflinks a partition's files, except its seal files, which contain the partition id and only matter to the scrubber.
+ */
 function clone(cluster: SizedCluster, source: LogState, partition: number): LogState {
   const row = { ...source, partition };
   const [from, to] = [cluster.directoryOf(source), cluster.directoryOf(row)];
@@ -135,7 +137,7 @@ async function exercise(cluster: SizedCluster, { partitions, rounds, seconds }: 
   await consumer.close();
   // Partition 0 stays small, since it is the source of the copies.
   const busy = () => sweep(producer, BUSY_PARTITIONS, Buffer.alloc(4096, 'x'), 1);
-  // A commit alone causes no checkpoint, so the last round's high watermarks would otherwise count as the busy partitions' cost.
+  // Checkpoint the last round's high watermarks first, or they would count as the busy partitions' cost.
   await busy();
   await checkpointed(cluster);
   const allMs = threadCpuMs(cluster.pid) - readyMs;

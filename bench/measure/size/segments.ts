@@ -1,4 +1,7 @@
-/** A partition with one batch in each segment, as a quiet one that rolls by time. It is made by splitting the files of a stopped node. */
+/**
+ * Measures a partition with one batch per segment, like a low-traffic one that rolls by time.
+ * The segments are made by splitting the files of a stopped node.
+ */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { memoryBytes } from '../../../harness/process-cost.js';

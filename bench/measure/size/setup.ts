@@ -1,4 +1,4 @@
-/** What the parts of `measure size` share: nodes that can be stopped and edited, bulk data, and the report. */
+/** Shared code of `measure size`: nodes that can be stopped and edited, bulk data, and the report. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type LaunchedCluster, type LaunchOptions, launchCluster } from '../../../harness/cluster/launcher.js';
@@ -24,7 +24,7 @@ export interface Sizes {
 
 export type Figures = Record<string, number>;
 
-/** Node 1 is the one that is measured. */
+/** The cluster for size measurements. Only node 1 is measured. */
 export class SizedCluster {
   readonly client: { readonly brokers: readonly string[]; readonly requestTimeoutMs: number };
   readonly data: string;
