@@ -71,18 +71,18 @@ const SYNC_LOOP_BYTES = [0, 64 * 1024];
 const SYNC_LOOP_MS = 250;
 /** Estimated duration of one fault test, mostly the restart and the election. */
 const STRIKE_SECONDS = 6.5;
-/** The most injections of a fault that is expected to lose records but does not. */
+/** How often a fault is injected at most, if it is expected to lose records but has not yet. */
 const STRIKE_ATTEMPTS = 3;
 /** Rounds and curves leave at most this fraction of a time budget to the fault tests. */
 const STRIKES_BUDGET_SHARE = 0.5;
 /** When fault tests run first, the optional ones leave this fraction of the time budget to the rounds. */
 const ROUNDS_BUDGET_SHARE = 0.7;
-/** A first guess at the extra rounds after one round, for the progress line. */
+/** The initial estimate of the extra rounds' duration after each round, for the progress line. */
 const EXTRA_ROUNDS_SECONDS = 20;
 const FIRST_LOAD_SLICE_SECONDS = 0.25;
 /** The maximum rounds of the single-writer latency test, which outside the local environment repeats while a confidence interval is wide. */
 const LATENCY_ROUNDS_MAX = 5;
-/** A light load's duration beyond its measured time, including its share of the extra rounds. */
+/** Estimated overhead of a light load beyond its measured time, including its share of the extra rounds. */
 const LIGHT_LOAD_EXTRA_SECONDS = 1;
 const RATIO_TOLERANCE = 0.1;
 /** The largest acceptable backlog at the end. With more, --rate was not reached and the latencies are invalid. */
@@ -133,7 +133,7 @@ class Run {
     const progress = new Progress(process.stderr, this.#stepKinds(strikes));
     await this.#preflight(progress);
     const curves = curveCells(this.#plan).slice(this.#findings.curves.length);
-    // A short run injects its few faults first, so that its extra rounds know how much time is left.
+    // A `oneChange` plan runs its few fault tests first, so that extra rounds can use all the remaining time.
     if (this.#plan.oneChange) await this.#survive(planned, progress);
     try {
       if (this.#findings.rounds < this.#plan.rounds || curves.length > 0)
@@ -179,7 +179,7 @@ class Run {
     const afterRound = async (round: number, readings: readonly YardstickReading[]): Promise<boolean> => {
       const roundSeconds = this.#elapsed - began;
       const left = rounds - round - 1;
-      // A confidence interval needs two rounds. Those also get the nodes' code JIT-compiled, which latency depends on.
+      // Run the light loads after the minimum rounds. Two give a confidence interval and warm up the nodes' JIT.
       const roundsMin = this.#isShort ? Math.min(2, rounds) : 1;
       if (round + 1 === roundsMin) await this.#lightLoads(progress);
       // The time left over by rounds and fault tests is spread over the run, so that all settings see the same machine conditions.
@@ -225,10 +225,10 @@ class Run {
   async #extraRounds(round: number, untilSeconds: number, progress: Progress): Promise<void> {
     const name = `round ${round + 1}/${this.#plan.rounds}  extra rounds where the interval is wide`;
     const random = new Prng(this.#plan.seed + round);
-    // When time runs out, the last in this order are left out. The backlog of acks=0 makes it the slowest to measure.
+    // Settings ranked last are dropped when time runs out. acks=0 is last, since its backlog makes it slow to measure.
     const rank = ({ settings, decision }: SettingComparison): number =>
       settings.acks === 0 ? 3 : ['throughput', 'bytes', 'latency'].indexOf(decision!.quantity);
-    // A short run narrows only what its verdicts rest on: more rounds of throughput do not help a decision on latency.
+    // A short run repeats only comparisons that decide a verdict. Throughput rounds cannot refine a latency verdict.
     const needsMore = (one: SettingComparison): boolean => {
       if (one.settings.environment === undefined) return !this.#isShort && isWide(one);
       if (!this.#isShort) return isWide(one, PAIRS_MIN);
@@ -310,7 +310,7 @@ class Run {
     );
   }
 
-  /** True when going on would exceed the plan's budget of time; says so in the result. */
+  /** Returns true, and adds a warning to the result, if `secondsThen` exceeds the plan's time budget. */
   #isOver(secondsThen: number, consequence: string): boolean {
     const { budgetSeconds } = this.#plan;
     if (budgetSeconds === undefined || secondsThen <= budgetSeconds) return false;
@@ -373,7 +373,7 @@ class Run {
   async #firstLoads(floors: ReadonlyMap<FloorStorage, FloorCluster>, progress: Progress): Promise<void> {
     const seconds = this.#plan.firstLoadSeconds ?? firstLoadSeconds(this.#plan);
     if (seconds === 0) return;
-    // Environments take turns, so that a short warm-up reaches all of them.
+    // Interleave the environments, so that a short warm-up reaches all of them.
     const order = ({ environment: _, ...cell }: CellSettings): string => cellName(cell);
     const cells = cellsOf(this.#plan).sort((a, b) => order(b).localeCompare(order(a)));
     // Warm up at full speed, even if the plan has a rate.

@@ -1,6 +1,6 @@
 /**
- * RocketMQ: a name server and one broker with SYNC_FLUSH, which acknowledges a message when it is fsynced. The broker's replication
- * port listens on all addresses whatever it is told, so both run in a network namespace of their own, which clients must enter.
+ * RocketMQ: a name server and one broker with SYNC_FLUSH, which acknowledges a message when it is fsynced. The
+ * broker's replication port always listens on all addresses, so both run in a network namespace, which clients enter.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -24,9 +24,9 @@ import {
 import { canCheck, checkSyncs, type SyncCheck } from './sync-check.js';
 import { floor, varve } from './varve.js';
 
-/** Timeout of a measurement beyond its load time, since an unanswered client may wait forever. */
+/** Extra time that a measurement gets beyond its load time. Without a limit, a client could wait forever. */
 const ATTEMPT_MS = 180_000;
-/** An fsync slower than this means that the disk is in a slow phase. */
+/** An fsync slower than this indicates that the disk is temporarily degraded. */
 const SLOW_SYNC_MS = 0.3;
 
 /** A benchmarked configuration and its results so far. */

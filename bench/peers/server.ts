@@ -5,7 +5,7 @@ import type { Cleanup } from '../../harness/cleanup.js';
 import type { Disk } from '../../harness/cluster/launcher.js';
 import { type ServerOptions, ServerProcess } from '../../harness/server-process.js';
 
-/** Every server keeps its data in `home`/data. With a disk, that becomes a link to it; logs and settings stay outside. */
+/** Makes the server's data directory, `home`/data, a symlink to `disk`, if given. Logs and settings stay in `home`. */
 export function placeData(home: string, disk: Disk | undefined): Disk[] {
   if (disk === undefined) return [];
   mkdirSync(join(disk.path, 'data'));
@@ -13,7 +13,7 @@ export function placeData(home: string, disk: Disk | undefined): Disk[] {
   return [disk];
 }
 
-/** The server runs in its folder, and is stopped together with its children. */
+/** Starts a server in its folder as a process group, so that its children are stopped with it. */
 export function startServer(options: ServerOptions, cleanup: Cleanup): ServerProcess {
   return new ServerProcess({ ...options, isGroup: true }, cleanup).start();
 }

@@ -31,7 +31,7 @@ export type StrikeMessage = { readonly rows: RowResult[] } | { readonly failure:
 
 const RECORD_BYTES = 1024;
 const ROUNDS = 3;
-/** With the default of `--warmup`, a system is warmed up for four seconds times its factor. */
+/** Multiplies `--warmup`. With the flag's default, the warm-up is four seconds times the system's `warmUpFactor`. */
 const WARM_UP_SCALE = 8;
 const SETTLE_SECONDS = 0.3;
 
@@ -46,7 +46,7 @@ const results: RowResult[] = rows.map(({ settings, promise }) => ({
 const say = (line: string): void => void process.stderr.write(`${title}: ${line}\n`);
 const send = (message: StrikeMessage): Promise<unknown> => new Promise((resolve) => process.send?.(message, resolve));
 
-/** Starts new servers for the work, and removes them afterwards. A failure is reported, and the next step goes on. */
+/** Runs `work` on fresh servers and removes them afterwards. A failure is reported but does not stop the run. */
 function withServers(
   step: string,
   hasDisks: boolean,
@@ -90,8 +90,8 @@ async function measureSpeed({ session }: Target, workspace: Workspace): Promise<
 }
 
 /**
- * Injects faults from `due` while the servers stay healthy. A fault that violated a guarantee or was not applied is repeated
- * once.
+ * Injects the faults in `due` while the servers stay healthy. Repeats a fault once if it violated a guarantee or failed
+ * to take effect.
  */
 async function strikeAll(target: Target, due: Fault[], repeated: Set<Fault>): Promise<void> {
   for (let fault = due.shift(); fault !== undefined; fault = due.shift()) {

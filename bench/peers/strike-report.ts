@@ -17,7 +17,7 @@ const worstOf = (strikes: readonly Strike[]) => counted(strikes).sort((a, b) => 
 const unfinished = (strikes: readonly Strike[]): Strike | undefined =>
   strikes.find(({ outcome }) => outcome !== 'counted' && outcome !== 'not applied');
 
-/** The faults that apply to the row, and whose loss was never counted. */
+/** The faults that apply to this configuration but have no record loss count. */
 function untried({ nodes, strikes }: RowResult): Fault[] {
   return FAULT_NAMES.filter(
     (fault) => (nodes > 1 || faultKind(fault).nodes === 'all') && !counted(strikes).some((one) => one.fault === fault),
@@ -87,7 +87,7 @@ export function strikesAdvice({ rows }: StrikesResult): string[] {
   });
 }
 
-/** Losses that the documentation rules out, and records that came back changed. */
+/** Lists violated guarantees: losses that the system's documentation rules out, and corrupted records. */
 export function brokenPromises({ rows }: StrikesResult): string[] {
   return rows.flatMap((row) =>
     FAULT_NAMES.flatMap((fault) => {

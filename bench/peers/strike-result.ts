@@ -4,13 +4,13 @@ import type { Environment } from '../result/result.js';
 
 export const STRIKES_SCHEMA = 'varve-bench-peer-faults/1';
 
-/** What a system's own documentation says of acknowledged records. */
+/** The durability that a system's documentation guarantees for acknowledged records. */
 export interface DocumentedPromise {
   readonly text: string;
   /** The faults in which no record may be lost. */
   readonly covers: readonly Fault[];
   readonly source: string;
-  /** Faults in which the system is known to lose records all the same. */
+  /** Faults in which the system is known to lose records despite its guarantee. */
   readonly exception?: { readonly faults: readonly Fault[]; readonly why: string };
 }
 
@@ -51,7 +51,7 @@ export interface StrikesResult {
   readonly schema: typeof STRIKES_SCHEMA;
   readonly environment: Environment;
   rows: RowResult[];
-  /** The peers whose run came to its end. */
+  /** The peers whose run completed. */
   readonly finished: string[];
   /** Systems and faults that this machine cannot run, with the reason. */
   readonly skipped: string[];
@@ -63,7 +63,7 @@ export interface StrikesResult {
 export interface Audit {
   /** Send and acknowledgement times by sequence number. A record that was not acknowledged has 0. */
   readonly times: readonly (readonly [sentAt: number, acknowledgedAt: number])[];
-  /** Sequence numbers as they were read; −1 for a record that was never sent like that. */
+  /** The sequence numbers in the order read; −1 for a corrupt or unknown record. */
   readonly found: readonly number[];
 }
 
@@ -103,7 +103,7 @@ export function judge({ times, found }: Audit, { loadedFrom, struckAt, deadAt }:
   };
 }
 
-/** Whether the servers can be reused for the next fault. A fault that merely missed some configurations has not damaged them. */
+/** Whether the servers can be reused for the next fault. Configurations that the fault missed are ignored. */
 export function leavesServersWhole(verdicts: readonly Verdict[]): boolean {
   const outcomes = verdicts.map(({ outcome }) => outcome).filter((outcome) => outcome !== 'not applied');
   return outcomes.length > 0 && outcomes.every((outcome) => outcome === 'counted');

@@ -1,4 +1,4 @@
-/** `varve bench peers --faults`: finds what this machine can run, and gives one system after another to strike-process.ts. */
+/** `varve bench peers --faults`: checks what this machine supports, and runs strike-process.ts for each system. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import type { Cleanup } from '../../harness/cleanup.js';
@@ -30,7 +30,7 @@ export interface StrikesOptions extends Pick<StrikeJob, 'folder' | 'faults' | 's
   readonly save: (result: StrikesResult) => void;
 }
 
-/** Arguments of `unshare` that go before a command. The shell stays, as the process that adopts orphans. */
+/** `unshare` arguments that run a command in new namespaces. The shell stays as PID 1 to adopt orphans. */
 function namespaces(): string[] {
   return [
     ...(process.getuid?.() === 0 ? [] : ['--user', '--map-root-user']),

@@ -22,7 +22,7 @@ export interface StrikeRow {
 }
 
 export interface StrikeSystem {
-  /** Systems that share a title differ in their servers' settings. */
+  /** The display name. Entries with the same title are one system with different server settings. */
   readonly title: string;
   readonly broker: Broker;
   readonly nodes: 1 | 3;

@@ -1,13 +1,13 @@
 /**
- * One fault on a running system, and what became of the records of each of its rows.
+ * Injects one fault into a running system, and counts the lost records of each configuration.
  *
  *   a new topic per row ── sync the disks ── load ── fault ── writes resume ── all nodes are back ── read back
  *
- * A struck leader stays down until the others have taken over. If all nodes were struck, they are started again at once.
+ * A killed leader stays down until another node has taken over. If all nodes were killed, they restart at once.
  *
- * Failure detection has each system's defaults, and a producer reconnects 200 ms after an error. A fault counts as not applied
- * if it met no load, missed the leader or dropped no packet. The read counts only if it reaches a record sent after the
- * recovery.
+ * Failure detection uses each system's defaults, and a producer reconnects 200 ms after an error. A fault counts as
+ * not applied if no load was running, it missed the leader, or it dropped no packet. The read-back is valid only if
+ * it reaches a record sent after the recovery.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -46,7 +46,7 @@ const uncounted = (outcome: Uncounted['outcome'], error: unknown): Uncounted => 
   why: error instanceof Error ? error.message : `${error}`,
 });
 
-/** @returns a verdict for each configuration, from which `leavesServersWhole` tells whether the servers can take another fault */
+/** @returns a verdict per configuration. Use `leavesServersWhole` to check whether the servers can be reused. */
 export async function strike(target: Target, rows: readonly StrikeRow[], fault: Fault): Promise<Verdict[]> {
   const { session, source } = target;
   const { servers } = session.deployment;
@@ -123,7 +123,7 @@ async function apply({ session, power }: Target, logs: readonly DriverLog[], fau
     return found;
   };
   await untilReady('all replicas to be in sync', servers, findLeaders, IN_SYNC_MS);
-  // A topic in production is older than a few seconds: its files and its settings are on disk.
+  // Sync first, so that the new topic's files and settings are on disk, as they would be in production.
   await Promise.all(disks.map((disk) => disk.sync()));
   const loadedFrom = Date.now();
   const canaries = disks.map((disk) => join(disk.path, `${CANARY}-${loadedFrom}`));

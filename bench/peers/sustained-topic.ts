@@ -1,4 +1,4 @@
-/** A topic under sustained load: it lives through all rounds, retention deletes its beginning, and a consumer follows its end. */
+/** A topic under sustained load. It is kept for all rounds, with retention enabled and a consumer at its tail. */
 import { deviceWrittenBytes } from '../../harness/process-cost.js';
 import { syncDisks } from '../machine/yardstick.js';
 import type { RecordSource } from '../payload/record-source.js';

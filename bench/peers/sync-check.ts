@@ -16,7 +16,7 @@ const ATTACH_MS = 20_000;
 const SYSTEM_CALLS = 'fsync,fdatasync,msync,sync_file_range';
 
 export interface SyncCheck {
-  /** The fewest nodes that had synced before any acknowledgement. */
+  /** The smallest number of nodes that had fsynced a record when it was acknowledged. */
   readonly nodes: number;
   /** The number of traced nodes. */
   readonly of: number;
@@ -60,7 +60,7 @@ export async function checkSyncs(
   }
 }
 
-/** The fewest nodes that began and finished an fsync within one of the waits. */
+/** The minimum, over all `waits`, of the number of nodes that started and finished an fsync within the wait. */
 export function fewestNodes(waits: readonly Span[], syncs: readonly (readonly Span[])[]): number {
   const nodesIn = (wait: Span) =>
     syncs.filter((node) => node.some((sync) => sync.start >= wait.start && sync.end <= wait.end)).length;
@@ -68,7 +68,7 @@ export function fewestNodes(waits: readonly Span[], syncs: readonly (readonly Sp
 }
 
 /**
- * The syncs in what strace wrote with -f -ttt -T. A call that another thread's interrupts is on two lines:
+ * Parses the sync calls from the output of `strace -f -ttt -T`. A call interrupted by another thread takes two lines:
  *
  *   17 1700000000.100000 fdatasync(9) = 0 <0.000150>
  *   18 1700000000.200000 fdatasync(9 <unfinished ...>
@@ -107,7 +107,7 @@ function isAttached(observer: Observer, processes: number): Promise<boolean> {
   });
 }
 
-/** strace leaves the processes as they were when it is interrupted. */
+/** Stops strace with SIGINT, which makes it detach and leave the traced processes running. */
 async function detach(observers: readonly Observer[]): Promise<void> {
   await Promise.all(
     observers.map(async (observer) => {

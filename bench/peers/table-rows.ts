@@ -52,11 +52,16 @@ export interface Work {
   readonly recordBytes: number;
   readonly partitions: number;
   readonly window: number;
-  /** Records per second; 'half': half of what the slowest setup takes, or in a sustained load Kafka without fsync. Default: a closed loop. */
+  /**
+   * Records per second, or 'half': half the slowest setup's rate (for sustained loads, half the rate of Kafka without
+   * fsync). Default: a closed loop.
+   */
   readonly rate?: number | 'half';
   /** The measurement that a ratio compares. */
   readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms' | 'endToEndP99Ms';
-  /** One topic with retention for all rounds, a consumer at its tail, and Kafka's client on both systems. */
+  /**
+   * Makes the load sustained: one topic with retention for all rounds, a tailing consumer, and the Java client only.
+   */
   readonly sustained?: { readonly rounds: number; readonly seconds: number };
 }
 
@@ -169,7 +174,7 @@ export function optionsOf({ partitions, sustained, rate }: Work, setup: Setup): 
   };
 }
 
-/** One thing to measure in each round. */
+/** One measurement of each round: a setup together with a client call. */
 export interface Entry {
   readonly name: string;
   readonly setup: Setup;

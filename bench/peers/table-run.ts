@@ -34,13 +34,13 @@ import { SustainedTopic } from './sustained-topic.js';
 const CONSUMED_BYTES = 128 * 1024 * 1024;
 const FILL_STEP_MS = 50;
 const OVERHEAD_SECONDS = 2;
-/** Time to measure Kafka's rate, if the run has no sustained load at the full rate. */
+/** How long Kafka's maximum rate is probed, if no sustained load of this run has measured it. */
 const PROBE_SECONDS = 10;
-/** The share of a warm-up that a consumer gets: it runs far less code than a replicated write. */
+/** Scales down the warm-up of consumer loads, which run far less code than a replicated write. */
 const CONSUMER_WARM_UP = 0.25;
 /**
- * Servers are idle when, for `ms`, they use at most `cores` and free no space. The wait is limited to `patience` times a
- * measurement's length.
+ * Servers count as idle when, for `ms`, they use at most `cores` and free no disk space. The wait times out after
+ * `patience` times the length of a measurement.
  */
 const IDLE = { cores: 0.4, ms: 120, patience: 5 };
 

@@ -1,4 +1,6 @@
-/** Varve as a system with a load driver: each listener with the client of the broker that it stands in for, and Varve's own client. */
+/**
+ * Runs Varve through load drivers: each protocol listener with that protocol's usual client, and Varve's own client.
+ */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';
@@ -19,7 +21,7 @@ const YOUNG_GENERATION = ['--min-semi-space-size=64', '--max-semi-space-size=64'
 interface VarveBroker extends Pick<Broker, 'name' | 'driver' | 'warmUpFactor'> {
   readonly launch: Pick<LaunchOptions, 'nodes' | 'listener' | 'flags'>;
   readonly row: Omit<Row, 'isDefault'>;
-  /** How the driver finds the nodes. */
+  /** Returns the addresses that the load driver connects to. */
   reach(
     listeners: readonly string[],
     brokers: readonly string[],
@@ -107,7 +109,7 @@ export const varveClient = varveBroker({
   reach: (_, brokers) => ({ address: brokers.join() }),
 });
 
-/** AMQP does not say where a queue is. The shard of the one queue under load is the partition that grows fastest. */
+/** Finds the leader of the queue under load. AMQP does not expose it, so use the fastest-growing partition. */
 async function busiestLeader(brokers: readonly string[]): Promise<number> {
   const admin = new Admin({ brokers });
   const logs = async () => {

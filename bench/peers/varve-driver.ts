@@ -29,7 +29,7 @@ class Load {
 
   run(loop: Promise<unknown>, client: Producer | Consumer): this {
     this.#ended = loop.then(() => client.close());
-    // `stop` reports the error.
+    // Avoid an unhandled rejection: `stop` reports the error.
     this.#ended.catch(() => {});
     return this;
   }
@@ -117,7 +117,7 @@ async function produce({ brokers, topic, partitions }: Topic, fields: Reply): Pr
 }
 
 async function consume({ brokers, topic }: Topic, stored: number, call: string | undefined): Promise<Load> {
-  // A fetch that waits at the end of the topic must not delay the first one after a rewind.
+  // Keep `maxWaitMs` short, so that a long poll at the end of the topic does not delay the fetch after a rewind.
   const consumer = new Consumer({ brokers, topic, maxWaitMs: 1 });
   const load = new Load();
   while ((await consumer.poll()).length === 0);
@@ -182,7 +182,7 @@ class Driver {
     }
   }
 
-  /** Offsets are dense, and nothing is deleted. */
+  /** Counts records by summing end offsets, which works because offsets have no gaps and nothing is deleted. */
   async #count({ topic, partitions }: Topic): Promise<number> {
     const ends = Array.from({ length: partitions }, (_, i) => this.#admin!.listOffsets(topic, i, 'latest'));
     return (await Promise.all(ends)).reduce((sum, { offset }) => sum + offset, 0);

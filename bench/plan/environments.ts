@@ -1,4 +1,4 @@
-/** Where settings are measured: on this machine, on this machine behind an emulated disk and link, or on a running cluster. */
+/** Benchmark environments: this machine, this machine with an emulated disk and network, or an existing cluster. */
 import { ENVIRONMENTS, isEmulated, type Limits } from '../../harness/emulation/limits.js';
 import { invalidValue, named, parseDuration, parseInteger, parseNumber, parseSize } from '../../src/input/values.js';
 

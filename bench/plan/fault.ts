@@ -5,7 +5,7 @@ import type { FlushMode } from '../../src/disk/disk.js';
 interface FaultKind {
   readonly about: string;
   readonly nodes: 'leader' | 'all';
-  /** A power cut, which also loses the page cache. */
+  /** Whether the fault is a power cut, which unlike a kill also loses the page cache. */
   readonly power: boolean;
   /** Before the fault, the leader is partitioned from its followers, but not from its clients, for this long. */
   readonly cutOffMs?: number;

@@ -15,7 +15,7 @@ export interface LossPromise {
 }
 
 export function promiseOf(fault: Fault, acks: Acks, flush: FlushMode): LossPromise {
-  // Only Linux tells a node whether the machine has rebooted: elsewhere it takes every crash for a power cut.
+  // Only on Linux can a node detect a reboot. Elsewhere it treats every crash as a power cut.
   const isPowerCut = fault === 'power-all' || (fault === 'kill-all' && process.platform !== 'linux');
   const mayNeedOperator = isPowerCut && flush !== 'sync';
   if (acks === 0) return { mayLose: 'anything', windowMs: null, mayNeedOperator };

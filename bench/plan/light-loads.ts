@@ -1,4 +1,4 @@
-/** The loads that show latency. At the maximum rate latency is mostly queueing, which hides what acks, flush and linger cost. */
+/** Light loads for measuring latency. At the maximum rate, queueing hides the cost of acks, flush and linger. */
 import { type BenchPlan, type CellSettings, changesOf, referencesOf } from './plan.js';
 
 const RECORDS_PER_SECOND = 5000;

@@ -1,6 +1,6 @@
 /**
- * Turns flags into a plan. Every flag is checked here, once, with a message that names the flag, the value and what would be
- * right; the command prints it and exits with 2.
+ * Turns flags into a plan. Every flag is validated here, once. Error messages name the flag, the value and what is
+ * allowed; the command prints the message and exits with 2.
  */
 import { ENVIRONMENT_NAMES } from '../../harness/emulation/limits.js';
 import { optionalAddon } from '../../src/disk/addon.js';
@@ -56,7 +56,7 @@ const MAX_PROCESSES = 64;
 const MAX_STRIKES = 100;
 const MAX_LINGER_MS = 1000;
 const MAX_BATCH_BYTES = 1024 * 1024;
-/** Records in flight are held in memory twice. */
+/** The limit on record bytes in flight. The process holds two copies of each such record. */
 const MAX_IN_FLIGHT_BYTES = 512 * 1024 * 1024;
 
 /** @throws VarveError INVALID_CONFIG */

@@ -44,7 +44,7 @@ export interface MatrixSettings {
   readonly variants?: readonly Variant[];
   /** The environments to measure in. Default: only 'local'. */
   readonly environments?: readonly BenchEnvironment[];
-  /** Measures only the reference and the settings that differ from it in one thing. */
+  /** Measures only the reference setting and the settings that differ from it in one parameter. */
   readonly oneChange?: boolean;
 }
 
@@ -80,7 +80,7 @@ export interface BenchPlan extends MatrixSettings, Omit<RecordsPlan, 'batch'> {
   readonly seed: number;
   /** Client processes that share the producers. Default: 1, the benchmark's own. */
   readonly processes?: number;
-  /** A run that would take longer ends with fewer rounds, and says so. Default: no limit. */
+  /** The time budget. A run that would exceed it does fewer rounds and adds a warning. Default: no limit. */
   readonly budgetSeconds?: number;
 }
 
@@ -127,7 +127,7 @@ export const PRESETS: Readonly<Record<PresetName, Omit<BenchPlan, 'preset'> & { 
     firstLoadSeconds: 10,
     faults: ['kill-leader', 'power-all', 'cut-off'],
     strikes: 1,
-    // A loop device keeps direct writes that no fsync covered, which can hide what flush=async has at risk.
+    // A loop device keeps unsynced direct writes across a power cut, which can hide the losses of flush=async.
     simulatePowerCut: true,
     curves: false,
     // With this time budget, installing, building and running a fresh clone takes 4.5 minutes.
@@ -217,7 +217,7 @@ export function referencesOf(matrix: MatrixSettings): CellSettings[] {
 
 export type Change = 'acks' | 'flush' | 'batch' | 'lingerMs' | 'compression';
 
-/** The settings that differ from `reference` in one thing. */
+/** The settings that differ from `reference` in exactly one parameter. */
 export function changesOf(matrix: MatrixSettings, reference: CellSettings): Record<Change, CellSettings[]> {
   const changed = <Name extends Change>(name: Name, values: readonly CellSettings[Name][]): CellSettings[] =>
     [...new Set(values)].filter((value) => value !== reference[name]).map((value) => ({ ...reference, [name]: value }));
@@ -290,7 +290,7 @@ export function roundSteps(matrix: MatrixSettings): PlanStep[] {
   return steps;
 }
 
-/** `acks=all sync 256k lz4 1k`: how a cell is called in tables and messages. */
+/** A cell's name in tables and messages, such as `acks=all sync 256k lz4 1k`. */
 export function cellName(cell: CellSettings): string {
   const where = cell.environment === undefined ? '' : `${environmentLabel(cell.environment)} `;
   return `${where}acks=${cell.acks} ${cell.environment === 'kafka' ? '' : `${cell.flush} `}${batchName(cell.batch)} ${cell.compression} ${sizeName(cell.recordBytes)}${variantText(cell)}`;

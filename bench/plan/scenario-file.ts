@@ -1,5 +1,5 @@
 /**
- * A run as a YAML file: the flags by their names, lists as lists. Every mistake is refused with its line.
+ * Reads a run's settings from a YAML file whose keys are flag names. Errors include the line number.
  *
  *   acks: [1, all]
  *   flush: [sync, async]

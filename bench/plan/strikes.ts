@@ -17,7 +17,7 @@ export interface Strike {
   readonly isRequired: boolean;
 }
 
-/** Faults that tell settings apart come first. */
+/** The order of fault tests. Faults whose outcome depends most on the settings come first. */
 const PRIORITY: readonly Fault[] = ['power-all', 'cut-off', 'kill-leader', 'power-leader', 'kill-all'];
 const HIGH_RECORDS_PER_SECOND = 10_000;
 const HIGH_BYTES_PER_SECOND = 10 * 2 ** 20;
@@ -32,7 +32,7 @@ export function offeredRate(rate: StrikeRate, recordBytes: number): number | und
   return rate === 'high' ? high : Math.max(LOW_RECORDS_PER_SECOND_MIN, high * LOW_FRACTION);
 }
 
-/** Whether the fault should cost this setting records, unless it comes right after an fsync. */
+/** Whether the fault is expected to lose records under this setting, unless it happens right after an fsync. */
 export function exposes(fault: Fault, { acks, flush }: CellSettings): boolean {
   return fault === 'power-all' ? flush !== 'sync' : fault === 'cut-off' && acks !== 'all';
 }

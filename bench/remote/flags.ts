@@ -1,4 +1,4 @@
-/** The flags that aim the benchmark at a running cluster. Only the command line names one: never a file or a variable. */
+/** The flags that point the benchmark at an existing cluster. Config files and environment variables cannot do so. */
 import { createSecureContext } from 'node:tls';
 import { type Command, Option } from 'commander';
 import { type TlsFlags, tlsOf, withTls } from '../../src/cli/tls-flags.js';

@@ -1,6 +1,6 @@
 /**
- * A cluster that somebody else runs. The benchmark touches only topics that it has created under a random name, stops at a cap on the
- * bytes that it sends, and deletes its topics however the run ends. It has no way to inject a fault.
+ * An existing, external cluster. The benchmark only touches topics that it created under a random name, caps the
+ * bytes that it sends, and deletes its topics however the run ends. It cannot inject faults.
  */
 import { randomBytes } from 'node:crypto';
 import { Failure, inTime } from '../../harness/failure.js';

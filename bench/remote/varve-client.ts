@@ -1,4 +1,4 @@
-/** A running Varve cluster, through Varve's own clients. */
+/** Accesses an existing Varve cluster with Varve's own clients. */
 import { Admin } from '../../src/client/admin/admin.js';
 import type { ClientOptions } from '../../src/client/options.js';
 import type { VarveError } from '../../src/errors.js';

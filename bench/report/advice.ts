@@ -107,7 +107,7 @@ function batching({ reference, batch, lingerMs }: Candidates): Choice {
     const [from, to] = [reference.steady.p50Ms, other.steady.p50Ms].map(milliseconds);
     const [before, after] = [reference, other].map(({ steady }) => steady?.perRecord?.nodesCpuUs);
     const cpu = before && after && after < before ? ` and saves ${saving(after, before)} of node CPU` : '';
-    // One measurement is too little for a verdict.
+    // A single measurement is not enough to recommend the other setting, so only suggest trying it.
     const hint = SAME_WITHIN * other.steady.p50Ms < reference.steady.p50Ms ? ', so try it too' : '';
     facts.push(`${changeText('lingerMs', other.settings)} moves p50 from ${from} to ${to} ms${cpu}${hint}`);
   }
@@ -124,8 +124,8 @@ function codec({ reference, compression }: Candidates): Choice {
   const packing = ({ summary }: Figures): number => summary?.compressionRatio.median ?? 1;
   const compared = fastestFirst(compression.filter(({ comparison }) => comparison));
   const smaller = compared.filter((one) => isGain(one) || packing(one) > SAME_WITHIN * packing(reference));
-  // Fewer bytes are a certain gain, so it is enough that a codec is about as fast.
-  // Emulated machines share this one's CPU, which overstates what a codec costs, so there only a significant loss counts.
+  // Compression reliably saves bytes, so a codec is recommended if it is about as fast. Emulated nodes share this
+  // machine's CPU, which overstates a codec's cost, so there only a significant slowdown counts against it.
   const isEmulated = reference.settings.environment === 'cloud' || reference.settings.environment === 'custom';
   const isFastEnough = (one: Figures): boolean =>
     speedOf(one) >= 1 / SAME_WITHIN || (isEmulated && one.comparison?.verdict !== 'slower');

@@ -1,4 +1,4 @@
-/** The details of throughput and cost, as tables that all outputs share. */
+/** Detailed throughput and cost tables, shared by all output formats. */
 import { bytes, count, milliseconds, ratio, whole } from '../../harness/report/format.js';
 import type { Interval } from '../../harness/statistics.js';
 import { environmentLabel } from '../plan/environments.js';

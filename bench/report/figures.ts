@@ -1,4 +1,4 @@
-/** The one source of a setting's throughput, latency and loss. The answers, the picture and the tables all read them here. */
+/** Computes a setting's throughput, latency and loss, for the recommendations, the overview chart and the tables. */
 import { median, typicalRatio } from '../../harness/statistics.js';
 import { type CellSettings, referencesOf } from '../plan/plan.js';
 import { findSetting, ratiosOf, type SettingComparison } from '../result/comparisons.js';

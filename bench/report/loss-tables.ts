@@ -1,4 +1,4 @@
-/** What the faults cost, as tables and notes that the terminal, the page and Markdown share. */
+/** Tables and notes on data loss under faults, shared by the terminal, HTML and Markdown outputs. */
 import { bytes, count, milliseconds, whole } from '../../harness/report/format.js';
 import { NODES } from '../cluster/cluster.js';
 import { FAULT_NAMES, FAULTS, type Fault } from '../plan/fault.js';
@@ -9,7 +9,7 @@ import { groupBy, worstOf } from '../result/losses.js';
 import type { BenchResult, SurvivalResult } from '../result/result.js';
 import { faultsOf } from './figures.js';
 
-/** Headings may contain a line feed, where a terminal breaks them. */
+/** A table of text cells. A line feed in a heading marks where the terminal wraps it. */
 export interface TextTable {
   readonly title: string;
   readonly head: readonly string[];

@@ -1,4 +1,6 @@
-/** The report's one picture, as data: each change to the reference, in every environment. The page draws it, and the terminal prints it. */
+/**
+ * Data for the overview chart in the HTML and terminal reports: each change to the reference setting, per environment.
+ */
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count, milliseconds, ratio } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';

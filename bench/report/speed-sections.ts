@@ -1,4 +1,4 @@
-/** The page's details that are charts: latency by rate, and failover. */
+/** The chart sections of the HTML report: latency by rate, and failover. */
 import { legend, type Section, type Tone, table } from '../../harness/report/elements.js';
 import { count, milliseconds, whole } from '../../harness/report/format.js';
 import { type CellSettings, cellName } from '../plan/plan.js';

@@ -38,7 +38,7 @@ export function resultText(result: BenchResult): string {
   return printableLines(`\n${parts.flatMap((part) => part.replace(/^\n|\n$/g, '') || []).join('\n\n')}\n`);
 }
 
-/** The recommended configuration snippets: one in all, or one per environment if their verdicts differ. */
+/** The recommended client configurations: one overall, or one per environment if their recommendations differ. */
 export function snippetsOf(
   { plan }: BenchResult,
   { verdicts }: Answer,

@@ -1,10 +1,11 @@
 /**
- * What one change of acks, flush, batch size or codec does to throughput: the setting ÷ the reference in each round that has both.
+ * Measures how one change of acks, flush, batch size or codec affects throughput, as the per-round ratio of the
+ * changed setting to the reference setting.
  *
- * Each change is also decided on the quantity that people make it for, which is fixed before the run: see `Decision`.
+ * Each change is also judged on the metric that it is meant to improve, chosen before the run: see `Decision`.
  *
- * A comparison is measured again as long as its interval is wide. To stop at the first verdict would pick the moments when chance
- * favours one, and the intervals would then miss the truth more often than they say.
+ * A comparison is repeated while its confidence interval is wide. Stopping at the first significant result would
+ * favour chance findings, and the intervals would be wrong more often than their confidence level states.
  */
 import {
   compareSamples,
@@ -19,7 +20,7 @@ import type { CellRound, LightLoadResult } from './result.js';
 
 /** The confidence level. With eight comparisons in a run, one of the usual 95 % intervals would be wrong in every third run. */
 export const CONFIDENCE = 0.99;
-/** Ratios between this and its inverse are called the same. */
+/** Two settings count as equally fast if their ratio is between this factor and its inverse. */
 export const SAME_WITHIN = 1.1;
 /** The minimum number of paired measurements before a comparison may stop. Fewer may lie close together by luck. */
 const PAIRS_TO_STOP = 10;
@@ -29,7 +30,7 @@ export interface PairedRatio {
   /** The confidence interval; absent with too few paired measurements. */
   readonly interval?: Interval;
   readonly pairs: number;
-  /** 'same': within 10 %, even if a smaller difference is certain. */
+  /** 'same' means within 10 %, even if a smaller difference is statistically significant. */
   readonly verdict: 'faster' | 'slower' | 'same' | 'undecided';
 }
 
@@ -72,8 +73,8 @@ function verdictOf({ low, high }: Interval): PairedRatio['verdict'] {
 }
 
 /**
- * Whether a confidence interval is still too wide. It is narrow enough if it would give a verdict wherever it lay, or spans less than the
- * measured difference. The latter depends on the ratio, but only far beyond the threshold of the verdict.
+ * Whether a confidence interval needs more measurements. It is narrow enough once its high ÷ low is at most
+ * `SAME_WITHIN` or the measured ratio. The ratio only matters when it is far beyond the verdict's threshold.
  */
 export function isWide({ ratio, interval, pairs }: Omit<PairedRatio, 'verdict'>, pairsToStop = PAIRS_TO_STOP): boolean {
   if (interval === undefined || pairs < pairsToStop) return true;
@@ -132,7 +133,9 @@ function latencyDecision(
   return values && references && decided('latency', compareRounds(values, references, samples));
 }
 
-/** Uncompressed bytes have no scatter, so only the codecs' rounds estimate the variance. */
+/**
+ * Compares two settings by bytes. Uncompressed sizes do not vary, so only rounds with a codec estimate the variance.
+ */
 function bytesDecision(cells: readonly MeasuredSetting[], ...pair: [CellSettings, CellSettings]): Decision {
   const sizes = ({ rounds }: MeasuredSetting): number[] =>
     rounds.map(({ compressionRatio = 1 }) => 1 / compressionRatio);

@@ -12,7 +12,10 @@ export function summarizeStrikes(
   return { survival, lossByBatching: merged(strikes.filter(isAtMax)), kills: survival.flatMap(killOf) };
 }
 
-/** Returns the worst result, with the fault injections of all results attached. A violated guarantee is worst; among equals the first wins. */
+/**
+ * Returns the worst result, with the injections of all results attached. A violated guarantee ranks worst, and ties
+ * go to the first result.
+ */
 export function worstOf(results: readonly SurvivalResult[]): SurvivalResult {
   const lost = ({ verified }: SurvivalResult): number => verified?.lost ?? Number.MAX_SAFE_INTEGER;
   const isBroken = ({ broken }: SurvivalResult): number => Number(broken !== undefined);

@@ -46,7 +46,7 @@ export interface ProcessFigures {
   readonly node?: number;
   /** Percent of one core; more than 100 when several threads were busy. */
   readonly cpuPercent: number;
-  /** CPU time ÷ records taken by the leader, in microseconds. */
+  /** CPU time per record accepted by the leader, in microseconds. */
   readonly cpuUsPerRecord: number;
   readonly residentBytes: number;
   readonly loopDelayP99Ms: number;
@@ -65,7 +65,7 @@ export interface SyncFigures {
   readonly bytesPerSync: number;
 }
 
-/** Bytes written by the leader ÷ bytes of record values that it took. */
+/** Write amplification: bytes written by the leader ÷ bytes of record values that it accepted. */
 export interface WriteFigures {
   /** Bytes written to the log, which holds the batches as stored. */
   readonly log: number;
@@ -105,7 +105,7 @@ export interface CellRound extends RoundFigures {
   readonly ratioToFloor?: number;
   /** In an open loop, the number of records by which the load generator fell behind its schedule. */
   readonly behindRecords?: number;
-  /** Reasons to leave the round out of the summary, which apply only if there are unmarked rounds. */
+  /** Disturbances during the round. A marked round is left out of the summary, unless all rounds are marked. */
   readonly marks?: readonly RoundMark[];
   /** CPU used by unrelated programs, as a percentage of all cores. */
   readonly othersCpuPercent?: number;
@@ -173,7 +173,7 @@ export interface CurveResult {
   readonly points: readonly RatePoint[];
 }
 
-/** What one kill -9 of the leader under load did to one cell of acks × flush. */
+/** The result of killing the leader (kill -9) under load, for one combination of acks and flush. */
 export interface KillResult {
   readonly acks: CellSettings['acks'];
   readonly flush: CellSettings['flush'];
@@ -248,7 +248,7 @@ export interface Verdict {
   readonly environment: EnvironmentName;
   readonly choice: string;
   readonly reason: string;
-  /** Options of Varve's `Producer`, and properties of Kafka's. */
+  /** The recommended options for Varve's `Producer`; `kafka` has the equivalent Kafka properties. */
   readonly varve: string;
   readonly kafka: string;
 }
@@ -270,7 +270,7 @@ export interface BenchResult {
   /** If false, the figures must not be quoted; `problems` says why. */
   readonly valid: boolean;
   readonly problems: readonly string[];
-  /** True when a promise was broken: the process exits with 1. */
+  /** True if a durability guarantee was violated. The process then exits with 1. */
   readonly failed: boolean;
   readonly failures: readonly string[];
   readonly warnings: readonly string[];

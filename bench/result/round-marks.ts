@@ -5,7 +5,7 @@
 import type { CellResult, CellRound } from './result.js';
 import { median } from '../../harness/statistics.js';
 
-/** Fsync latency above this multiple of the run's usual one marks a round. */
+/** A round is marked as disturbed if its fsync latency exceeds this multiple of the run's usual latency. */
 const SLOW_DISK = 2;
 /** A round is marked if other programs use more than this percentage of all cores. */
 const OTHERS_PERCENT = 20;
@@ -29,7 +29,7 @@ export function quotable<Round extends Pick<CellRound, 'marks'>>(rounds: readonl
 }
 
 export interface MarkNotes {
-  /** Why the figures are not to be quoted. */
+  /** Reasons why the run's figures are unreliable. */
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
 }

@@ -15,9 +15,9 @@ import type { CellRound, Limit, ProcessFigures, RecordCosts, SyncFigures, WriteF
 const SYNC_BUCKET_MS = 0.016;
 /** The CPU usage that counts as saturated: a percentage of one core for a process, and of all cores for the machine. */
 const SATURATED_PERCENT = 80;
-/** The share of time in fsync from which the disk can be the bottleneck. */
+/** The disk can count as the bottleneck only if the leader spends at least this fraction of its time in fsync. */
 const SYNCING_SHARE = 0.25;
-/** A follower's log grows by up to 1 MiB at once, which would distort the rate of less data than this. */
+/** The minimum data for measuring a replication rate. A follower's log grows in steps of up to 1 MiB. */
 const REPLICATED_BYTES_MIN = 32 * 2 ** 20;
 
 /** The state of all processes at one moment. */
@@ -109,8 +109,7 @@ export function replicationRate(
 type Busy = readonly Pick<ProcessFigures, 'cpuPercent'>[];
 
 /**
- * A journal under load is always in an fsync, whether or not that holds anybody up. So the disk counts as the limit only if there was
- * processor time to spare.
+ * Identifies the bottleneck. A loaded journal is always in an fsync, so the disk counts only if CPU time was spare.
  * @param syncing the share of the time that the leader spent in fsync
  */
 export function limitOf(clients: Busy, nodes: Busy, syncing: number, cores = availableParallelism()): Limit {
@@ -147,7 +146,7 @@ export function costsPerRecord(
   const records = after.logEnd - before.logEnd;
   const ofNodes = (pick: (node: NodeStatus) => number): number =>
     (sum(after.nodes.map(pick)) - sum(before.nodes.map(pick))) / records;
-  // Every connection is accepted by exactly one node. Nodes of an older build, in `bench ab`, do not report their traffic.
+  // Inbound connections cover all traffic exactly once. Older builds, in `bench ab`, do not report their traffic.
   const networkBytes = ofNodes(({ traffic }) => traffic?.bytesIn + traffic?.bytesOut);
   return {
     clientCpuUs: sum(processes.map(({ role, cpuUsPerRecord }) => (role === 'client' ? cpuUsPerRecord : 0))),

@@ -25,7 +25,7 @@ export type MeasuredCell = Omit<CellRound, 'round' | 'yardstickMs' | 'ratioToFlo
   readonly fault: string | undefined;
   /** Latencies in microseconds. */
   readonly latency: hdr.Histogram;
-  /** A leader change under load indicates a machine busy with other work. */
+  /** Whether the leader changed during the measurement, which indicates that the machine was overloaded. */
   readonly leaderChanged: boolean;
 };
 
@@ -50,7 +50,7 @@ export async function measureCell(
     const [before, after] = [momentBefore.leader, momentAfter.leader];
     await drained(load);
     const settled = await logs.settle(load);
-    // The followers' progress leaves out the start and the drain of the load, which scatter far more than an emulated limit.
+    // Under emulation, prefer the followers' replication rate: it excludes the load's noisy start and drain.
     const recordsPerSecond =
       (cell.environment && replicationRate(before, after, topic, cell)) ?? rateOf(cell, measured, beganMs, settled);
     const ended = await cluster.counters(topic);
@@ -61,7 +61,7 @@ export async function measureCell(
       costs.processes && costsPerRecord(begun, ended, costs.processes, cluster.deviceBytes() - writtenBefore);
     await logs.clear();
     const leaderChanged = before.node !== after.node || before.term !== after.term;
-    // Records of the warm-up are read back, too, and acks: 1 may lose them with their leader.
+    // Include leader changes during the warm-up: its records are verified too, and acks=1 may have lost some.
     const everChanged = begun.node !== ended.node || begun.term !== ended.term;
     const syncs = after.syncs - before.syncs;
     const seconds = (after.uptimeMs - before.uptimeMs) / 1000;
@@ -123,7 +123,7 @@ export async function measureRemote(
       ...(plan.ratePerSecond === undefined
         ? { limitedBy: isClientBusy ? 'client' : 'cluster' }
         : { behindRecords: measured.behindRecords }),
-      // A change of leader, which allows acks=1 to lose records, shows here as failed sends.
+      // Remote leader changes are visible only as failed sends. If there were any, allow acks=1 to lose records.
       fault: findFault(verification, load.errors > 0 && cell.acks === 1 ? 0 : cell.acks),
       leaderChanged: false,
       latency: measured.latency,
@@ -134,8 +134,8 @@ export async function measureRemote(
 }
 
 /**
- * Acknowledgements can run ahead of replication for a second, but not for ever: with acks 0 and 1, and on an emulated link, where one
- * follower can take the other's bandwidth. There, throughput is the whole load ÷ the time until it was replicated.
+ * Computes throughput. With acks 0 or 1, or on an emulated link where one follower can starve the other,
+ * acknowledgements can briefly outrun replication. In those cases, use all records ÷ the time until fully replicated.
  */
 function rateOf(
   { acks, environment }: CellSettings,

@@ -1,6 +1,6 @@
 /**
- * The order of every comparison: all servers run all the time, each round measures every step once, and every second round runs
- * backward. So a slow period of the machine does not fall on one step alone, and ratios are made of neighbours in time.
+ * Schedules interleaved rounds: all servers stay up, each round measures every step once, and every second round runs
+ * backward. This spreads a slow period of the machine over all steps, and keeps compared measurements close in time.
  */
 import { Progress } from '../../harness/report/progress.js';
 import type { Workspace } from '../machine/workspace.js';
@@ -9,7 +9,7 @@ import { readYardstick, syncDisks, type YardstickReading } from '../machine/yard
 /** Long enough for the JIT to compile most of the write path. */
 export const FIRST_LOAD_SECONDS = 8;
 const WARM_UP_SECONDS = 0.5;
-/** A step's duration beyond its load. */
+/** Estimated setup and teardown time of a step, in addition to its load time. */
 const OVERHEAD_SECONDS = 0.7;
 
 export interface Timing {

@@ -1,4 +1,4 @@
-/** What the commands that measure one setting of the matrix have in common. */
+/** Shared code of the commands that measure a single setting. */
 import type { Command } from 'commander';
 import { checkDistinct, outputPath } from '../../harness/output-paths.js';
 import { VarveError } from '../../src/errors.js';
