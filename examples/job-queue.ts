@@ -21,15 +21,15 @@ interface Lease {
   readonly until: number;
 }
 
-/** Jobs in the order in which they came, with who works on them. */
+/** The replicated state: jobs in arrival order, each with its lease if a worker has taken it. */
 class JobQueue implements StateMachine<Command, string | null, [string, Lease | null][]> {
   #jobs = new Map<string, Lease | null>();
 
-  /** Answers with the job that the command has changed; null: none. */
+  /** Applies a command, and returns the name of the affected job, or null if there is none. */
   apply(command: Command, entry: Entry): string | null {
     switch (command.do) {
       case 'add':
-        // The name tells a job that is sent again from another one.
+        // Job names are unique, so a retried `add` is ignored.
         if (!this.#jobs.has(command.job)) this.#jobs.set(command.job, null);
         return command.job;
       case 'take': {
@@ -41,7 +41,7 @@ class JobQueue implements StateMachine<Command, string | null, [string, Lease | 
       case 'finish': {
         const lease = this.#jobs.get(command.job);
         if (lease !== undefined && lease?.worker !== command.worker) return null;
-        // Said again after the first time was heard, it changes nothing.
+        // A retried `finish` finds the job already deleted, and has no effect.
         if (this.#jobs.delete(command.job)) {
           entry.effect(() => console.log(`${command.worker} finished ${command.job}`));
         }
@@ -90,7 +90,7 @@ for (const listen of peers) {
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Asks whichever node leads. All commands may be repeated, so it goes on until there is an answer. */
+/** Submits a command to the current leader. All commands are idempotent, so it retries until it gets a result. */
 async function ask(command: Command): Promise<string | null> {
   for (;;) {
     try {

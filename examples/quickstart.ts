@@ -18,7 +18,7 @@ try {
   const leader = await admin.waitForLeader(topic, 0);
   console.log(`node ${leader} leads ${topic}-0`);
 
-  // All ten leave in one batch, and resolve when a majority of the nodes has it.
+  // All ten records are sent in one batch, and resolve when a majority of the nodes has stored it.
   const readings = Array.from({ length: 10 }, (_, n) => `${(20 + n / 2).toFixed(1)} °C`);
   const sent = await Promise.all(
     readings.map((value) => producer.send({ topic, partition: 0, key: 'sensor-1', value })),

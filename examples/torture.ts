@@ -1,6 +1,6 @@
 /**
- * A state machine of one's own in a simulated cluster: nodes are killed, cut off, paused and lose their power, and nobody may ever find
- * that two customers have the same seat, or that a seat is gone which he was told was his. docs/reference/machines.md explains every part.
+ * Tests a custom state machine in a simulated cluster whose nodes are killed, partitioned, paused and lose power.
+ * No seat may be sold twice, and no confirmed reservation may be lost. docs/reference/machines.md explains every part.
  *
  *   npx tsc --ignoreConfig --types node --module nodenext --target es2023 torture.ts
  *   node torture.js [first seed] [last seed]
@@ -18,7 +18,7 @@ interface Reservation {
   readonly customer: string;
 }
 
-/** Answers with whoever has the seat. */
+/** Reserves seats. Each command returns the customer who holds the seat afterwards. */
 class SeatPlan implements StateMachine<Reservation, string, [number, string][]> {
   #customers = new Map<number, string>();
 
@@ -41,7 +41,7 @@ class SeatPlan implements StateMachine<Reservation, string, [number, string][]> 
   }
 }
 
-/** @returns what is to be tried, and how many seats were given out; a new one for each run */
+/** Creates the trial for one run, and the map of the reservations that were confirmed to customers. */
 function seatTrial(): { trial: MachineTrial<SeatPlan>; told: Map<number, string> } {
   const told = new Map<number, string>();
   const trial: MachineTrial<SeatPlan> = {
@@ -53,11 +53,11 @@ function seatTrial(): { trial: MachineTrial<SeatPlan>; told: Map<number, string>
           try {
             const customer = await submit(reservation);
             if (customer === reservation.customer) told.set(reservation.seat, customer);
-            // An answer that gets lost: the customer asks again.
+            // Simulate a lost response, which makes the customer retry.
             if (buggify('answer-lost')) continue;
             break;
           } catch (error) {
-            // Whatever became of it: the same customer may ask for the same seat again.
+            // The outcome is unknown, but retrying the same reservation is safe.
             if (!(error instanceof VarveError)) throw error;
             await sleep(100);
           }

@@ -67,7 +67,7 @@ export class Cleanup {
     this.#undo.push(undo);
   }
 
-  /** A signal waits for `work`, which might otherwise mount a disk after the cleanup. The caller then never continues. */
+  /** Defers signal cleanup until `work`, such as a mount, has finished. After a signal, the result never settles. */
   async uninterrupted<T>(work: Promise<T>): Promise<T> {
     this.#uninterrupted.add(work);
     await work.catch(() => {});
@@ -85,7 +85,7 @@ export class Cleanup {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal);
   }
 
-  /** Synchronous cleanup, for a process that is about to exit. */
+  /** Cleans up synchronously, for a process that is about to exit. */
   now(): void {
     this.#killAll();
     this.#removeFolders();
@@ -104,7 +104,7 @@ export class Cleanup {
   }
 }
 
-/** Retries, because killed processes may briefly keep creating files. */
+/** Removes a folder with retries, because killed processes may briefly keep creating files. */
 function removeFolder(folder: string): void {
   const deadline = performance.now() + REMOVE_MS;
   for (;;) {

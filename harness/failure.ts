@@ -26,7 +26,7 @@ export class Failure {
 
 const timeout = (message: string): Error => new VarveError('TIMEOUT', message);
 
-/** Settles like `work`, unless it takes longer than `ms`. @throws VarveError TIMEOUT, or what `errorOf` makes */
+/** Settles like `work`, unless it takes longer than `ms`. @throws VarveError TIMEOUT, or the error from `errorOf` */
 export function inTime<T>(work: Promise<T>, ms: number, what: string, errorOf = timeout): Promise<T> {
   const late = new Failure();
   const timer = setTimeout(() => late.fail(errorOf(`timed out after ${ms / 1000} s waiting for ${what}`)), ms);

@@ -1,6 +1,6 @@
 /**
- * Ports for nodes that will be killed and come back. While a node is down nothing else may take its port, so none is from the
- * kernel's range for outgoing connections, and each process takes them in turn from blocks of its own. It claims a block by
+ * Allocates ports for nodes that are killed and restarted. Nothing else may take a port while its node is down, so
+ * ports lie outside the ephemeral range, and each process allocates from its own blocks. A process claims a block by
  * listening on the block's first port.
  */
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { createServer, type Server } from 'node:net';
 import { VarveError } from '../src/errors.js';
 
 const FIRST = 10_000;
-/** Linux's own default for the first port of outgoing connections. */
+/** The start of Linux's default ephemeral port range. */
 const EPHEMERAL = 32_768;
 const BLOCK_PORTS = 100;
 const BLOCKS_MIN = 50;

@@ -1,6 +1,6 @@
 /**
- * A program with one bug planted on purpose, to show that the kill test and the benchmark find it. The bug is in a copy of the compiled
- * package in a temporary folder: the program that ships has no switch for it.
+ * Builds a mutant: a copy of the compiled package with one deliberate bug, to show that the kill test and the benchmark
+ * detect it. The copy is in a temporary folder; the shipped program has no switch for the bug.
  */
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';

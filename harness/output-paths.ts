@@ -7,7 +7,7 @@ import { quoted } from '../src/input/terminal-text.js';
 import { named, parsePath } from '../src/input/values.js';
 
 /**
- * Creates nothing and changes no existing file. @returns the absolute path, with `~` expanded
+ * Validates an output path without creating or changing a file. @returns the absolute path, with `~` expanded
  * @throws VarveError INVALID_CONFIG
  */
 export function outputPath(flag: string, text: string, kind: 'file' | 'folder' = 'file'): string {
@@ -25,7 +25,7 @@ export function outputPath(flag: string, text: string, kind: 'file' | 'folder' =
     }
     let parent = path;
     while (!existsSync(parent)) parent = dirname(parent);
-    // Permissions do not tell everything: root passes every check on /proc.
+    // Try a real write: as root, permission checks pass even on /proc.
     rmdirSync(mkdtempSync(join(parent, '.varve-')));
     return path;
   } catch (cause) {

@@ -13,7 +13,7 @@ function procFile(pid: number | undefined, name: string): string {
   }
 }
 
-/** CPU time that the hypervisor gave to other machines while this one had work, since boot. 0 where the system does not tell. */
+/** CPU steal time since boot, or 0 if the OS does not report it. */
 export function stolenMs(): number {
   try {
     return 1000 * SECONDS_PER_TICK * Number(readFileSync('/proc/stat', 'latin1').split(/\s+/, 9)[8]);

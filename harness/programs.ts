@@ -2,7 +2,7 @@
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
 
-/** Where Debian puts servers; not on everybody's PATH. */
+/** Directories in which Debian installs servers. They are not on every user's PATH. */
 const MORE_FOLDERS = ['/usr/sbin', '/usr/local/sbin'];
 
 /** Absolute path of a program; undefined when it is not installed. */

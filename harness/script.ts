@@ -1,4 +1,4 @@
-/** The command line of a measurement that is started by `npm run`: every one has --help, and ends with 2 when a flag is wrong. */
+/** Command-line parsing for `npm run` measurement scripts. Each has --help, and exits with 2 on an invalid flag. */
 import { Command } from 'commander';
 
 const WRONG_FLAG = 2;

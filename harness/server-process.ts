@@ -101,7 +101,7 @@ export class ServerProcess {
     return this;
   }
 
-  /** Resolves when `text` has been logged `times` times. @throws VarveError as `untilReady` */
+  /** Resolves when `text` has been logged `times` times. @throws VarveError in the same cases as `untilReady` */
   logged(text: string, times = 1): Promise<void> {
     return untilReady(`${this.name} to log ${text}`, [this], async () => {
       if (this.timesLogged(text) < times) throw new Error('it is still starting');

@@ -1,4 +1,4 @@
-// Building the addon: what install.mjs, prebuild.mjs and prepare.mjs share.
+// Addon build steps shared by install.mjs, prebuild.mjs and prepare.mjs.
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
-/** What the addon for this machine is called in prebuilds/, where src/package-files.ts looks for it. */
+/** The name of this platform's addon in prebuilds/, where src/package-files.ts looks for it. */
 export function prebuildOfHost() {
   const isGlibc = process.report.getReport().header.glibcVersionRuntime !== undefined;
   return `${process.platform}-${process.arch}/${isGlibc ? 'varve.node' : 'varve.musl.node'}`;
@@ -17,14 +17,16 @@ export function isOnPath(command) {
   return spawnSync(command, ['--version'], { stdio: 'ignore' }).status === 0;
 }
 
-/** Output goes to standard error: `npm pack --json` owns standard output. */
+/** Runs a command with its output on stderr, since `npm pack --json` needs stdout for its JSON. */
 export function run(command, args) {
   const { status, error } = spawnSync(command, args, { cwd: root, stdio: ['ignore', 2, 2] });
   if (error) console.error(`varve: cannot run ${command}: ${error.message}`);
   return status === 0;
 }
 
-/** A failed configure step, for lack of a compiler say, leaves a cache that would repeat the failure. This removes it. */
+/**
+ * Whether CMake must configure `folder`. Also deletes the cache of a failed attempt, which would repeat the failure.
+ */
 function needsConfiguring(folder) {
   if (['build.ninja', 'Makefile'].some((name) => existsSync(join(folder, name)))) return false;
   rmSync(join(folder, 'CMakeCache.txt'), { force: true });
@@ -43,7 +45,7 @@ export function buildForHost() {
   return call('build', '--parallel', String(availableParallelism()));
 }
 
-/** Makes `folder`/Release/varve.node; false if that fails. `variables` are CMake's, and apply to a new folder. */
+/** Builds `folder`/Release/varve.node; false on failure. The CMake `variables` apply only to an unconfigured folder. */
 export function buildWithCmake(folder, variables = {}) {
   if (needsConfiguring(folder)) {
     const all = { CMAKE_BUILD_TYPE: 'Release', CMAKE_LIBRARY_OUTPUT_DIRECTORY: join(folder, 'Release'), ...variables };

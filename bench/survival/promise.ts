@@ -21,7 +21,7 @@ export interface Survival {
 /** Describes the violated guarantee, if any. */
 export function whyBroken(promise: LossPromise, survival: Survival): string | undefined {
   const { failure, ...rest } = survival;
-  // Report both: a cluster that lost data may also fail to recover.
+  // Report both the violation and the failure: a cluster that lost data may also fail to recover.
   const all = [whatIsWrong(promise, rest), failure?.message].filter((text) => text !== undefined);
   return all.length === 0 ? undefined : all.join('; then ');
 }

@@ -49,7 +49,7 @@ export class RunningLoad {
 
   /** Resolves after `records` more acknowledgements. */
   async after(records: number): Promise<void> {
-    // Under acks: 0 an acknowledgement says only that the record was handed over.
+    // With acks=0, a completed send does not show that the cluster is available again.
     if (this.cell.acks !== 0) this.#takenAgainAt = await this.#takenAgain;
     await this.load.acknowledged(this.load.ledger.acknowledged + records);
   }

@@ -1,10 +1,10 @@
 /**
- * One fault in the middle of load, and what became of every record.
+ * Injects one fault under load, and verifies every record afterwards.
  *
  *   load for 500 ms ── fault ── a leader again ── more records acknowledged ── read back, compare
  *                                  └ by unclean recovery, if a majority may have lost unflushed data
  *
- * Several loads, one per acks, may share a fault: each has a run id of its own, so what became of its records is known.
+ * Several loads, one per acks value, may share a fault. Their records are told apart by run id.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { VarveError } from '../../src/errors.js';

@@ -58,7 +58,7 @@ export async function runTargetBench(plan: TargetBenchPlan): Promise<TargetBench
   return { plan, settings, whyNoPowerCut };
 }
 
-/** Runs `work` on new nodes, once a load works on all of them. */
+/** Starts a new cluster, waits until the load succeeds on every node, and runs `work`. */
 function onCluster<T>(
   plan: TargetBenchPlan,
   options: { readonly setting: string; readonly hasDisks?: boolean },

@@ -29,7 +29,7 @@ function offsetAfter(id, orAt = false) {
 function accept(node, connection) {
   const closed = new AbortController();
 
-  /** The library acts with the node's rights, so the broker checks the client's. */
+  /** Library calls run with the node's privileges, so the broker must check the client's ACLs itself. */
   function topicFor(operation, key) {
     check(connection.isAuthenticated, 'NOAUTH Authentication required.');
     const topic = { type: 'topic', name: streams.topicOf(key) };
@@ -38,7 +38,7 @@ function accept(node, connection) {
     throw new Error(`NOPERM this user may not ${operation} on the topic ${topic.name}`);
   }
 
-  /** Resolves when the entry has its place in the order, with a promise of its id. */
+  /** Starts an XADD. Resolves once the append is queued, with a promise for the entry's id. */
   async function beginAdd([key, id, ...fields]) {
     check(fields.length > 0 && fields.length % 2 === 0, "ERR wrong number of arguments for 'xadd' command");
     check(/^(\*|[1-9]\d*(-0)?)$/.test(id), 'ERR expected * or the next id, such as 5-0; XADD takes no options here');

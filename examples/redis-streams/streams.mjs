@@ -20,7 +20,7 @@ export async function add(node, topic, fields, expectedOffset) {
   return `${baseOffset + 1}-0`;
 }
 
-/** Reads change nothing, so they are simply repeated through an election. */
+/** Runs a read, and retries it after transient errors such as an election. */
 function ask(node, topic, question) {
   const partition = node.partition(topic, 0, { forward: true });
   return retry(node.environment, { when: isTransient, timeoutMs: 30_000 }, () => question(partition));
@@ -28,13 +28,13 @@ function ask(node, topic, question) {
 
 /** The 'start' or the 'end' of a stream. Every acknowledged entry lies before the end. */
 export async function offsetFor(node, topic, at) {
-  // Another node may have created it a moment ago.
+  // Another node may have just created the topic.
   if (node.cluster.view.topic(topic) === undefined) await node.cluster.sync();
   if (node.cluster.view.topic(topic) === undefined) return 0;
   return (await ask(node, topic, (partition) => partition.offsetFor(at))).offset;
 }
 
-/** Up to `count` entries with offsets in [from, to). The request's budget refuses more than fit into memory. */
+/** Reads up to `count` entries with offsets in [from, to). Throws if they exceed the request's memory budget. */
 export async function range(node, topic, from, to, count, budget) {
   const [start, end] = await Promise.all(['start', 'end'].map((at) => offsetFor(node, topic, at)));
   const entries = [];

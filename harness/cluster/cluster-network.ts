@@ -6,7 +6,7 @@
  * - connection-filter.ts cuts other systems. The proxy cannot read their handshakes, and their nodes share one address.
  */
 
-/** The id that stands for all clients, as in handshakes. */
+/** The pseudo node id of all clients, as used in handshakes. */
 export const CLIENTS = 0;
 
 /** The faults on one direction of a link. A `PacketNetwork` can only cut. */
@@ -21,7 +21,7 @@ export interface Conditions {
   readonly bytesPerSecond?: number;
 }
 
-/** One way of a link, by node ids. */
+/** One direction of a link, as a pair of node ids. */
 export type Direction = readonly [from: number, to: number];
 
 /** A node's addresses in a network. */
@@ -31,12 +31,12 @@ export interface NodePlace {
   readonly port: number;
   /** The address advertised to peers and clients. */
   readonly broker: string;
-  /** Wraps a command so that it runs at this node's place in the network. Default: the command is unchanged. */
+  /** Wraps a command so that it runs in this node's network namespace. Default: the command is unchanged. */
   readonly command?: (program: string, args: readonly string[]) => [program: string, args: string[]];
 }
 
 export interface ClusterNetwork {
-  /** Each node's place in the network, in the order of node ids from 1. */
+  /** Each node's addresses, in the order of node ids from 1. */
   readonly places: readonly NodePlace[];
   /** Applies conditions to these directions, on top of existing ones. @returns a function that removes them */
   impose(directions: readonly Direction[], conditions: Conditions): () => void;

@@ -1,6 +1,7 @@
 /**
- * Isolates another system's server, whose handshakes the proxy cannot read and whose address is its peers' too: the firewall drops the
- * packets of the TCP connections between their processes. Only for a process in a network namespace of its own, whose firewall is nobody else's.
+ * Isolates another system's server by dropping the packets of its TCP connections to its peers. The proxy cannot do
+ * this: it cannot parse their handshakes, and the nodes share one address. This changes the firewall, so use it only
+ * in a private network namespace.
  */
 import { execFileSync } from 'node:child_process';
 import { findProgram } from '../programs.js';
@@ -38,7 +39,10 @@ function setRules(rules: readonly string[]): void {
   run('nft', ['-f', '-'], [`table ${TABLE}`, `delete table ${TABLE}`, `table ${TABLE} {`, ...chain, '}\n'].join('\n'));
 }
 
-/** @throws Error if the server has no connection to one of the others, or the firewall cannot be set; `reset` if no packet was dropped */
+/**
+ * @throws Error if the server has no connection to one of the others, or the firewall cannot be set.
+ * The returned `reset` throws if no packet was dropped.
+ */
 export function isolate(server: ServerProcess, servers: readonly ServerProcess[]): Isolation {
   const sockets = run('ss', ['-Htnp', 'state', 'established']);
   const pairs = servers.flatMap((other) => {

@@ -42,10 +42,10 @@ export interface LaunchedCluster {
   /** The node processes, in the order of node ids from 1, like the other lists. */
   readonly nodes: readonly ServerProcess[];
   readonly brokers: readonly string[];
-  /** Where a broker's clients connect. */
+  /** The address of each node's protocol listener. */
   readonly listeners: readonly string[];
   readonly dataFolders: readonly string[];
-  /** The cluster's network, which the cleanup closes at the latest. */
+  /** The cluster's network. The cleanup closes it if the caller has not. */
   readonly network: ClusterNetwork | undefined;
 }
 

@@ -31,8 +31,9 @@ table ip faults {
 let runs = 0;
 
 /**
- * A network namespace for each node, and a packet filter between them that drops what is cut. Start programs by the `command` of their
- * place, and `close` it in the end. Needs root on Linux, iproute2 and nftables: `whyNoPackets` says what is missing.
+ * A network namespace for each node, and a packet filter between them that drops the packets of cut links. Start
+ * programs with the `command` of their entry in `places`, and call `close` when done. Needs root on Linux, iproute2
+ * and nftables: `whyNoPackets` reports what is missing.
  */
 export class PacketNetwork implements ClusterNetwork {
   readonly places: readonly NodePlace[];
@@ -83,7 +84,7 @@ export class PacketNetwork implements ClusterNetwork {
     for (let id = CLIENTS; id <= this.#nodes; id++) spawnSync('ip', ['netns', 'delete', this.#space(id)]);
   }
 
-  /** The CLIENTS id names the router's namespace; the clients themselves run in this process's. */
+  /** The name of a node's namespace. For CLIENTS it is the router's, since clients stay in this process's namespace. */
   #space(id: number): string {
     return `${this.#name}-${id}`;
   }

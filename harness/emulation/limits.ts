@@ -40,7 +40,7 @@ export function limitsText({ fsyncMs, iops, diskMiBps, roundTripMs, linkMbps }: 
   return parts.filter(Boolean).join(', ');
 }
 
-/** Runs Node.js under `limits`. It must be a process's innermost machine. */
+/** A command wrapper that runs Node.js under `limits`. It must be the innermost wrapper. */
 export function emulatedMachine(limits: Limits): Machine | undefined {
   if (!isEmulated(limits)) return undefined;
   const preload = pathToFileURL(compiled('harness/emulation/preload.js')).href;

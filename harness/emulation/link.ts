@@ -5,9 +5,9 @@
 import type { Clock } from './alarm-clock.js';
 
 export const TURN_BYTES = 128 * 1024;
-/** An idle link saves up bandwidth for this long. */
+/** An idle link accumulates burst credit for at most this long. */
 const BURST_MS = 8;
-/** A backlog moves in steps of this time. That saves a signal, a write and the receiver's wake-up for most turns. */
+/** A backlog is sent in steps of this duration, which saves most timer signals, writes and receiver wake-ups. */
 const BACKLOG_STEP_MS = 4;
 const PACKET_BYTES = 1500;
 
@@ -21,7 +21,7 @@ export interface Flow {
 export class Link {
   readonly #clock: Clock;
   readonly #msPerByte: number;
-  /** The pieces that each flow has waiting, with the flows in the order of their turns. */
+  /** The queued data of each flow. The map's order is the round-robin order. */
   readonly #waiting = new Map<Flow, { readonly piece: Buffer | null; readonly sinceMs: number }[]>();
   #freeAtMs = Number.NEGATIVE_INFINITY;
   #isBusy = false;

@@ -106,7 +106,7 @@ class Inbound implements Flow {
   constructor(socket: Socket, link: Link) {
     this.#socket = socket;
     this.#link = link;
-    // Held bytes count as unread. Otherwise src/rpc/in-place-socket.ts would read later ones into their place.
+    // Report delayed bytes as unread, or src/rpc/in-place-socket.ts would read later bytes ahead of them.
     Object.defineProperty(socket, 'readableLength', { get: () => this.#heldBytes + this.#bufferedBytes });
   }
 

@@ -30,7 +30,7 @@ export interface PoweredDisks<D extends Disk = Disk> {
   cut(struck: ReadonlyMap<number, ServerProcess>, onCut: () => Promise<void>): Promise<void>;
 }
 
-/** The cleanup unmounts the disks. */
+/** Creates disks on loop devices. The cleanup unmounts them. */
 export async function loopDevices(
   folder: string,
   nodes: number,

@@ -90,8 +90,8 @@ export interface PoweredMachine {
 }
 
 /**
- * A real file system on a loop device, which loses what was not synced when `cutPower` strikes it. Start programs on it by `command`,
- * and `remove` it in the end. Needs root on Linux: `whyNoPowerCut` says what is missing.
+ * A real file system on a loop device, which loses its unsynced data on `cutPower`. Start programs on it with
+ * `command`, and call `remove` when done. Needs root on Linux: `whyNoPowerCut` reports what is missing.
  */
 export class PoweredDisk {
   /** The mount point. */

@@ -12,7 +12,7 @@ import { resolveStoreOptions } from '../../src/log/resolved-options.js';
 import { Store } from '../../src/store/partition-store.js';
 import { UnsyncedWrites } from './unsynced-writes.js';
 
-/** The trace holds a copy of everything written until it is read. */
+/** How often the write trace is drained. Until then it holds a copy of every write in memory. */
 const READ_INTERVAL_MS = 20;
 
 const openStore: NodeStorage['openStore'] = async (root, options) => {
@@ -25,7 +25,7 @@ const openStore: NodeStorage['openStore'] = async (root, options) => {
 
   const bootIdFile = `${root}.boot-id`;
   process.on('SIGUSR2', () => {
-    // The journal thread keeps running. It must not write anything that relies on bytes about to be erased.
+    // Fail all further I/O: the journal thread is still running, and must not build on bytes about to be erased.
     trace.fail({ error: 'EIO', call: 1, repeat: true });
     read();
     unsynced.erase(root);

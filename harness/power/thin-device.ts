@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 const BLOCK_BYTES = 4096;
 const ATTEMPTS = 100;
-/** Headroom added with each attempt to shrink, until it exceeds the concurrent writes. */
+/** Headroom added on each retry of `shrink`, to leave room for concurrent writes. */
 const LEFT_BYTES = 16 * BLOCK_BYTES;
 
 /** A small journal, which `prepare` preallocates: a journal without space would make the file system read-only. */
@@ -47,7 +47,7 @@ export class ThinDevice {
       try {
         return await this.#resize(Number(stdout.trim().split('\n').at(-1)) + (attempt - 1) * LEFT_BYTES);
       } catch (error) {
-        // A write after `df` made the device too full for this size.
+        // The resize fails if a write after `df` used more space, so retry with more headroom.
         if (attempt === ATTEMPTS) throw error;
       }
     }

@@ -32,7 +32,7 @@ export class UnsyncedWrites {
   apply({ kind, file, path, position, length, bytes, sync, error, text }: TraceEvent): void {
     const order = this.#order++;
     const known = this.#files.get(file);
-    // Writes of zeros have no bytes, and losing them changes nothing here.
+    // Zero-fill writes carry no bytes. They are ignored, since a lost write reads as zeros anyway.
     if ((kind === 'write' || kind === 'store') && bytes !== undefined) {
       if (known === undefined) this.#files.set(file, { path, writes: [{ order, position, length }] });
       else known.writes.push({ order, position, length });

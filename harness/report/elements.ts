@@ -1,10 +1,10 @@
-/** Pieces that all sections of the page are made of. */
+/** HTML elements shared by all sections of the report. */
 
 export function escapeHtml(text: string): string {
   return text.replace(/[&<>"']/g, (c) => `&#${c.charCodeAt(0)};`);
 }
 
-/** What a colour stands for ('one': acks=1); the style sheet has one of each for light and dark. */
+/** The semantic colours of the report ('one' is acks=1). The style sheet has a light and a dark variant of each. */
 export type Tone = 'one' | 'sync' | 'async' | 'none' | 'floor' | 'bad' | 'good' | 'risky';
 
 /** A collapsible section, omitted if it has no body. */

@@ -1,4 +1,4 @@
-/** Numbers as people read them, the same in the terminal and on the page. */
+/** Number formatting shared by the terminal and HTML reports. */
 import type { Spread } from '../statistics.js';
 
 /** Formats a count compactly: 987, 12.3k, 1.23M. */

@@ -4,7 +4,7 @@ import { duration } from './format.js';
 
 const BAR_WIDTH = 24;
 
-/** Steps of one kind take about the same time. */
+/** A group of steps that each take about the same time. */
 export interface StepKind {
   readonly count: number;
   /** The estimate used until a step of this kind has finished. */

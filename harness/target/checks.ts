@@ -4,7 +4,7 @@ import { shown } from '../../src/shown.js';
 import { didYouMean } from '../../src/suggestion.js';
 import type { Target, TargetClient } from './target.js';
 
-/** A mistake in the module, which no retry can cure. */
+/** A bug in the target module. It is not retried. */
 export class ContractError extends Error {}
 
 function expect(isRight: boolean, what: string, found: unknown, expected: string): void {

@@ -69,7 +69,7 @@ const calls = {
     await (await connected).close();
   },
 
-  /** A closed loop of random text. It runs here, so that the messages between the processes are not measured. */
+  /** Measures a closed loop of random text. It runs in this process, so that IPC is not part of the measurement. */
   async measure(contexts: readonly TargetContext[], shape: LoadShape): Promise<Speed> {
     const { window, recordBytes, warmUpMs, measureMs } = shape;
     const text = randomBytes(TEXT_BYTES + recordBytes).toString('base64');
@@ -113,7 +113,7 @@ process.on('message', async ({ id, name, args }: { id: number; name: keyof Calls
   try {
     reply({ id, result: await Reflect.apply(calls[name], undefined, args) });
   } catch (error) {
-    // Node.js does not tell an importer where a syntax error is.
+    // Node.js does not report the location of a syntax error in an imported module.
     const hint = name === 'import' && error instanceof SyntaxError ? '; run the file with node to see where' : '';
     const message = `${name}() failed: ${describe(error)}${hint}`;
     if (error instanceof ContractError) reply({ fatal: error.message });

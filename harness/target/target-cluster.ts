@@ -119,7 +119,9 @@ export class TargetCluster {
     return action().finally(() => this.#mayExit.delete(id));
   }
 
-  /** @throws VarveError TIMEOUT; CLOSED if a node exits; INVALID_CONFIG if the module is at fault */
+  /**
+   * Waits until `isDone`. @throws VarveError TIMEOUT; CLOSED if a node exits; INVALID_CONFIG for a bug in the module
+   */
   async until(what: () => string, isDone: () => boolean): Promise<void> {
     const { patienceMs, onWait } = this.#options;
     const beganMs = performance.now();

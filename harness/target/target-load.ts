@@ -9,7 +9,7 @@ const BURST_MS = 20;
 const READ_AGAIN_MS = 100;
 const RECONNECT_MS = 100;
 const WINDOW = 256;
-/** A full read that returns this many times more records than were sent will never end. */
+/** A full read is aborted as endless once it returns this many times more records than were sent. */
 const COPIES_MAX = 10;
 
 export interface Sent {
@@ -84,7 +84,7 @@ export class TargetLoad {
     }
   }
 
-  /** Waits until each of the nodes acknowledges a send that begins after now. @throws VarveError as `TargetCluster.until` */
+  /** Waits until each node acknowledges a new send. @throws VarveError in the same cases as `TargetCluster.until` */
   async answers(ids: readonly number[] = this.#cluster.nodeIds): Promise<void> {
     const nowMs = performance.now();
     for (const node of this.#nodes.filter(({ id }) => ids.includes(id))) {
@@ -115,7 +115,7 @@ export class TargetLoad {
     return this.#cluster.until(() => `${what} on node ${node.id}${last()}`, isDone);
   }
 
-  /** Repeats `work` while it is wanted, with a new client after each error. */
+  /** Runs `work` in a loop while the condition holds, and replaces the client after each error. */
   async #withClients(
     node: NodeState,
     call: 'send' | 'read',
@@ -187,7 +187,10 @@ export class TargetLoad {
     return { consumer: `${name}-${node.id}`, begin, from, next, records };
   }
 
-  /** A node may lag, so an empty read ends the log only once the last acknowledged record of every producer was read. */
+  /**
+   * Reads a node's whole log. It may lag, so an empty read ends the log only after every producer's last acknowledged
+   * record.
+   */
   async #readAll(node: NodeState): Promise<Set<string>> {
     const reads: Read[] = [];
     const found = new Set<string>();
@@ -219,7 +222,7 @@ export class TargetLoad {
         );
       }
     } finally {
-      // A read that was cut short says nothing about where the log ends.
+      // Mark the reads as final only if they reached the end of the log.
       for (const read of reads) this.#observer?.read({ ...read, final: isOver });
       isOver = true;
     }

@@ -43,8 +43,8 @@ export interface TargetPromises {
 /** A connection to the one log under test. After a call rejects or takes 10 s, the client is closed and replaced. */
 export interface TargetClient {
   /**
-   * Appends a line of ASCII text, and is called again before it resolves. A rejection means that the outcome is unknown.
-   * @returns when the record is acknowledged: its offset, if the broker tells it
+   * Appends a line of ASCII text. Calls are pipelined. A rejection means that the outcome is unknown.
+   * @returns a promise that resolves on acknowledgement, with the record's offset if the broker reports it
    */
   send(value: string): Promise<number | undefined>;
   /** The next records at or after an offset, or none at the end of the log. Offsets are integers from 0, and may have gaps. */
