@@ -79,14 +79,14 @@ const withoutCommandLine = {
   },
 };
 
-/** `entries` maps each file to write to the module that it stands for. */
+/** `entries` maps each output file to its entry module. */
 async function bundle(format, entries, chunkFileNames) {
   const build = await rolldown({
     input: entries,
     platform: 'node',
     external: isDependency,
     plugins: format === 'esm' ? [moduleUrls, requireAsImport] : [moduleUrls, withoutCommandLine],
-    // The manifest's "sideEffects": false is true of the exports, but not of the programs.
+    // "sideEffects": false in package.json holds for the exports but not for the executables, so override it.
     treeshake: { moduleSideEffects: (id) => (isOwn(pathOf(id)) ? true : undefined) },
     // hdr-histogram-js tries `eval('require("zlib")')`, and uses pako if that fails.
     checks: { eval: false },
@@ -101,7 +101,7 @@ async function bundle(format, entries, chunkFileNames) {
     chunkFileNames,
     keepNames: true,
     strict: true,
-    // jest's fake timers replace the global, which would stop a node that runs inside a test.
+    // Use the real queueMicrotask: jest's fake timers replace the global one, which would stall a node inside a test.
     intro: format === 'cjs' ? "const queueMicrotask = require('node:vm').runInThisContext('queueMicrotask');" : '',
     polyfillRequire: false,
     dynamicImportInCjs: false,
@@ -170,7 +170,7 @@ function publicDeclarations() {
 
 async function bundleModules() {
   const files = [...EXPORTS.map((target) => posix.normalize(target.default)), ...programs()];
-  // A torture run blames the product or itself by the folder in a stack trace.
+  // Keep product and tool code in separate folders: torture runs use stack trace paths to decide which is at fault.
   const isProduct = ({ moduleIds }) => !moduleIds.some((id) => /^dist\/(harness|bench|torture)\//.test(pathOf(id)));
   const chunks = await bundle(
     'esm',
@@ -183,7 +183,7 @@ async function bundleModules() {
   return chunks;
 }
 
-/** What install.mjs needs to build the addon where no shipped one loads. */
+/** Copies the Node-API headers, which install.mjs needs to build the addon if no prebuild loads. */
 function copyHeaders() {
   const headers = ['node_modules/node-addon-api', 'node_modules/node-api-headers/include'].flatMap((folder) =>
     readdirSync(folder)
@@ -194,7 +194,9 @@ function copyHeaders() {
   return headers;
 }
 
-/** Releases have each broker's entry point at this path, and scripts that load a build from its folder name it. */
+/**
+ * Re-exports each broker at the path that earlier releases used, since scripts that load a build by path rely on it.
+ */
 function forwardReleasedPaths() {
   for (const name of ['activemq', 'amqp', 'kafka', 'mqtt', 'rocketmq']) {
     writeFileSync(`dist/src/brokers/${name}/main.js`, `export * from '../../exports/${name}.js';\n`);

@@ -1,11 +1,12 @@
 /**
- * `npm run test:long`: the checks that CI runs small, at full size. Together they take most of a day on two cores.
+ * `npm run test:long`: full-size versions of the checks that CI runs at a small size. They take most of a day on two
+ * cores.
  *
  *   npm run test:long                              all campaigns
  *   npm run test:long -- sim,images                some of them
  *   npm run test:long -- mutants --only NAME       one, with arguments for its last command
  *
- * A command that exits with 3 cannot run on this machine and has said why: its campaign counts as skipped.
+ * Exit code 3 means that a command cannot run on this machine. Its campaign then counts as skipped.
  */
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';

@@ -13,7 +13,7 @@ const built = join(root, 'build', 'Release', 'varve.node');
 const platform = `${process.platform}-${process.arch}`;
 const supported = ['linux-x64', 'linux-arm64'];
 
-/** True when the file loads in a process of its own: a broken build must fail here, not in the first program that uses it. */
+/** Whether the addon loads in a child process. A broken build must fail the install, not the user's first program. */
 function loads(file) {
   const check = `const a = require(${JSON.stringify(file)}); process.exit(typeof a.crc32c === 'function' ? 0 : 1)`;
   return spawnSync(process.execPath, ['-e', check], { stdio: force ? 'inherit' : 'ignore' }).status === 0;
@@ -44,13 +44,13 @@ function buildWithNodeGyp() {
   return run(process.execPath, [script, 'rebuild', `--nodedir=${headers}`]);
 }
 
-/** `npx varve` in a clone runs this script, unseen, before anything is installed there. varve.mjs then installs and builds. */
+/** Detects `npx varve` in a clone without node_modules. npx hides this script's output, so varve.mjs builds instead. */
 function isBareCloneUnderNpx() {
   const isClone = existsSync(join(root, 'tsconfig.json'));
   return process.env['npm_command'] === 'exec' && isClone && !existsSync(join(root, 'node_modules'));
 }
 
-/** Whether npm runs this for another project; see prepare.mjs for the variable. */
+/** Whether Varve is being installed as another project's dependency. prepare.mjs explains `_PACOTE_NO_PREPARE_`. */
 function isDependency() {
   const project = process.env['npm_config_local_prefix'];
   if (process.env['_PACOTE_NO_PREPARE_'] !== undefined) return true;
@@ -59,7 +59,7 @@ function isDependency() {
     : realpathSync(project) !== realpathSync(root);
 }
 
-/** After a `git pull`, a clone's old addon still loads but no longer matches the source. */
+/** Whether the addon is up to date. After a `git pull`, an old one still loads but no longer matches the source. */
 function isCurrent(file) {
   if (!existsSync(file)) return false;
   if (!existsSync(join(root, 'tsconfig.json'))) return true;

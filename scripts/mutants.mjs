@@ -19,7 +19,7 @@ import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-/** The ordinary tests of what a mutant changes: no simulation, no crash images. */
+/** The regular tests of each mutated component, without simulations and crash images. */
 const UNIT_TESTS = {
   store: [
     ...['disk', 'index', 'journal', 'log', 'record', 'segment', 'store'].map((folder) => `test/${folder}/`),
@@ -69,8 +69,8 @@ process.on('exit', () => {
 });
 
 /**
- * A copy of the tracked files with the bug in it. It shares the dependencies, and the addon unless the bug is there.
- * @returns how the build of the addon ended, if it failed
+ * Copies the tracked files and applies the mutant. The copy shares node_modules, and the addon unless that is mutated.
+ * @returns the result of the addon's build, if it failed
  */
 async function plant(mutant, folder) {
   const { output } = await run(root, 'git', ['ls-files', '-z']);
@@ -85,7 +85,7 @@ async function plant(mutant, folder) {
   return built.status === 0 ? undefined : built;
 }
 
-/** @returns the file with the bug in it */
+/** @returns the text of the file with the mutation applied */
 function planted({ name, file, changes }) {
   let text = readFileSync(join(root, file), 'utf8');
   for (const [find, replace] of changes) {
@@ -122,7 +122,7 @@ function vitest(folder, { files, test, env }) {
   return run(folder, 'npx', ['vitest', 'run', ...files, ...(test === undefined ? [] : ['-t', test])], env);
 }
 
-/** Killed by a test that ran and failed; a mutant that does not compile, or a run that does not end, proves nothing. */
+/** A mutant counts as killed only if a test ran and failed. A compile error or a hang proves nothing. */
 function verdictOf({ status, output }) {
   if (status === 0) return 'SURVIVED';
   if (status === 'timeout') return 'TIMED OUT';

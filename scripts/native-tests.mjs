@@ -50,7 +50,7 @@ function test({ name, sanitize, wrapper = [] }) {
   return ok;
 }
 
-/** The scenes that end by themselves, each in a process and a directory of its own. */
+/** The scenarios that exit on their own. Each runs in its own process and directory. */
 const scenes = [
   'view-outlives-close',
   'forgotten-segment',

@@ -37,7 +37,7 @@ function crossCompile(target) {
   prebuild(target, TARGETS[target], {
     CMAKE_SYSTEM_NAME: 'Linux',
     CMAKE_CXX_COMPILER: `${zig};c++;-target;${target}`,
-    // Zig compiles its C++ library for each set of these flags, which takes a minute: CMake's probes must use the same.
+    // CMake's probes must use the same flags: Zig takes a minute to recompile its C++ library for each new set.
     CMAKE_CXX_FLAGS: '-O2 -fPIC -s',
     CMAKE_TRY_COMPILE_TARGET_TYPE: 'STATIC_LIBRARY',
     // Zig links its own C++ library statically, and its linker cannot write a dependency file.

@@ -44,8 +44,8 @@ function hasDependencies() {
 }
 
 /**
- * Installs from a git URL, and from a folder with --install-links, pack the clone without running `prepack`. npm sets the first
- * variable in its temporary clone; other package managers give no sign, and a bundled dist/ works everywhere.
+ * Detects an install that packs the clone without running `prepack`: from a git URL (npm sets `_PACOTE_NO_PREPARE_`),
+ * or with --install-links. Other package managers cannot be detected, so assume so: a bundled dist/ works everywhere.
  */
 function isAboutToBePacked() {
   const isNpm = env['npm_config_user_agent']?.startsWith('npm/') ?? true;
@@ -55,9 +55,9 @@ function isAboutToBePacked() {
 function main() {
   // An installed package has no sources.
   if (!existsSync('tsconfig.json')) return;
-  // npx runs this, with its output hidden, at every `npx varve` in a clone. varve.mjs builds when that is needed.
+  // npx runs this script, with hidden output, on every `npx varve` in a clone. varve.mjs builds when needed instead.
   if (mode === undefined && env['npm_command'] === 'exec') return;
-  // npm runs this once more just before it packs, for a git URL too.
+  // Keep a bundled dist/: npm runs this script again just before it packs, also for a git URL.
   if (mode === undefined && existsSync(BUNDLED)) return;
   // `npm install` or `npm ci` in this folder has just installed what the user asked for.
   const isOwnInstall = mode === undefined && realpathSync(env['npm_config_local_prefix'] ?? '/') === root;
@@ -70,7 +70,7 @@ function main() {
   run('bundling the console', process.execPath, ['scripts/console.mjs']);
   const isForPackage = mode === '--pack' || (mode === undefined && isAboutToBePacked());
   run('bundling', process.execPath, ['scripts/bundle.mjs', ...(isForPackage ? ['--pack'] : [])]);
-  // Packed as a prebuild, the addon is not compiled a second time, and is there even if the project denies install scripts.
+  // Ship the addon as a prebuild, so that it is not compiled twice and works even if install scripts are disabled.
   if (isForPackage && mode === undefined && existsSync(ADDON)) {
     cpSync(ADDON, `prebuilds/${prebuildOfHost()}`);
   }

@@ -39,14 +39,14 @@ async function must(folder, command, args) {
   if (status !== 0) fail(`${command} ${args.join(' ')} failed:\n${output.slice(0, 2000)}`, 1);
 }
 
-/** What the model prints on the way to the violation, step by step. */
+/** Returns the model's output for each step that leads to the violation. */
 async function counterexample(folder) {
   const { output } = await run(folder, './pan', ['-r', 'model.pml.trail']);
   const lines = output.slice(0, output.indexOf('spin: trail ends')).split('\n');
   return lines.filter((line) => line.trim() !== '' && !/^\s*\d+:\s|^MSC:|^pan:/.test(line));
 }
 
-/** Controls are searched breadth first: the counterexample is a shortest one. */
+/** Runs spin on a model. Models that must fail are searched breadth first, to get a shortest counterexample. */
 async function check({ flags, terms, entries, refuted, big, model = 'replication.pml' }) {
   const folder = mkdtempSync(join(tmpdir(), 'varve-spec-'));
   try {
@@ -76,7 +76,7 @@ async function check({ flags, terms, entries, refuted, big, model = 'replication
   }
 }
 
-/** A claim needs an exhaustive search that reaches every kind of step it concerns. */
+/** A property holds only if the search was exhaustive and reached every kind of step listed in `reaches`. */
 function verdictOf({ refuted, reaches }, result) {
   if (refuted) return result.violated === undefined ? 'NOT REFUTED' : `refuted in ${result.trace.length} steps`;
   if (result.violated !== undefined) return 'VIOLATED';

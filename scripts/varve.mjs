@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// The `varve` command. It is not compiled, so that it is there in a fresh clone, which it sets up as `npm start` does: npx links a
-// command only once, and if its file is missing then, says "not found" ever after.
+// The `varve` command. It is plain JavaScript so that it exists in a fresh clone, which it sets up as `npm start` does.
+// npx links a command only once, and keeps reporting "not found" if the file was missing at that time.
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -15,7 +15,7 @@ if (!existsSync(program)) {
   }
   console.error('varve: this clone is not built yet; doing that first');
   const setUp = [fileURLToPath(new URL('prepare.mjs', import.meta.url)), '--addon'];
-  // Standard input and output belong to the command.
+  // Send the setup's output to stderr, so that stdin and stdout are left to the actual command.
   const { status } = spawnSync(process.execPath, setUp, { stdio: ['ignore', process.stderr, process.stderr] });
   if (status !== 0) process.exit(1);
 }

@@ -1,4 +1,4 @@
-/** What `varve user`, `acl`, `vhost` and `policy` have in common. */
+/** Shared code of `varve user`, `acl`, `vhost` and `policy`. */
 import type { AccessChange } from '../access/access-changes.js';
 import type { AccessDescription } from '../access/access-listing.js';
 import { VarveError } from '../errors.js';

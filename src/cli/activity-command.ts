@@ -1,4 +1,4 @@
-/** `varve activity`: who is connected, and what they do. Exit code: 0 done, 1 not done, 2 usage error. */
+/** `varve activity`: shows connected clients and their traffic. Exit code: 0 success, 1 failure, 2 usage error. */
 import { Command } from 'commander';
 import type { Admin } from '../client/admin/admin.js';
 import { VarveError } from '../errors.js';

@@ -1,4 +1,4 @@
-/** How a command line is parsed and its process ends, for `varve` and for brokers on the library. */
+/** Argument parsing and process exit, shared by `varve` and by brokers built on the library. */
 import { isDeepStrictEqual } from 'node:util';
 import { type Command, CommanderError, type Option } from 'commander';
 import { parsePath } from '../input/values.js';
@@ -11,7 +11,7 @@ export async function runCommandLine(build: () => Command | Promise<Command>, ar
     configure(program);
     await program.parseAsync(args, { from: 'user' });
   } catch (error) {
-    // Commander has already said what is wrong.
+    // Commander prints its own errors.
     if (!(error instanceof CommanderError)) process.stderr.write(`${lineOf(error)}\n`);
     process.exitCode = exitCodeOf(error);
   }
@@ -70,15 +70,12 @@ export async function runAsProcess(run: (args: readonly string[]) => Promise<voi
   });
 
   await run(process.argv.slice(2));
-  // Open handles must not keep a finished command alive, but what is written must get out.
+  // Flush the output and exit explicitly, so that open handles do not keep a finished command alive.
   await Promise.all([written(process.stdout), written(process.stderr)]);
   process.exit();
 }
 
-/**
- * Resolves when a stream's output is written. A pipe takes 64 KiB at once, and whatever its reader has not taken yet is still in this
- * process.
- */
+/** Resolves when a stream is flushed. A pipe holds only 64 KiB, and the rest stays buffered in this process. */
 function written(stream: NodeJS.WriteStream): Promise<void> {
   return new Promise((resolve) => {
     if (stream.destroyed) resolve();

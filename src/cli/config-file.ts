@@ -1,6 +1,6 @@
 /**
- * The YAML file of `varve node`. Every key is known or refused, with its line; a mistake is never skipped, because a
- * setting that is silently ignored is found out in the worst moment.
+ * Reads the YAML file of `varve node`. Unknown keys and invalid values are errors with a line number, since a silently
+ * ignored setting tends to be discovered during an incident.
  */
 import type { Pair, YAMLMap, Node as YamlNode } from 'yaml';
 import type { ListenerOptions } from '../brokers/shared/options.js';
@@ -51,7 +51,7 @@ function readMapping(
       continue;
     }
     if (hasListeners(key, settings)) {
-      // An empty value is a list whose items are all commented out.
+      // Allow an empty value, which is what a list looks like when all of its items are commented out.
       if (!isEmpty(value)) values.set(key, readListeners(key, value, wrong, settings));
       continue;
     }
@@ -66,7 +66,7 @@ function readMapping(
   }
 }
 
-/** Each broker's section takes a list of further listeners, which has no flag. */
+/** Whether the key is a broker's `listeners` list, which exists only in the file and has no flag. */
 function hasListeners(key: string, settings: readonly Setting[]): boolean {
   return /^(?!http\.)\w+\.listeners$/.test(key) && settings.some((known) => `${known.key}ers` === key);
 }
@@ -125,7 +125,7 @@ function readValue({ key, parse, isName }: Setting, node: YamlNode, wrong: Wrong
 
 function readTopic(map: YAMLMap, wrong: WrongYaml): unknown {
   const settings = entriesOf(map, wrong).map(({ name, at, value }) => {
-    // `cleanup: [compact, delete]` is a list.
+    // Only `cleanup` may be a list, as in `cleanup: [compact, delete]`.
     const items = name === 'cleanup' && isSeq<YamlNode>(value) ? value.items : [value];
     const text = items.map((item) => scalarText(name, item, name === 'name', wrong)).join();
     return [name, located('topics', at, () => (name === 'name' ? topicName(text) : topicSetting(name, text)), wrong)];

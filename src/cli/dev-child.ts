@@ -1,4 +1,4 @@
-/** The command of `varve dev -- COMMAND`, which shares the terminal. */
+/** Runs the child command of `varve dev -- COMMAND`, which shares the terminal. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants } from 'node:os';

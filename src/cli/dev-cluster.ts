@@ -1,6 +1,7 @@
 /**
- * The nodes of `varve dev`: processes of this program, each with a folder and a log beside it, and an IPC channel (dev-link.ts). One
- * that is killed from outside is started again, so that a failover can be tried by hand; one that ends by itself is a failure.
+ * Supervises the nodes of `varve dev`. Each is a child process with a data folder, a log and an IPC channel
+ * (dev-link.ts). A node killed from outside is restarted, so that users can try a failover. Any other exit is a
+ * failure.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, closeSync, constants, fstatSync, mkdirSync, openSync, readdirSync, readFileSync } from 'node:fs';
@@ -79,7 +80,7 @@ export class DevCluster {
    */
   async start(): Promise<void> {
     const isNew = this.#checkFolder();
-    // An existing folder may be in use by another `varve dev`. Its nodes then report that, which says more than a taken port.
+    // Check ports only for a new folder. If another `varve dev` uses the folder, the nodes report that more clearly.
     this.#ports = await choosePorts(this.#settings, { mustBeFree: isNew });
     if (this.#phase === 'stopping') return;
     const ready = new Promise<void>((resolve) => {
@@ -230,7 +231,7 @@ export class DevCluster {
     if (this.#phase === 'stopping' || state === 'killed') return;
     const log = readLog();
     const isKilled = process.platform === 'win32' ? !log.includes(EXIT_MARK) : signal !== null;
-    // A node that crashes while it starts would do so again.
+    // Do not restart a node that crashed during startup, since it would crash again.
     if (isKilled && (state !== 'starting' || signal === 'SIGKILL')) {
       this.#events.onChange(`node ${id} was killed${signal === null ? '' : ` by ${signal}`}; restarting it`);
       this.#start(id);

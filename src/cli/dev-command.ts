@@ -104,7 +104,7 @@ async function dev(words: readonly string[], flags: DevFlags): Promise<void> {
     const who = settings.plan.users.length === 0 ? 'has full access' : "has full access through Varve's own port";
     warn(`listening on ${settings.bind} without TLS: whoever can reach it ${who}`);
   }
-  // Standard output belongs to the command.
+  // With a child command, print to stderr and leave stdout to the command.
   const tell = hasCommand ? warn : flags.json === true ? () => {} : print;
   const interrupted = new Promise<NodeJS.Signals>((resolve) => {
     for (const signal of SIGNALS) process.on(signal, resolve);
@@ -128,7 +128,9 @@ async function dev(words: readonly string[], flags: DevFlags): Promise<void> {
   }
 }
 
-/** The users of RabbitMQ's definitions have permissions only for AMQP, so no other URL names them. */
+/**
+ * The client URLs by listener. Users from RabbitMQ definitions have only AMQP permissions, so only that URL uses them.
+ */
 function urlsOf({ addresses }: DevCluster, { plan }: DevSettings): Record<string, string> {
   const urls = clientUrls(addresses, loginOf(plan));
   const hasDefinedUsers = plan.access.some(({ change }) => change.type === 'set-user');
@@ -150,7 +152,7 @@ async function runAgainst(
 ): Promise<number> {
   const variables = Object.entries(urls).map(([name, url]) => [PROTOCOLS[name]!.variable, url]);
   const { child, exitCode } = await runCommand(words, Object.fromEntries(variables));
-  // A terminal sends Ctrl-C to the command itself, and a second one would cut its cleanup short.
+  // Do not forward SIGINT on a terminal: the child already gets Ctrl-C, and a second signal would abort its cleanup.
   const hasTerminal = process.stdin.isTTY || process.stderr.isTTY;
   for (const signal of SIGNALS) if (signal !== 'SIGINT' || !hasTerminal) process.on(signal, () => child.kill(signal));
   try {

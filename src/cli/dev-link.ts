@@ -1,6 +1,7 @@
 /**
- * A node's side of its IPC channel to `varve dev`. Windows has no signals, so the channel does their work on every platform: its end
- * stops the node, whether `varve dev` closed it or was killed, and a message freezes the node.
+ * A node's end of its IPC channel to `varve dev`. The channel replaces signals, which Windows lacks. The node stops
+ * when
+ * the channel closes, even if `varve dev` was killed, and freezes on a message.
  */
 import { readSync, writeSync } from 'node:fs';
 import { whenInView, whenLeadersKnown } from '../brokers/shared/view-waits.js';
@@ -20,7 +21,7 @@ export interface DevNode {
 
 export interface DevSetup {
   readonly plan: Plan;
-  /** The whole cluster is starting, and not this node alone. */
+  /** True when the whole cluster is starting, false when only this node restarts. */
   readonly isFirstStart: boolean;
 }
 
@@ -29,7 +30,7 @@ export interface Failure {
   readonly message: string;
 }
 
-/** What a node asks of `varve dev`. */
+/** The requests that a node can send to `varve dev`. */
 export interface DevService {
   setup(): DevSetup;
   /** @param ports the node's ports, by listener name */
@@ -55,7 +56,7 @@ export const EXIT_MARK = '{"msg":"exiting"}';
 export const STOP_MS = 10_000;
 const FORMING_MS = 60_000;
 
-/** The node's link to `varve dev`; undefined unless that started this process. */
+/** The node's link to `varve dev`; undefined if this process was not started by `varve dev`. */
 export function devLink(): DevLink | undefined {
   return process.env[DEV_NODE_VARIABLE] === undefined || process.send === undefined ? undefined : new DevLink();
 }
@@ -135,7 +136,7 @@ export class DevLink {
   }
 }
 
-/** Blocks the thread until `varve dev` writes a byte or is gone. Unlike SIGSTOP, that cannot leave a node behind. */
+/** Blocks the thread until `varve dev` writes a byte or exits. Unlike SIGSTOP, this cannot leave a frozen orphan. */
 function freeze(): void {
   for (;;) {
     try {
@@ -147,7 +148,7 @@ function freeze(): void {
   }
 }
 
-/** Waits until the node can tell clients of all nodes and leaders. @returns warnings */
+/** Waits until the node's metadata lists all nodes and leaders. @returns warnings */
 async function formed(node: Node, brokers: readonly string[]): Promise<string[]> {
   const { cluster, options } = node;
   await cluster.sync({ timeoutMs: FORMING_MS });

@@ -1,4 +1,4 @@
-/** The ports of `varve dev`: each listener has one for each node, counted up from its first. */
+/** Port allocation for `varve dev`. Each listener gets consecutive ports, one per node. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { VarveError } from '../errors.js';

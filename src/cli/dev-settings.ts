@@ -1,4 +1,4 @@
-/** What `varve dev` is to run, from its flags and its file. A flag wins. */
+/** The settings of `varve dev`, from its flags and its configuration file. Flags take precedence. */
 import { isIP } from 'node:net';
 import { dirname, isAbsolute, join } from 'node:path';
 import { isLoopback } from '../brokers/shared/options.js';
@@ -17,7 +17,7 @@ import { HTTP_LISTENER } from './http-settings.js';
 /** The name of Varve's own protocol among the listeners. */
 export const NATIVE = 'varve';
 
-/** The port on which each protocol's clients look first, and the variable that holds its URL for a command. */
+/** Each protocol's default port, and the environment variable that passes its URL to the child command. */
 export const PROTOCOLS: Readonly<Record<string, { readonly port: number; readonly variable: string }>> = {
   [NATIVE]: { port: 9101, variable: 'VARVE_BROKERS' },
   kafka: { port: 9092, variable: 'KAFKA_BOOTSTRAP_SERVERS' },
@@ -44,7 +44,7 @@ export interface DevFlags {
   readonly all?: boolean;
   readonly topic?: readonly string[];
   readonly json?: boolean;
-  /** The first port of each listener; true: the standard one. */
+  /** The first port of each listener; `true` selects the protocol's default port. */
   readonly [listener: string]: unknown;
 }
 
@@ -159,7 +159,7 @@ export function devSettings(flags: DevFlags, hasCommand: boolean): DevSettings {
 /** A listener's flags for `varve node`. Without declared users, a listener admits everybody. */
 export function listenerFlags({ isExposed, plan }: DevSettings, name: string, address: string): string[] {
   const isOpen = plan.users.length === 0;
-  // The listener refuses `guest` outside loopback. Anonymous access admits that user name as well.
+  // The `guest` user is allowed only on loopback. An exposed listener admits it through anonymous access instead.
   const isGuestWrong = isExposed || !isOpen;
   const own = BROKERS.find((row) => row.name === name)?.devFlags ?? [];
   return [

@@ -6,7 +6,7 @@ import { CommanderError } from 'commander';
 import { VarveError } from '../errors.js';
 import { printable, printableLines } from '../input/terminal-text.js';
 
-/** An error with the exit code it should have, where the kind of error does not decide. */
+/** An error with an explicit exit code, for cases in which the error code does not determine it. */
 export class ExitError extends Error {
   readonly exitCode: number;
 
@@ -32,7 +32,7 @@ export function lineOf(error: unknown): string {
   return `varve: ${printableLines(error instanceof Error ? (error.stack ?? error.message) : String(error))}`;
 }
 
-/** Commander's own error message. The parsers of src/input quote the value themselves, so its repetition is dropped. */
+/** Formats a Commander error. Drops its copy of the invalid value, which the parsers of src/input already quote. */
 export function usageLineOf(text: string): string {
   const message = text
     .replace(/^error: /, '')
@@ -41,7 +41,7 @@ export function usageLineOf(text: string): string {
   return `varve: INVALID_CONFIG: ${oneLine(message)}`;
 }
 
-/** Messages quote paths, files and peers, which must not control the terminal. */
+/** Escapes control characters, since messages quote untrusted text from paths, files and peers. */
 function oneLine(text: string): string {
   return printable(
     text

@@ -1,4 +1,4 @@
-/** `varve format`: makes an empty data directory that belongs to one node of one cluster. Once, before its first start. */
+/** `varve format`: creates an empty data directory for one node of one cluster. Run it once, before the first start. */
 import { Command } from 'commander';
 import { checkClusterId } from '../cluster/node-options.js';
 import { VarveError } from '../errors.js';

@@ -1,4 +1,4 @@
-/** The flags of the HTTP listener, in the form of a broker's. Its code is loaded only when it is used. */
+/** The HTTP listener's flags, defined like those of a broker. The listener's code is loaded only when it is used. */
 import type { BrokerRow } from './brokers/table.js';
 
 export const HTTP_LISTENER: BrokerRow = {

@@ -1,9 +1,9 @@
 /**
- * `varve inspect`: what a data directory holds, whether it is sound, and what opening it would do. Takes no lock and changes
- * no byte, also beside a store that is open.
+ * `varve inspect`: shows a data directory's contents, any damage, and what recovery would do. It takes no lock and
+ * writes nothing, so it can run while the store is open.
  *
- * Exit code: 0 all right, 1 damage was found, 2 it could not be looked at (no data directory, not readable, no such
- * partition or offset, bad arguments).
+ * Exit code: 0 no damage, 1 damage found, 2 inspection failed (no data directory, not readable, no such partition or
+ * offset, bad arguments).
  */
 import { once } from 'node:events';
 import { Command } from 'commander';
@@ -62,7 +62,7 @@ async function inspect(directory: string, flags: InspectFlags): Promise<void> {
   if (flags.offset !== undefined && partition === undefined) {
     throw new VarveError('INVALID_ARGUMENT', '--offset requires --partition');
   }
-  // A reader that has seen enough closes the pipe.
+  // A closed pipe (`| head`) is not a failure.
   process.stdout.on('error', (error: NodeJS.ErrnoException) =>
     process.exit(error.code === 'EPIPE' ? 0 : NOT_LOOKED_AT),
   );
@@ -97,7 +97,7 @@ async function print(text: string): Promise<void> {
   if (!process.stdout.write(`${printableLines(text)}\n`)) await once(process.stdout, 'drain');
 }
 
-/** Keys and values are bytes: as text where they are UTF-8, in base64 where they are not. */
+/** Converts a record for JSON output. Keys and values become text if they are valid UTF-8, and base64 otherwise. */
 function plainRecord({
   offset: at,
   timestamp,

@@ -27,7 +27,7 @@ export async function withLegacyNames(options: NodeOptions, onFound: LegacyNameL
   return { ...options, dataDirectory, clusterId };
 }
 
-/** The node and cluster that own a data directory. One that cannot be read is reported when the node opens it. */
+/** The node and cluster that own a data directory. Read errors are left for the node to report when it starts. */
 function ownerOf(directory: string): ReturnType<typeof readOwner> {
   return readOwner(directory).catch(() => undefined);
 }

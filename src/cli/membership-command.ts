@@ -1,4 +1,4 @@
-/** `varve node add`, `drain` and `remove`: nodes that come and go while the cluster runs. */
+/** `varve node add`, `drain` and `remove`: membership changes of a running cluster. */
 import { Command } from 'commander';
 import type { PeerOptions } from '../cluster/node-options.js';
 import { formatAddress } from '../input/address.js';

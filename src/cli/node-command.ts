@@ -39,7 +39,7 @@ Example, one node of three (start the others with --id 2 and 3 and their own --d
       --peers 1@127.0.0.1:9101,2@127.0.0.1:9102,3@127.0.0.1:9103 \\
       --topic events:partitions=3,flush=sync --format-if-missing`,
   );
-  // Some flags of the subcommand have the names of settings.
+  // Parse options by position, since some subcommand flags have the same names as node settings.
   command.enablePositionalOptions();
   for (const each of [addCommand(), removeCommand(), drainCommand(), replaceCommand()]) command.addCommand(each);
   return runningNode(command, []);
@@ -104,7 +104,7 @@ function withAdvice(error: VarveError, options: NodeOptions): VarveError {
  */
 export const HEAP_GROWING_PERCENT = 1000;
 
-/** Finds what the listeners would refuse, without a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
+/** Validates the listeners' options without starting a node. @throws VarveError INVALID_ARGUMENT, INVALID_CONFIG */
 export async function checkBrokers(node: Node['options'], { brokers }: NodeSettings): Promise<void> {
   for (const { row, options } of brokers) {
     const broker = await row.load();
@@ -113,7 +113,7 @@ export async function checkBrokers(node: Node['options'], { brokers }: NodeSetti
     for (const [name, own] of listenersOf(row.name, broker.shared?.(options) ?? Object.fromEntries(shared))) {
       const { listen } = resolveListenerOptions(node, name, own);
       const { host } = advertisedAddress(node, name, own, listen);
-      // Resolving the address refuses a wildcard host. The port may not be known yet.
+      // Called only to reject a wildcard host. The port is a placeholder, since it may not be known yet.
       resolveListeners({ [row.name]: { host, port: 1 } });
     }
   }
@@ -155,7 +155,7 @@ async function runNode(given: NodeSettings): Promise<void> {
   const log = pino({ level: logLevel, base: { node: configured.nodeId } }, pino.destination({ dest: 2, sync: true }));
   const onEvent = ({ level, event, details }: NodeEvent): void => log[level](details, event);
 
-  // A signal that comes while the store is still recovering counts as well.
+  // Listen for signals before starting, so that one sent during recovery is not missed.
   const signalled = new Promise<string>((resolve) => {
     void dev?.ended.then(resolve);
     process.once('SIGTERM', resolve);

@@ -1,4 +1,4 @@
-/** The command line of a broker built on the library: that of `varve node`, with one more row in the table of brokers. */
+/** The command line of a broker built on the library: `varve node` plus that broker's flags. */
 import { basename } from 'node:path';
 import { Command } from 'commander';
 import { VarveError } from '../errors.js';

@@ -111,7 +111,7 @@ Examples:
 
 const LOOKING = '\nExit code: 0 healthy, 1 problems found, 2 the request failed.\n';
 
-/** A topic's name may hold hyphens and digits itself. */
+/** Parses `topic-number`. The topic name may itself contain hyphens and digits. */
 function partitionName(text: string): PartitionName {
   const match = PARTITION_NAME.exec(text);
   if (match === null) throw invalidValue('partition', text, 'topic-number, such as events-0');

@@ -60,7 +60,7 @@ export function entryOf(pair: string): [string, string | number] {
   if (/^-?\d+$/.test(value)) return [key, Number(value)];
   if (/(ttl|expires|timeout)$/.test(key)) return [key, parseDuration(value, 'ms')];
   if (/-(length|limit|size)$/.test(key)) return [key, parseInteger(value)];
-  // RabbitMQ's own units stay as typed: its M is a month.
+  // Values in RabbitMQ's own syntax are passed through unchanged. There, `M` means months.
   if (key === 'max-age' && !/^\d+[YMDhms]$/.test(value)) return [key, `${parseDuration(value, 's')}s`];
   return [key, key.endsWith('-bytes') ? parseSize(value) : value];
 }

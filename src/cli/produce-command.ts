@@ -102,11 +102,11 @@ async function produce(topic: string, flags: ProduceFlags): Promise<void> {
   );
   const { outcome } = writer;
   void tellIfNobodyAnswers(flags);
-  // A person ends the input with Ctrl-D, or in a hurry with Ctrl-C: what was typed until then is stored all the same.
+  // On Ctrl-C, stop reading but still store the lines typed so far, as on Ctrl-D.
   const stop = new AbortController();
   process.once('SIGINT', () => stop.abort());
   process.once('SIGTERM', () => stop.abort());
-  // The input may be a pipe that stays open and silent.
+  // Stop reading after a failure, since the input may be an idle pipe that never closes.
   outcome.onFailure = () => stop.abort();
   if (process.stdin.isTTY) process.stderr.write('Type one record per line; end with Ctrl-D.\n');
   const limits =
@@ -132,8 +132,8 @@ async function produce(topic: string, flags: ProduceFlags): Promise<void> {
 }
 
 /**
- * Sends lines in full batches, except records that the node may refuse individually. A node refuses whole batches, and later ones are in
- * flight by then. So such a record is sent alone, after everything before it and before anything after it.
+ * Sends lines in full batches. A node rejects a whole batch for one bad record, when later batches are already in
+ * flight. So a record that may be rejected is sent alone, with nothing else in flight.
  */
 class LineWriter {
   readonly outcome = new ProduceOutcome();
@@ -161,7 +161,7 @@ class LineWriter {
     const isFirst = this.#topic === undefined;
     this.#topic ??= await this.#lookUpTopic();
     const record = this.#place(parsed, this.#topic);
-    // A compacted topic refuses records without a key. After the first one it is known whether this topic does.
+    // Send the first keyless record alone, to find out whether the topic is compacted and rejects such records.
     const isFirstKeyless = record.key == null && !this.#hasSentKeyless;
     this.#hasSentKeyless ||= isFirstKeyless;
     const mayBeTooLarge =

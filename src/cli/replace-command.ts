@@ -1,4 +1,4 @@
-/** `varve node replace`: takes a node whose disk was lost, or another node in its place, into all its partitions. */
+/** `varve node replace`: restores all replicas of a node that lost its disk, on that node or on a replacement. */
 import { Command } from 'commander';
 import { VarveError } from '../errors.js';
 import { type MoveFlags, nodeId, withAdmin, withBroker, withThrottle } from './broker-command.js';

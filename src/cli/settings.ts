@@ -42,7 +42,7 @@ export interface Setting {
   readonly help: string;
   /** @throws VarveError */
   readonly parse: (text: string) => unknown;
-  /** In the file the value is taken as typed, even if it looks like a number. */
+  /** In the YAML file, the value is read as a string even if it looks like a number. */
   readonly isName?: boolean;
   /** `parse` returns an array. In the file the value may be a list, whose items' arrays are joined. */
   readonly isList?: boolean;
@@ -75,7 +75,7 @@ function parseListener(text: string): [listener: string, address: Address] {
   return [at < 0 ? NATIVE_LISTENER : text.slice(0, at).trim(), parseAddress(text.slice(at + 1), 1)];
 }
 
-/** key=value,… The values of a list are separated by spaces. */
+/** Parses `key=value,…`. The items of a list value are separated by spaces. */
 function parseTokenSettings(text: string): [key: string, value: unknown][] {
   return text.split(/,(?=\s*\w+=)/).map((entry) => {
     const [, key, value] = /^\s*(\w+)=\s*(.*?)\s*$/s.exec(entry) ?? [];
@@ -273,7 +273,7 @@ export const SETTINGS: readonly Setting[] = [
     key: 'objectStore',
     flag: '--object-store <url>',
     help: 'where tiered topics keep old records: s3://bucket/prefix, with ?endpoint=https://host:port for other providers, or file:///path (default: none)',
-    // The node validates the URL, since an error here would quote it with any secret that it contains.
+    // Leave URL validation to the node, since an error here would print the URL with any secret in it.
     ...name,
   },
   {
@@ -375,7 +375,7 @@ export const SETTINGS: readonly Setting[] = [
   ...LISTENERS.flatMap(brokerSettings),
 ];
 
-/** Settings that are options of a node under the same name. */
+/** Settings that map directly to the node option of the same name. */
 const OPTIONAL = [
   'peers',
   'topics',

@@ -20,7 +20,7 @@ export interface LoadedBroker {
   readonly machines: NonNullable<NodeOptions['machines']>;
   /** Checks the broker's own `settings`. @throws VarveError INVALID_ARGUMENT */
   check(options: object): void;
-  /** The options that all listeners have, if the broker changes any. Default: all but its `settings`. */
+  /** Returns the broker's common listener options, if it adjusts any. Default: all options except its `settings`. */
   shared?(options: object): ListenerOptions;
   listen(node: Node, options: ListenerOptions): Promise<RunningListener>;
 }
@@ -37,7 +37,7 @@ export interface BrokerRow {
   load(): Promise<LoadedBroker>;
 }
 
-/** A broker on the library, as `runBroker` takes it. */
+/** A custom broker built on the library, as passed to `runBroker`. */
 export interface BrokerProgram<Settings extends object = object> {
   /** The name of the broker's protocol, flags and section of the configuration file: `redis` gives `--redis-listen` and `redis.listen`. */
   readonly name: string;

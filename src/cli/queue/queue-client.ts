@@ -24,7 +24,7 @@ export class QueueClient {
     this.#cluster = new ClusterClient(resolveClientOptions(options));
   }
 
-  /** Without this check, a cluster that has no queues would be asked until the timeout. */
+  /** Fails fast if the cluster has no queue engine, since requests would otherwise be retried until the timeout. */
   async connect(): Promise<void> {
     await this.#cluster.requestAny('the topics', FrameType.Metadata, [[SHARD_TOPIC]]).catch((cause: VarveError) => {
       if (cause.code !== 'UNKNOWN_TOPIC') throw cause;
@@ -51,7 +51,7 @@ export class QueueClient {
     }
   }
 
-  /** Asks any node, and again after a failure. */
+  /** Sends a read-only request to any node, and retries on failure. */
   async read<N extends Name>(name: N, ...args: Parameters<AdminRequests[N]>): Response<N> {
     const reply = await this.#cluster.requestAny('the queue engine', FrameType.ChannelCall, headerOf(name, args));
     return responseOf(reply) as Awaited<Response<N>>;

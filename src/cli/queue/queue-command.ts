@@ -1,4 +1,4 @@
-/** `varve queue`: the queues of the brokers. Exit code: 0 done, 1 not done, 2 usage error. */
+/** `varve queue`: manages the brokers' queues. Exit code: 0 success, 1 failure, 2 usage error. */
 import { Command } from 'commander';
 import { VarveError } from '../../errors.js';
 import { integerArgument } from '../../input/argument.js';
@@ -154,7 +154,7 @@ async function redrive(
   const report = (): void =>
     print(flags.json === true ? { queue, moved } : `moved ${plural(moved, 'message')} from ${quoted(queue)}`);
   await withQueues(flags, async (client) => {
-    // Messages that fail again come back to the tail, and must not be moved for ever.
+    // Move at most the messages that are ready now: any that fail again return to the tail, which could loop forever.
     const limit = Math.min(flags.limit ?? Infinity, (await client.read('describe', queue)).ready);
     for (let count = 1; count > 0 && moved < limit; moved += count) {
       count = await client.change('redrive', queue, flags.to ?? null, limit - moved);

@@ -1,7 +1,7 @@
 /** A table whose text columns wrap to the width of the terminal. In a pipe, a row stays one line for grep. */
 import Table from 'cli-table3';
 
-/** A column is not wrapped to fewer characters: a table that is still too wide is left to the terminal. */
+/** The minimum width of a wrapped column. If the table is still too wide, the terminal wraps it. */
 const COLUMN_MIN = 12;
 /** The width of a cell's border and its padding on both sides. */
 const CELL_FRAME = 3;
@@ -18,7 +18,7 @@ export class FittedTable extends Table {
     const widest = (i: number): number =>
       rows.reduce((width, row) => Math.max(width, ...`${row[i] ?? ''}`.split('\n').map(({ length }) => length)), 0);
     const widths = head.map((_, i) => widest(i));
-    // Numbers are never broken, but the words above them are.
+    // Minimum column widths: numbers never wrap, but their headings may wrap between words.
     const least = head.map((title, i) => {
       const numbers = (): number => rows.slice(1).reduce((width, row) => Math.max(width, `${row[i]}`.length), 0);
       return Math.max(

@@ -1,4 +1,4 @@
-/** What `varve inspect` prints for people. */
+/** The human-readable output of `varve inspect`. */
 import Table from 'cli-table3';
 import type {
   BatchInspection,

@@ -1,6 +1,6 @@
 /**
- * What became of the lines of `varve produce`. Records are in flight to several partitions at once, so when a node fails,
- * lines after the first failed one may have been written, and the outcome of others may be unknown.
+ * Tracks the outcome of each line of `varve produce`. Records are in flight to several partitions at once, so when a
+ * node fails, lines after the first failed one may have been written, and the outcome of others may be unknown.
  */
 import type { SendCallback } from '../../client/options.js';
 import { VarveError } from '../../errors.js';

@@ -1,10 +1,10 @@
-/** A node's status as people read it: what is wrong first, then a table of its partitions. */
+/** Formats a node's status: problems first, then a table of its partitions. */
 import Table from 'cli-table3';
 import type { NodeStatus, PartitionStatus } from '../../cluster/status.js';
 import { shortageText } from '../../disk/disk-errors.js';
 import { FittedTable } from './fitted-table.js';
 
-/** One line per partition, none between them: there may be hundreds. */
+/** A table style without rules between rows, since there may be hundreds of partitions. */
 const DENSE = { mid: '', 'left-mid': '', 'mid-mid': '', 'right-mid': '' };
 
 export function render(status: NodeStatus): string {

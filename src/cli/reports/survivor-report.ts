@@ -1,4 +1,4 @@
-/** What continuing from one survivor may lose, as text. */
+/** Formats the possible data loss of recovering a cluster from its one surviving node. */
 import Table from 'cli-table3';
 import type { SurvivingPartition, SurvivorReport } from '../../backup/survivor.js';
 import { CONTROLLER_TOPIC, POSITIONS_TOPIC } from '../../topic-name.js';

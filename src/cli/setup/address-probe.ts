@@ -23,13 +23,13 @@ export async function probe(
   try {
     await once(socket, 'connect', { signal });
     if (tls === undefined) return {};
-    // The certificate is wanted even if it is bad.
+    // Skip verification, so that an invalid certificate can still be inspected.
     const options = { ...tls, socket, rejectUnauthorized: false, ...(isIP(host) === 0 && { servername: host }) };
     const secured = connectTls(options).on('error', () => {});
     return await once(secured, 'secureConnect', { signal })
       .then(
         () => ({ certificate: secured.getPeerX509Certificate() }),
-        // A listener may serve plain text beside a node with TLS.
+        // A failed handshake is not an error: a listener may use plain text even if its node uses TLS.
         () => ({}),
       )
       .finally(() => secured.destroy());

@@ -110,7 +110,10 @@ export class ClusterFolder {
     }
   }
 
-  /** If a password was changed in a host's copy, a new host must not get the old one. @throws VarveError INVALID_CONFIG */
+  /**
+   * Detects edited copies of the users and ACL files, so that a new host does not get an outdated password.
+   * @throws VarveError INVALID_CONFIG
+   */
   #checkCopies({ hosts }: Layout): void {
     const folders = hosts.flat().map(hostFolder);
     for (const name of SHARED_FILES.filter((each) => this.#has(each))) {

@@ -1,4 +1,4 @@
-/** `varve doctor`: checks this host and a running cluster, and says what to do. It changes nothing. */
+/** `varve doctor`: checks this host and a running cluster, and suggests fixes. It changes nothing. */
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';

@@ -1,4 +1,4 @@
-/** What `varve doctor` reports, and the judgements that its checks of a host and of a cluster share. */
+/** The findings that `varve doctor` reports, and the checks shared by its host and cluster modes. */
 import type { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 
@@ -21,7 +21,7 @@ export function failure(check: string, message: string, advice: string): Finding
   return { level: 'failure', check, message, advice };
 }
 
-/** The findings, or if there are none, that the check has passed. */
+/** Returns `findings`, or a single 'ok' finding if there are none. */
 export function orOk(check: string, message: string, findings: readonly Finding[]): readonly Finding[] {
   return findings.length > 0 ? findings : [ok(check, message)];
 }
@@ -47,7 +47,7 @@ export function judgeValidity(what: string, { validFrom, validTo }: X509Certific
   return days < EXPIRY_WARNING_DAYS ? [warning('certificates', `${what} expires on ${validTo}`, renew)] : [];
 }
 
-/** A broker's clients compare the certificate with the host that they connect to. Varve's own do not. */
+/** Checks that a certificate covers `host`. Third-party clients verify the host name; Varve's own do not. */
 export function judgeHostName(what: string, certificate: X509Certificate, host: string): Finding[] {
   if ((isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined) return [];
   const advice = `Add ${host} to its subject alternative names, or advertise a name that it has.`;

@@ -1,4 +1,4 @@
-/** Checks this machine: its disks, limits, shared memory and clock. Nothing remains of the files that it writes. */
+/** Checks this machine's disks, limits, shared memory and clock. All test files are removed afterwards. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import {

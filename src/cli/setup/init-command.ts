@@ -34,11 +34,11 @@ interface InitFlags {
   readonly names?: readonly string[];
   readonly newPassword?: boolean;
   readonly json?: boolean;
-  /** The port of each listener; true: the standard one. */
+  /** The port of each listener; `true` selects the protocol's default port. */
   readonly [listener: string]: unknown;
 }
 
-/** Where a protocol's clients expect TLS, if that is not its usual port. */
+/** Default TLS ports, for protocols that use a different port with TLS. */
 const TLS_PORTS: Readonly<Record<string, number>> = {
   kafka: 9093,
   amqp: 5671,

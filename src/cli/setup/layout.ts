@@ -1,4 +1,7 @@
-/** Which nodes run on which host, with their ports and directories. Adding hosts changes nothing about the nodes that exist. */
+/**
+ * The cluster layout: the nodes of each host, with their ports and directories. Adding hosts never changes existing
+ * nodes.
+ */
 import { posix } from 'node:path';
 import { isLoopback } from '../../brokers/shared/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';
@@ -17,7 +20,7 @@ export interface ClusterSettings {
 }
 
 export interface Layout extends ClusterSettings {
-  /** The hosts of the first start, and then those of each addition. */
+  /** The hosts in groups: first the initial hosts, then one group for each later addition. */
   readonly hosts: readonly (readonly string[])[];
   /** Further names in every node's certificate. */
   readonly names?: readonly string[];
@@ -76,7 +79,7 @@ export function hostFolder(host: string): string {
   return `hosts/${host.replaceAll(':', '_')}`;
 }
 
-/** Each further node of a host takes the next ports that no listener has. */
+/** Assigns ports to each node of a host. Nodes after the first get the next ports that no listener uses. */
 function portsOfSlots(first: Readonly<Record<string, number>>, count: number): Readonly<Record<string, number>>[] {
   const taken = new Map<number, string>();
   for (const [name, port] of Object.entries(first)) {

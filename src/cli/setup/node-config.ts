@@ -28,7 +28,7 @@ export function nodeConfig(
     formatAddress({ host: isLoopback(host) ? host : wildcard, port: ports[name]! });
   const chosen = LISTENERS.filter(({ name }) => name in ports).map(({ name }) => name);
   const others = LISTENERS.filter(({ name }) => !(name in ports)).map(({ name }) => name);
-  // A node that joins later lists those before it.
+  // A node's peers are the initial nodes, plus any added nodes up to its own id.
   const peers = all.filter((peer) => peer.isInitial || peer.id <= id);
   const values = new Map<string, unknown>([
     ['id', id],
