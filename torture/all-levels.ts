@@ -38,7 +38,7 @@ interface LevelOutcome {
   readonly tookMs: number;
   /** Why the level was skipped. */
   readonly leftOut?: string;
-  /** Skipped faults, one line per reason. */
+  /** Faults that this machine cannot inject, one line per reason. */
   readonly missing?: readonly string[];
   /** Faults that were planned and could not be applied: a line for each reason. */
   readonly notApplied?: readonly string[];
@@ -59,7 +59,7 @@ const IMAGES = 10;
 /** Time for start-up and the final checks of a run on real processes. */
 const AROUND_MS = 20_000;
 const STRIKES_MAX = 1000;
-/** The width that the other columns leave in a 120-column terminal. */
+/** The width of the summary table's last column: what the other columns leave of a 120-column terminal. */
 const DID_WIDTH = 74;
 
 export async function playAllLevels({ seed, budgetMs, out }: AllOptions): Promise<AllOutcome> {

@@ -1,4 +1,4 @@
-/** `varve status`: asks one node what it knows about itself, its peers and its partitions. */
+/** `varve status`: shows one node's view of itself, its peers and its partitions. */
 import { Command } from 'commander';
 import { wholeStatus } from '../client/node-status.js';
 import type { NodeStatus } from '../cluster/status.js';
@@ -47,7 +47,7 @@ Examples:
 async function show(flags: StatusFlags): Promise<void> {
   const { json, watch } = flags;
   const broker = flags.broker.map((address) => parseAddress(address));
-  // A watch stays with the cluster that answered first.
+  // Remember the first cluster id, so that `--watch` never switches to another cluster.
   let clusterId = '';
   const fetch = async (): Promise<NodeStatus> => {
     const status = await firstStatus(broker, clusterId, tlsOf(flags).tls).catch((error: unknown) => {

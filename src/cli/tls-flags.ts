@@ -1,4 +1,4 @@
-/** The certificates with which a command connects: flags, or variables of the environment for all commands of a shell. */
+/** The client certificates of CLI commands, from flags or environment variables. */
 import { type Command, Option } from 'commander';
 import { shellWord } from '../input/terminal-text.js';
 import type { TlsOptions } from '../rpc/tls-credentials.js';

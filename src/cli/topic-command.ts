@@ -1,4 +1,7 @@
-/** `varve topic`: topics are made, changed and deleted while the cluster runs. Exit code: 0 done, 1 not done, 2 usage error. */
+/**
+ * `varve topic`: creates, alters and deletes topics on a running cluster. Exit code: 0 success, 1 failure, 2 usage
+ * error.
+ */
 import { Command } from 'commander';
 import type { TopicChanges, TopicDescription } from '../client/admin/topics.js';
 import { MAX_PARTITIONS, type TopicOptions } from '../cluster/node-options.js';

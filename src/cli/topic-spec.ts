@@ -1,4 +1,4 @@
-/** A topic's settings as `varve topic` changes them. */
+/** Parses the topic setting changes that `varve topic` accepts. */
 import type { TopicChanges } from '../client/admin/topics.js';
 import { splitSpec, TOPIC_SETTING_NAMES, topicSetting } from '../declarations/topic-settings.js';
 import { invalidValue } from '../input/values.js';

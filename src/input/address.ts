@@ -1,4 +1,4 @@
-/** Network addresses and broker lists, for flags, files and the options of clients. Errors as in values.ts. */
+/** Parses network addresses and broker lists, for flags, files and client options. Errors follow values.ts. */
 import { invalidValue, parseList } from './values.js';
 
 export interface HostAndPort {

@@ -20,12 +20,12 @@ function isWithin(value: number, [min, max]: Bounds): boolean {
   return value >= min && value <= max;
 }
 
-/** `1_000_000` as in source code. Points and commas are never thousands separators: they are ambiguous. */
+/** Strips underscores, as in `1_000_000`. Points and commas are ambiguous, so they are not thousands separators. */
 function withoutGrouping(text: string): string {
   return text.trim().replaceAll(/(?<=\d)_(?=\d)/g, '');
 }
 
-/** `42`, `1e6` or `0x2a`. `1.000` is left out, because it means 1 to some people and 1000 to others. */
+/** Matches `42`, `1e6` or `0x2a`, but not `1.000`, which means 1 in some locales and 1000 in others. */
 const INTEGER = /^([+-]?\d+(e\d+)?|0x[\da-f]+)$/i;
 
 /** `20k` or `1.5M`, in powers of 1000 as reports print counts; otherwise NaN. A lone `m` is left out: it may mean minutes. */
@@ -73,7 +73,7 @@ function formatSize(bytes: number): string {
   return bytes <= 0 || power <= 0 ? String(bytes) : `${bytes / 1024 ** power}${SIZE_PREFIXES[power]!.toUpperCase()}iB`;
 }
 
-/** A lone `M` is left out: it may mean minutes, months or millions. */
+/** Duration units. A lone `M` is not accepted, since it could mean minutes, months or millions. */
 const DURATION_UNITS: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|millis|milliseconds?)$/i, 1],
   [/^(s|secs?|seconds?)$/i, 1000],

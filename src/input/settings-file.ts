@@ -1,6 +1,6 @@
 /**
- * Reads the small files that a node or a client is pointed to: certificates, keys, rules. Whatever is wrong with one is
- * INVALID_CONFIG, and names the path; what is in it is never quoted.
+ * Reads small configured files, such as certificates, keys and ACL rules. Every error is INVALID_CONFIG, and names the
+ * path but never quotes the contents.
  */
 import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { VarveError } from '../errors.js';

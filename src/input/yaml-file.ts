@@ -1,4 +1,4 @@
-/** YAML files whose mistakes are refused with file and line. */
+/** Parses YAML files, and reports errors with file and line. */
 import type { Document, Node, Scalar, YAMLError, YAMLMap, YAMLSeq } from 'yaml';
 import { type ErrorCode, VarveError } from '../errors.js';
 import { requireNative } from '../package-files.js';
@@ -15,7 +15,7 @@ export interface YamlFile {
 
 const MAX_BYTES = 16 * 2 ** 20;
 
-/** What the parser reports, as "CODE message", and its cause in words that quote nothing from the file. The first match counts. */
+/** Maps the parser's "CODE message" to an explanation that quotes nothing from the file. The first match is used. */
 const CAUSES: readonly (readonly [report: RegExp, cause: string])[] = [
   [/^TAB_AS_INDENT/, 'indent with spaces, not tabs'],
   [/^DUPLICATE_KEY/, 'this key is given twice'],
@@ -61,7 +61,8 @@ export function parseYaml(text: string, path: string, { isSecret = false } = {})
     const line = position === undefined ? '' : `:${lines.linePos(position).line}`;
     return new VarveError(code, `${path}${line}: ${message}`);
   };
-  // The parser's messages can quote the text, and an unquoted "!word" is a tag without a value.
+  // Hide the parser's messages for secret files, since they can quote the text, such as an unquoted "!word" read as a
+  // tag.
   const shown = (message: string, code: string): string =>
     isSecret
       ? `invalid YAML; ${CAUSES.find(([report]) => report.test(`${code} ${message}`))?.[1] ?? OTHER_CAUSE}`
@@ -82,7 +83,7 @@ export function parseYaml(text: string, path: string, { isSecret = false } = {})
   return { contents: isEmpty(document.contents) ? null : (document.contents as Node), wrong };
 }
 
-/** The parser reports an open quote where its text ends, which may be the end of the file. */
+/** The position of an error. For an unclosed quote, this is the opening quote; the parser reports the string's end. */
 function startOf({ message, pos: [reported] }: YAMLError, document: Document): number {
   let start = reported;
   if (!message.startsWith('Missing closing')) return start;

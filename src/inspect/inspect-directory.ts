@@ -1,12 +1,12 @@
 /**
- * Looks at a data directory without touching it: no lock, no file, no byte. It may be open in another process; then what is
- * seen is what a crash at this moment would leave.
+ * Inspects a data directory without locking or changing it. If another process has it open, the result shows what a
+ * crash at this moment would leave.
  *
- * What recovery would do is found by doing it, on a disk that keeps all changes in memory (overlay-disk.ts). The
- * partitions are shown as opening would leave them.
+ * Recovery really runs, on a disk that keeps all changes in memory (overlay-disk.ts). The partitions are shown as they
+ * would be after recovery.
  *
- * What can go wrong: DIRECTORY_MISSING, DIRECTORY_MISMATCH, DISK_FAILED (something cannot be read), INVALID_ARGUMENT (no
- * such partition), OFFSET_OUT_OF_RANGE (no such offset in it). Whatever is wrong with the data itself is a finding.
+ * Errors: DIRECTORY_MISSING, DIRECTORY_MISMATCH, DISK_FAILED (something cannot be read), INVALID_ARGUMENT (no such
+ * partition), OFFSET_OUT_OF_RANGE (no such offset in it). Problems with the data itself are returned as findings.
  */
 import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -134,7 +134,7 @@ async function readCheckpoint(
   }
 }
 
-/** Opening would fall back to the other checkpoint file, so no backup is needed. */
+/** Replaces the advice for a damaged checkpoint: recovery would use the previous checkpoint, so no backup is needed. */
 function noteStandIn(findings: Finding[]): void {
   const at = findings.findIndex(({ where, severity }) => where === CHECKPOINT_FILE && severity === 'damage');
   const found = findings[at];

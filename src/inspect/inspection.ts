@@ -29,7 +29,7 @@ export interface CheckpointInspection {
 export interface JournalFileInspection {
   readonly name: string;
   readonly bytes: number;
-  /** `covered`: the checkpoint no longer needs it. `spare`: fresh, or recycled and not written yet. */
+  /** `covered`: the checkpoint no longer needs this file. `spare`: the file is new or recycled, and not written yet. */
   readonly use: 'needed' | 'covered' | 'spare';
 }
 
@@ -119,7 +119,7 @@ export interface DirectoryInspection {
   readonly nodeId: number;
   readonly directoryId: string;
   readonly formatVersion: number;
-  /** The process that has the directory open; 0: some process; undefined: none, as far as can be seen. */
+  /** The pid of the process that has the directory open; 0 if its pid is unknown; undefined if none was detected. */
   readonly openIn: number | undefined;
   /** The directory changed during the inspection, so findings may be spurious. */
   readonly changing: boolean;

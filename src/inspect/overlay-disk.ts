@@ -1,10 +1,10 @@
 /**
- * A disk on which recovery can be tried: reads come from the data directory, and whatever is written stays in memory. So
- * what `varve inspect` says opening would do is what opening does.
+ * An in-memory overlay for dry runs of recovery: reads come from the data directory, and writes stay in memory. This
+ * lets `varve inspect` run the real recovery code.
  *
- * Only pages that differ from those on disk are kept: after kill -9 what recovery writes is there already.
+ * Only pages that differ from those on disk are kept. After kill -9, recovery mostly rewrites identical bytes.
  *
- * What can go wrong: OVERLOADED when the difference is larger than what may be kept in memory.
+ * Throws OVERLOADED if the changed pages exceed the memory limit.
  */
 import type {
   DirectoryEntry,

@@ -1,4 +1,4 @@
-/** One partition as opening would leave it: its segments, index files, epoch file, and the files beside them. */
+/** Inspects one partition as recovery would leave it: its segments, index files, epoch file and auxiliary files. */
 import { EpochIndex } from '../index/epoch-index.js';
 import { decodeTxnIndex } from '../index/txn-index.js';
 import type { LogState, SegmentState } from '../journal/log-state.js';

@@ -59,8 +59,8 @@ export class ReadOnlyFiles implements ReadableFiles {
   }
 
   /**
-   * The process that has the directory open: 0 when it is not known which, undefined when nobody has. The kernel's
-   * list of locks also knows those of other users and containers.
+   * The pid of the process that has the directory open: 0 if its pid is unknown, undefined if there is none. Uses the
+   * kernel's list of locks, which includes those of other users and containers.
    */
   async holder(): Promise<number | undefined> {
     const holder = lockHolder(this.#root);

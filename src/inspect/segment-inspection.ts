@@ -219,7 +219,7 @@ function count(counts: SegmentCounts, header: BatchHeader, isControl: boolean): 
   if (counts.firstEpoch < 0) counts.firstEpoch = header.epoch;
   counts.lastEpoch = header.epoch;
   if (header.maxTimestamp < 0) return;
-  // The base timestamp is not a record's under log-append time, nor once it is a delete horizon.
+  // Under log-append time, or with a delete horizon, the base timestamp is not the first record's timestamp.
   const hasFirst = (header.attributes & (LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT)) === 0;
   const first = hasFirst ? header.baseTimestamp : header.maxTimestamp;
   if (first >= 0 && (counts.minTimestamp < 0 || first < counts.minTimestamp)) counts.minTimestamp = first;
@@ -230,7 +230,7 @@ export function codecName(codec: number): string {
   return compressionOf(codec) ?? `codec ${codec}`;
 }
 
-/** Each entry of `.index` must name a batch, by its position and its last or base offset. */
+/** Checks that each `.index` entry matches a batch's position and its last or base offset. */
 class OffsetCheck {
   readonly #entries: { readonly position: number; readonly offset: number }[] = [];
   readonly #state: 'missing' | 'unusable' | undefined;
@@ -262,7 +262,7 @@ class OffsetCheck {
     }
   }
 
-  /** The first batch after `position` whose header agrees with its entry, and its base offset. */
+  /** Uses the index to find the next intact batch header after `position`. Returns its position and base offset. */
   async batchAfter(
     files: ReadableFiles,
     path: string,
@@ -286,7 +286,7 @@ class OffsetCheck {
   }
 }
 
-/** Each entry of `.timeindex` must be the largest timestamp up to the batch whose last offset it names. */
+/** Checks that each `.timeindex` entry has the largest timestamp up to the batch that ends at the entry's offset. */
 class TimeCheck {
   readonly #entries: { readonly timestamp: number; readonly offset: number }[] = [];
   readonly #state: 'missing' | 'unusable' | undefined;

@@ -5,7 +5,7 @@ import type { Metric, Sample } from '../metric.js';
 
 export type { Metric, Sample };
 
-/** The format allows each name once, so metrics of one name from several sources become one. */
+/** Merges metrics of the same name from several sources, since the format allows each name only once. */
 export function merged(metrics: readonly Metric[]): Metric[] {
   const byName = new Map<string, Metric>();
   for (const metric of metrics) {

@@ -14,7 +14,7 @@ const WAIT_MS = 3000;
 const PARALLEL = 32;
 const LOOKUP_STEPS = 50;
 
-/** One group in one topic. */
+/** The lag series of one consumer group on one topic. */
 interface Series {
   readonly group: string;
   readonly protocol: string;

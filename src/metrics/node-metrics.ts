@@ -215,7 +215,7 @@ export class NodeMetrics {
 
   async text(): Promise<string> {
     const { options, replicas } = this.#node;
-    // Await these first, so that the node's figures are then read at one instant.
+    // Await the asynchronous values first, so that the node's own counters are then read at one instant.
     const [disk, lag, added] = await Promise.all([
       statfs(options.dataDirectory),
       this.#groupLag(),

@@ -1,4 +1,4 @@
-/** What a process costs and how late its event loop is, under the names that dashboards for Node.js know. */
+/** Process resource usage and event-loop lag, under the metric names that Node.js dashboards expect. */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { lateness, PROBE_MS } from '../cluster/node/process-load.js';
 import type { Metric } from './exposition.js';

@@ -35,7 +35,10 @@ export async function advanceTime(cluster: TestCluster, duration: Duration): Pro
   await cluster.whenIdle();
 }
 
-/** A rebalance has a deadline by the wall clock, which would evict live members. One that waits for a dead member may take minutes. */
+/**
+ * Waits for group rebalances, whose wall-clock deadline would evict live members if time advanced. The wait is
+ * limited, since a rebalance that waits for a dead member may take minutes.
+ */
 async function awaitRebalances(cluster: TestCluster): Promise<void> {
   const isRebalancing = (machine: AnyStateMachine | undefined): boolean => machine?.wakeAt?.() !== undefined;
   await waitFor(cluster.closing, REBALANCE_WAIT_MS, () =>
@@ -59,7 +62,7 @@ async function nextTimer(cluster: TestCluster): Promise<number> {
   return next;
 }
 
-/** For each partition of a topic, the machine of its leader; undefined during an election. */
+/** The leader's state machine for each partition of a topic; undefined during an election. */
 function leadingMachines<Machine extends AnyStateMachine>(
   cluster: TestCluster,
   topic: string,

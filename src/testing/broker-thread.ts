@@ -1,8 +1,8 @@
 /**
- * The test's side of the worker thread. All brokers of a process share one, so that only the first pays for loading the code. It keeps
- * the process alive only while a call is waiting, and ends a while after its last broker.
+ * The test's side of the worker thread. All brokers of a process share one worker, so the code is loaded only once. The
+ * worker keeps the process alive only while a call is pending, and exits a while after its last broker closes.
  *
- * Nothing here waits for a timer, a tick or a microtask of the test's, which may be fake.
+ * This file never waits on the test's timers, ticks or microtasks, since they may be faked.
  */
 import { scheduler } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
@@ -60,7 +60,8 @@ export class BrokerThread {
   }
 
   async call<T>(broker: number, method: Request['method'], args: readonly unknown[]): Promise<T> {
-    // Clients write at the end of a turn. What the test has sent before this call should arrive before it. No library fakes `yield`.
+    // Let clients flush their pending writes, so that those arrive before this call. No library fakes
+    // `scheduler.yield`.
     await scheduler.yield();
     await scheduler.yield();
     if (this.#failure !== undefined) throw new VarveError('INVARIANT_BROKEN', this.#failure);

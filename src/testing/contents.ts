@@ -1,4 +1,4 @@
-/** What a test reads from its broker without a client: records, messages, counts and lag. */
+/** Lets a test read records, messages, counts and lag from its broker without a client. */
 import { toEnvelope } from '../exchange/routing/envelope.js';
 import { DEFAULT_VHOST, qualify, unqualify } from '../exchange/routing/names.js';
 import { isStream } from '../exchange/routing/queue-declaration.js';
@@ -87,7 +87,10 @@ export class Contents {
     });
   }
 
-  /** A stream's queue is always empty, so an assertion about it would pass for the wrong reason. */
+  /**
+   * Finds a queue, and rejects streams: a stream's queue is always empty, so assertions would pass for the wrong
+   * reason.
+   */
   async #plainQueue(node: Node, name: string, options: VhostOption): ReturnType<typeof findQueue> {
     const found = await findQueue(this.#cluster, node, name, options);
     if (!isStream(found.queue)) return found;

@@ -86,7 +86,7 @@ function withScheme(url: string, hasTls: boolean): string {
   return hasTls ? url.replace(/\b(amqp|tcp|stomp|mqtt)(?=:\/\/)/g, (scheme) => secure[scheme]!) : url;
 }
 
-/** A listener with TLS opens its port by itself, so the host cannot reach its sockets. */
+/** Rejects fault injection with TLS: a TLS listener opens its own port, so `NodeHost` cannot control its sockets. */
 function refuseTls({ options }: TestCluster, method: string): void {
   for (const [name, { tls }] of options.listeners) {
     if (tls) throw new VarveError('INVALID_ARGUMENT', `${method}() does not work with TLS: start ${name} without it`);

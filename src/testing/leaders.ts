@@ -27,7 +27,7 @@ export async function moveLeader(cluster: TestCluster, target: Replicated, to: n
   return next;
 }
 
-/** A replica that has just returned has to catch up first. */
+/** Makes a failed leadership transfer retriable, since a replica that has just restarted must catch up first. */
 function retryIfUnfit(error: VarveError): never {
   throw error.code === 'CHANGE_FAILED' ? new VarveError('NOT_LEADER', error.message) : error;
 }

@@ -8,7 +8,7 @@ import type { Node, NodeOptions } from '../main.js';
 export interface LoadedListener {
   readonly machines: NonNullable<NodeOptions['machines']>;
   listen(node: Node, options: ListenerOptions): Promise<RunningListener & { readonly ready?: Promise<void> }>;
-  /** Resolves when the listener can serve clients. For listeners whose own `ready` does not tell that. */
+  /** Resolves when the listener can serve clients. Needed only if the listener's own `ready` resolves earlier. */
   whenReady?(node: Node): Promise<unknown>;
   /** Removes the messages that the listener keeps outside topics and queues. */
   purge?(node: Node): Promise<void>;

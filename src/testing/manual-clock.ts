@@ -1,4 +1,4 @@
-/** The time that a test has added to the wall clock of all its nodes. */
+/** The offset that a test has added to the wall clock of all its nodes. */
 import type { TestClock } from '../environment.js';
 
 export class ManualClock implements TestClock {

@@ -25,7 +25,7 @@ export class NodeHost {
   #isIsolated = false;
   readonly #hosts: readonly NodeHost[];
   readonly #ports = new Map<number, Port>();
-  /** Outgoing sockets map to the host that they dialled. */
+  /** All open sockets. An outgoing socket maps to the host that it connected to. */
   readonly #sockets = new Map<Socket, NodeHost | undefined>();
   /** While the node is frozen, the callbacks to run afterwards. */
   #deferred: Set<() => void> | undefined;
@@ -75,7 +75,7 @@ export class NodeHost {
     return server.port;
   }
 
-  /** Cuts the node off: nothing that it does from now on reaches anybody. */
+  /** Takes the node off the network: resets its sockets and stops accepting connections. */
   cutOff(): void {
     this.isDown = true;
     for (const port of this.#ports.values()) port.accept = undefined;
@@ -161,7 +161,7 @@ export class NodeHost {
     return socket.on('error', () => {}).once('close', () => this.#sockets.delete(socket));
   }
 
-  /** Stops reading, whatever the socket's owner asks for, and afterwards does what it asked for last. */
+  /** Pauses a socket during a freeze. Its owner's `pause` and `resume` calls are deferred, and the last one applies. */
   #hold(socket: Socket): void {
     const { pause, resume } = socket;
     let isFlowing = socket.readableFlowing === true;

@@ -44,7 +44,7 @@ export function resolveOptions(options: BrokerOptions, temporary: string | undef
   return { nodes, directory, isTemporary: dataDirectory === undefined, onEvent, plan, listeners };
 }
 
-/** The listener's own users and virtual hosts come in addition to the declared ones. */
+/** Merges the declared users and virtual hosts with those in the listener's own options. */
 function withPlan(plan: Plan, name: ListenerName, own: AmqpOptions): AmqpOptions {
   const { users, vhosts = [] } = listenerOptionsFor(plan, name);
   return {

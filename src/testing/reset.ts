@@ -55,7 +55,7 @@ async function purgeQueues(node: Node): Promise<void> {
   await Promise.all([...engine.topology.queues()].map((queue) => engine.purge(queue).catch(unless('UNKNOWN_QUEUE'))));
 }
 
-/** Exclusive queues, and the routes that lead straight to them, are part of their connections. */
+/** Deletes all queues and routes, except exclusive queues and their direct routes, which belong to open connections. */
 async function deleteQueues(node: Node): Promise<void> {
   const engine = await openQueues(node);
   const { topology } = engine;
@@ -66,7 +66,7 @@ async function deleteQueues(node: Node): Promise<void> {
   await Promise.all(entries.map(({ key }) => topology.remove(key)));
 }
 
-/** A group with members stays. Its offsets go with their topics. */
+/** Deletes all groups without members. The offsets of the other groups are deleted with their topics. */
 async function deleteGroups(admin: Admin): Promise<void> {
   for (const { name, protocol } of await admin.describeGroups())
     await admin.deleteGroup(name, { protocol }).catch(unless('GROUP_IN_USE', 'UNKNOWN_GROUP'));

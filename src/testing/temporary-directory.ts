@@ -1,6 +1,6 @@
 /**
- * The directory of a test broker. It goes at `remove` or when the process exits. A process that a signal ends runs no handler, so the
- * name says which process owns it, and the next broker on the machine removes those whose owner is gone.
+ * The temporary directory of a test broker, deleted by `remove` or at process exit. A process killed by a signal cannot
+ * clean up, so the name contains the owner's pid, and the next broker removes directories whose owner is gone.
  */
 import { createHash } from 'node:crypto';
 import { mkdtempSync, readlinkSync, rmSync } from 'node:fs';
@@ -14,7 +14,7 @@ export interface TemporaryDirectory {
   remove(): Promise<void>;
 }
 
-/** At exit the nodes still run, and may create a file in a directory that was just emptied. */
+/** Retry the removal: at exit the nodes are still running, and may create a file in a just-emptied directory. */
 const REMOVAL = { recursive: true, force: true, maxRetries: 3, retryDelay: 10 };
 /** Jest's `process` is a copy that never emits 'exit'. */
 const realProcess = runInThisContext('process') as NodeJS.Process;

@@ -1,4 +1,4 @@
-/** The nodes of a test broker, in this thread: their start, their faults and their end. */
+/** Starts, stops and injects faults into the nodes of a test broker, in this thread. */
 import { setMaxListeners } from 'node:events';
 import { FEATURE_LEVEL } from '../controller/controller-state.js';
 import { applyDeclarations } from '../declarations/apply.js';
@@ -61,7 +61,7 @@ export class TestCluster {
     throw new VarveError('NOT_ENOUGH_NODES', message);
   }
 
-  /** A node to ask. @throws as `healthy` */
+  /** A healthy node to send requests to. @throws in the same cases as `healthy` */
   get node(): Node {
     const { healthy } = this;
     return (healthy.find(({ isReady }) => isReady) ?? healthy[0]!).node;
@@ -103,7 +103,10 @@ export class TestCluster {
     await this.#startNodes(this.nodes.filter(({ host }) => host.isDown));
   }
 
-  /** Lets requests that have arrived take effect. A client that publishes without a confirm has nothing else to wait for. */
+  /**
+   * Waits until received requests have taken effect. A client that publishes without confirms cannot wait for that
+   * itself.
+   */
   async whenIdle(): Promise<void> {
     const isBusy = ({ node }: TestNode): boolean => node.replicas.some(({ log }) => log.highWatermark < log.end);
     const deadline = realTime.monotonic() + IDLE_WAIT_MS;
@@ -135,9 +138,9 @@ export class TestCluster {
     return { options: this.options, loaded, machines, peers };
   }
 
-  /** Resolves when all healthy nodes serve clients, or at once if they are too few for that. */
+  /** Starts nodes. Resolves when all healthy nodes serve clients, or at once if they are not a majority. */
   async #startNodes(nodes: readonly TestNode[]): Promise<void> {
-    // Nodes dial those with lower ids, so in this order nobody has to try twice.
+    // Start in id order: nodes connect to those with lower ids, so no connection attempt has to be retried.
     for (const node of nodes) {
       await node.start(this.#plan).catch(async (error: unknown) => {
         await node.kill().catch(() => {});

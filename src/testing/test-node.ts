@@ -21,7 +21,7 @@ export interface ClusterPlan {
 export class TestNode {
   readonly id: number;
   readonly host: NodeHost;
-  /** The node and the two fields after it are replaced at each start. */
+  /** `node` and the next two fields are replaced at each start. */
   node!: Node;
   store!: Store;
   readonly listeners = new Map<ListenerName, RunningListener>();
@@ -85,7 +85,7 @@ export class TestNode {
       formatIfMissing: true,
       objectStore: pathToFileURL(join(directory, 'objects')).href,
       machines,
-      // Leaders stay where a test has put them.
+      // Disable leader balancing, so that leaders stay where a test has moved them.
       balanceAfterMs: 0,
       store: isTemporary ? { temporary: true } : { disk: 'auto' },
       ...(nodes > 1 && { peers, ...QUICK_FAILOVER }),

@@ -8,7 +8,7 @@ import type { ListenerOptions } from '../brokers/shared/options.js';
 import type { NodeEvent } from '../node-event.js';
 import type { Declarations } from '../declarations/declarations.js';
 
-/** What `startBroker`, `startKafka` and its siblings all take. */
+/** Options common to `startBroker`, `startKafka` and the other start functions. */
 export interface FixtureOptions extends Declarations {
   /** The number of nodes, which are numbered from 1. With three, the others carry on when one fails. Default 1. */
   readonly nodes?: 1 | 3;
@@ -129,12 +129,14 @@ export interface QueueCounts {
   readonly consumers: number;
 }
 
-/** A partition (default 0) or a queue. A queue shares its leader with a quarter of the other queues. */
+/**
+ * Identifies a topic's partition (default 0) or a queue. A queue shares its leader with a quarter of the other queues.
+ */
 export type Replicated =
   | { readonly topic: string; readonly partition?: number }
   | ({ readonly queue: string } & VhostOption);
 
-/** What a test can do to its broker. Every method rejects with a `VarveError`; with CLOSED after `close`. */
+/** Test controls of a broker. Every method rejects with a `VarveError`, whose code is CLOSED after `close`. */
 export interface BrokerControls {
   /**
    * Heals and restarts all nodes, deletes all topics, queues, exchanges, groups and ACL rules, and creates the declared ones again.
@@ -163,7 +165,7 @@ export interface BrokerControls {
    */
   advanceTime(duration: Duration): Promise<void>;
 
-  /** Stops a node without a word to its clients or peers, as a crash does. Its data stays. @param node default 1 */
+  /** Stops a node without notifying its clients or peers, as a crash does. Its data is kept. @param node default 1 */
   kill(node?: number): Promise<void>;
   /** Starts a node on the same ports and data, after killing it if it runs. @param node default 1 */
   restart(node?: number): Promise<void>;

@@ -8,8 +8,8 @@ export const CLUSTER_WAIT_MS = 30_000;
 const POLL_MAX_MS = 10;
 
 /**
- * @param obstacle says what is still missing; undefined ends the wait
- * @throws VarveError TIMEOUT, with the last obstacle; the signal's reason
+ * @param obstacle returns a description of what is still missing, or undefined to end the wait
+ * @throws VarveError TIMEOUT, with the last description; the signal's reason if it is aborted
  */
 export async function waitFor(
   signal: AbortSignal,
@@ -18,7 +18,7 @@ export async function waitFor(
 ): Promise<void> {
   const deadline = realTime.monotonic() + timeoutMs;
   for (let polls = 0; ; polls++) {
-    // A look that began before the deadline may be stale: the process can be descheduled for any time.
+    // Time out only after a check that began past the deadline, since the process may be descheduled during a check.
     const isLast = realTime.monotonic() >= deadline;
     signal.throwIfAborted();
     const seen = await obstacle();

@@ -10,10 +10,10 @@ import { NodeMetrics } from '../../dist/src/metrics/node-metrics.js';
 const listen = { host: '127.0.0.1', port: 0 };
 const ATTEMPTS = 1000;
 
-/** Within a family, the order is the node's own, since a help text may refer to the one before. */
+/** A metric's family. Within one, the node's order is kept, since a help text may refer to the previous metric. */
 const family = ({ name }) => name.split('_', 2).join('_');
 
-/** Metrics appear as the brokers open, so this waits for each name, or start of a name, that `source` has. */
+/** Scrapes until every metric name or prefix found in `source` appears, since brokers register metrics as they open. */
 export async function scrapeMetrics(source) {
   const expected = Array.from(source.matchAll(/(?:name(?::| =) )['`](varve_\w+)/g), ([, name]) => name);
   const brokers = await Promise.all(BROKERS.map(({ load }) => load()));

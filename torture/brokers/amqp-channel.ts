@@ -16,12 +16,12 @@ import { type ModelClient, type ModelConnection, Outage } from './model-client.j
 const TUNING = { channelMax: 1, frameMax: 4096, heartbeat: 3 };
 const HEARTBEAT_MS = 1000 * TUNING.heartbeat;
 const ANSWER_MS = 10_000;
-/** The only error that closes a channel and that faults explain. */
+/** Matches the only channel errors that are expected under faults. */
 const NOT_COMMITTED = /the transaction was rolled back|the message was not stored/;
 
 export type Delivered = Method<'basic.deliver'> & { readonly properties: Properties; readonly text: string };
 
-/** The broker has said that the transaction had no effect. */
+/** Thrown when the broker reports that a transaction had no effect. */
 export class Aborted extends Outage {}
 
 export class AmqpChannel {

@@ -18,9 +18,9 @@ import { Aborted, AmqpChannel, type Delivered } from './amqp-channel.js';
 import type { ModelClient } from './model-client.js';
 import type { Workload, WorkloadFactory, World } from './workloads.js';
 
-/** A node whose clock is this close to the cluster's uses its own. */
+/** How early a timer may fire. A node uses its own clock if that is within this much of the cluster's time. */
 const SKEW_MS = 1000;
-/** Errors expected from the engine's background work: disk faults, and dead letters that wait for `late`. */
+/** Errors expected from background work: disk faults, and dead-lettering before the `late` queue is declared. */
 const REPORTED: ReadonlySet<unknown> = new Set(['DISK_FULL', 'DISK_FAILED', 'UNKNOWN_QUEUE']);
 const QUORUM = { 'x-queue-type': 'quorum' };
 const toQueue = (name: string) => ({ 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': name });

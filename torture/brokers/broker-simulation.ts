@@ -148,7 +148,7 @@ export class BrokerSimulation implements World {
     await this.#workload.probe(this.nodeIds.filter((id) => id !== frozen.id));
   }
 
-  /** A topic that was created while nodes were down has to gain replicas before it can bear the loss of one. */
+  /** Waits for full replication: a topic created while nodes were down has too few replicas to survive a node loss. */
   async #untilReplicated(): Promise<void> {
     this.#limit(LIVENESS_MS, () => 'the partitions do not get three in-sync replicas');
     const isReplicated = ({ node }: SimNode): boolean =>
@@ -166,7 +166,7 @@ export class BrokerSimulation implements World {
   #step(): boolean {
     if (this.#failure !== undefined) throw this.#failure.error;
     if (this.now > this.#deadline.at) throw new RunError('liveness', this.#deadline.why());
-    // A run in which the faults allowed no work proves nothing, so it goes on for a while.
+    // Extend the run if nothing was acknowledged yet, since it would prove nothing.
     const endMs = this.#options.simulatedMs + (this.#happened['acknowledged']! > 0 ? 0 : LIVENESS_MS);
     if (!this.isStopped && this.now >= endMs) {
       if (this.#happened['acknowledged'] === 0) throw new RunError('liveness', 'nothing was ever acknowledged');

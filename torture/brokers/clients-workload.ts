@@ -35,7 +35,9 @@ class ClientsWorkload implements Workload {
   readonly nodeOptions = {};
   readonly #world: World;
   readonly #sends: Send[] = [];
-  /** For each partition: what the group was given, the last acknowledged commit, and the highest attempted one. */
+  /**
+   * Per partition: the records delivered to the group, its last acknowledged commit, and its highest attempted commit.
+   */
   readonly #group = PARTITIONS.map(() => ({ given: [] as Seen[], committed: 0, attempted: 0 }));
   #waitsFor = 'the topic';
   #probes = 0;
@@ -60,7 +62,7 @@ class ClientsWorkload implements Workload {
     const reader = this.#world.client('group');
     await Promise.all([...Array.from({ length: PRODUCERS }, (_, i) => this.#produce(`p${i}`)), this.#consume(reader)]);
     this.#waitsFor = 'the rest of the log';
-    // A request without an answer may still arrive, so the log is read up to a record that is written now.
+    // Unanswered requests may still arrive, so write a marker record now and read the log up to it.
     const ends = await this.#mark(client, this.#world.nodeIds);
     await this.#catchUp(reader, this.#world.nodeIds, ends);
     const consumer = this.#consumer(client, this.#world.nodeIds, {});
@@ -113,7 +115,7 @@ class ClientsWorkload implements Workload {
         );
         settled.catch((error) => this.#world.fail(error));
       }
-      // Some bursts follow while the last is in flight.
+      // Some pauses are short, so that the next burst starts while the previous one is in flight.
       await client.sleep(random.below(random.pick([5, 50, 6000, 12_000])));
     }
     await producer.close();
@@ -140,7 +142,7 @@ class ClientsWorkload implements Workload {
     await replaced?.close();
   }
 
-  /** A new consumer of the group, which polls and mostly commits until it is done. */
+  /** Starts a new consumer in the group, which polls and usually commits until `isDone`. */
   async #member(client: ModelClient, ids: readonly number[], isDone: (consumer: Consumer) => Promise<boolean>) {
     const consumer = this.#consumer(client, ids, { name: GROUP });
     const starts = this.#group.map(({ committed, attempted }) => ({ min: committed, max: attempted }));

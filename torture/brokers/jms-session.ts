@@ -35,7 +35,7 @@ export interface Incoming {
 
 export interface JmsProtocol {
   readonly listen: Workload['listen'];
-  /** After a reconnection, clients repeat their unconfirmed sends. */
+  /** Whether clients resend their unconfirmed messages after reconnecting. */
   readonly hasFailover: boolean;
   readonly frameLength: FrameLength;
   create(client: ModelClient, connection: ModelConnection): JmsSession;

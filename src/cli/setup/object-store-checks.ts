@@ -4,12 +4,12 @@ import type { ObjectStore } from '../../objects/object-store.js';
 import { type Finding, failure, ok, orOk, warning } from './findings.js';
 
 const CHECK = 'object-store';
-/** As in the alert. */
+/** The same upload lag threshold as in deploy/prometheus/alerts.yaml. */
 const LAG_MS_MAX = 600_000;
 
 const mib = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 
-/** Only a warning, since a service may have other credentials than this shell. */
+/** Checks that the object store answers. Failure is only a warning, since the service may use other credentials. */
 export async function checkObjectStore(store: ObjectStore, timeoutMs: number): Promise<Finding> {
   const signal = AbortSignal.timeout(timeoutMs);
   try {
@@ -21,7 +21,7 @@ export async function checkObjectStore(store: ObjectStore, timeoutMs: number): P
   }
 }
 
-/** No finding without tiered topics. */
+/** Checks the upload lag of tiered topics. Returns no finding if there are none. */
 export function judgeUploads(statuses: readonly NodeStatus[]): readonly Finding[] {
   const tiers = statuses.flatMap(({ nodeId, tier }) => (tier === undefined ? [] : { nodeId, ...tier }));
   if (tiers.length === 0) return [];
