@@ -1,4 +1,4 @@
-/** `varve torture doctor`: which faults can be made on this machine, why the others can't, and what would help. */
+/** `varve torture doctor`: lists the faults that this machine can inject, and how to enable the others. */
 import { createServer } from 'node:net';
 import { Command } from 'commander';
 import Table from 'cli-table3';
@@ -20,7 +20,7 @@ export interface Obstacle {
 }
 
 export interface Findings {
-  /** What prevents all levels on real processes, if anything. */
+  /** Why no level on real processes can run here; undefined if they can. */
   readonly network: Obstacle | undefined;
   /** What prevents faults that need a disk for each node, if anything. */
   readonly disks: Obstacle | undefined;
@@ -105,8 +105,8 @@ export function missingFrom(level: Level, findings: Findings): string[] {
 }
 
 /**
- * The faults that apply to this file system and cluster size. @throws VarveError INVALID_CONFIG when another one was asked for,
- * or none is left
+ * The faults that apply to this file system and cluster size.
+ * @throws VarveError INVALID_CONFIG if a requested fault does not apply, or none does
  */
 export function faultsOn(
   {
@@ -128,7 +128,9 @@ export function faultsOn(
   throw new VarveError('INVALID_CONFIG', `"${other}" is not available with ${whyNot(other)}`);
 }
 
-/** The faults of `--packets`. @throws VarveError UNSUPPORTED_PLATFORM; INVALID_CONFIG when another one was asked for */
+/**
+ * The faults that `--packets` supports. @throws VarveError UNSUPPORTED_PLATFORM; INVALID_CONFIG if another is requested
+ */
 export function cutsByPackets({ packets }: Findings, names?: readonly NemesisName[]): readonly NemesisName[] {
   if (packets !== undefined)
     throw new VarveError('UNSUPPORTED_PLATFORM', `--packets: ${packets.reason}. To fix: ${packets.remedy}`);

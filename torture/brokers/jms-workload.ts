@@ -16,7 +16,7 @@ import { type Incoming, type JmsProtocol, type JmsSession, type Outgoing, ErrorR
 import { type ModelClient, Outage } from './model-client.js';
 import type { Workload, World } from './workloads.js';
 
-/** The cluster's time may be 500 ms ahead, and a node whose clock is within a second of it uses its own. */
+/** How early a timer may fire: the cluster's time may be 500 ms ahead, and a node's clock up to 1 s ahead of that. */
 const SKEW_MS = 1500;
 /** The queue name used for the durable subscription. */
 const TOPIC = 'news';
@@ -67,7 +67,7 @@ export class JmsWorkload implements Workload {
     ];
     const drained = Promise.all([1, 2].map((i) => this.#produce(this.#client(`producer${i}`)))).then(async () => {
       for (const [identity, { to, end = to, timer }] of this.#world.haveClocksJumped ? this.#sent : []) {
-        // The clocks may have gone back by an hour.
+        // Do not require delivery of messages with timers, since the clocks may have been set back by an hour.
         if (timer !== undefined) this.#checker.settling(end, identity);
       }
       while (this.#checker.owed > 0) await subscriber.sleep(500);
@@ -187,7 +187,9 @@ export class JmsWorkload implements Workload {
     }
   }
 
-  /** After a rollback the consumer still holds its message. */
+  /**
+   * Consumes `input` and sends its output in one transaction. After a rollback the consumer still holds the message.
+   */
   async #transform(session: JmsSession, input: Incoming, rollsBack: boolean): Promise<void> {
     const id = ++this.#lastId;
     const output = `${input.text}>${id}`;
@@ -208,7 +210,8 @@ export class JmsWorkload implements Workload {
       await session.request(session.transact('Commit', id)).sync();
     } catch (error) {
       if (!(error instanceof ErrorResponse)) throw error;
-      // STOMP also sends an error for an unknown outcome, but then closes the connection.
+      // Check that the connection is still open: STOMP also reports an unknown outcome as an error, but then
+      // disconnects.
       await session.request(session.transact('Begin', id)).sync();
       refuse('aborts');
       throw error;
@@ -236,7 +239,7 @@ export class JmsWorkload implements Workload {
     return this.#clients.at(-1)!;
   }
 
-  /** Does the work on a new connection, again after each outage. */
+  /** Runs the work on a new connection, and starts over after each outage. */
   #use(
     client: ModelClient,
     work: (session: JmsSession) => Promise<void>,

@@ -11,7 +11,7 @@ import { BatchBuilder, decodeBatch, readBatchHeader } from '../../src/main.js';
 import { type ModelClient, type ModelConnection, Outage } from './model-client.js';
 
 const REQUEST_MS = 1500;
-/** How far in the past records are dated: a node whose clock has jumped back would refuse records of the present. */
+/** Records are backdated by this much, since a node whose clock jumped back would reject current timestamps. */
 const RECORD_AGE_MS = 12 * 3_600_000;
 const NAMES = new Map(Object.entries(Errors).map(([name, code]) => [code as number, name as ErrorName]));
 const RETRIABLE: readonly ErrorName[] = [
@@ -141,7 +141,7 @@ export class KafkaClient {
     });
     this.#idle.push(connection);
     const response = decodeResponse(api, version, frame);
-    // A partition without a leader does not make the others' metadata wrong.
+    // For Metadata, ignore partition-level errors: a leaderless partition does not invalidate the rest.
     const error = NAMES.get(api.key === Metadata.key ? errorOf(response, 2) : errorOf(response))!;
     if (error === 'NONE') return response;
     if (RETRIABLE.includes(error)) throw new Outage(`${api.name}: node ${nodeId}: ${error}`);

@@ -55,7 +55,7 @@ class KafkaWorkload implements Workload {
   readonly #outputs = PARTITIONS.map((): Message[] => []);
   /** By partition, the highest offset whose commit was acknowledged. */
   readonly #committed = PARTITIONS.map(() => 0);
-  /** The transactions' progress, indexed by the number that each adds to its values. */
+  /** Each transaction's progress, indexed by the transaction number that is included in its record values. */
   readonly #transactions: Progress[] = [];
   readonly #restored = new Set<string>();
   readonly #identities = new Set<string>();
@@ -119,7 +119,7 @@ class KafkaWorkload implements Workload {
     await this.#checkEnd(reader);
   }
 
-  /** Leaves a transaction open, so that the markers of the next call go to a leader that has just frozen. */
+  /** The first probe leaves a transaction open, so that the second must write its markers to a just-frozen leader. */
   async probe(healthyIds: readonly number[]): Promise<void> {
     const isFirst = this.#leftOpen === undefined;
     const client = this.#leftOpen?.client ?? this.#client('probe');
@@ -216,7 +216,7 @@ class KafkaWorkload implements Workload {
     if (member.epoch > 0) await member.leave();
   }
 
-  /** @returns false if the instance has crashed */
+  /** Runs one transaction. @returns false if the producer instance simulated a crash */
   async #transact(
     client: KafkaClient,
     producer: KafkaProducer,
@@ -279,7 +279,7 @@ class KafkaWorkload implements Workload {
     this.#identities.add(identity);
   }
 
-  /** KIP-848: a partition is not handed over while a member of the group still consumes it. */
+  /** Checks that a partition is not reassigned while another member still consumes it (KIP-848). */
   async #checkHandover(client: KafkaClient, member: Member, before: readonly number[]): Promise<void> {
     for (const partition of [...member.owned.keys()].filter((each) => !before.includes(each))) {
       const owners = [...this.#members]

@@ -1,4 +1,4 @@
-/** A client process in the simulator, and its connections to listeners. It has no clock, timer or socket but these. */
+/** A simulated client process and its connections. Model clients must get all clocks, timers and sockets from here. */
 import type { Prng } from '../../harness/prng.js';
 import { type Environment, sleep } from '../../src/environment.js';
 import type { ByteStream, Transport } from '../../src/rpc/transport.js';

@@ -183,7 +183,10 @@ class MqttWorkload implements Workload {
     });
   }
 
-  /** Each value has a topic of its own: one whose outcome is unknown may be stored after a later one. */
+  /**
+   * Publishes retained messages, each to a new topic, since one with an unknown outcome may be stored after a later
+   * one.
+   */
   #retain(): Promise<void> {
     let next = 0;
     return this.#write('retainer', async (client) => {

@@ -90,7 +90,7 @@ export class QueueClient {
     }
   }
 
-  /** Declares a queue, and takes a message through it and, in one transaction, into both shards. */
+  /** Declares a queue and publishes to it, then moves the message to queues of both shards in one transaction. */
   async probe(): Promise<void> {
     const engine = this.engine!;
     const roundTrip = async (): Promise<void> => {

@@ -21,7 +21,9 @@ const NAMES = [...METHODS.keys()];
 const END = 255;
 const HEAD_BYTES = 9;
 const TELEMETRY_CALL = 0;
-/** The real listener's idle timeout. It ends the renewals for a client that vanished without closing its connection. */
+/**
+ * The real listener's idle timeout. It stops invisibility renewals for a client that vanished without disconnecting.
+ */
 const IDLE_MS = 120_000;
 /** The default request timeout of the real clients. */
 const TIMEOUT_MS = 3000;

@@ -32,7 +32,7 @@ const TRANSACTIONAL = 4;
 const INVISIBLE_MS = 5000;
 const CHECK_MS = 1000;
 const POLL_MS = 4000;
-/** A node uses its own clock while that is within a second of the agreed time, and the machines' clocks start up to 0.5 s apart. */
+/** Timing tolerance. A node's clock may be 1 s off the cluster's time, and machine clocks start up to 0.5 s apart. */
 const CLOCK_ERROR_MS = 2600;
 const COUNTED = ['consumed', 'redelivered', 'in order', 'check-backs', 'dead letters'];
 
@@ -98,7 +98,7 @@ class RocketmqGrpcWorkload implements Workload {
   }
 
   async listen(node: Node, options: ListenerOptions): Promise<void> {
-    // The listener shares this engine, and reports its failure.
+    // Ignore errors here: the listener shares this queue engine and reports its failure.
     openQueues(node, { shards: 1 }).catch(() => {});
     const checks = { transactionTimeoutMs: CHECK_MS, transactionCheckIntervalMs: CHECK_MS, transactionCheckMax: 1000 };
     const { broker } = await listenWithoutHttp2(node, { ...options, ...checks, autoCreateTopics: true });
@@ -112,7 +112,7 @@ class RocketmqGrpcWorkload implements Workload {
       await admin.model.retry(() => admin.call(ROUTE, { topic: each, endpoints }));
     const produce = async (): Promise<void> => {
       await Promise.all([this.#send('a'), this.#send('b'), this.#transact()]);
-      // The pause gives a message that was acknowledged or rolled back time to appear.
+      // Wait long enough to catch a wrong delivery of an acknowledged or rolled-back message.
       do await admin.model.sleep(INVISIBLE_MS + CHECK_MS);
       while (this.#owed().length > 0);
       this.#isDrained = true;
@@ -265,7 +265,7 @@ class RocketmqGrpcWorkload implements Workload {
     return true;
   }
 
-  /** Reads as the same group, which has no attempt limit on its own dead letters. */
+  /** Reads the dead-letter topic as the same consumer group, which has no attempt limit on its own dead letters. */
   async #readDeadLetters(): Promise<void> {
     const client = this.#client('dead');
     while (!this.#isDrained) {

@@ -31,7 +31,7 @@ const CHECK_MS = 1000;
 /** How long the Java client relies on a lock. */
 const LOCK_USED_MS = 30_000;
 const POLL_MS = 4000;
-/** A node uses its own clock while that is within a second of the agreed time, and the machines' clocks start up to 0.5 s apart. */
+/** Timing tolerance. A node's clock may be 1 s off the cluster's time, and machine clocks start up to 0.5 s apart. */
 const CLOCK_ERROR_MS = 1600;
 const COUNTED = ['timers fired', 'committed', 'rolled back', 'check-backs', 'retried', 'dead letters', 'offsets read'];
 
@@ -104,7 +104,7 @@ class RocketmqWorkload implements Workload {
   }
 
   listen(node: Node, options: ListenerOptions): Promise<unknown> {
-    // The listener shares this engine, and reports its failure.
+    // Ignore errors here: the listener shares this queue engine and reports its failure.
     openQueues(node, { shards: this.#shards }).catch(() => {});
     const checks = { transactionTimeoutMs: CHECK_MS, transactionCheckIntervalMs: CHECK_MS, transactionCheckMax: 1000 };
     return listenRocketmq(node, { ...options, ...checks, delayLevels: [`${LEVEL_MS / 1000}s`] }).then((l) => l.ready);
@@ -116,7 +116,7 @@ class RocketmqWorkload implements Workload {
     await admin.retry(() => admin.call(Request.CreateTopic, topic));
     const produce = async (): Promise<void> => {
       await Promise.all([this.#sendBursts('a'), this.#sendBursts('b'), this.#sendTimers(), this.#transact()]);
-      // The pause gives a duplicate, or a message that was rolled back, time to appear.
+      // Wait long enough to catch a duplicate, or a wrong delivery of a rolled-back message.
       do await admin.model.sleep(LEVEL_MS + CHECK_MS);
       while (this.#owed().some((key) => this.#expected.get(key)!.queue !== DEAD_LETTERS));
       this.#isDrained = true;

@@ -32,7 +32,7 @@ interface Job {
   /** The produced value, once acknowledged. */
   sent?: string;
   received?: string;
-  /** Final acknowledgements that were sent and not refused. */
+  /** The number of final acknowledgements that were sent for this record and not rejected. */
   finishes: number;
   confirmedAt?: number;
 }
@@ -235,7 +235,7 @@ async function open(client: KafkaClient, groupId: string): Promise<Session> {
   };
 }
 
-/** One ShareFetch. Its acknowledgements may be neither confirmed nor refused. @throws Outage */
+/** Sends one ShareFetch. The outcome of its acknowledgements may remain unknown. @throws Outage */
 async function exchange(
   session: Session,
   acknowledgements: readonly Acknowledgement[],
@@ -255,7 +255,7 @@ async function exchange(
     Buffer.concat(encodeRequest(apis.ShareFetch, { version: 2, correlationId: 0, clientId: memberId }, request)),
   );
   const response = decodeResponse(apis.ShareFetch, 2, await connection.next(ANSWER_MS));
-  // A request that was delayed on an earlier connection has replaced the session.
+  // These errors mean that a delayed request from an earlier connection has replaced the share session.
   if (
     response.errorCode === Errors.SHARE_SESSION_NOT_FOUND ||
     response.errorCode === Errors.INVALID_SHARE_SESSION_EPOCH

@@ -30,7 +30,7 @@ class PartitionModel {
   /** The records that were acknowledged or read, by offset. */
   readonly records = new Map<number, { readonly value: string; readonly timestamp: number }>();
   readonly offsets = new Map<string, number>();
-  /** The highest offset that a deletion has been asked for, and acknowledged for. */
+  /** The highest offset that a deletion was requested for; `startsAt` is the highest acknowledged one. */
   mayStartAt = 0;
   startsAt = 0;
 
@@ -267,7 +267,7 @@ class TierWorkload implements Workload {
       if (operation !== 'put') return 'hang';
       const transfer = admin.transferLeadership(TOPIC, Number(key.split('/')[2]), random.pick(world.nodeIds));
       const count = (): void => world.count('transfers during uploads');
-      // The transfer's target may not be a voter.
+      // Tolerate INVALID_ARGUMENT, since the randomly chosen target might not be a voter.
       transfers.push(transfer.then(count, (error) => outage(error, 'INVALID_ARGUMENT')).catch(ignoreOutage));
       transfers.at(-1)!.catch((error) => world.fail(error));
       return 'hang';
@@ -298,7 +298,9 @@ class TierWorkload implements Workload {
     return all.filter(({ log }) => log.topic === TOPIC);
   }
 
-  /** What the cluster has yet to do; undefined once the store holds all rolled records and nothing else. */
+  /**
+   * Describes the remaining tiering work; undefined once the object store holds all rolled records and nothing else.
+   */
   #unsettled(): string | undefined {
     const { objects } = this.#store;
     const recorded = new Set<string>();

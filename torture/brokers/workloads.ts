@@ -13,7 +13,7 @@ export interface World {
   readonly now: number;
   /** The clocks of a majority of the nodes have jumped, and the cluster's time may have followed them. */
   readonly haveClocksJumped: boolean;
-  /** A running node; undefined while it is down. For checks and waiting, not for the load. */
+  /** A running node; undefined while it is down. Use it only for checks and waits, not to generate load. */
   node(id: number): Node | undefined;
   /** A process on a machine of its own, whose links can be cut. */
   client(name: string): ModelClient;
@@ -33,7 +33,7 @@ export interface Workload {
   listen(node: Node, options: ListenerOptions): Promise<unknown>;
   /** Runs the load and its checks until soon after `isStopped`. Throws on a violation. */
   run(): Promise<void>;
-  /** What `run` is waiting for, should it never end. */
+  /** Describes what `run` is waiting for, for the error message if it never finishes. */
   waitsFor(): string;
   /**
    * Makes a new client's round trip through every part of the broker, retried until it works. It runs after `run`, first on a healthy

@@ -113,7 +113,7 @@ export interface Permitted {
   readonly line: number;
 }
 
-/** Collects findings. All are counted; at most `keep` of each kind are kept in full. */
+/** Collects findings. All are counted, but only `keep` of each kind are stored with their details. */
 export class Findings {
   readonly #keep: number;
   readonly #kept: Anomaly[] = [];

@@ -24,7 +24,7 @@ export class Claims {
   readonly send = new Integers();
   /** The first poll that skipped the claim without a valid reason; −1: none. */
   readonly missedBy = new Integers();
-  /** The last claim of each key, in compacted partitions. */
+  /** For compacted partitions: the highest offset at which each key was acknowledged or read. */
   readonly highestOfKey = new Map<number, number>();
   /** By key, the start time of the last read that returned a value. */
   readonly #lastValue = new Map<number, number>();
@@ -66,7 +66,7 @@ export class Claims {
     if (!this.partition.settings.compacted || kind === EXPECTED) return;
     const key = this.#state.records.key.at(record);
     if (key < 0 || this.#isAborted(record)) return;
-    // The record was lost and its offset reused.
+    // Ignore an acknowledged offset at which another record was read: this record was lost and the offset reused.
     if (kind === ACKNOWLEDGED && this.partition.readAt.get(offset) >= 0) return;
     if (offset > (this.highestOfKey.get(key) ?? -1)) this.highestOfKey.set(key, offset);
     if (kind !== SEEN || this.#isTombstone(record)) return;
@@ -84,7 +84,7 @@ export class Claims {
     if (!isSorted) this.#order.sort(compare);
   }
 
-  /** Position of the first claim at or after (offset, record). */
+  /** The index, in sorted order, of the first claim at or after (offset, record). */
   lowerBound(offset: number, record = -1): number {
     let low = 0;
     let high = this.#order.length;
@@ -98,7 +98,7 @@ export class Claims {
     return low;
   }
 
-  /** The claim of a record at an offset; −1: none. */
+  /** The index of the claim that `record` is at `offset`; −1 if there is none. */
   find(record: number, offset: number): number {
     const place = this.lowerBound(offset, record);
     if (place >= this.length) return -1;
@@ -115,7 +115,10 @@ export class Claims {
     return other >= 0 && other !== record;
   }
 
-  /** Whether a record known before the final reads lies after their end, or before their start although it may not be deleted. */
+  /**
+   * Whether the final reads wrongly miss a record known before them: it is past their end, or before their start
+   * although it cannot have been deleted.
+   */
   isOutsideFinal(record: number, offset: number, knownAt: number): boolean {
     const { finalFrom, finalNext, finalBegin, isFinalCommitted, askedToDelete, settings } = this.partition;
     if (finalNext < 0 || knownAt >= finalBegin || offset < this.partition.highestLogStart) return false;
@@ -125,16 +128,16 @@ export class Claims {
     return this.#mayBeVisible(record, offset, isFinalCommitted) && !this.#isCompactedBefore(record, offset, finalBegin);
   }
 
-  /** Whether the final reads returned this copy. */
+  /** Whether the final reads of the partition returned this copy of a record. */
   isInFinal({ offset, lastBegin }: Sighting): boolean {
     const { finalFrom, finalNext, finalBegin } = this.partition;
     return offset >= finalFrom && offset < finalNext && lastBegin >= finalBegin;
   }
 
-  /** Marks the claims that polls skipped. Returns the skips of records that other polls returned. */
+  /** Marks the expected records that polls skipped. Returns the skips of records that other polls did return. */
   markMissed(): { readonly missed: Missed; readonly claim: number; readonly count: number }[] {
     const skips: { missed: Missed; claim: number; count: number }[] = [];
-    // Links each position to the next undecided claim, so that decided ones are visited only once.
+    // For each index, the next claim without a verdict, so that later polls skip the decided ones.
     const next = Uint32Array.from({ length: this.length + 1 }, (_, i) => i);
     const openFrom = (place: number): number => {
       let open = place;
@@ -215,7 +218,10 @@ export class Claims {
     return this.#isTombstone(record) || this.#isAborted(record);
   }
 
-  /** Whether compaction removed the record, and no poll started at or after `begin` shows that it was lost instead. */
+  /**
+   * Whether compaction explains a missing record. It does not for a tombstone whose key had a value at or after
+   * `begin`.
+   */
   #isCompactedBefore(record: number, offset: number, begin: number): boolean {
     return this.#isCompactedAway(record, offset) && !this.#isLostTombstone(record, offset, begin);
   }
@@ -251,7 +257,7 @@ export class Claims {
     }
     const tries = [...records.sendsOf(record)].filter(({ send }) => sends.outcome.at(send) !== FAILED);
     if (!isCommitted) return tries.length > 0;
-    // This copy came from the send acknowledged with this offset, or from a send without an offset.
+    // The sends that may have stored this copy: those acknowledged with this offset, and those without an offset.
     const own = tries.filter(
       ({ send, index }) => sends.offset.at(send) >= 0 && sends.offset.at(send) + index === offset,
     );

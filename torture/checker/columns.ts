@@ -87,8 +87,8 @@ export class OffsetPages {
 const PAGE = 512;
 
 /**
- * The largest value so far, by time. `add` is called in the order of time, so that a question about any earlier moment is
- * a binary search over the moments at which the maximum rose.
+ * A running maximum over time. `add` must be called in time order, so that the maximum at any earlier moment can be
+ * found by binary search.
  */
 export class RunningMaximum {
   readonly #times: number[] = [];

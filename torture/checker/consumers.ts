@@ -106,7 +106,7 @@ export class Consumers {
     const { time, begin = time } = poll;
     const isNew = this.#sight(record, offset, begin, time, line);
     const latest = partition.latestAt.get(offset);
-    // A record that was replaced at this offset may have reappeared.
+    // Detect a record that reappears at an offset after another record had replaced it.
     const isBack = latest !== undefined && latest.record !== record && latest.time < begin;
     if (isNew || isBack) this.#occupy(partition, record, offset, time, line);
   }

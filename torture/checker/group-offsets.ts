@@ -12,11 +12,11 @@ interface Commit {
 /** One group's commits in one partition, ordered by completion time. */
 class Commits {
   readonly known: Commit[] = [];
-  /** Entry n is the last-started commit among those up to n. */
+  /** Element n is the commit with the latest start time among commits 0 to n. */
   readonly #newest: Commit[] = [];
   /** By offset, the earliest start of a commit of unknown outcome, which may take effect at any later time. */
   readonly #unknown = new Map<number, number>();
-  /** Entry n is the earliest start among the commits from n on. */
+  /** Element n is the earliest start time among commits n and later. */
   #earliestFrom: Float64Array | undefined;
 
   add(commit: Commit, isKnown: boolean): void {
@@ -29,7 +29,10 @@ class Commits {
     this.#newest.push(newest === undefined || commit.begin > newest.begin ? commit : newest);
   }
 
-  /** The last-started commit among those completed before `begin`. It overwrote all commits completed before its start. */
+  /**
+   * Of the commits completed before `begin`, the one that started last. It supersedes all that completed before it
+   * started.
+   */
   newestBefore(begin: number): Commit | undefined {
     return this.#newest[this.#firstFrom(begin) - 1];
   }
@@ -92,7 +95,7 @@ export class GroupOffsets {
     commits.add({ offset, begin, time, line }, outcome === 'ok');
   }
 
-  /** Fetches are checked at the end: the commit that one saw may appear later in the history. */
+  /** Records an offset fetch for checking at the end, since the commit that it saw may appear later in the history. */
   fetch(fetch: FetchOffset, partition: Partition, line: number): void {
     this.#fetches.push({ fetch, partition, line });
   }

@@ -86,7 +86,7 @@ export class Records {
   readonly offset = new Numbers();
   readonly seenLine = new Integers();
   readonly seenTime = new Numbers();
-  /** Start time of the last-started read of that offset. */
+  /** For each record, the start time of the most recently started read that returned it at `offset`. */
   readonly lastBegin = new Numbers();
   readonly lastLine = new Integers();
   /** Time of the first read_committed read; Infinity: never. */
@@ -173,7 +173,7 @@ export class Partition {
   readonly number: number;
   readonly settings: ResolvedSettings;
   readonly values = new Map<string, number>();
-  /** The record that was read, or acknowledged, first at each offset. */
+  /** The first record that was read at each offset; `acknowledgedAt` is the same for acknowledgements. */
   readonly readAt = new OffsetPages();
   readonly acknowledgedAt = new OffsetPages();
   readonly missed: Missed[] = [];

@@ -13,7 +13,7 @@ export class Liveness {
   readonly #state: HistoryState;
   readonly #stuckMs: number;
   readonly #attemptsMax: number;
-  /** Since when no fault has been active; undefined while one is. */
+  /** The time since which no fault has been active; undefined while a fault is active. */
   #healthySince: number | undefined = Number.NEGATIVE_INFINITY;
   #healLine = 0;
   readonly #failing = new Map<string, Failing>();

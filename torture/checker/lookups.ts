@@ -43,7 +43,8 @@ export class Lookups {
   }
 
   #judgeEpochs({ length, epochs, offsets, lines, partition }: KnownLog): void {
-    // Positions of the highest epoch below this offset, and up to and including it. Claims at one offset are unordered.
+    // Indexes of the highest epoch: `highest` over lower offsets only, `reached` including this one. Ties are
+    // unordered.
     let highest = -1;
     let reached = -1;
     for (let i = 0; i < length; i += 1) {

@@ -10,7 +10,7 @@ import type { Fault, Leader, Name, Open, Replica, Truncate } from './operation.j
 import { ACKS_ALL, lowestEnd } from './permitted-loss.js';
 import { type FlushMode, majorityOf } from './settings.js';
 
-/** A kill or power cut, and where each log ended when its node came back. */
+/** A kill or power cut, with each log's end offset after its node restarted. */
 interface Stop {
   readonly fault: Fault;
   readonly line: number;
@@ -100,7 +100,7 @@ export class Nodes {
     }
   }
 
-  /** After a fault that may lose committed data, later replica dumps may differ from earlier ones. */
+  /** Discards the earlier replica snapshots, since after a fault that may lose committed data later ones may differ. */
   #forgetDumps(fault: Fault): void {
     for (const [number, { batches, ranges }] of this.#dumps) {
       const { name, settings } = this.#state.partitions[number] as Partition;

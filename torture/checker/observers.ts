@@ -15,7 +15,7 @@ interface Deleted {
   readonly time: number;
 }
 
-/** An end offset below a known one. It is checked at the end, when all faults that could explain it are known. */
+/** An end offset or high watermark lower than an earlier one. It is judged at the end, when all faults are known. */
 interface Doubt {
   readonly anomaly: 'hw-regression' | 'end-offset-stale';
   readonly partition: Partition;
@@ -29,7 +29,7 @@ export class Observers {
   readonly #state: HistoryState;
   readonly #watermarks = new Map<string, RunningMaximum>();
   readonly #logStarts = new Map<string, RunningMaximum>();
-  /** The committed end and the last stable offset over time. */
+  /** By partition, the highest known committed end over time. The next field tracks the last stable offset. */
   readonly #ends = new Map<number, RunningMaximum>();
   readonly #stableEnds = new Map<number, RunningMaximum>();
   /** Delete requests, by partition. */

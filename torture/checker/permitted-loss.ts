@@ -27,7 +27,7 @@ export const ACKS_ALL = 2;
 export class PermittedLoss {
   readonly #faults: Fault[] = [];
   readonly #pauses: Fault[] = [];
-  /** @see #syncedUntil */
+  /** Caches the results of `#syncedUntil`. */
   readonly #synced = new Map<Fault, number>();
   /** The highest leader epoch seen, by partition. */
   readonly #epochs = new Map<string, number>();
@@ -90,7 +90,7 @@ export class PermittedLoss {
     return undefined;
   }
 
-  /** Until when all of the fault's victims were running. A paused node does not sync. */
+  /** The last time at which all nodes hit by the fault were still running. A paused node does not fsync. */
   #syncedUntil(fault: Fault): number {
     let until = this.#synced.get(fault);
     if (until === undefined) {
@@ -122,7 +122,7 @@ function beginOf({ begin, time }: Fault): number {
   return begin ?? time;
 }
 
-/** @param syncedUntil until when all of the fault's victims were running */
+/** @param syncedUntil the last time at which all nodes hit by the fault were still running */
 function permits(
   fault: Fault,
   syncedUntil: number,

@@ -11,7 +11,7 @@ export class RecordVerdict {
   readonly #claims: readonly Claims[];
   /** Records already reported, or whose loss is permitted. */
   readonly #isSettled: Uint8Array;
-  /** The keys "record offset" of the places where later polls returned another record. */
+  /** The "record offset" pairs at which a later poll returned a different record. */
   readonly #replaced = new Set<string>();
 
   constructor(state: HistoryState, transactions: Transactions, claims: readonly Claims[]) {
@@ -40,7 +40,7 @@ export class RecordVerdict {
     return hasFinalRead || this.#permitsVisible(record, offset, records.seenTime.at(record)) === undefined;
   }
 
-  /** Whether the acknowledged copy may be lost, and the copy that was read be a later retry. */
+  /** Whether the copy that was read could come from a retry, because the acknowledged copy was allowed to be lost. */
   mayBeAnotherTry(record: number, send: number): boolean {
     return this.#attempts(record) > 1 && this.#permits(record, send) !== undefined;
   }
@@ -202,7 +202,7 @@ export class RecordVerdict {
     return reason && { count, reason };
   }
 
-  /** Why the loss of this copy is permitted; undefined if it exists or should. */
+  /** Why losing this copy of a record is permitted; undefined if it is not lost, or its loss is not permitted. */
   #lostBy(record: number, sighting: Sighting): PermitReason | undefined {
     const { offset, time } = sighting;
     const isGone =
@@ -311,7 +311,7 @@ export class RecordVerdict {
   #judgeBatch(send: number): void {
     const { sends, records } = this.#state;
     const first = sends.record(send);
-    // Another attempt of the same batch is judged with the first.
+    // Skip retries: a batch is checked once, with its first send.
     if (records.send.at(first) !== send) return;
     const bases = batchBases(this.#state, send);
     const claims = this.#claimsOf(first);
@@ -365,7 +365,9 @@ export class RecordVerdict {
     this.#isSettled[record] = 1;
   }
 
-  /** Two sends of one idempotent producer acknowledged at one offset: the second was taken for the first. */
+  /**
+   * Reports two sends of one idempotent producer acknowledged at one offset: the second was mistaken for a duplicate.
+   */
   #judgeDedupeConflicts(partition: Partition): void {
     const { sends, records } = this.#state;
     for (const { offset, earlier, later } of partition.acknowledgedConflicts) {

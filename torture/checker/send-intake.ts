@@ -1,4 +1,4 @@
-/** Writes sends into the tables. */
+/** Adds each send of the history to the checker's tables. */
 import { acksNumber, type HistoryState, OK, OUTCOMES, type Partition } from './history-state.js';
 import type { Name, Send } from './operation.js';
 

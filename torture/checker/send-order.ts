@@ -55,7 +55,7 @@ export class SendOrder {
         this.#report(send, before.line, offset, before.value);
       }
       const isAcknowledged = sends.outcome.at(send) === OK && sends.acks.at(send) !== 0;
-      // The copy read of a retried send may have been stored after the reply.
+      // If a retried send has no acknowledged offset, the copy that was read may have been stored after the reply.
       const wasThere = isAcknowledged && (sends.offset.at(send) >= 0 || this.#offsetOf(send, verdict) >= 0);
       if (!wasThere || verdict.mayBeAnotherTry(sends.record(send), send)) continue;
       maximum.add(sends.time.at(send), offset + sends.count.at(send) - 1, sends.line.at(send));

@@ -1,4 +1,4 @@
-/** How transactions ended, as far as their clients know, and as far as readers saw. */
+/** Tracks each transaction's outcome, from its client's results and from what consumers read. */
 import { FAILED, type HistoryState, OK } from './history-state.js';
 import type { EndTransaction } from './operation.js';
 
@@ -60,7 +60,7 @@ export class Transactions {
     if (transaction < 0) return 'committed';
     const { commitOk, abortOk, commitFailed, isSeen, commitBegin } = this.#of(transaction);
     if (commitOk) return 'committed';
-    // An abort that succeeded says that no commit of unknown outcome took place.
+    // A successful abort proves that no earlier commit of unknown outcome took effect.
     if (abortOk) return 'aborted';
     if (commitBegin < Number.POSITIVE_INFINITY) return isSeen ? 'committed' : 'open';
     return commitFailed ? 'aborted' : 'open';
