@@ -1,5 +1,5 @@
-// libFuzzer: every CRC32C that runs on this processor, over any bytes at any alignment and in two pieces, against the
-// definition, bit by bit.
+// libFuzzer: compares every CRC32C implementation that this processor supports with a bit-by-bit reference, on arbitrary bytes
+// at any alignment, split in two.
 //
 //   input: split u8 | alignment u8 | bytes
 #include "record/crc32c.h"

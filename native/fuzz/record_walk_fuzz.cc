@@ -1,5 +1,5 @@
-// libFuzzer: the validation of a producer's records over arbitrary bytes. Beyond what the sanitizers see, accepted records
-// must be accepted with no other count, in no shorter bytes, and also without the demand for keys.
+// libFuzzer: validates arbitrary bytes as a producer's records. Records that are accepted must also be accepted when keys are
+// optional, and must be rejected with another record count or a byte cut off.
 //
 //   input: options u8 | a batch header, which is ignored | records
 //   options: bit 0 keys are needed   bit 1 the base timestamp is 2^53 − 1   bits 2-7 the record count

@@ -5,11 +5,9 @@
 namespace varve {
 namespace {
 
-// A log's bytes in a run count towards a fixed direct-flush threshold once they reach this size, or a quarter of the threshold if that is
-// less.
+// A log counts towards a fixed direct-flush threshold only with this many pending bytes, or a quarter of the threshold if less.
 constexpr uint64_t kShareBytes = uint64_t{24} << 10;
-// Appends no longer than a log's minimum share of a run divided by this do not count towards the threshold, since direct flush costs a
-// system call per append.
+// An append of at most 1/6 of the per-log minimum above does not count, since direct flush costs a system call per append.
 constexpr uint64_t kShortPerShare = 6;
 
 }  // namespace
@@ -34,7 +32,7 @@ DirectFlush::Run DirectFlush::next_run(std::span<const PendingRecord> records, s
   uint64_t run_bytes = 0;
   shares_.clear();
   for (; run.end < last && continues_epoch(records[run.end]); run.end++) {
-    // Directly flushing everything that writers have in flight would leave the device idle until they have sent more.
+    // End a long run halfway: flushing all in-flight records at once would leave the device idle until writers send more.
     if (min_bytes == kMeasured && run.end - from >= last - run.end && policy_.is_long(run_bytes, shares_.size())) break;
     const PendingRecord& record = records[run.end];
     if (record.length <= share_bytes / kShortPerShare || (!is_awaited && record.mode == FlushMode::none)) continue;

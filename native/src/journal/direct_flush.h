@@ -34,8 +34,8 @@ class DirectFlush {
   // A threshold value that lets `FlushPolicy` decide.
   static constexpr uint64_t kMeasured = UINT64_MAX;
 
-  // Takes the minimum size of a direct flush for two cases: a caller waits for the records, or only the async bound or their size forces
-  // them out. 0 disables direct flush.
+  // Takes two thresholds for a direct flush: for records that a caller waits for, and for records that only the async bound or
+  // their size forces out. 0 disables direct flush.
   DirectFlush(uint64_t awaited_min_bytes, uint64_t relaxed_min_bytes)
       : awaited_min_bytes_(awaited_min_bytes), relaxed_min_bytes_(relaxed_min_bytes) {}
 
@@ -48,7 +48,7 @@ class DirectFlush {
       return std::binary_search(direct_logs.begin(), direct_logs.end(), record.log);
     }
   };
-  // Returns the run starting at `from`, the first unhandled record. Callers wait for the tickets up to `awaited`.
+  // Returns the next run of records, from the first unhandled one (`from`). Callers wait for the tickets up to `awaited`.
   Run next_run(std::span<const PendingRecord> records, size_t from, uint64_t awaited);
 
   FlushPolicy& policy() { return policy_; }
@@ -70,7 +70,7 @@ class DirectFlush {
   void marks_durable() {
     if (marks_.empty()) since_.reset();
   }
-  // When the oldest mark that is not yet synced to the journal was created.
+  // The creation time of the oldest durable mark that is not yet synced to the journal.
   std::optional<Clock::time_point> oldest_mark() const { return since_; }
 
  private:

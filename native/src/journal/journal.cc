@@ -106,7 +106,7 @@ std::optional<Failure> Journal::submit(PendingRecord&& record, uint64_t& ticket)
       if (!queue_async_.since) queue_async_.since = Clock::now();
       queue_async_.bytes += length;
     }
-    // Wake the thread only once: `waiting_` is cleared by the first wakeup.
+    // Wake the journal thread only once: the first wakeup clears `waiting_`.
     if (waiting_) {
       const bool starts_timer = mode == FlushMode::async && queue_async_.bytes == length;
       const bool fills_bound = mode == FlushMode::async && taken_async_.bytes + queue_async_.bytes >= config_.async_max_bytes;
@@ -189,8 +189,8 @@ void Journal::run() {
   finish(failure);
 }
 
-// The header of the first file is made durable by itself: the end of the chain must be on disk even if no group ever
-// follows, because older files may be recycled.
+// Syncs the first file's header on its own. Older files may be recycled, so the journal's end must be on disk even if no
+// group is ever written.
 std::optional<Failure> Journal::open_first_file() {
   if (auto failure = files_.take(config_.first_file_number, file_)) return failure;
   JournalFileHeader header;
@@ -289,7 +289,7 @@ bool Journal::linger(std::unique_lock<std::mutex>& lock) {
   return true;
 }
 
-// Takes over the submitted records. The caller holds the mutex.
+// Moves the submitted records to the journal thread's own queue. The caller holds the mutex.
 void Journal::collect() {
   if (taken_next_ == taken_.size()) {
     taken_.clear();
@@ -431,7 +431,7 @@ std::optional<Failure> Journal::sync_segment(MappedSegment& segment, uint64_t st
   const auto began = Clock::now();
   segment.note_direct_flush();
   if (auto failure = segment.sync_now(stored_bytes)) return failure;
-  // Zeros mapped over an unreadable page are not what was acknowledged.
+  // An unreadable page was replaced by zeros, so the segment no longer holds the appended bytes.
   if (segment.poisoned()) return unreadable_page(segment);
   const std::lock_guard lock(mutex_);
   count_sync(began);
@@ -472,7 +472,7 @@ std::optional<Failure> Journal::write_group(bool marks_are_due) {
   written_ticket_ = last_ticket;
   written_payload_bytes_ += payload_bytes;
   if ((marks_are_due && durable_lsn_ < lsn_) || sync_is_due(asks_for_sync)) return sync();
-  // Write-back starts now, so that the sync that covers these bytes some day is short. An error shows at that sync.
+  // Start write-back now to shorten the later sync, which also reports any error.
   if (file_position_ > from) {
     (void)write_back(file_.file, from, file_position_ - from, SYNC_FILE_RANGE_WRITE);
   }
@@ -485,7 +485,7 @@ bool Journal::sync_is_due(bool group_asks) const {
   return written_ticket_ > durable_ticket_ && (group_asks || is_due(due_ticket_) || is_due(sync_ticket_));
 }
 
-// A group larger than a whole file goes into a fresh one and makes it longer.
+// Rolls to the next file if the group does not fit. A group larger than a whole file extends the new file.
 std::optional<Failure> Journal::make_room() {
   const bool fits = file_position_ + group_.padded_bytes() + kJournalBlockBytes <= file_.bytes;
   if (fits || file_position_ == kJournalBlockBytes) return std::nullopt;
@@ -559,7 +559,7 @@ std::optional<Failure> Journal::sync() {
   // After a failed sync anywhere in the store, nothing more may be reported durable.
   if (health_->failed()) return health_->failure();
   durable_lsn_ = lsn_;
-  // Publish the file number only now: a checkpoint that names a file asserts that it exists.
+  // Publish the file number only after the sync, because a checkpoint may refer only to a file that exists on disk.
   current_file_.store(file_.number, std::memory_order_relaxed);
   synced_at_ = Clock::now();
   may_linger_ = true;

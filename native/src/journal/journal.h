@@ -107,22 +107,22 @@ class Journal {
   uint64_t current_file_number() const { return current_file_.load(std::memory_order_relaxed); }
   size_t log_count() const { return log_count_; }
   void recycle(uint64_t file_number) { files_.recycle(file_number); }
-  // From now on a full disk ends the journal (disk_full) instead of being waited out. What fits is written as before.
+  // From now on a full disk fails the journal (disk_full) instead of stalling it. Records that fit are still written.
   void stop_waiting() { files_.stop_waiting(); }
   JournalProgress progress() const;
   JournalCounters counters() const;
-  // Whether much submitted data is not durable yet. May be called from any thread.
+  // Whether a large amount of submitted data is not durable yet. May be called from any thread.
   bool has_backlog() const { return has_backlog_.load(std::memory_order_relaxed); }
 
-  // Asks the thread to write and sync what is pending and to end; progress() tells when it has.
+  // Asks the journal thread to write and sync pending records and then exit. `progress` reports completion.
   void request_stop();
-  // Ends the thread, after what is pending (drain) or after the group at hand. Idempotent.
+  // Stops the journal thread after all pending records (`drain`) or after the current group. Idempotent.
   void stop(bool drain);
 
  private:
   using Clock = std::chrono::steady_clock;
   struct AsyncMark {
-    std::optional<Clock::time_point> since;  // oldest async record that is not durable
+    std::optional<Clock::time_point> since;  // submission time of the oldest async record that is not durable
     uint64_t bytes = 0;
   };
 
@@ -199,7 +199,7 @@ class Journal {
   size_t taken_next_ = 0;
   uint64_t collected_ticket_ = 0;
   uint64_t awaited_ticket_ = 0;  // the value of requested_ticket_ at the last `collect`
-  uint64_t due_ticket_ = 0;     // the oldest awaited ticket not yet durable; later requests do not delay it
+  uint64_t due_ticket_ = 0;     // the oldest awaited ticket not yet durable; later requests do not postpone its sync
   DirectFlush direct_;
   Parallel syncers_{"varve-flush"};
   DirectFlush::Run run_;        // the run that `taken_next_` is in; past when run_.end ≤ taken_next_
@@ -213,7 +213,7 @@ class Journal {
   int linger_credit_ = 0;
   Clock::time_point synced_at_{};
   bool file_is_fresh_ = false;  // the current file's header is written with the next group
-  // The previous file, until its end block is written.
+  // The previous journal file, kept open until its end block is written.
   struct LeftFile {
     JournalFile file;
     uint64_t position;

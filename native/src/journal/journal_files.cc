@@ -168,8 +168,8 @@ std::optional<Failure> JournalFiles::make(uint64_t number, JournalFile& out) {
   return std::nullopt;
 }
 
-// Renames the oldest spare to the target's name and opens it, preferring one that an earlier attempt already renamed. Missing
-// spares, directories and links are skipped. A spare that fails otherwise stays listed for the next attempt.
+// Renames the oldest spare file to the target's name and opens it, preferring one that an earlier attempt already renamed. Missing
+// files, directories and links are skipped. After any other error the file stays listed for the next attempt.
 std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileDescriptor& out, bool& found) {
   for (;;) {
     std::string name;
@@ -209,8 +209,8 @@ std::optional<Failure> JournalFiles::open_spare(const JournalFile& target, FileD
   }
 }
 
-// The file holds no acknowledged data yet, so a full disk only abandons it. Space is allocated first, to detect that early. A
-// sync that fails for another reason is final, as always.
+// Fills a journal file with zeros. It holds no acknowledged data yet, so a full disk only abandons the attempt; space is
+// allocated first to detect that early. Any other sync failure fails the store.
 std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
   uint64_t present = 0;
   int error = file_size(file.file, present);
@@ -235,7 +235,7 @@ std::optional<Failure> JournalFiles::fill(JournalFile& file, bool created) {
       return 0;
     });
   }
-  // No sync may follow one that failed elsewhere in the store.
+  // Never sync after a sync has failed elsewhere in the store.
   if (error == 0 && !health_->may_sync()) error = ECANCELED;
   if (is_short && error == 0) {
     error = sync_data(file.file);

@@ -21,7 +21,7 @@
 
 namespace varve {
 
-// Whether the next file can be made. The order is part of the interface to src/disk/addon.ts.
+// Whether the next journal file can be created. The order of the values must match src/disk/addon.ts.
 enum class JournalSpace : uint32_t {
   enough,
   lacking,  // no space for the next file yet; retrying
@@ -33,26 +33,26 @@ struct JournalFile {
   FileDescriptor file;
   std::string path;
   uint64_t number = 0;
-  uint64_t bytes = 0;  // length of the prewritten part
+  uint64_t bytes = 0;  // length of the part that is prefilled with zeros
 };
 
 class JournalFiles {
  public:
-  // `spares` are names of files whose content nobody needs any more. `changed` is called, on whichever thread it happens,
-  // when `space` may have changed or a sync has failed.
+  // `spares` names the files that may be recycled. `changed` is called, on any thread, when `space` may have changed or a
+  // sync has failed.
   JournalFiles(std::string directory, uint64_t file_bytes, const std::vector<std::string>& spares,
                Background& background, std::shared_ptr<Health> health, std::function<void()> changed);
 
-  // Opens the directory, for syncs of its entries.
+  // Opens the journal directory, so that its entries can be synced.
   std::optional<Failure> open();
 
-  // Starts to prepare the file of this number. One number at a time; asking again is harmless.
+  // Starts preparing the journal file with this number. One file is prepared at a time; repeated calls are harmless.
   void request(uint64_t number);
-  // Waits for the file of this number, requesting it if need be. A full disk is waited out.
+  // Waits for the journal file with this number, requesting it if necessary. Blocks while the disk is full.
   std::optional<Failure> take(uint64_t number, JournalFile& out);
-  // Extends a taken file's allocation to `bytes`, for a group larger than a file. Waits while the disk is full.
+  // Extends the allocation of a file from `take` to `bytes`, for an oversized group. Blocks while the disk is full.
   std::optional<Failure> lengthen(const JournalFile& file, uint64_t bytes);
-  // Makes `take` and `lengthen` give up, now and later, rather than wait for space.
+  // Makes current and future calls of `take` and `lengthen` fail instead of waiting for disk space.
   void stop_waiting();
 
   void recycle(uint64_t number);
@@ -87,7 +87,7 @@ class JournalFiles {
   // The last attempt to prepare a file found no disk space, and is being retried.
   bool lacks_space_ = false;
   bool taking_ = false;
-  // `lengthen` waits for space.
+  // True while `lengthen` is waiting for disk space.
   bool lengthening_ = false;
   // The journal is blocked on the file being prepared.
   std::atomic<bool> urgent_{false};

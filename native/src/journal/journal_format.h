@@ -54,8 +54,8 @@ constexpr uint32_t kGroupMagic = 0x50524756;  // "VGRP" in little-endian ASCII
 constexpr uint32_t kFileEndMagic = 0x444e4556;  // "VEND" in little-endian ASCII
 constexpr uint16_t kJournalVersion = 1;
 constexpr uint16_t kStoredRecordType = 1;
-// A durable mark is a record header without payload: everything up to `position` of the segment, and so up to `last offset`, is durable
-// in the segment.
+// A durable mark is a record header without payload. It states that the segment file itself is synced up to `position`, and
+// so up to `last offset`.
 constexpr uint16_t kDurableMarkRecordType = 6;
 
 using Identity = std::array<uint8_t, 16>;

@@ -69,7 +69,7 @@ void JournalGroup::add(PendingRecord&& record, const LogIdentity& identity, cons
   if (Member* before = joinable(record); before != nullptr) {
     extend(*before, payload, record.length);
     if (!before->record.segment) before->record.segment = std::move(record.segment);
-    // The caller keeps the record for a while, and it must not pin a segment that may be deleted.
+    // Drop the reference: the caller keeps the record for a while, which must not pin a deleted segment.
     record.segment = {};
     before->record.length += record.length;
     before->record.last_offset = record.last_offset;

@@ -20,7 +20,7 @@ enum class FlushMode : uint8_t { sync, async, none };
 struct LogIdentity {
   Identity topic_id{};
   uint32_t partition = 0;
-  // A direct flush of this log's `sync` batches is reported only once its mark is durable.
+  // If set, this log's directly flushed `sync` batches count as durable only once their durable mark is on disk.
   bool awaits_marks = false;
 };
 
@@ -52,7 +52,7 @@ struct GroupPlace {
   uint64_t lsn;
   uint64_t durable_lsn;
   uint32_t previous_checksum;
-  // The first group of a file brings the file's header along.
+  // True for a file's first group, which is written together with the file header.
   bool with_file_header;
 };
 
@@ -71,7 +71,7 @@ class JournalGroup {
   // kind of record came between. Replay then has fewer records. `payload` must stay valid until `clear`.
   void add(PendingRecord&& record, const LogIdentity& identity, const uint8_t* payload);
 
-  // Encodes the group. Fails when a page of a segment that it takes bytes from could not be read: zeros may stand in for it.
+  // Encodes the group. Fails if a source segment had an unreadable page, which may have been replaced by zeros.
   std::optional<Failure> seal(const GroupPlace& place);
   // The encoded group as whole blocks, aligned for O_DIRECT; valid until the next `seal`.
   std::span<uint8_t> bytes() { return {staging_.data(), staged_bytes_}; }
@@ -80,7 +80,7 @@ class JournalGroup {
   void clear();
 
  private:
-  // A record's payload is a chain of pieces: one per record that was joined to it and lies elsewhere.
+  // One piece of a record's payload. Merging a record whose bytes are not adjacent in memory adds a piece to the chain.
   struct Piece {
     const uint8_t* bytes;
     uint64_t length;
@@ -92,7 +92,7 @@ class JournalGroup {
     size_t first_piece;
     size_t last_piece;
   };
-  // The group's last stored record of a log.
+  // A log's last stored record in this group.
   struct Tail {
     uint64_t group = 0;
     size_t index = 0;

@@ -29,7 +29,7 @@ bool Call::expect(bool holds, const char* name, const char* expected) {
 }
 
 int64_t Call::integer(const char* name, int64_t min, int64_t max) {
-  // One Node-API call instead of IsNumber and DoubleValue: every append passes a dozen numbers.
+  // Use one Node-API call instead of IsNumber and DoubleValue, since every append passes a dozen numbers.
   double number = NAN;
   napi_get_value_double(env, next(), &number);
   if (number >= static_cast<double>(min) && number <= static_cast<double>(max) && number == std::trunc(number)) {

@@ -36,7 +36,7 @@ class Call {
   const Napi::Env env;
 
   bool failed() const { return failed_; }
-  // Throws unless the call has failed already. Returns the empty value, for `return call.fail(…)`.
+  // Throws a JavaScript error unless one was thrown already. Returns the empty value, for `return call.fail(…)`.
   Napi::Value fail(const Failure& failure);
   Napi::Value invalid(std::string message) { return fail({FailureCode::invalid_argument, std::move(message)}); }
 

@@ -22,7 +22,7 @@ Identity identity_argument(Call& call, const char* name) {
   return identity;
 }
 
-// −1 stands for no threshold.
+// Reads a direct-flush threshold; −1 means that the flush policy decides.
 uint64_t threshold_argument(Call& call, const char* name) {
   const int64_t bytes = call.integer(name, -1);
   return bytes < 0 ? DirectFlush::kMeasured : static_cast<uint64_t>(bytes);
@@ -134,7 +134,7 @@ Napi::Value append_opaque(Call& call, Store& store, Journal& journal) {
   return submit(call, store, journal, std::move(record));
 }
 
-// journalFlush(store) → the ticket that is going to be durable
+// journalFlush(store) → the last ticket that the flush covers
 Napi::Value flush(Call& call, Store& store, Journal& journal) {
   const uint64_t ticket = journal.request_flush();
   store.await_ticket(ticket);
@@ -185,13 +185,13 @@ Napi::Value stats(Call& call, Store&, Journal& journal) {
   return result;
 }
 
-// journalStopWaiting(store): a full disk ends the journal instead of being waited out
+// journalStopWaiting(store): makes a full disk fail the journal instead of stalling it
 Napi::Value stop_waiting(Call&, Store&, Journal& journal) {
   journal.stop_waiting();
   return {};
 }
 
-// journalStop(store): writes and syncs what is pending, then `progress` says stopped
+// journalStop(store): writes and syncs pending records, then reports `stopped` through `progress`
 Napi::Value stop(Call&, Store& store, Journal&) {
   store.stop_journal();
   return {};

@@ -56,8 +56,8 @@ Napi::Value open_segment_read_only(Call& call) {
   });
 }
 
-// Write-behind is not urgent, so it uses at most a quarter of the disk's time, and none while the journal has a backlog. A burst
-// then reaches the segments when it is over, or at the checkpoint.
+// Write-behind is not urgent, so it uses at most a quarter of the disk's time, and none while the journal has a backlog. A
+// burst of appends is then written back after it ends, or at the next checkpoint.
 void write_behind_if_due(Store& store, const SegmentRef& segment) {
   static constexpr int kPauseRatio = 3;
   const Journal* const journal = store.journal();
@@ -144,7 +144,7 @@ Napi::Value segment_window(Call& call) {
   return buffer;
 }
 
-// adjustExternalMemory(added, deducted): changes V8's count, in this order.
+// adjustExternalMemory(added, deducted): raises and then lowers V8's count of external memory.
 Napi::Value adjust_external_memory(Call& call) {
   // Later versions of V8 abort the process on a single change of more than 32 GiB.
   constexpr uint64_t kStepBytes = uint64_t{16} << 30;

@@ -26,8 +26,8 @@ std::optional<Failure> Store::open(Napi::Env env, std::string root, StoreConfig 
   store->journal_wakeup_ = Wakeup::create(env, "varve.journal", [raw] { raw->report_progress(); });
   store->health_->listen([raw] { raw->journal_wakeup_->wake(); });
   store->self_ = store;
-  // Cleanup hooks run in reverse order. Added after the thread-safe functions, this one joins their calling threads before the
-  // environment destroys them.
+  // Cleanup hooks run in reverse order. This hook is added after the thread-safe functions, so it joins the threads that call
+  // them before the environment destroys the functions.
   store->cleanup_hook_ = env.AddCleanupHook(&tear_down, raw);
   out = std::move(store);
   return std::nullopt;
@@ -53,7 +53,7 @@ void Store::tear_down(Store* store) {
 
 namespace {
 
-// Not Napi::Promise::Deferred: in a worker thread that is being terminated it leaves its members uninitialized.
+// Avoids Napi::Promise::Deferred, which leaves its members uninitialized in a terminating worker thread.
 Napi::Value create_promise(Napi::Env env, napi_deferred& deferred) {
   napi_value promise = nullptr;
   napi_create_promise(env, &deferred, &promise);
@@ -202,7 +202,7 @@ void Store::report_progress() {
   progress_.Value().Call({value(progress.durable_ticket), failure ? make_error(env_, *failure) : env_.Undefined(),
                           value(progress.stopped), value(progress.direct_bytes),
                           value(static_cast<int>(progress.space)), value(progress.started)});
-  // No JavaScript caller can catch this, so raise it as an uncaught exception, as a timer would.
+  // No JavaScript caller can catch the callback's exception, so raise it as uncaught, as a timer would.
   if (env_.IsExceptionPending()) napi_fatal_exception(env_, env_.GetAndClearPendingException().Value());
 }
 
@@ -241,7 +241,7 @@ Napi::Value store_failed(Call& call) {
   return health.may_sync() ? call.env.Undefined() : make_error(call.env, health.failure());
 }
 
-// failStore(store, message): a write or sync outside the addon failed; nothing is synced any more
+// failStore(store, message): reports a failed write or sync outside the addon, which stops all further syncs
 Napi::Value fail_store(Call& call) {
   auto* handle = call.handle<StoreHandle>("store");
   std::string message = call.string("message");

@@ -48,7 +48,7 @@ class Store : public std::enable_shared_from_this<Store> {
   Napi::Value run_recovery(Work work);
   // Whether pending reads should stop. Long reads poll this between chunks.
   bool ends_reads() const { return ends_reads_.load(std::memory_order_relaxed); }
-  // Runs a short job that makes appends cheaper; nobody waits for it.
+  // Runs a short background job, such as preallocation, that makes later appends cheaper. Nobody waits for it.
   void prepare(Background::Job job) { preparer_.post(std::move(job)); }
 
   // `progress` is called as (durableTicket, error | undefined, stopped, directBytes, space, started). One journal per store.
@@ -58,10 +58,10 @@ class Store : public std::enable_shared_from_this<Store> {
   void await_ticket(uint64_t ticket);
   void stop_journal();
 
-  // A write or sync outside the addon failed: nothing is written or synced any more, and `progress` says why.
+  // Reports a failed write or sync outside the addon. All writes and syncs stop, and `progress` receives the error.
   void fail(std::string message);
 
-  // Settles when all jobs posted before have run; the lock is free then.
+  // Closes the store. The promise settles once all queued jobs have run and the directory lock is released.
   Napi::Value close();
 
  private:
@@ -99,7 +99,7 @@ class Store : public std::enable_shared_from_this<Store> {
   Napi::Env::CleanupHook<void (*)(Store*), Store> cleanup_hook_;
   Wakeup* settled_wakeup_ = nullptr;
   Wakeup* journal_wakeup_ = nullptr;
-  std::shared_ptr<Store> self_;  // keeps the store alive until it has ended
+  std::shared_ptr<Store> self_;  // keeps the store alive until it is closed or torn down
 
   std::mutex mutex_;
   std::vector<Settled> settled_;

@@ -3,7 +3,7 @@
 namespace varve {
 
 void Wakeup::call(Napi::Env env, Napi::Function, Wakeup* wakeup, void*) {
-  // Node is draining the queue of a finalized function, and has already deleted the wakeup.
+  // A null env means that Node is draining a finalized function's queue, and the wakeup is already deleted.
   if (env == nullptr) return;
   // Clear the flag first, so that any later event schedules another call.
   wakeup->pending_.store(false, std::memory_order_release);

@@ -12,7 +12,7 @@ namespace varve {
 
 class Wakeup {
  public:
-  // `handler` runs on the environment's thread. Owned by the environment: `release` it, never delete it.
+  // Creates a wakeup whose `handler` runs on the JavaScript thread. The environment owns it: call `release`, never delete.
   static Wakeup* create(Napi::Env env, const char* name, std::function<void()> handler) {
     return new Wakeup(env, name, std::move(handler));
   }
@@ -31,7 +31,7 @@ class Wakeup {
     handler_ = nullptr;
     function_.Release();
   }
-  // Like `release`, during environment teardown, which frees the function itself.
+  // Replaces `release` during environment teardown, when Node frees the thread-safe function itself.
   void abandon() { handler_ = nullptr; }
 
  private:

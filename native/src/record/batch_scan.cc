@@ -15,7 +15,7 @@ bool all_zero(const uint8_t* bytes, size_t length) {
   return std::all_of(bytes, bytes + length, [](uint8_t byte) { return byte == 0; });
 }
 
-// Structure and CRC of the batch at `bytes`, of which `available` bytes can be read.
+// Checks the structure and CRC of the batch at `bytes`, reading at most `available` bytes.
 ScanEnd check_batch(const uint8_t* bytes, size_t available, ScannedBatch& batch) {
   if (available < kBatchHeaderBytes || all_zero(bytes, kBatchHeaderBytes)) return ScanEnd::short_tail;
   const int32_t declared = load_be_i32(bytes + 8);

@@ -37,7 +37,7 @@ struct ScanResult {
   std::vector<ScannedBatch> batches;
 };
 
-// Checks bytes[start, limit). `expected_offset` −1: the first batch may have any offset.
+// Scans the batches in bytes[start, limit). If `expected_offset` is −1, the first batch may have any offset.
 ScanResult scan_batches(const uint8_t* bytes, size_t start, size_t limit, int64_t expected_offset, int64_t min_epoch,
                         uint64_t max_batches);
 

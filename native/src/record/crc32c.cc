@@ -127,9 +127,8 @@ bool hardware_present() {
 
 #endif
 
-// Three streams a page's fraction apart defeat the processor's own prefetching: asking for the lines ahead doubles the
-// speed over bytes that are not in its caches (a scan of a mapped segment), and costs nothing over bytes that are. It may
-// reach beyond the end: a prefetch never faults.
+// Reading three nearby stripes at once defeats the processor's prefetcher. Explicit prefetching doubles the speed on uncached
+// bytes (a scan of a mapped segment) and costs nothing on cached ones. It may reach past the end, since a prefetch never faults.
 constexpr size_t kCacheLineBytes = 64;
 constexpr size_t kPrefetchAheadBytes = 12 * 1024;
 constexpr size_t kPrefetchFromStripe = 1024;
@@ -150,7 +149,7 @@ VARVE_CRC_TARGET inline uint64_t three_stripes(const uint8_t* bytes, uint64_t cr
     second = step64(second, load64(bytes + kStripe + at));
     third = step64(third, load64(bytes + 2 * kStripe + at));
   }
-  // Both products are xored first: reduction is linear, so one reduction serves both.
+  // XOR the two products first: reduction is linear, so one reduction serves both.
   return step64(0, multiply(crc, kOver2) ^ multiply(second, kOver1)) ^ third;
 }
 

@@ -10,8 +10,8 @@
 
 namespace varve {
 
-// The largest timestamp, at least −1; nothing if a record is malformed, or has no key although `needs_keys`.
-// `base_timestamp` must be of magnitude below 2^53.
+// Returns the largest timestamp, at least −1, or nullopt if a record is malformed or lacks a key that `needs_keys` requires.
+// The magnitude of `base_timestamp` must be below 2^53.
 std::optional<int64_t> walk_records(std::span<const uint8_t> records, uint32_t count, int64_t base_timestamp,
                                     bool needs_keys);
 

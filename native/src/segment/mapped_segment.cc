@@ -24,9 +24,8 @@ constexpr uint64_t kSyncPieceBytes = uint64_t{1} << 20;
 
 constexpr uint64_t kBehindPieceBytes = uint64_t{256} << 10;
 
-// Writing through the mapping costs a page fault, and more at the sync than pwrite does. But on prefaulted ("touched") pages it
-// halves the appending thread's time. So pages are prefaulted for appends up to this length, where latency matters; larger ones
-// use pwrite.
+// Pages are prefaulted ("touched") for appends up to this length, where latency matters; larger appends use pwrite. Writing
+// through the mapping costs a page fault and a slower sync than pwrite, but on prefaulted pages it halves the appending thread's time.
 constexpr size_t kTouchToBytes = size_t{128} << 10;
 // Without prefaulted pages, pwrite is faster from about this length on.
 constexpr size_t kCallFromBytes = size_t{32} << 10;
@@ -41,14 +40,14 @@ constexpr uint32_t kDirectAppends = 256;
 constexpr auto kTouchAheadTime = std::chrono::milliseconds(50);
 constexpr uint64_t kTouchAheadMinBytes = uint64_t{512} << 10;
 
-// Preallocation takes at most the free space divided by this. On a nearly full disk the rest is for the other logs and for the
-// writes that delete records.
+// Preallocation takes at most the free space divided by this value, which leaves room on a nearly full disk for other logs and
+// for the writes that delete records.
 constexpr uint64_t kFreePerAheadByte = 2;
 
-// The chunks that all mapped segments of a store allocate ahead add up to about this much.
+// The approximate limit on preallocated space, summed over all mapped segments of a store.
 constexpr uint64_t kStoreChunkBytes = uint64_t{1} << 30;
 
-// A reader that has come this far in one go is scanning the segment.
+// After this many bytes of sequential reads, a reader is assumed to be scanning the segment.
 constexpr uint64_t kScanBytes = uint64_t{2} << 20;
 
 constexpr int kReservation = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
@@ -63,7 +62,7 @@ uint64_t max_folio_bytes() { return page_bytes() * std::min<uint64_t>(page_bytes
 
 uint64_t round_up(uint64_t bytes, uint64_t unit) { return (bytes + unit - 1) / unit * unit; }
 
-// Reads a byte of each page: where the system cannot populate a page, the guard can put zeros in its place.
+// Reads a byte of each page, so that the SIGBUS guard replaces any unreadable page with zeros.
 void read_pages(const uint8_t* from, uint64_t length) {
   for (uint64_t at = 0; at < length; at += page_bytes()) {
     (void)*static_cast<const volatile uint8_t*>(from + at);
@@ -219,7 +218,7 @@ std::optional<Failure> MappedSegment::reserve_for_writing(uint64_t reserve_bytes
   return reserve(true, base_, guard_slot_);
 }
 
-// The mapping is as long as the file may ever become; what lies beyond the file is not touched.
+// Maps the file at its maximum possible length. Pages beyond the end of the file are never accessed.
 std::optional<Failure> MappedSegment::map_writable(FileDescriptor file, uint64_t size) {
   if (reserved_ > 0 &&
       mmap(base_, reserved_, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, file.get(), 0) == MAP_FAILED) {
@@ -272,8 +271,8 @@ std::optional<Failure> MappedSegment::view(const uint8_t*& out) {
   return std::nullopt;
 }
 
-// Under view_mutex_. The view is a copy of the engine's mapping, so that it needs no descriptor, and stays one area of address
-// space however often the file grows. The newly mapped range lies beyond every view handed out.
+// Extends the read-only mapping; the caller holds view_mutex_. It duplicates the writable mapping, so it needs no descriptor
+// and stays one memory area however often the file grows. The new range lies beyond every view handed out.
 std::optional<Failure> MappedSegment::extend_view(uint64_t to) {
   const uint64_t end = round_up(to, page_bytes());
   if (view_base_ == nullptr || end <= view_mapped_) return std::nullopt;
@@ -282,7 +281,7 @@ std::optional<Failure> MappedSegment::extend_view(uint64_t to) {
   if (mremap(base_ + view_mapped_, 0, length, MREMAP_MAYMOVE | MREMAP_FIXED, at) == MAP_FAILED ||
       madvise(at, length, MADV_NORMAL) != 0 || mprotect(at, length, PROT_READ) != 0) {
     const int error = errno;
-    // The address space must not be left with a hole in it.
+    // Restore the reservation, so that no hole is left in the address range.
     mmap(at, length, PROT_READ, kReservation | MAP_FIXED, -1, 0);
     if (poisoned()) return unreadable();
     return mapping_failure("mremap", error);
@@ -295,8 +294,8 @@ Failure MappedSegment::unreadable() const {
   return {FailureCode::disk_failed, "a page of " + path_ + " could not be read or written (SIGBUS)"};
 }
 
-// The new end is always past `required`; a failure leaves everything as it was (blocks that a partial fallocate left behind
-// are trimmed at the next open).
+// Grows the file to at least `required` bytes. A failure changes nothing, except that a partial fallocate may leave blocks
+// behind, which the next open trims.
 std::optional<Failure> MappedSegment::grow(uint64_t required) {
   const std::lock_guard lock(grow_mutex_);
   const uint64_t from = allocated_.load(std::memory_order_relaxed);
@@ -314,7 +313,7 @@ std::optional<Failure> MappedSegment::grow(uint64_t required) {
     error = allocate(file.descriptor(), from, to);
   }
   if (error != 0) {
-    // A fallocate that fails keeps the blocks that it got, which may be all that were free.
+    // Release the blocks that the failed fallocate kept, since they may be the disk's last free ones.
     const uint64_t unused = round_up(from, page_bytes());
     if (!has_kept_tail_ && unused < to) (void)release_blocks(file.descriptor(), unused, to);
     return system_failure("fallocate", path_, error);
@@ -354,7 +353,7 @@ std::optional<Failure> MappedSegment::store(const uint8_t* source, size_t length
   if (is_flushed) direct_appends_left_.fetch_sub(1, std::memory_order_relaxed);
   touches_.store(!is_flushed && length <= (is_scattered ? kScatteredBytes : kTouchToBytes), std::memory_order_relaxed);
   PooledFile::Use file;
-  // Beyond the first chunk, a store to a page that was not touched ahead may dirty a whole folio for a few bytes.
+  // Beyond the first chunk, writing a few bytes through the mapping to a page that was not prefaulted may dirty a whole folio.
   const bool prefers_call = is_flushed || size_ >= kMinChunkBytes;
   if (is_written_by_call(length, prefers_call ? 0 : is_scattered ? kScatteredBytes : kCallFromBytes)) {
     const auto failure = file_.use(file);
@@ -451,8 +450,8 @@ bool MappedSegment::is_cached(uint64_t position, uint64_t length) const {
   return true;
 }
 
-// Leaves a scan to the kernel, which then reads ahead of it in huge folios. That keeps the device busy between two calls, and
-// takes a twentieth of the CPU time that single pages do.
+// Enables kernel read-ahead in huge folios once the reads look like a scan. That keeps the device busy between calls, and takes
+// a twentieth of the CPU time of reading single pages.
 bool MappedSegment::reads_ahead(uint64_t position, uint64_t end) {
   if (position < scan_from_ || position > scan_to_) scan_from_ = scan_to_ = position;
   scan_to_ = std::max(scan_to_, end);

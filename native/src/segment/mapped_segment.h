@@ -89,7 +89,7 @@ class MappedSegment {
   static constexpr uint64_t kPaddingBytes = uint64_t{64} << 10;  // a multiple of every supported page size
   static constexpr uint64_t kMaxReserveBytes = uint64_t{1} << 40;
 
-  // A flag that is set once a page could not be read or written. It outlives the segment.
+  // A flag that is set once a page could not be read or written. The flag may outlive the segment.
   using Mark = std::shared_ptr<std::atomic<bool>>;
 
   // Creates a segment. Its file must not exist yet, and is not left behind on failure.
@@ -124,7 +124,7 @@ class MappedSegment {
 
   std::optional<Failure> append(const uint8_t* source, size_t length, uint64_t& position);
 
-  // Maps the file for JavaScript, if that was not done yet. `out`: reserve_bytes of it, followed by kPaddingBytes of zeros.
+  // Creates the read-only mapping for JavaScript if necessary. `out` points to reserve_bytes, followed by kPaddingBytes of zeros.
   std::optional<Failure> view(const uint8_t*& out);
 
   // Requests preallocation of `bytes` beyond the end; a slow segment prefaults only part of them. Returns true if a `prepare` job
@@ -139,7 +139,7 @@ class MappedSegment {
   // Frees the unused blocks after `stored_bytes`. The file keeps its length, and the range still reads as zeros. Best effort.
   void release_tail(uint64_t stored_bytes);
 
-  // Whether the page cache holds all of [position, position + length), which is stored.
+  // Whether the page cache holds all of [position, position + length), which must lie within the stored bytes.
   bool is_cached(uint64_t position, uint64_t length) const;
   // Faults in [position, position + length) of the existing view, so that reading it does not block. One thread only. `stop` is
   // polled between chunks. An unreadable page poisons the segment.
@@ -153,18 +153,18 @@ class MappedSegment {
   // Background: writes full pages back in small pieces, so that a sync finds little to do. It makes nothing durable.
   void write_behind(const Pause& pause);
 
-  // The first `stored_bytes` are on disk when this has returned; pages that were touched ahead are left alone. What was not
-  // written back yet goes 1 MiB at a time first, because one large sync would make every other sync on the device wait.
+  // Makes the first `stored_bytes` durable, skipping prefaulted pages beyond them. Dirty pages are first written back 1 MiB at a
+  // time, because one large sync would delay every other sync on the device.
   std::optional<Failure> sync(uint64_t stored_bytes, const Pause& pause);
 
-  // For direct flush. Makes the file's entry in its directory durable, once. False when the directory cannot be opened now:
-  // nothing has failed then, and the bytes must be journalled.
+  // Syncs the file's directory entry, once, for a direct flush. Returns false without a failure if the directory cannot be
+  // opened now; the bytes must then be journalled.
   bool sync_entry(std::optional<Failure>& failure);
   // Called on a direct flush: the next appends use pwrite, without prefaulting.
   void note_direct_flush();
-  // How many of the bytes before `position` have not been written back. An estimate.
+  // Estimates how many of the bytes before `position` have not been written back.
   uint64_t dirty_below(uint64_t position) const;
-  // Like `sync`, but in one piece.
+  // Like `sync`, but without first writing back in paced pieces.
   std::optional<Failure> sync_now(uint64_t stored_bytes);
 
   // Declares that the engine appends no more. The mappings stay as long as references exist.
@@ -241,7 +241,7 @@ class MappedSegment {
   std::optional<std::chrono::steady_clock::time_point> requested_at_;  // time of the last `request_prepare`
   uint64_t requested_size_ = 0;                                        // the segment's size at the last `request_prepare`
   std::atomic<bool> prepare_posted_{false};
-  std::atomic<bool> touches_{true};       // prefaulting pays off for appends like the last one
+  std::atomic<bool> touches_{true};       // whether prefaulting pays off for appends of the last one's size
   std::atomic<uint64_t> touched_to_{0};   // pages from the end up to here are prefaulted
   std::atomic<uint32_t> direct_appends_left_{0};  // appends that still use pwrite after a direct flush
   std::mutex populate_mutex_;  // ensures that no page is populated once the tail was released

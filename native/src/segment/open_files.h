@@ -37,7 +37,7 @@ class OpenFiles {
  private:
   friend class PooledFile;
 
-  // Under the mutex: returns the idle descriptors to close after unlocking, so that `keep` stay open.
+  // Removes all but `keep` idle descriptors, and returns them to be closed after unlocking. The caller holds the mutex.
   std::vector<FileDescriptor> take_idle(size_t keep);
 
   const size_t max_open_;

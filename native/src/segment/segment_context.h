@@ -59,7 +59,7 @@ class SegmentContext {
   // that never happens on the event loop, which closes segments and finalizes buffers.
   void unmap(MappedSegment& segment, uint8_t* base, uint64_t length);
 
-  // Track the paths of mapped files. A rename may also be of a directory that holds some.
+  // These calls keep the paths of mapped files up to date. `from` may also be a directory that contains mapped files.
   void file_renamed(const std::string& from, const std::string& to);
   void file_removed(const std::string& path);
 

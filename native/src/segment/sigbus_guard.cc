@@ -12,8 +12,8 @@
 namespace varve::sigbus_guard {
 namespace {
 
-// A slot is written under the mutex and read by the handler at any moment. `start` is 0 while the slot is free or being
-// filled; the handler reads it before and after the rest, so that it never mixes two lives of a slot.
+// One watched address range. A slot is written under the mutex, but the signal handler may read it at any time. `start` is 0
+// while the slot is free or being filled; the handler reads it before and after the other fields, to detect a reused slot.
 struct Range {
   std::atomic<uintptr_t> start{0};
   std::atomic<uintptr_t> end{0};
@@ -25,7 +25,7 @@ constexpr size_t kTableRanges = 4096;
 constexpr size_t kTables = kMaxRanges / kTableRanges;
 
 constinit std::atomic<Range*> tables[kTables] = {};
-constinit std::atomic<size_t> used{0};  // slots at and above this index were never taken
+constinit std::atomic<size_t> used{0};  // slots at and above this index were never used
 constinit uintptr_t page_bytes = 0;
 struct sigaction previous {};
 std::once_flag installed;
@@ -52,7 +52,7 @@ struct Found {
   std::atomic<bool>* mark = nullptr;
 };
 
-// The range that holds `address` cannot change meanwhile: the thread that faulted holds on to its mapping.
+// Finds the watched range that holds `address`. That range cannot change meanwhile, since the faulting thread holds its mapping.
 bool find(uintptr_t address, Found& out) {
   const size_t count = used.load(std::memory_order_acquire);
   for (size_t slot = 0; slot < count; slot++) {
@@ -82,7 +82,7 @@ void chain(int signal, siginfo_t* info, void* context) {
   } else if (previous.sa_handler != SIG_DFL && previous.sa_handler != SIG_IGN) {
     previous.sa_handler(signal);
   } else {
-    // The instruction faults again on return and then takes its default course.
+    // On return the instruction faults again, and the signal's default action applies.
     ::signal(signal, SIG_DFL);
     // A signal sent by a process does not recur, so raise it again.
     if (info->si_code <= 0) (void)raise(signal);

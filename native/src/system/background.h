@@ -1,5 +1,5 @@
-// A thread for slow work off the event loop. A store has one per kind of job, so that long jobs never delay short ones. Jobs of
-// one thread run one at a time, in order. Never libuv's pool, which DNS and file reads of the application can fill up.
+// A thread for slow work off the event loop. A store has one per kind of job, so that long jobs never delay short ones. A thread
+// runs its jobs one at a time, in order. libuv's pool is avoided, since the application's DNS lookups and file reads can fill it.
 #pragma once
 
 #include <atomic>
@@ -28,14 +28,14 @@ class Background {
 
   // Starts the thread, and returns 0 or an errno value. Idempotent.
   int start();
-  // The thread starts with the first job, at the latest; if it cannot, the job runs here. Jobs posted after `stop` are dropped.
+  // Queues a job, starting the thread if necessary. If it cannot start, the caller runs the job. After `stop`, jobs are dropped.
   void post(Job job);
   // Whether the thread is stopping. Long jobs poll this between chunks.
   bool stopping() const { return stopping_.load(std::memory_order_relaxed); }
-  // For jobs that write much: leaves the disk to others between two pieces. Returns early when the thread is to stop.
+  // Sleeps between the writes of a long job, to leave disk time to others. Returns early if the thread is stopping.
   void pause(std::chrono::nanoseconds time);
   void request_stop();
-  // Ends the running job, drops the queued ones, and joins the thread. Idempotent.
+  // Asks the running job to stop, drops the queued ones, and joins the thread. Idempotent.
   void stop();
 
  private:
