@@ -189,7 +189,7 @@ TEST_CASE("each segment keeps only its latest durable mark, in segment order") {
   }
 
   direct.marks_durable();
-  CHECK(direct.oldest_mark());  // an unwritten mark cannot become durable
+  CHECK(direct.oldest_mark());  // `marks_durable` does not apply to marks not yet written
   direct.marks_written();
   CHECK(direct.marks().empty());
   CHECK(direct.oldest_mark());

@@ -21,7 +21,7 @@ class Writer {
  public:
   explicit Writer(Device first) : device(first) { journal(4); }
 
-  // Commits runs back to back. Returns the part of their bytes that was flushed directly.
+  // Simulates back-to-back commits for `ms`. Returns the fraction of their bytes that was flushed directly.
   double run(double ms, uint32_t logs, uint32_t kib, uint64_t older_bytes = 0) {
     double all = 0;
     double direct = 0;

@@ -17,7 +17,7 @@ namespace {
 
 constexpr uint64_t kFileBytes = uint64_t{64} << 10;
 
-// While it lives, no file of this process grows beyond `bytes`.
+// Limits the size of this process's files to `bytes` for the lifetime of the object.
 class FileSizeLimit {
  public:
   explicit FileSizeLimit(rlim_t bytes) : handler_(signal(SIGXFSZ, SIG_IGN)) {
@@ -39,7 +39,7 @@ class FileSizeLimit {
 
 }  // namespace
 
-// The spare already has its new name, which the retry must not mistake for a file in use.
+// The failed attempt has already renamed the spare file, and the retry must not mistake it for a file in use.
 TEST_CASE("a spare file that could not be extended is reused by the next attempt") {
   TemporaryDirectory directory;
   for (const uint64_t number : {1, 2}) std::ofstream(directory.file(journal_file_name(number))) << "short";

@@ -40,7 +40,7 @@ T load(const std::vector<uint8_t>& bytes, size_t at) {
   return value;
 }
 
-// A second, independent reading of the format: all groups of a file, checked.
+// Reads and checks all groups of a journal file, independently of the production decoder.
 std::vector<ReadGroup> read_file(const std::string& path, uint64_t number, uint64_t& lsn, uint32_t& checksum) {
   const auto bytes = read_whole_file(path);
   std::vector<ReadGroup> groups;
@@ -90,7 +90,7 @@ std::vector<ReadGroup> read_chain(const std::string& directory, uint64_t first, 
   return chain;
 }
 
-// A journal in a directory of its own, with everything it needs.
+// A journal with its dependencies, in a temporary directory.
 class Fixture {
  public:
   explicit Fixture(uint64_t file_bytes = 64 << 10, uint64_t async_max_ms = 1 << 30, uint64_t max_group_bytes = 1 << 20,
@@ -227,7 +227,7 @@ TEST_CASE("records submitted during a sync share the next sync") {
 TEST_CASE("records submitted to a plugged journal share one sync, which unplugging starts") {
   Fixture fixture(8 << 20);
   const uint32_t log = fixture.journal->register_log({});
-  // Plugging holds back only a sleeping journal thread, so repeat until a round finds the thread asleep.
+  // `plug` affects only a sleeping journal thread, so repeat until a round finds the thread asleep.
   bool is_shared = false;
   for (int round = 0; round < 200 && !is_shared; round++) {
     const uint64_t syncs = fixture.journal->counters().syncs;
@@ -261,7 +261,7 @@ TEST_CASE("adjacent stored records merge, but not across logs, generations or ot
   fixture.append_stored(log_a, a, 100, 5000, FlushMode::none);     // merges with the first append, despite the other log's record between them
   fixture.append_stored(log_b, b, 5000, 1, FlushMode::none, 1);    // not merged: the generation differs
   fixture.append_stored(log_a, a, 6000, 10, FlushMode::none);      // not merged: there is a gap before it
-  fixture.append(log_a, bytes_of("truncation"), FlushMode::none);  // a non-batch record, across which nothing merges
+  fixture.append(log_a, bytes_of("truncation"), FlushMode::none);  // a non-batch record, which no merge crosses
   fixture.append_stored(log_a, a, 6010, 10, FlushMode::none);
   fixture.append_stored(log_b, b, 5001, 10, FlushMode::none, 1);
   fixture.await_durable(fixture.journal->request_flush());
@@ -348,7 +348,7 @@ TEST_CASE("a large run of batches is flushed in its segment; its mark leads the 
   fixture.await_durable(fixture.append_stored(log, a, 60100, 60000, FlushMode::sync));
   fixture.await_durable(fixture.append_stored(log, a, 120100, 60000, FlushMode::sync));
   CHECK(fixture.read().size() == 1);
-  // A non-batch record ends the run, so the batches after it are journalled.
+  // A non-batch record ends the direct-flush run, so the batches after it are journalled.
   fixture.append(log, bytes_of("truncation"), FlushMode::sync, 3);
   fixture.await_durable(fixture.append_stored(log, a, 180100, 1000, FlushMode::sync));
   std::vector<uint16_t> types;
@@ -511,7 +511,7 @@ TEST_CASE("stopping with a drain makes everything durable; afterwards nothing is
   CHECK(failure->code == FailureCode::closed);
 }
 
-// Right after a sync the thread looks for the next append without the mutex.
+// Right after a sync, the journal thread polls for the next append without holding the mutex.
 TEST_CASE("a stop or a flush that comes right after a sync is not missed") {
   for (int round = 0; round < 200; round++) {
     Fixture fixture;

@@ -66,7 +66,7 @@ uint64_t append(const SegmentRef& segment, const std::vector<uint8_t>& bytes) {
   return position;
 }
 
-// The permissions of each area of this process's memory in which that file is mapped, sorted.
+// Returns the sorted permissions of each memory area of this process that maps the file.
 std::vector<std::string> areas_of(const std::string& path) {
   std::ifstream maps("/proc/self/maps");
   std::vector<std::string> areas;
@@ -262,7 +262,7 @@ TEST_CASE("the view is read-only, follows the file as it grows, and has zeros be
   CHECK(std::memcmp(view, expected.data(), expected.size()) == 0);
   CHECK(view[segment->allocated_bytes()] == 0);
   CHECK(view[8 * kMiB - 1] == 0);
-  // However often the segment grew, it has one writable and one read-only memory area (and one for what lies beyond the file).
+  // However often the segment grew, the file is mapped in one writable and one read-only memory area.
   CHECK(areas_of(path) == std::vector<std::string>{"r--s", "rw-s"});
   CHECK_FALSE(segment->poisoned());
 }

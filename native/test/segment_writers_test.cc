@@ -1,4 +1,4 @@
-// How appends get into the page cache: through the mapping, or by system calls.
+// Tests how appends reach the page cache: through the mapping, or by system calls.
 #include "segment/mapped_segment.h"
 
 #include <unistd.h>
@@ -87,7 +87,7 @@ TEST_CASE("a long append uses pwrite, unless its pages are prefaulted or no desc
   traced.touch_ahead();
   CHECK(traced.append(100'000) == TraceKind::store);
   CHECK(traced.append(2 * kMiB) == TraceKind::write);
-  // Appends like the last one gain nothing from prefaulting, so none is done.
+  // Appends as large as the last one gain nothing from prefaulting, so this call does none.
   traced.touch_ahead();
   CHECK(traced.append(100'000) == TraceKind::write);
   CHECK(!traced.segment->sync(traced.segment->size(), kNoPause));

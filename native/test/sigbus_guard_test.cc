@@ -17,7 +17,7 @@ using namespace varve;
 
 namespace {
 
-// One page, mapped from a file that is empty: every access is a SIGBUS.
+// One page mapped from an empty file, so that every access raises SIGBUS.
 class LostPage {
  public:
   explicit LostPage(const FileDescriptor& empty, std::atomic<bool>* mark, bool writable = false)

@@ -1,4 +1,4 @@
-// A directory of its own for one test, removed with everything in it.
+// A temporary directory for one test, removed with its contents afterwards.
 #pragma once
 
 #include <cstdlib>

@@ -47,7 +47,9 @@ interface Addon {
     minEpoch: number,
     maxBatches: number,
   ): { end: number; validEnd: number; batches: Float64Array };
-  /** The max timestamp; undefined if the records are invalid (native/src/record/record_walk.h). */
+  /**
+   * Validates a batch's records (native/src/record/record_walk.h). Returns the max timestamp, or undefined if invalid.
+   */
   walkRecords(
     bytes: Uint8Array,
     start: number,
@@ -89,7 +91,10 @@ interface Addon {
   segmentPoisoned(segment: NativeSegmentHandle): boolean;
   copySegment(segment: NativeSegmentHandle, position: number, target: Uint8Array): void;
   segmentCached(segment: NativeSegmentHandle, position: number, length: number): boolean;
-  /** An ArrayBuffer over part of a segment's mapping; undefined while views alone keep `maxHeld` of the store's segments mapped. */
+  /**
+   * Returns an ArrayBuffer over part of a segment's mapping, or undefined while views keep `maxHeld` closed segments
+   * mapped.
+   */
   segmentWindow(
     segment: NativeSegmentHandle,
     position: number,
@@ -124,7 +129,9 @@ interface Addon {
     relaxedDirectFlushBytes: number,
     directMarkMaxMs: number,
     spareFiles: readonly string[],
-    /** The journal's progress callback. It gets the current state, not an event, so two calls may report the same. */
+    /**
+     * The journal's progress callback. It receives the current state, so consecutive calls may carry the same values.
+     */
     progress: (
       durableTicket: number,
       error: VarveError | undefined,
@@ -192,7 +199,7 @@ interface Addon {
   ): void;
   traceCounts(trace: NativeTraceHandle): [calls: number, injected: number];
 
-  /** For harness/emulation alone; see native/src/node/node_emulation.cc. */
+  /** Used only by harness/emulation; see native/src/node/node_emulation.cc. */
   emulateDisk(fsyncUs: number, iops: number, bytesPerSecond: number): void;
   emulatedSync(path: string, writtenBytes: number): number;
   emulatedTotals(): { operations: number; bytes: number };
@@ -256,7 +263,7 @@ export function addonLoads(): boolean {
 
 let optional: Addon | null | undefined;
 
-/** The addon for work that it only makes faster. Null if it does not load, or VARVE_DISK=portable keeps it out of the process. */
+/** The addon, for work that has a slower fallback. Null if it fails to load, or if VARVE_DISK=portable. */
 export function optionalAddon(): Addon | null {
   if (optional === undefined) optional = process.env['VARVE_DISK'] !== 'portable' && addonLoads() ? addon() : null;
   return optional;

@@ -11,10 +11,10 @@ export type ScanEnd =
   | 'malformed'
   /** The CRC32C does not match. */
   | 'bad-crc'
-  /** Base offset does not follow the batch before it, or the epoch goes back. */
+  /** The base offset does not follow the previous batch, or the leader epoch decreases. */
   | 'out-of-order';
 
-/** Doubles per batch in `ScanResult.batches`. */
+/** The number of values per batch in `ScanResult.batches`. */
 export const SCAN_STRIDE = 6;
 
 export interface ScanResult {
@@ -26,8 +26,8 @@ export interface ScanResult {
 }
 
 /**
- * Checks whole batches in bytes[start, limit): structure, CRC32C, and that offsets join on to `expectedOffset` (−1: any)
- * and epochs do not go below `minEpoch`. Stops at the first fault, or after `maxBatches` (then `end` is 'complete' and
+ * Checks the batches in bytes[start, limit): structure, CRC32C, contiguous offsets from `expectedOffset` (−1: any), and
+ * epochs of at least `minEpoch`. Stops at the first fault, or after `maxBatches` (then `end` is 'complete' and
  * `validEnd` < limit).
  */
 export type ScanBatches = (

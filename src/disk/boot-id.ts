@@ -1,11 +1,13 @@
 /**
- * Whether the page cache that an earlier process wrote to is still there. It is lost with the machine's boot, and with the mount
- * of the data directory's file system: a disk that was taken away, or shut itself off, and was mounted again lost what had not
- * reached it, though the machine never stopped.
+ * Detects whether the page cache that an earlier process wrote to has survived. It is lost on a reboot, and also when
+ * the data
+ * directory's file system is remounted, for example after the disk was detached or shut down.
  *
- * ext4 says which thread writes its journal, and every mount has a new one. Ids of mounts would not do: every start of a
- * container brings new ones, over the same file system. Where that is unavailable (other file systems, no journal, or a
- * container, which sees no thread of the kernel), the boot alone counts.
+ * On ext4, a remount shows as a new id of the journal thread. Mount ids would not work, since every container start
+ * gets new
+ * ones for the same file system. Without that thread id (other file systems, no journal, or a container, which sees no
+ * kernel
+ * threads), only reboots are detected.
  */
 import { readFileSync, readlinkSync, statSync } from 'node:fs';
 import { basename } from 'node:path';

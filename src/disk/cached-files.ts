@@ -1,13 +1,15 @@
 /**
- * Sizes and small reads that the kernel can answer from its caches, on the event loop. They cost a fraction of the hand-overs to the
- * thread pool that they replace, and a node with thousands of partitions makes tens of thousands when it starts.
+ * Serves file sizes and small reads from the kernel's caches, on the event loop. That costs far less than a trip to the
+ * thread
+ * pool, and a node with thousands of partitions makes tens of thousands of such calls at startup.
  *
- * Undefined means only "ask in the ordinary way": that call waits for the disk, and reports what is wrong.
+ * Undefined means only that the caller must use the ordinary asynchronous call, which waits for the disk and reports
+ * errors.
  */
 import { optionalAddon } from './addon.js';
 
 const MAX_READ_BYTES = 64 * 1024;
-/** One call in this many is declined, so that a loop of them yields to the event loop. */
+/** One call in this many returns undefined, so that a loop of calls yields to the event loop. */
 const CALLS_PER_TURN = 32;
 
 let scratch: Buffer | undefined;
@@ -18,13 +20,16 @@ function isDeclined(): boolean {
   return calls === 0;
 }
 
-/** The size of a file or directory. If it is known, opening that path does not wait for the disk either. */
+/**
+ * The size of a file or directory, if the kernel has it cached. If so, opening the path does not wait for the disk
+ * either.
+ */
 export function cachedSize(path: string): number | undefined {
   const size = isDeclined() ? -1 : (optionalAddon()?.cachedSize(path) ?? -1);
   return size < 0 ? undefined : size;
 }
 
-/** Up to `length` bytes from `position` on. The next call overwrites them. */
+/** Reads up to `length` cached bytes from `position`. The next call overwrites the returned buffer. */
 export function cachedBytes(path: string, position: number, length = Number.POSITIVE_INFINITY): Buffer | undefined {
   const native = optionalAddon();
   if (native === null || isDeclined()) return undefined;

@@ -20,7 +20,10 @@ const MIN_FILE_BYTES = 4 * STEP_BYTES;
 const MAX_FILES = 16;
 /** Below this fraction of free space, files are freed at once. */
 const MIN_FREE_PART = 0.1;
-/** How a deleted file that is still mapped is polled. Views that are garbage are collected within seconds (store/reclaimer.ts). */
+/**
+ * The poll interval and timeout for a deleted file that is still mapped. Unused views are collected within seconds
+ * (store/reclaimer.ts).
+ */
 const IN_USE = { pollMs: 100, maxMs: 30_000 };
 const BLOCK = Buffer.alloc(4096);
 
@@ -34,7 +37,7 @@ export class DeletedFiles {
   readonly #closing = new AbortController();
   readonly #freeing = new Set<Promise<void>>();
   #openFiles = 0;
-  /** Files are emptied one at a time. Never rejects. */
+  /** The tail of the queue of files to empty, which runs one file at a time. Never rejects. */
   #lastTurn: Promise<void> = Promise.resolve();
 
   constructor(disk: DeletedFilesDisk) {
@@ -42,7 +45,10 @@ export class DeletedFiles {
     setMaxListeners(MAX_FILES, this.#closing.signal);
   }
 
-  /** Settles as `remove` does, before the space is free. @param remove deletes the files durably, or rejects */
+  /**
+   * Calls `remove`, which must delete the files durably or reject, and settles with it. Their space is freed
+   * afterwards.
+   */
   async freeGradually(paths: readonly string[], remove: () => Promise<void>): Promise<void> {
     const files: FileHandle[] = [];
     for (const path of paths) {
@@ -97,16 +103,18 @@ export class DeletedFiles {
   }
 
   /**
-   * Frees a file's blocks in steps, using the device half of the time. It works from the file's start, because ext4 discards any free
-   * space after a freed range again.
+   * Frees a file's blocks in steps, using the device half of the time. It starts at the front of the file, because ext4
+   * would
+   * discard already freed space again if it followed the range being freed.
    */
   async #empty(file: FileHandle): Promise<void> {
     const { size } = await file.stat();
     for (let at = 0; at + STEP_BYTES < size && (await this.#canWait()); at += STEP_BYTES) {
       const beganMs = performance.now();
       await this.#disk.releaseBlocks(file.fd, at, at + STEP_BYTES);
-      // A journaling file system discards at its next commit, which would gather the steps again. This synchronous write commits
-      // now; an fsync would also write all of the file's dirty pages.
+      // A journaling file system discards blocks at its next commit, which would merge the steps. This synchronous
+      // write forces
+      // a commit now; an fsync would also write all of the file's dirty pages.
       await file.write(BLOCK, 0, BLOCK.length, at + STEP_BYTES);
       await this.#pause(performance.now() - beganMs);
     }

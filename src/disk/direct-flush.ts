@@ -1,6 +1,7 @@
 /**
- * Which records a direct flush makes durable in their segments, and the marks that say so: native/src/journal/direct_flush.cc, with
- * the same names. Its header says what ends a run and why.
+ * Chooses the records that a direct flush syncs in their segments instead of journalling them, and keeps their durable
+ * marks.
+ * A port of native/src/journal/direct_flush.cc with the same names; direct_flush.h explains the rules.
  */
 
 import { FlushPolicy, type LogShare } from './flush-policy.js';
@@ -13,7 +14,10 @@ const SHORT_PER_SHARE = 6;
 /** A threshold value that lets the flush policy decide. */
 export const MEASURED = -1;
 
-/** In records[from, end), those of `directLogs` are flushed directly, and the rest journalled. */
+/**
+ * A run of pending records: in records[from, end), those of `directLogs` are flushed directly and the rest are
+ * journalled.
+ */
 export interface DirectRun {
   readonly end: number;
   readonly directLogs?: ReadonlySet<number>;

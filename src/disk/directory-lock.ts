@@ -29,7 +29,7 @@ const LOCKING_FLAGS: Partial<Record<NodeJS.Platform, number>> = {
 };
 
 /**
- * @param isPrivate whether nothing in another container can know the directory, so that no flock(1) process is needed
+ * @param isPrivate true if no other container can see the directory, so that no flock(1) process is needed
  * @returns a function that releases the lock
  * @throws VarveError DIRECTORY_LOCKED, DISK_FAILED, DISK_FULL, UNSUPPORTED_PLATFORM
  */
@@ -56,13 +56,16 @@ export async function lockDirectory(root: string, isPrivate: boolean): Promise<(
   }
 }
 
-/** On Linux, detects a holder that has no flock. @throws VarveError DIRECTORY_LOCKED */
+/** On Linux, throws if another process holds the directory without a flock. @throws VarveError DIRECTORY_LOCKED */
 export function refuseIfHeld(root: string): void {
   const holder = lockHolder(root);
   if (holder !== undefined) throw locked(root, holder);
 }
 
-/** The process that holds the lock, as far as this one can see: 0 when its id is unknown, undefined when there is none. */
+/**
+ * The id of the process that holds the lock, as far as can be detected: 0 if the id is unknown, undefined if there is
+ * no holder.
+ */
 export function lockHolder(root: string): number | undefined {
   const path = join(root, 'LOCK');
   const flags = LOCKING_FLAGS[process.platform];
@@ -75,7 +78,10 @@ export function lockHolder(root: string): number | undefined {
   }
 }
 
-/** A process id alone proves nothing: ids are reused, and a store may have been closed by a process that lives on. */
+/**
+ * Whether the process has the lock file open. A live pid is not enough: pids are reused, and the store may have been
+ * closed.
+ */
 function hasOpenForWriting(pid: number, file: fs.Stats): boolean {
   return fs.readdirSync(`/proc/${pid}/fd`).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
@@ -92,7 +98,7 @@ function hasOpenForWriting(pid: number, file: fs.Stats): boolean {
 /** Locks the file with flock(1). Returns false if that program is missing or cannot lock here, and throws EAGAIN if the lock is taken. */
 function flock(fd: number): boolean {
   const { status, stderr } = spawnSync('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'pipe', fd] });
-  // BusyBox ends with 1 after any failure, and is silent only about a conflict.
+  // BusyBox's flock exits with 1 on any failure, but prints nothing only if the lock is taken.
   if (status === 1 && stderr.length === 0) throw Object.assign(new Error('the lock is taken'), { code: 'EAGAIN' });
   return status === 0;
 }
@@ -107,7 +113,10 @@ async function bindSocket(fd: number): Promise<() => void> {
   return () => server.close();
 }
 
-/** A full disk is no reason to refuse the store: opening it may be the way to free space. */
+/**
+ * Records this process's id in the lock file. A full disk is ignored, since opening the store may be the way to free
+ * space.
+ */
 function writeProcessId(fd: number): void {
   try {
     fs.ftruncateSync(fd);

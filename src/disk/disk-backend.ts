@@ -1,6 +1,7 @@
 /**
- * What a data directory's disk (native-disk.ts) leaves to its backend: segments, the journal, the lock, and the calls that differ
- * between systems. There are two, with the same file format: the addon (native-backend.ts) and node:fs (portable-backend.ts).
+ * The backend behind a data directory's disk (native-disk.ts): segments, the journal, the lock, and platform-specific
+ * calls.
+ * Two implementations share one file format: the addon (native-backend.ts) and node:fs (portable-backend.ts).
  *
  * `path` is relative to the data directory; `file` and `target` are absolute.
  */
@@ -13,7 +14,7 @@ import { invalid } from '../arguments.js';
 /** 'native': the addon. 'portable': TypeScript on node:fs. 'auto': the addon if it loads. */
 export type DiskChoice = 'native' | 'portable' | 'auto';
 
-/** Sees the errors of a segment's calls before they are thrown. */
+/** Called with the error of a segment operation before it is thrown. */
 export type OnError = (error: unknown) => void;
 
 export interface BackendJournal extends Journal {
@@ -23,15 +24,15 @@ export interface BackendJournal extends Journal {
 
 export interface DiskBackend {
   readonly files: FileCalls;
-  /** How many files may stay open because their sync is put off. */
+  /** How many files may stay open while their sync is deferred. */
   readonly maxUnsyncedFiles: number;
   /** The first failed write or sync. */
   readonly failure: VarveError | undefined;
   /** Fails the store: nothing is written or synced from now on. */
   fail(message: string): void;
-  /** Writes past the page cache, where that is possible. */
+  /** Writes bytes, bypassing the page cache. Undefined if the backend cannot. */
   readonly writeAnew: ((target: string, position: number, bytes: Uint8Array) => Promise<void>) | undefined;
-  /** Runs `remove`, which deletes these files durably. Their space may come back later. */
+  /** Runs `remove`, which deletes these files durably. Their disk space may be freed later. */
   freeGradually(targets: readonly string[], remove: () => Promise<void>): Promise<void>;
   allocateFile(target: string, bytes: number): Promise<void>;
   reclaim(how: 'at-once' | 'incrementally'): void;
@@ -45,7 +46,8 @@ export interface DiskBackend {
 }
 
 /**
- * The backend for a store. VARVE_DISK decides unless the caller names one. On Linux only 'auto' falls back.
+ * Chooses a store's backend: the caller's choice, or else VARVE_DISK. On Linux, only 'auto' falls back to the portable
+ * one.
  * @throws VarveError UNSUPPORTED_PLATFORM when the addon is needed and does not load; INVALID_ARGUMENT
  */
 export function chooseBackend({
@@ -57,7 +59,7 @@ export function chooseBackend({
 }): 'native' | 'portable' {
   const fromEnvironment = process.env['VARVE_DISK'] || undefined;
   checkDiskChoice('VARVE_DISK', fromEnvironment);
-  // The addon deliberately cannot skip a sync.
+  // A temporary store skips fsyncs, which the addon deliberately does not support.
   if (temporary) return 'portable';
   const byDefault = given ?? (process.platform === 'linux' ? 'native' : 'portable');
   const choice = given === 'native' || given === 'portable' ? given : (fromEnvironment ?? byDefault);

@@ -8,14 +8,19 @@ interface SystemError extends Error {
   readonly syscall?: string;
 }
 
-/** Calls whose ENOSPC means that nothing happened. From a write or sync it is a failed write like any other. */
+/**
+ * System calls that change nothing when they fail with ENOSPC. ENOSPC from a write or sync is an ordinary disk failure.
+ */
 const HARMLESS_WHEN_FULL: ReadonlySet<string> = new Set(['open', 'mkdir', 'rename', 'fallocate']);
 
 const OUT_OF_FILES: ReadonlySet<unknown> = new Set(['EMFILE', 'ENFILE']);
 
 const FORBIDDEN: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
 
-/** DISK_FULL or DISK_FAILED, with the path and the system call in its message. Errors that have a code of ours pass. */
+/**
+ * Wraps a system error as DISK_FULL or DISK_FAILED, naming the path and system call. Errors with a Varve code are
+ * returned as is.
+ */
 export function diskError(error: unknown, path: string): VarveError {
   if (error instanceof VarveError) return error;
   const { code = 'unknown error', syscall = 'operation', message } = error as SystemError;
@@ -76,12 +81,18 @@ export const SHORTAGE_TEXT: Readonly<Record<Shortage, string>> = {
   'address-space': 'the process is out of address space',
 };
 
-/** What a store lacks, as a sentence; empty if it takes appends. Older nodes report `full` without a `shortage`. */
+/**
+ * A sentence that says which resource a store lacks; empty if it accepts appends. Older nodes report `full` without a
+ * `shortage`.
+ */
 export function shortageText(store: { readonly full: boolean; readonly shortage?: Shortage | undefined }): string {
   return store.full ? SHORTAGE_TEXT[store.shortage ?? 'space'] : '';
 }
 
-/** Accepts a system error, or the VarveError that wraps it. */
+/**
+ * Whether the error means that no file descriptor was available. Accepts a system error, or a VarveError that wraps
+ * one.
+ */
 export function isOutOfFiles(error: unknown): boolean {
   const { code, cause } = error as SystemError;
   return OUT_OF_FILES.has(code) || OUT_OF_FILES.has((cause as SystemError | undefined)?.code);

@@ -12,7 +12,9 @@
  * except that growing a segment calls fallocate.
  */
 
-/** When the journal syncs what it was given. Order is one stream whatever the mode: a sync covers all that precedes it. */
+/**
+ * When the journal syncs a record. Records of all modes form one ordered stream, so a sync covers everything before it.
+ */
 export type FlushMode = 'sync' | 'async' | 'none';
 
 export interface DirectoryEntry {
@@ -30,17 +32,17 @@ export interface FreeSpace {
   readonly blockBytes: number;
 }
 
-/** Mapped segments, and what holds them. */
+/** Statistics of mapped segments and the resources that they hold. */
 export interface SegmentStats {
-  /** Segments whose file is mapped, those that only views hold included. */
+  /** Segments whose file is mapped, including closed ones that views keep mapped. */
   readonly mappedSegments: number;
   /** Total size of the mapped files. */
   readonly mappedBytes: number;
   /** Open descriptors of segment files. */
   readonly openFiles: number;
-  /** Mappings that were closed and that views still hold, or a buffer that was not collected yet. */
+  /** Mappings of closed segments that are kept alive by views, or by buffers not yet garbage collected. */
   readonly heldMappings: number;
-  /** Bytes of removed files that are still mapped: used on the disk until the views are gone. */
+  /** Bytes of deleted files that are still mapped. They occupy disk space until their views are gone. */
   readonly pinnedDeletedBytes: number;
 }
 
@@ -55,23 +57,28 @@ export interface NewFile {
   readonly bytes: Uint8Array;
 }
 
-/** One file per data directory that outlives the process but is not on the disk (volatile-file.ts). No call throws. */
+/**
+ * A data directory's file in shared memory (volatile-file.ts), which survives the process but not a reboot. No call
+ * throws.
+ */
 export interface VolatileFile {
   /** Reads the file; undefined if it does not exist. */
   read(): Buffer | undefined;
-  /** Creates the file at the first call after `remove`. A write that fails leaves the file empty. */
+  /** Writes bytes, creating the file on the first call after `remove`. A failed write leaves the file empty. */
   write(position: number, bytes: Uint8Array): void;
   remove(): void;
 }
 
-/** A resource that a store can run out of. Each is reported as DISK_FULL, and passes without a restart. */
+/** A resource that a store can run out of. Each shortage is reported as DISK_FULL, and can end without a restart. */
 export type Shortage = 'space' | 'descriptors' | 'address-space';
 
 export interface Disk {
   readonly volatileFile: VolatileFile;
   /** Entries of a directory, sorted by name; an empty list when it does not exist. */
   readDirectory(path: string): Promise<DirectoryEntry[]>;
-  /** Called whenever a call on the disk or one of its segments finds no file descriptor or no address space. The disk's owner sets it. */
+  /**
+   * Set by the disk's owner. Called whenever a disk or segment operation runs out of file descriptors or address space.
+   */
   onShortage?: ((shortage: Exclude<Shortage, 'space'>) => void) | undefined;
   /** Makes a directory and its missing parents, and syncs each parent. */
   makeDirectory(path: string): Promise<void>;
@@ -82,8 +89,9 @@ export interface Disk {
   /** Size in bytes, undefined when the file does not exist. */
   fileSize(path: string): Promise<number | undefined>;
   /**
-   * Durable replacement: temporary file, sync, rename, directory sync. With `keepPrevious` the old one stays as
-   * `<path>.previous`.
+   * Replaces a file atomically and durably: temporary file, sync, rename, directory sync. With `keepPrevious`, the old
+   * file is
+   * kept as `<path>.previous`.
    */
   replaceFile(path: string, bytes: Uint8Array, options?: { keepPrevious?: boolean }): Promise<void>;
   /** Like `replaceFile` for each file in order, but each directory is synced only once, at the end. */
@@ -99,20 +107,20 @@ export interface Disk {
   writeFile(path: string, position: number, bytes: Uint8Array, options?: WriteOptions): Promise<void>;
   /** Shortens or extends a file that is not mapped, and syncs it. `syncLater` defers the sync, as in `writeFile`. */
   truncateFile(path: string, size: number, options?: { readonly syncLater?: boolean }): Promise<void>;
-  /** Makes durable what a file holds; a missing one is no error. */
+  /** Fsyncs a file. A missing file is not an error. */
   syncFile(path: string): Promise<void>;
   /** Whether the range holds any non-zero byte. */
   hasBytes(path: string, position: number, length: number): Promise<boolean>;
   /** Renames and syncs the directories involved. */
   rename(from: string, to: string): Promise<void>;
-  /** Gives a file a second name (a hard link), which must be free. Not synced. */
+  /** Creates a hard link at `path`, which must not exist. Not synced. */
   link(existing: string, path: string): Promise<void>;
   /**
    * Removes files (not directories), then syncs each directory involved once. Missing files are no error. The space of a large
    * segment comes back over the next seconds, unless the disk is nearly full.
    */
   removeFiles(paths: readonly string[]): Promise<void>;
-  /** Removes an empty directory, and syncs its parent. A missing one is no error. */
+  /** Removes an empty directory, and syncs its parent. A missing directory is not an error. */
   removeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
   freeSpace(): Promise<FreeSpace>;
@@ -124,7 +132,8 @@ export interface Disk {
   /** Removes a placeholder file if it exists, without a sync. */
   dropFile(path: string): void;
   /**
-   * Lets go of deleted files that only garbage still refers to. Costs a garbage collection; the space is free soon after.
+   * Runs a garbage collection to unmap deleted files that only unreachable views refer to. The space is freed soon
+   * after.
    * @param how `incrementally` does not stop the process or discard compiled code, but is only a hint
    */
   reclaim(how?: 'at-once' | 'incrementally'): void;
@@ -152,8 +161,9 @@ export interface SegmentOptions {
   /** Address space to reserve, in bytes: the largest the file may become. */
   readonly reserveBytes: number;
   /**
-   * How appends reach the page cache: stored through a mapping, written by a system call each, or by whichever is cheaper
-   * for its length. The bytes are the same; the first two are there to be measured. Default 'cheaper'.
+   * How appends reach the page cache: through a mapping, by a system call each, or by whichever is cheaper for the
+   * append's
+   * length. The result is the same; the first two exist for benchmarks. Default 'cheaper'.
    */
   readonly writer?: SegmentWriter;
 }
@@ -173,8 +183,9 @@ export interface SegmentFile {
   readonly size: number;
   readonly reserveBytes: number;
   /**
-   * True once a page of the file could not be read or written; whatever was read since may be zeros instead of data.
-   * Check it after reading a view: then the read fails with DISK_FAILED.
+   * True once a page of the file could not be read or written; later reads may return zeros instead of data. Check it
+   * after
+   * reading a view, and fail the read with DISK_FAILED if it is set.
    */
   readonly poisoned: boolean;
   /**
@@ -184,30 +195,33 @@ export interface SegmentFile {
    */
   append(source: Uint8Array, start: number, end: number): number;
   /**
-   * A zero-copy view of [position, position + length). It stays valid for as long as it is held, whatever happens to the
-   * segment. Writing to it kills the process: the pages are read-only. `isMapped` (mapped-buffers.ts) knows it.
+   * A zero-copy view of [position, position + length). It stays valid while held, whatever happens to the segment. The
+   * pages
+   * are read-only, so a write kills the process. `isMapped` (mapped-buffers.ts) recognizes such views.
    * @param mayCopy allows a copy where that is cheaper; a copy does not keep the file mapped
    */
   view(position: number, length: number, mayCopy?: boolean): Buffer;
-  /** Whether the page cache holds these stored bytes. Absent where that cannot be asked. */
+  /** Whether the page cache holds this range of the segment. Absent if the backend cannot tell. */
   isCached?(position: number, length: number): boolean;
   /**
-   * Reads the pages of [position, position + length), which are stored, on a thread of its own; when it has resolved, views
-   * of them do not wait for the disk. Look at `poisoned` afterwards: a page that cannot be read does not reject.
+   * Loads a stored range into memory on a separate thread, so that views of it do not wait for the disk. An unreadable
+   * page does
+   * not reject the promise, so check `poisoned` afterwards.
    * @throws VarveError CLOSED
    */
   touch(position: number, length: number): Promise<void>;
-  /** Asks the background thread to allocate and touch this many bytes ahead of `size`. */
+  /** Asks the background thread to preallocate and prefault this many bytes after `size`. */
   prepare(bytes: number): void;
   /**
-   * The segment has ended; an append is INVARIANT_BROKEN from now on. Gives the space that was allocated after `size` back, on
-   * the background thread, as far as the file system can. The file stays as long as it is, so mappings of it are safe, and
-   * everything that was ever stored stays. Nothing happens to a segment that was opened read-only, or with `keepTail`.
+   * Frees the preallocated space after `size` on the background thread, if the file system can; later appends throw
+   * INVARIANT_BROKEN. The file keeps its length and all stored bytes, so mappings stay safe. Does nothing for a segment
+   * that was
+   * opened read-only or with `keepTail`.
    */
   releaseTail(): Promise<void>;
   /** Makes what was stored before this call durable, on the background thread. */
   sync(): Promise<void>;
-  /** Drops the engine's reference; the mapping lives on while views do. Idempotent. */
+  /** Closes the segment. Its mapping stays alive as long as views of it exist. Idempotent. */
   close(): void;
 }
 
@@ -217,14 +231,15 @@ export interface LogIdentity {
   readonly topicId: Uint8Array;
   readonly partition: number;
   /**
-   * Whether the log's `sync` batches count as durable only when the journal knows of them: after a direct flush, once its durable mark is
-   * on disk. Default false.
+   * If true, the log's directly flushed `sync` batches count as durable only once their durable mark is synced in the
+   * journal.
+   * Default false.
    */
   readonly awaitsMarks?: boolean;
 }
 
 export interface JournalOptions {
-  /** Directory of the .wal files, which exists. */
+  /** The directory of the .wal files, which must exist. */
   readonly path: string;
   /** The data directory's id, of 16 bytes, which seeds every checksum. */
   readonly directoryId: Uint8Array;
@@ -238,7 +253,7 @@ export interface JournalOptions {
   readonly previousChecksum: number;
   /** The size of one journal file, which is written with zeros once and then recycled. */
   readonly fileBytes: number;
-  /** Largest group, unless one record alone is larger. */
+  /** The size limit of a group (one journal write). A single larger record may exceed it. */
   readonly maxGroupBytes: number;
   /** The time bound of flush=async: the oldest unsynced async record is synced after this long, unless `asyncMaxBytes` is reached first. */
   readonly asyncMaxMs: number;
@@ -248,27 +263,33 @@ export interface JournalOptions {
    */
   readonly asyncMaxBytes: number;
   /**
-   * Direct flush: once stored batches that somebody waits for (`sync`, `flush`) add up to this, logs with a large share of
-   * them are synced in their segments instead of being copied into the journal (direct-flush.ts). 0: never.
-   * `MEASURED`: when that is cheaper on this device (flush-policy.ts).
+   * The direct flush threshold. Once this many bytes of batches have a waiting caller (`sync`, `flush`), logs with a
+   * large share
+   * of them are synced in their segments instead of being copied into the journal (direct-flush.ts). 0: never.
+   * `MEASURED`: whenever that is cheaper on this device (flush-policy.ts).
    */
   readonly directFlushBytes: number;
   /** The direct flush threshold for `async` batches that nobody waits for. `none` batches do not count, since they never cause an fsync. */
   readonly relaxedDirectFlushBytes: number;
-  /** The durable mark of a direct flush is on disk after this time at the latest, even if nothing else is written. */
+  /**
+   * The longest delay before a direct flush's durable mark is synced to the journal, even if nothing else is written.
+   */
   readonly directMarkMaxMs: number;
-  /** Names of .wal files that are free to be recycled from the start. */
+  /** Names of existing .wal files that may be recycled immediately. */
   readonly spareFiles: readonly string[];
-  /** If set, an idle journal of replicas starts its fsync at the end of the event loop's turn, not at the first append. */
+  /**
+   * Set for replicas: an idle journal then starts its fsync at the end of the event-loop turn, not at the first append.
+   */
   readonly nextTurn?: (task: () => void) => void;
   /**
-   * Called once per group commit, on the event loop: every ticket ≤ `durableTicket` is on disk. `directBytes`: how many
-   * of all bytes so far are in no journal file, because their segments were synced.
+   * Called once per group commit, on the event loop: every ticket ≤ `durableTicket` is on disk. `directBytes` is the
+   * running
+   * total of bytes that were synced in their segments instead of being journalled.
    */
   readonly onDurable: (durableTicket: number, directBytes: number) => void;
   /** Called once, when a write or sync failed. Nothing becomes durable afterwards. */
   readonly onFailure: (error: Error) => void;
-  /** Called whenever the space for the next file has changed. */
+  /** Called whenever the availability of disk space for the next journal file changes. */
   readonly onSpace?: (space: JournalSpace) => void;
 }
 
@@ -286,8 +307,9 @@ export type JournalSpace = 'enough' | 'lacking' | 'waiting' | 'no-descriptor';
  */
 export interface Journal {
   /**
-   * Resolves when the header of the first file is on disk: from then on that file can only be missing if something took it
-   * away. Rejects when the journal fails or ends before.
+   * Resolves when the first file's header is on disk; from then on, a missing file means that it was lost. Rejects if
+   * the
+   * journal fails or stops first.
    */
   readonly started: Promise<void>;
   registerLog(identity: LogIdentity): number;
@@ -321,11 +343,15 @@ export interface Journal {
   flush(): Promise<void>;
   /** Ticket of the last submitted record; 0 before the first. */
   readonly lastTicket: number;
-  /** Hands a file, whose records are all covered by a durable checkpoint, back for recycling. Never the current one. */
+  /**
+   * Releases a journal file for reuse. A durable checkpoint must cover all its records, and it must not be the current
+   * file.
+   */
   recycle(fileNumber: number): void;
   /**
-   * Number of the last file that a sync has covered, or of the first one: files below it only change by recycling, and once
-   * `started` has resolved, its own header is on disk.
+   * The number of the last file that was synced, or of the first file before any sync. Earlier files change only by
+   * recycling.
+   * Once `started` has resolved, this file's header is on disk.
    */
   readonly currentFileNumber: number;
   stats(): JournalStats;
@@ -340,7 +366,7 @@ export interface Journal {
 
 /** Counters since the journal was opened. Times are milliseconds. */
 export interface JournalStats {
-  /** Syncs by the journal's thread: one fdatasync per group that asked for it, and those of segments (msync). */
+  /** The journal thread's syncs: one fdatasync per group that needed it, plus segment syncs (msync). */
   readonly syncs: number;
   /** The segment syncs among `syncs`: at least one per direct flush. */
   readonly directSyncs: number;

@@ -19,13 +19,16 @@ export function startCollection(how: 'at-once' | 'incrementally'): void {
 }
 
 /**
- * An ArrayBuffer over a segment was made. It takes no memory, but V8 counts its length, so a node that reads 200 MB a second would
- * collect three times a second. Once a process has mapped much, V8 is therefore told of many buffers in advance, which costs one
- * collection, and each buffer is deducted from that advance. The count never falls below the length of the buffers that exist.
+ * Accounts for a new ArrayBuffer over a segment. It takes no memory, but V8 counts its length, so a node that reads 200
+ * MB/s would
+ * collect garbage three times a second. Once much is mapped, a large amount is therefore reported in advance, at the
+ * cost of one
+ * collection, and each buffer is deducted from it. V8's count never falls below the total length of the existing
+ * buffers.
  */
 export function countWindow(bytes: number): void {
   mappedBytes += bytes;
-  // A larger buffer has started a collection already.
+  // A buffer of COLLECTION_BYTES or more has already triggered a garbage collection.
   if (bytes >= COLLECTION_BYTES || mappedBytes < COLLECTION_BYTES) return;
   const added =
     bytes > advanceBytes

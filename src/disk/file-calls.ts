@@ -1,6 +1,4 @@
-/**
- * The calls of node:fs with which a real disk changes its directory: as they are, or traced (traced-files.ts).
- */
+/** The node:fs calls with which a store changes its data directory. traced-files.ts has a traced variant. */
 import fs, { constants } from 'node:fs';
 import { link, mkdir, rename, rmdir, statfs, unlink } from 'node:fs/promises';
 import { promisify } from 'node:util';
@@ -25,10 +23,7 @@ export interface OpenFile {
   close(): Promise<void>;
 }
 
-/**
- * Reads from `position` on, up to `length` bytes (default: all there are). What a file that became shorter no longer has
- * is left out.
- */
+/** Reads up to `length` bytes from `position` (default: to the end). Returns fewer bytes if the file has shrunk. */
 export async function readRange(
   file: Pick<OpenFile, 'stat' | 'read'>,
   position: number,
@@ -101,7 +96,7 @@ export type OpenFlags = 'r' | 'r+' | 'w' | 'wx';
 export type OpenDirectory = Pick<OpenFile, 'sync' | 'close'>;
 
 export interface FileCalls {
-  /** New files get mode 0600; a link is refused (ELOOP). */
+  /** New files get mode 0600. A symbolic link is refused with ELOOP. */
   open(path: string, flags: OpenFlags): Promise<OpenFile>;
   mkdir(path: string): Promise<void>;
   rename(from: string, to: string): Promise<void>;
@@ -178,7 +173,7 @@ class Descriptor implements OpenFile {
 
   async close(): Promise<void> {
     const fd = this.#fd;
-    // The descriptor may be reused after the close.
+    // Forget the descriptor, since its number may be reused after the close.
     this.#fd = -1;
     if (fd >= 0) fs.closeSync(fd);
   }

@@ -1,6 +1,7 @@
 /**
- * Encodes journal groups in JavaScript: the same bytes as native/src/journal/journal_group.cc (journal_format.h draws them). Written
- * apart from src/disk/journal-format.ts, which only decodes, so that each checks the other.
+ * Encodes journal groups in JavaScript, byte for byte like native/src/journal/journal_group.cc (layout:
+ * journal_format.h). It is
+ * independent of the decoder in src/disk/journal-format.ts, so that each checks the other.
  */
 import { VarveError } from '../errors.js';
 import { crc32c } from './addon.js';
@@ -24,7 +25,7 @@ export interface EncodedIdentity {
   readonly partition: number;
 }
 
-/** A record that waits for the journal. Its length, last offset and high watermark floor grow when adjacent records are merged into it. */
+/** A record queued for the journal. Merging adjacent records into it raises its length, last offset and `hwFloor`. */
 export interface PendingRecord {
   readonly log: number;
   readonly type: number;
@@ -34,7 +35,7 @@ export interface PendingRecord {
   readonly generation: number;
   /** For a stored record, the segment that holds its bytes. */
   readonly segment: JournalSegment | undefined;
-  /** The record is durable in its segment, so the journal gets only a mark. */
+  /** True if the record was synced in its segment, so the journal gets only a durable mark. */
   isFlushed: boolean;
   /** The record's bytes; undefined for durable marks. For a stored record it is a view of the segment, which keeps those bytes in memory. */
   readonly payload: Uint8Array | undefined;
@@ -45,13 +46,13 @@ export interface PendingRecord {
   hwFloor: number;
 }
 
-/** The place of a group in the journal. */
+/** The position of a group in the journal. */
 export interface GroupPlace {
   readonly fileNumber: number;
   readonly lsn: number;
   readonly durableLsn: number;
   readonly previousChecksum: number;
-  /** The first group of a file brings the file's header along. */
+  /** True for a file's first group, which is written together with the file header. */
   readonly withFileHeader: boolean;
 }
 
@@ -80,7 +81,7 @@ export function encodeFileHeader(
   block.writeUInt32LE(crc, 44);
 }
 
-/** The block that ends a file which was left for the next one. */
+/** The block that ends a journal file once the journal has rolled to the next one. */
 export interface FileEnd {
   readonly fileNumber: number;
   readonly lsn: number;
@@ -160,8 +161,8 @@ export class JournalGroup {
   }
 
   /**
-   * The bytes of the group, with the file header before it where it is wanted; valid until the next call.
-   * @throws VarveError DISK_FAILED when a page with a record's bytes was lost
+   * Encodes the group, after the file header if `place` asks for one. The buffer is valid until the next call.
+   * @throws VarveError DISK_FAILED if a page with a record's bytes was unreadable
    */
   seal(place: GroupPlace): Buffer {
     const start = place.withFileHeader ? BLOCK_BYTES : 0;
@@ -202,7 +203,10 @@ export class JournalGroup {
     this.#barrier = 0;
   }
 
-  /** The record that this one extends: contiguous bytes of the same segment, epoch and generation. */
+  /**
+   * Finds the earlier record that `record` can be merged into: contiguous bytes of the same segment, epoch and
+   * generation.
+   */
   #joinable(record: PendingRecord): PendingRecord | undefined {
     const tail = this.#tails.get(record.log) ?? NO_RECORD;
     if (tail < this.#barrier) return undefined;

@@ -1,6 +1,7 @@
 /**
- * The journal's supply of files, as native/src/journal/journal_files.h has it: written with zeros once, recycled by rename, made
- * ready ahead of need.
+ * Prepares journal files ahead of need, like native/src/journal/journal_files.h: each is filled with zeros once, and
+ * later
+ * recycled by renaming.
  */
 import { VarveError } from '../errors.js';
 import type { JournalSpace } from './disk.js';
@@ -26,7 +27,7 @@ export class JournalFiles {
   readonly #onChange: () => void;
   #lacksSpace = false;
   #taking = false;
-  /** `lengthen` waits for space. */
+  /** True while `lengthen` is waiting for disk space. */
   #lengthening = false;
   #state: 'idle' | 'preparing' | 'ready' | 'failed' = 'idle';
   #number = 0;
@@ -58,7 +59,9 @@ export class JournalFiles {
     return this.#taking ? 'waiting' : 'lacking';
   }
 
-  /** Starts to prepare the file of this number. One number at a time; asking again is harmless. */
+  /**
+   * Starts preparing the journal file with this number. One file is prepared at a time; repeated calls are harmless.
+   */
   request(number: number): void {
     if (this.#state === 'preparing' || (this.#state === 'ready' && this.#number === number)) return;
     if (this.#ending) return;
@@ -67,7 +70,7 @@ export class JournalFiles {
     this.#preparing = this.#prepare(number);
   }
 
-  /** Waits for the file of this number. A full disk is waited out. */
+  /** Waits for the journal file with this number, retrying while the disk is full. */
   async take(number: number): Promise<JournalFile> {
     for (;;) {
       this.request(number);
@@ -85,8 +88,8 @@ export class JournalFiles {
   }
 
   /**
-   * Allocates space after the end of a file that was taken, up to `bytes`: for a group that is longer than files are. A full disk
-   * is waited out.
+   * Extends the allocation of a file from `take` to `bytes`, for a group larger than a file. Retries while the disk is
+   * full.
    */
   async lengthen({ path, file }: JournalFile, bytes: number): Promise<void> {
     for (;;) {
@@ -192,8 +195,9 @@ export class JournalFiles {
   }
 
   /**
-   * Renames the oldest spare to `name`, or takes the spare that already has that name. Missing spares are skipped; one that fails
-   * to open stays a spare.
+   * Renames the oldest spare file to `name`, or takes the spare that already has that name. Missing files are skipped;
+   * a file
+   * that fails to open stays on the list of spares.
    */
   async #openSpare(name: string, path: string): Promise<JournalHandle | undefined> {
     while (this.#spares.size > 0) {

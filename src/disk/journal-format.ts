@@ -8,7 +8,10 @@ import { crc32c } from './addon.js';
 export const JOURNAL_BLOCK_BYTES = 4096;
 /** Type of the records that carry stored batches. */
 export const STORED_RECORD_TYPE = 1;
-/** Type of the records that say how far a segment itself was synced (direct flush). All other types are the engine's. */
+/**
+ * The record type of durable marks, which state how far a direct flush synced a segment. The store defines all other
+ * types.
+ */
 export const DURABLE_MARK_RECORD_TYPE = 6;
 
 const FILE_MAGIC = 0x4c415756; // "VWAL" in little-endian ASCII.
@@ -28,7 +31,7 @@ export interface JournalFileHeader {
   readonly fileNumber: number;
   readonly startLsn: number;
   readonly directoryId: Buffer;
-  /** Checksum of the group before the file's first one. */
+  /** The checksum of the last group before this file. */
   readonly previousChecksum: number;
 }
 
@@ -38,7 +41,7 @@ export interface JournalFileEnd {
   readonly lsn: number;
   readonly fileNumber: number;
   readonly nextFileNumber: number;
-  /** How far the next file was on disk when this was written. */
+  /** The LSN up to which the next file was durable when this block was written. */
   readonly durableLsn: number;
   /** Checksum of the file's last group. */
   readonly previousChecksum: number;
@@ -191,7 +194,7 @@ function groupSeed(directoryId: Uint8Array, fileNumber: number, lsn: number): nu
   return crc32c(seed, 0, seed.length);
 }
 
-/** Numbers beyond 2^53 lose digits here; they only occur in bytes that fail their checksum, or in foreign files. */
+/** Numbers beyond 2^53 lose precision, but occur only in bytes that fail their checksum or in foreign files. */
 function readUint64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
 }

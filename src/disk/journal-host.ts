@@ -12,7 +12,7 @@ export interface JournalHost {
   now(): number;
   /** Runs `task` once when `ms` have passed, unless the store has ended by then. */
   after(ms: number, task: () => void): void;
-  /** Resolves when a writer that was woken may go on. What is submitted until then joins its group. */
+  /** Resolves when the woken writer may continue. Records submitted until then join its next group. */
   wake(path: string): Promise<void>;
   /** Throws unless the directory can be opened. */
   checkDirectory(path: string): void;
@@ -36,7 +36,7 @@ export interface JournalHandle {
   close(): void;
 }
 
-/** A segment as the writer sees it. It may be synced after the log has closed it. */
+/** A segment as the journal writer sees it. The writer may sync it after the log has closed it. */
 export interface JournalSegment {
   readonly path: string;
   readonly size: number;
@@ -44,9 +44,9 @@ export interface JournalSegment {
   readonly syncedBytes: number;
   readonly isClosed: boolean;
   readonly poisoned: boolean;
-  /** The bytes stay valid for as long as the view is held. */
+  /** Returns a view of the segment's bytes, which stays valid while it is held. */
   view(position: number, length: number): Buffer;
-  /** Makes the file's name durable, once. False when its directory cannot be opened. */
+  /** Syncs the file's directory entry, once. Returns false if the directory cannot be opened. */
   syncEntry(): Promise<boolean>;
   syncNow(): Promise<void>;
 }

@@ -31,7 +31,7 @@ import {
 
 /** The read size. A larger group is read whole. */
 const WINDOW_BYTES = 4 * 1024 * 1024;
-/** How far a file that begins with zeros is searched for groups: a group is no larger than a window, as a rule. */
+/** How far to search for groups in a file that begins with zeros. A group is normally no larger than WINDOW_BYTES. */
 const ZEROS_BYTES = 2 * WINDOW_BYTES;
 
 export interface JournalGroup {
@@ -92,7 +92,7 @@ export class JournalReader {
     }
   }
 
-  /** Where the chain from `firstFile` on ends; undefined when no file from there on is in use. */
+  /** Finds the end of the journal, reading from `firstFile` on. Undefined if none of those files is in use. */
   async end(firstFile = 0): Promise<JournalEnd | undefined> {
     const groups = this.groups(firstFile);
     for (;;) {
@@ -177,7 +177,7 @@ export class JournalReader {
     return undefined;
   }
 
-  /** The group at a position, fully checked; undefined when there is none. */
+  /** Reads and fully validates the group at a position; undefined if there is no valid group. */
   async #groupAt(
     window: FileWindow,
     fileNumber: number,
@@ -192,8 +192,9 @@ export class JournalReader {
   }
 
   /**
-   * Throws if a valid group after `position` says that the bytes at `position` were durable. `lsn` is what a group there
-   * would have; undefined when the file's start is unknown, and then each group implies it.
+   * Throws if a valid later group shows that the bytes at `position` were once durable. `lsn` is the LSN at `position`;
+   * if it is
+   * undefined because the file's start is unknown, it is derived from each later group.
    */
   async #refuseLaterGroup(
     window: FileWindow,
@@ -220,7 +221,7 @@ export class JournalReader {
     }
   }
 
-  /** Throws if the chain ends at `lsn` although an end block says that more was durable. */
+  /** Throws if the journal ends at `lsn` although a file's end block records a higher durable LSN. */
   #refuseMissing({ end, path }: FoundEnd, lsn: number): void {
     if (lsn >= end.durableLsn) return;
     const file = `${this.#directory}/${journalFileName(end.nextFileNumber)}`;

@@ -22,7 +22,7 @@ export interface JournalProgress {
   /** Total bytes made durable by direct flushes. */
   readonly directBytes: number;
   readonly space: JournalSpace;
-  /** The first file is on disk. */
+  /** True once the first journal file is on disk. */
   readonly started: boolean;
 }
 
@@ -124,8 +124,9 @@ export class JournalWaiters {
 }
 
 /**
- * The promise that a journal's first file is on disk. It may reject with nobody listening: a failure is told in other ways
- * as well.
+ * A promise that resolves once a journal's first file is on disk. Its rejection may go unobserved, since failures are
+ * also
+ * reported in other ways.
  */
 class JournalStart {
   readonly promise: Promise<void>;

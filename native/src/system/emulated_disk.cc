@@ -8,7 +8,7 @@ namespace {
 
 constexpr uint64_t kPageBytes = 4096;
 constexpr uint64_t kOperationBytes = uint64_t{256} << 10;
-// The limits are token buckets, which an idle device fills for this long.
+// The limits are token buckets that hold at most this much idle time as credit.
 constexpr std::chrono::milliseconds kBurst{10};
 constexpr int kWakeUpStepUs = 2;
 constexpr int kWakeUpUsMax = 250;

@@ -41,7 +41,7 @@ class EmulatedDisk {
   // Installs the emulated disk. The first call must come before a store opens; later ones change the limits.
   static void install(const Limits& limits);
   static FileKey key(const std::string& path) { return std::hash<std::string>{}(path); }
-  // Sleeps, and allows for the time that this machine takes to wake a thread.
+  // Sleeps until `end`, compensating for this machine's thread wake-up latency.
   static void wait_until(Time end);
 
   explicit EmulatedDisk(const Limits& limits) : limits_(limits) {}

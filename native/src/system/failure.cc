@@ -36,7 +36,7 @@ Failure system_failure(const char* syscall, const std::string& path, int error_n
     return {FailureCode::disk_full, describe(syscall, path, error_number) + "; nothing was changed, free some space",
             error_number};
   }
-  // Like a full disk, running out of descriptors changes nothing and is temporary.
+  // Running out of descriptors is treated like a full disk: it changes nothing and is temporary.
   if (error_number == EMFILE || error_number == ENFILE) {
     return {FailureCode::disk_full,
             describe(syscall, path, error_number) + "; nothing was changed, close some files or raise the limit (ulimit -n)",

@@ -1,4 +1,4 @@
-// A native error that becomes a VarveError: one of its codes, and a message that says what happened and where.
+// A native error that becomes a VarveError: an error code, and a message that says what happened and where.
 #pragma once
 
 #include <string>
@@ -22,9 +22,9 @@ struct Failure {
 
 const char* failure_code_name(FailureCode code);
 
-// A system call that failed: DISK_FULL for a lack of space or of file descriptors, else DISK_FAILED.
+// Describes a failed system call: DISK_FULL for a lack of space or file descriptors, otherwise DISK_FAILED.
 Failure system_failure(const char* syscall, const std::string& path, int error_number);
-// The failure of a write or sync, which is final whatever the reason.
+// Describes a failed write or sync, which permanently fails the store whatever the errno.
 Failure final_failure(const char* syscall, const std::string& path, int error_number);
 
 }  // namespace varve

@@ -1,6 +1,6 @@
-// State shared across a store: its trace, if it has one, and the first final failure. A write or sync that failed says nothing
-// about which bytes reached the disk, and asking again would report success for pages the kernel has given up on; so after it
-// nothing more is accepted, and no sync is tried again, until the data directory is reopened.
+// State shared across a store: its optional trace, and its first fatal failure. After a failed write or sync it is unknown
+// which bytes reached the disk, and a retry would report success for pages that the kernel has dropped. So the store accepts
+// nothing more, and retries no sync, until the data directory is reopened.
 #pragma once
 
 #include <atomic>
@@ -23,7 +23,7 @@ class Health {
 
   bool failed() const { return failed_.load(std::memory_order_acquire); }
 
-  // The opposite of `failed`. Each thread must call it before a sync, which a trace verifies.
+  // True unless the store has failed. Each thread must call this before a sync; the test trace checks that it does.
   bool may_sync() const {
     const bool may = !failed();
     if (trace() != nullptr) trace()->asked_to_sync(may);
@@ -40,7 +40,7 @@ class Health {
     if (on_failure_) on_failure_();
   }
 
-  // `heard` runs once, at the first failure, on the failing thread and under a lock, so it may only signal. Null unregisters it.
+  // Registers a callback for the first failure. It runs on the failing thread under a lock, so it may only signal. Null removes it.
   void listen(std::function<void()> heard) {
     const std::lock_guard lock(mutex_);
     on_failure_ = std::move(heard);

@@ -1,5 +1,5 @@
-// Runs blocking calls side by side, on the caller's thread and on helpers. Each thread wakes two more while calls are left, so
-// quick calls take few threads. Helpers start when they are first needed; where one cannot be started, its waker does its work.
+// Runs blocking calls concurrently, on the caller's thread and on helper threads. Each thread wakes two more while calls remain, so
+// quick calls use few threads. Helpers start on demand; if one cannot start, the thread that tried to start it does its work.
 #pragma once
 
 #include <algorithm>
@@ -22,7 +22,7 @@ class Parallel {
     for (size_t i = 1; i < kThreads; i++) helpers_.emplace_back(name, Background::Manner::prompt);
   }
 
-  // Calls `work` with 0 to count - 1, and returns when all calls have. One caller at a time.
+  // Calls `work` for each index from 0 to count - 1, and returns when all calls have finished. One caller at a time.
   void for_each(size_t count, const std::function<void(size_t)>& work) {
     Calls calls{count, work};
     drain(calls);

@@ -129,7 +129,7 @@ int read_cached(const std::string& path, uint64_t position, uint64_t length, std
   return static_cast<uint64_t>(result) == count ? 0 : EAGAIN;
 }
 
-// The kernel grants a write lease only to a file's sole user.
+// Probes with a write lease, which the kernel grants only if nobody else has the file open.
 int check_sole_user(int fd) {
   // Opening the file during the lease sends us a signal. SIGIO would end the process, and SIGURG is ignored.
   if (::fcntl(fd, F_SETSIG, SIGURG) != 0 || ::fcntl(fd, F_SETLEASE, F_WRLCK) != 0) return errno;
@@ -257,7 +257,7 @@ int write_anew(const FileDescriptor& file, AlignedBuffer& blocks, size_t length,
   const uint64_t end = position + length;
   const uint64_t first = position / kBlock * kBlock;
   const uint64_t last = (end + kBlock - 1) / kBlock * kBlock;
-  // Fills the rest of the first and last block from the file.
+  // Reads existing file bytes into the parts of the first and last block that the write does not cover.
   const auto fill = [&](uint64_t from, uint64_t to) {
     uint8_t* const into = blocks.data() + (from - first);
     std::fill_n(into, to - from, uint8_t{0});

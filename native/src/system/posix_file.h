@@ -64,8 +64,8 @@ int file_size(const FileDescriptor& file, uint64_t& out);
 int cached_size(const std::string& path, uint64_t& out);
 // Reads `length` bytes from `position` on, or as many as the file has. Fails if they do not fit `into`.
 int read_cached(const std::string& path, uint64_t position, uint64_t length, std::span<uint8_t> into, uint64_t& count);
-// 0 if no other open file or mapping, in any process, refers to the file that `fd` has open for writing; EAGAIN if one does.
-// Another errno value: the system does not tell.
+// Returns 0 if no other descriptor or mapping in any process refers to the file that `fd` has open for writing, and EAGAIN if
+// one does. Any other errno means that the answer is unknown.
 int check_sole_user(int fd);
 int truncate_file(const FileDescriptor& file, uint64_t size);
 // Writes all of the pieces (which it alters) at `position`, in as few calls as the system allows.
@@ -73,8 +73,8 @@ int write_all(const FileDescriptor& file, iovec* pieces, size_t count, uint64_t 
 // Switches the file to O_DIRECT if supported; only `write_blocks` may follow. Skipped under a trace, which may inject partial
 // writes.
 void write_past_cache(const FileDescriptor& file);
-// Writes whole blocks (AlignedBuffer) at a multiple of the block size. Where such writes turn out to need another alignment,
-// the file goes back to the page cache.
+// Writes whole blocks (AlignedBuffer) at a multiple of the block size. If O_DIRECT turns out to need another alignment, the
+// file falls back to buffered writes.
 int write_blocks(const FileDescriptor& file, uint8_t* blocks, size_t length, uint64_t position);
 // Writes zeros into [from, to), in pieces of at most 1 MiB. `written(from, length)` is called after each piece; an error
 // number that it returns ends the writing.
@@ -84,12 +84,12 @@ int write_zeros(const FileDescriptor& file, uint64_t from, uint64_t to, const Pi
 uint64_t free_bytes(const FileDescriptor& file);
 // Allocates [from, to) and extends the file to `to`; writes zeros where the file system cannot allocate.
 int allocate(const FileDescriptor& file, uint64_t from, uint64_t to);
-// Allocates [from, to) and leaves the size as it is; nothing where the file system cannot. Changes no bytes: untraced.
+// Allocates [from, to) without changing the file's size; a no-op if unsupported. It changes no bytes, so it is not traced.
 int allocate_blocks(const FileDescriptor& file, uint64_t from, uint64_t to);
-// Gives the blocks of [from, to) back and leaves the size as it is; nothing where the file system cannot. For what was
-// allocated and never written, so it changes no bytes: untraced.
+// Frees the blocks of [from, to) without changing the file's size; a no-op if unsupported. The range must never have been
+// written, so the call changes no bytes and is not traced.
 int release_blocks(const FileDescriptor& file, uint64_t from, uint64_t to);
-// sync_file_range with these flags: starts or awaits write-back, and promises nothing.
+// Calls sync_file_range, which starts or awaits write-back but guarantees no durability.
 int write_back(const FileDescriptor& file, uint64_t from, uint64_t length, unsigned flags);
 // Whether sync_file_range is unavailable (an old emulator, a system call filter). Any other error comes from the device.
 inline bool is_no_write_back(int error) { return error == ENOSYS || error == EPERM; }
@@ -98,7 +98,7 @@ inline bool is_no_write_back(int error) { return error == ENOSYS || error == EPE
 // along with the rest of their folios, which must be on disk or be written next. The bytes lie in `blocks` at `position` modulo
 // the block size, with room for whole blocks.
 int write_anew(const FileDescriptor& file, AlignedBuffer& blocks, size_t length, uint64_t position);
-// Reports bytes that were copied into a mapping of the file.
+// Tells the emulated disk, if any, that bytes were written through a mapping of the file.
 void note_mapped_write(const std::string& path, uint64_t position, uint64_t length);
 int sync_data(const FileDescriptor& file);
 // Like sync_data, for the file mapped at [address, address + length). Write-back errors are reported through the mapping's open

@@ -1,5 +1,4 @@
-// A thread whose start may fail, as it does where a container's limit of processes is reached: std::thread would throw, and
-// that ends the process.
+// A thread that reports a failure to start, as at a container's process limit. std::thread would throw and end the process.
 #pragma once
 
 #include <pthread.h>

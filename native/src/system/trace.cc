@@ -31,7 +31,7 @@ std::vector<uint8_t> gather(const iovec* pieces, int count, size_t length) {
   return bytes;
 }
 
-// The trace of the store that has permitted this thread's next sync.
+// The trace of the store whose health check (`may_sync`) allowed this thread's next sync.
 thread_local const Trace* permitting = nullptr;
 
 int fail_with(int error) {

@@ -92,18 +92,18 @@ class Trace {
   int sync_file_range(uint32_t file, int fd, off_t from, off_t length, unsigned flags);
   int rename(const std::string& from, const std::string& to);
   int unlink(const std::string& path);
-  // Bytes were stored into the mapping of the file at `path`.
+  // Records that bytes were written through the mapping of the file at `path`.
   void stored(const std::string& path, uint64_t position, const uint8_t* bytes, size_t length);
 
   // ---- calls made through node:fs ----
 
   // Counts an upcoming call, and returns 0 or the fault to inject, which is recorded. Paths are absolute or relative.
   int ask(TraceKind kind, const std::string& path);
-  // Completes the event (relative path, number of the file) and records it. A sync's begin returns the number of the sync.
+  // Fills in the event's relative path and file number, and records it. For the start of a sync, returns the sync's number.
   uint32_t record(TraceEvent event);
 
   void note(std::string text);
-  // Records that this thread asked whether it may sync.
+  // Records that this thread checked the store's health before a sync, and the result.
   void asked_to_sync(bool may);
   // Records that the store has failed, and accepts nothing from here on.
   void latched(std::string reason);
