@@ -1,8 +1,7 @@
 /**
- * The journal's writer: native/src/journal/journal.cc as a chain of events. The names are the same, so that the two can be read
- * side by side.
- *
- * Order, grouping, when it syncs, and what a failure means: see native/src/journal/journal.h.
+ * The journal writer: an asynchronous port of native/src/journal/journal.cc. It uses the same names, so that the two
+ * can be read
+ * side by side. native/src/journal/journal.h describes ordering, grouping, syncs and failures.
  */
 import { VarveError } from '../errors.js';
 import { inParallel, PARALLEL_FILES } from '../in-parallel.js';
@@ -21,7 +20,7 @@ import {
 import { type JournalFile, JournalFiles } from './journal-files.js';
 import type { JournalHost, JournalSegment } from './journal-host.js';
 
-/** Relaxed records are written when this much is pending. */
+/** Records that need no immediate fsync are written to the journal when this many bytes are pending. */
 const WRITE_BYTES = 4 * 1024 * 1024;
 /** Bytes of a journal file that hold no groups: the header and the end block. */
 const BESIDE_GROUPS = 2 * BLOCK_BYTES;
@@ -31,7 +30,7 @@ const LATENCY_BUCKETS = 16;
 
 type Progress = (durableTicket: number, failure: VarveError | undefined, stopped: boolean, directBytes: number) => void;
 
-/** Async records that are not durable: since when, and how many bytes. */
+/** The async records that are not durable yet: when the oldest was submitted, and their total size. */
 interface AsyncMark {
   readonly since: number | undefined;
   readonly bytes: number;
@@ -77,17 +76,17 @@ export class JournalWriter {
   #taken: PendingRecord[] = [];
   #takenNext = 0;
   #collectedTicket = 0;
-  /** `#requestedTicket` at the last `#collect`. */
+  /** The value of `#requestedTicket` at the last `#collect`. */
   #awaitedTicket = 0;
   /** The oldest sync request that is not durable yet. Later requests do not postpone it. */
   #dueTicket = 0;
-  /** The run that contains `#takenNext`; stale once `#takenNext` reaches its end. */
+  /** The direct-flush run that contains record `#takenNext`; stale once `#takenNext` reaches the run's end. */
   #nextRun: DirectRun = NO_RUN;
   /** Records up to this ticket are excluded from further direct flushes. */
   #journalTicket = 0;
   #file!: JournalFile;
   #filePosition = 0;
-  /** The file's header is written with the next group. */
+  /** True if the current file's header must still be written, with the next group. */
   #fileIsFresh = false;
   /** The previous file, until its end block is written. */
   #left: LeftFile | undefined;
@@ -148,7 +147,7 @@ export class JournalWriter {
     return this.#currentFileNumber;
   }
 
-  /** The header of the first file is on disk. */
+  /** Whether the header of the first journal file is on disk. */
   get started(): boolean {
     return this.#started;
   }
@@ -188,7 +187,7 @@ export class JournalWriter {
     return this.#submittedTicket;
   }
 
-  /** Writes and syncs what is pending, then ends. */
+  /** Asks the writer to write and sync pending records and then stop. */
   requestStop(): void {
     this.#draining = true;
     this.files.stopWaiting();
@@ -230,7 +229,9 @@ export class JournalWriter {
     this.#finish(failure);
   }
 
-  /** The header is synced on its own: the end of the chain must be on disk even if no group follows. */
+  /**
+   * Syncs the first file's header on its own, since the journal's end must be on disk even if no group is ever written.
+   */
   async #openFirstFile(): Promise<void> {
     this.#file = await this.files.take(this.#options.firstFileNumber);
     this.#host.health.check();
@@ -422,7 +423,7 @@ export class JournalWriter {
     return groupAsks || isDue(this.#dueTicket) || isDue(this.#syncTicket);
   }
 
-  /** A group larger than a whole file goes into a fresh one and makes it longer. */
+  /** Rolls to the next file if the group does not fit. A group larger than a whole file extends the new file. */
   async #makeRoom(): Promise<void> {
     const fits = this.#filePosition + this.#group.paddedBytes + BLOCK_BYTES <= this.#file.bytes;
     if (!fits && this.#filePosition !== BLOCK_BYTES) await this.#roll();
@@ -457,7 +458,7 @@ export class JournalWriter {
       withFileHeader: this.#fileIsFresh,
     });
     const paddedBytes = this.#group.paddedBytes;
-    // A group that makes the file longer makes room for its end as well.
+    // A group that extends the file also needs room for the end block.
     const endAt = this.#filePosition + paddedBytes;
     const isLonger = endAt + BLOCK_BYTES > this.#file.bytes;
     // Allocate first, because ENOSPC from the write would fail the store.
@@ -542,7 +543,7 @@ export class JournalWriter {
     this.#takenNext = 0;
     this.#queue = [];
     this.#ended = true;
-    // Failures outside the journal are reported too.
+    // Also report a failure that occurred elsewhere in the store.
     this.#progress(this.#durableTicket, failure ?? this.#host.health.failure, true, this.#directBytes);
   }
 

@@ -1,9 +1,11 @@
 /**
- * Tells which ArrayBuffers hold a segment's bytes. These are read-only, and a write to a mapped one kills the process, so code
- * that stamps batches in place asks first.
+ * Identifies the ArrayBuffers that hold a segment's bytes. They are read-only, and a write to a mapped one kills the
+ * process, so
+ * code that modifies batches in place checks here first.
  *
- * A buffer that was transferred, as byte streams do, lives on as another object over the same pages. Windows therefore have
- * unusual lengths, and for a buffer of such a length the kernel is asked whether it is writable.
+ * A transferred buffer (byte streams transfer them) becomes a new object over the same pages. Mapped buffers therefore
+ * get
+ * distinctive lengths, and for an unknown buffer of such a length the kernel is asked whether it is writable.
  */
 import { optionalAddon } from './addon.js';
 
@@ -11,7 +13,7 @@ const LENGTH_UNIT = 4093;
 
 const mapped = new WeakSet<ArrayBufferLike>();
 
-/** Rounds a length up to one by which a mapped ArrayBuffer is recognized after a transfer. */
+/** Rounds a length up to one of the distinctive lengths that identify a mapped ArrayBuffer after a transfer. */
 export function windowLength(bytes: number): number {
   return Math.ceil(bytes / LENGTH_UNIT) * LENGTH_UNIT;
 }
@@ -21,7 +23,7 @@ export function noteMapped(buffer: ArrayBufferLike): void {
   mapped.add(buffer);
 }
 
-/** True for a view of a segment, whoever made it, of whichever store. */
+/** Whether the bytes are a view of any store's segment, however the view was created. */
 export function isMapped(bytes: Uint8Array): boolean {
   if (mapped.has(bytes.buffer)) return true;
   return bytes.buffer.byteLength % LENGTH_UNIT === 0 && optionalAddon()?.isWritable(bytes) === false;

@@ -21,7 +21,10 @@ import { tracedFileCalls } from './traced-files.js';
 
 const WRITERS: Readonly<Record<SegmentWriter, number>> = { mapped: 0, pwrite: 1, cheaper: 2 };
 
-/** Closed stores whose segments are still mapped by views, with their directories. The next store there deletes those files. */
+/**
+ * Closed stores whose segments are still mapped by views, with their directories. A reopened store may delete those
+ * files.
+ */
 const closedStores = new Map<NativeStoreHandle, string>();
 
 function closedStoresAt(root: string): NativeStoreHandle[] {
@@ -38,7 +41,7 @@ export class NativeBackend implements DiskBackend {
   readonly #native = addon();
   readonly #store: NativeStoreHandle;
   readonly #root: string;
-  /** Closed stores of this directory, as long as views keep their mappings. */
+  /** Earlier, closed stores of this directory whose segments are still mapped by views. */
   #earlier: NativeStoreHandle[];
   readonly #deleted: DeletedFiles;
   #journal: NativeJournal | undefined;

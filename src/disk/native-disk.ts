@@ -1,8 +1,10 @@
 /**
- * The disk of a real data directory. Opening it takes the directory's lock; the cold path is node:fs, the hot path a
- * backend (disk-backend.ts). Each creation, rename and deletion is followed by a sync of the directory, through `#syncDirectories`.
+ * The `Disk` of a real data directory. Opening it takes the directory's lock. Infrequent operations use node:fs, and
+ * appends use
+ * a backend (disk-backend.ts). Each creation, rename and deletion is followed by a directory sync (`#syncDirectories`).
  *
- * What can go wrong: DIRECTORY_MISSING, DIRECTORY_LOCKED, UNSUPPORTED_PLATFORM at opening; DISK_FULL and DISK_FAILED with
+ * What can go wrong: DIRECTORY_MISSING, DIRECTORY_LOCKED, UNSUPPORTED_PLATFORM at opening; DISK_FULL and DISK_FAILED
+ * with
  * path and system call from any call; CLOSED after `close`.
  */
 import { closeSync, fstatSync, lstatSync, openSync, readSync, unlinkSync } from 'node:fs';
@@ -56,13 +58,13 @@ const SEPARATORS = sep === '/' ? '/' : /[/\\]/;
 export interface DiskOptions {
   readonly disk?: DiskChoice | undefined;
   readonly temporary?: boolean | undefined;
-  /** Descriptors of segment files that stay open while nobody uses them. Default 1024. */
+  /** The most idle segment file descriptors kept open. Default 1024. */
   readonly maxOpenFiles?: number;
   /** Records file calls and injects faults, for tests (trace.ts). */
   readonly trace?: Trace | undefined;
 }
 
-/** Opens a data directory, which exists, and locks it. */
+/** Opens and locks an existing data directory. */
 export async function openDisk(root: string, options: DiskOptions = {}): Promise<Disk> {
   const absolute = resolve(root);
   const found = await stat(absolute).catch((error: unknown) => {
@@ -109,7 +111,7 @@ class DirectoryDisk implements Disk {
     try {
       const target = this.#locate(path);
       const listing = readdir(target, { withFileTypes: true });
-      // The symlink check comes afterwards, when the inode is cached.
+      // Check for a symlink only after the read, when the inode is cached.
       const entries = await (cachedSize(target) === undefined
         ? listing.finally(() => this.#refuseLink(target))
         : listing);
@@ -396,8 +398,9 @@ class DirectoryDisk implements Disk {
   }
 
   /**
-   * The directory has already changed, so a failure must not be reported as harmless. While the store runs, this therefore waits
-   * indefinitely for a file descriptor.
+   * Syncs a directory that has already changed, so a failure cannot be reported as harmless. While the store runs, the
+   * call therefore
+   * waits indefinitely for a file descriptor.
    */
   async #syncDirectory(directory: string): Promise<void> {
     try {
@@ -417,7 +420,7 @@ class DirectoryDisk implements Disk {
     return this.#withDescriptor(() => this.#files.open(path, flags));
   }
 
-  /** A storm of clients may have taken all file descriptors, which passes: it is waited out for a while. */
+  /** Retries `run` for a while if the process is out of file descriptors, as after a burst of client connections. */
   async #withDescriptor<T>(run: () => Promise<T>, waitsLonger = (): boolean => false): Promise<T> {
     for (let waited = 0; ; waited += ASK_AGAIN_MS) {
       try {
@@ -438,7 +441,7 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /** On a full disk the temporary file is abandoned. */
+  /** Writes a temporary file. A full disk only abandons the file, and does not fail the store. */
   async #writeTemporary(file: OpenFile, bytes: Uint8Array, path: string): Promise<void> {
     try {
       await writeUnreferenced(file, bytes, 0, path);
@@ -448,7 +451,9 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /** Runs a write or sync whose failure is final, whatever the reason: none is tried after one has failed, here or in the backend. */
+  /**
+   * Runs a write or sync, and fails the store if it fails. Throws without running it if the store has already failed.
+   */
   async #finally<T>(path: string, run: () => Promise<T>): Promise<T> {
     const failed = this.#backend.failure;
     if (failed) throw failed;
@@ -463,7 +468,10 @@ class DirectoryDisk implements Disk {
     }
   }
 
-  /** Changes a file and syncs it, unless that is to come later. False when it does not exist. */
+  /**
+   * Applies `change` to a file and syncs it, unless `syncLater` defers the sync. Returns false if the file does not
+   * exist.
+   */
   async #change(
     path: string,
     flags: OpenFlags,

@@ -1,6 +1,4 @@
-/**
- * The journal of the native store, over the writer thread in journal.h.
- */
+/** The journal of the native backend: a wrapper around the writer thread in journal.h. */
 import { VarveError } from '../errors.js';
 import { addon, type NativeStoreHandle } from './addon.js';
 import type {
@@ -16,7 +14,7 @@ import { JournalWaiters } from './journal-waiters.js';
 import { NativeSegment } from './native-segment.js';
 
 const MODES: Readonly<Record<FlushMode, number>> = { sync: 0, async: 1, none: 2 };
-/** The states of the journal's space, in the order of the native enumeration. */
+/** The `JournalSpace` values, in the order of the native enumeration. */
 const SPACES: readonly JournalSpace[] = ['enough', 'lacking', 'waiting', 'no-descriptor'];
 
 export class NativeJournal implements Journal {

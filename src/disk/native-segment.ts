@@ -28,7 +28,10 @@ interface Window {
 let slab: ArrayBufferLike = new ArrayBuffer(0);
 let slabUsed = 0;
 
-/** Memory for a copy. It is not from Node's pool, so that it can count as read-only, like the view that it stands for. */
+/**
+ * Allocates memory for a copied read. It avoids Node's shared pool, so that the copy can be marked read-only like a
+ * mapped view.
+ */
 function allocate(length: number): Buffer {
   if (slabUsed + length >= slab.byteLength) {
     slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, length)).buffer;
@@ -44,7 +47,7 @@ export class NativeSegment implements SegmentFile {
   readonly reserveBytes: number;
   readonly #native = addon();
   readonly #handle: NativeSegmentHandle;
-  /** Sees every error of an append or a mapping before it is thrown. */
+  /** Called with every error of an append or a mapping before it is thrown. */
   readonly #onError: (error: unknown) => void;
   readonly #mappedBytes: number;
   #size: number;
@@ -76,7 +79,7 @@ export class NativeSegment implements SegmentFile {
     return this.#size;
   }
 
-  /** True once a page could not be read or written: whatever was read since may be zeros instead of data. */
+  /** True once a page could not be read or written; later reads may return zeros instead of data. */
   get poisoned(): boolean {
     return this.#native.segmentPoisoned(this.#handle);
   }

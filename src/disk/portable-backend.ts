@@ -18,7 +18,7 @@ import { StoreHealth } from './store-health.js';
 import type { Trace } from './trace.js';
 import { attachTrace, tracedBlockingCalls, tracedFileCalls } from './traced-files.js';
 
-/** The pauses between attempts at a file that somebody else has open. */
+/** The pauses between retries on a file that is open elsewhere. */
 const BUSY_PAUSES_MS = [1, 2, 5, 10, 20, 50, 100, 200, 400, 800, 1600, 3200];
 
 export interface PortableOptions {
@@ -139,8 +139,7 @@ export class PortableBackend implements DiskBackend {
 }
 
 /**
- * Windows refuses to rename or delete what is open: for a read of this store's, or in a virus scanner. Both are brief, so this
- * retries.
+ * Retries a rename or deletion, which Windows refuses while the file is briefly open for a read or in a virus scanner.
  */
 async function whenNotBusy(change: () => Promise<void>): Promise<void> {
   for (const pauseMs of BUSY_PAUSES_MS) {

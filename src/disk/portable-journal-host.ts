@@ -66,7 +66,7 @@ export class PortableJournalHost implements JournalHost {
 
   rename(from: string, to: string): Promise<void> {
     return this.#call(async () => {
-      // The writer skips missing spares, so report a non-file as missing.
+      // The journal writer skips missing spare files, so report anything but a regular file as missing.
       if (!fs.lstatSync(join(this.#root, from)).isFile()) {
         throw Object.assign(new Error(`${from} is not a file`), { code: 'ENOENT' });
       }
@@ -88,7 +88,7 @@ export class PortableJournalHost implements JournalHost {
     });
   }
 
-  /** Waits for the calls under way. Later ones are refused: their descriptors may be another file's by then. */
+  /** Waits for running calls. Later calls are refused, since their descriptor numbers may have been reused. */
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const timer of this.#timers) clearTimeout(timer);

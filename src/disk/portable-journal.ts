@@ -1,9 +1,11 @@
 /**
- * The journal of the portable backend and of the simulator, over a writer that follows native/src/journal/journal.cc step by step, so that the same submissions
- * make the same groups in the same files. Waiters and callbacks are the shared ones (src/disk/journal-waiters.ts).
+ * The journal of the portable backend and of the simulator. Its writer follows native/src/journal/journal.cc step by
+ * step, so the
+ * same submissions produce the same groups in the same files. Both journals share src/disk/journal-waiters.ts.
  *
- * The writer is a chain of events (wake, write, sync …) instead of a thread. What is submitted before it
- * wakes up goes into the group, what is submitted while it writes or syncs goes into the next one.
+ * The writer runs as asynchronous steps (wake, write, sync …) instead of a thread. Records submitted before it wakes
+ * join the
+ * current group; those submitted while it writes or syncs join the next one.
  */
 import { VarveError } from '../errors.js';
 import type { FlushMode, Journal, JournalOptions, JournalStats, LogIdentity, SegmentFile } from './disk.js';

@@ -1,6 +1,6 @@
 /**
- * The addon's passes over record batches, in TypeScript: native/src/record/batch_scan.cc and record_walk.cc. They accept and
- * refuse the same bytes, which are untrusted.
+ * TypeScript ports of native/src/record/batch_scan.cc and record_walk.cc. They accept and reject exactly the same
+ * untrusted bytes.
  */
 import table from 'crc-32/crc32c.js';
 import { VarveError } from '../errors.js';

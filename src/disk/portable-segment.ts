@@ -26,7 +26,7 @@ export interface SegmentContext {
   readonly descriptors: SegmentDescriptors;
   readonly files: FileCalls;
   readonly blocking: BlockingCalls;
-  /** Sees the errors of appends and reads before they are thrown. */
+  /** Called with the error of an append or read before it is thrown. */
   onError(error: unknown): void;
 }
 
@@ -196,7 +196,10 @@ export class PortableSegment implements SegmentFile, JournalSegment {
     return this.#context.health.systemFailure('open', this.path, error);
   }
 
-  /** A full disk refuses this append alone, once the part that did fit is cut off. Any other failure is final. */
+  /**
+   * Handles a failed write. On a full disk, the partial write is truncated and only this append fails. Other errors
+   * fail the store.
+   */
   #failedWrite(fd: number, error: unknown): VarveError {
     const { health } = this.#context;
     const refusal = health.systemFailure('write', this.path, error);

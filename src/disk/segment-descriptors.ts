@@ -1,8 +1,9 @@
 /**
- * The descriptors of a portable store's segment files: a bounded number, each opened again when it is needed.
+ * A bounded pool of descriptors for a portable store's segment files, which are reopened on demand.
  *
- * Invariant: a file with unsynced writes has its descriptor, even after its segment was closed. The system reports a failed
- * write-back to those who had the file open, and a later descriptor may never hear of it.
+ * Invariant: a file with unsynced writes keeps its descriptor, even after its segment is closed. The kernel reports a
+ * write-back
+ * error to the descriptors that were open at the time, so a later one might miss it.
  */
 import fs from 'node:fs';
 import { sep } from 'node:path';
@@ -21,7 +22,7 @@ export interface PooledFile {
   fd: number | undefined;
   isDirty: boolean;
   isClosed: boolean;
-  /** Calls on the thread pool that have not ended. They run one after the other. */
+  /** The number of unfinished thread-pool calls on this file. They run one at a time. */
   calls: number;
   lastCall: Promise<unknown>;
 }
@@ -55,7 +56,7 @@ export class SegmentDescriptors {
       path,
       isWritable,
       fd: undefined,
-      // An earlier opener may have left unsynced writes.
+      // Treat a writable file as dirty, since an earlier process may have left unsynced writes.
       isDirty: isWritable && !this.#skipsSyncs,
       isClosed: false,
       calls: 0,
@@ -80,7 +81,7 @@ export class SegmentDescriptors {
     return fd;
   }
 
-  /** Runs `call` after the file's earlier ones. A descriptor that the file has or gets meanwhile stays open. */
+  /** Runs `call` after the earlier calls on this file. The file's descriptor is not closed while calls are pending. */
   async use(file: PooledFile, call: () => Promise<unknown>): Promise<void> {
     file.calls++;
     const running = file.lastCall.then(call).finally(() => {
@@ -107,8 +108,9 @@ export class SegmentDescriptors {
   }
 
   /**
-   * Runs `change`, which renames `from` to `to` or deletes it, while no descriptor of it or below it is open: Windows refuses
-   * otherwise. `change` is synchronous, so that none is opened meanwhile.
+   * Closes all descriptors of files at or under `from`, as Windows requires, and runs `change`, which renames it to
+   * `to` or
+   * deletes it. `change` must be synchronous, so that no file is reopened meanwhile.
    */
   async move(from: string, to: string | undefined, change: () => void): Promise<void> {
     const prefix = from + sep;
@@ -151,7 +153,7 @@ export class SegmentDescriptors {
     return file.fd;
   }
 
-  /** Closes an idle descriptor, a clean one if there is any. False when all are in use. */
+  /** Closes an idle descriptor, preferring one without unsynced writes. Returns false if all are in use. */
   #evict(): boolean {
     let victim: PooledFile | undefined;
     for (const file of this.#open) {

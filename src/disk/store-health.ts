@@ -1,4 +1,4 @@
-/** The first failed write or sync of a store is final: native/src/system/health.h, for the backends in TypeScript. */
+/** Records a store's first failed write or sync, which fails it permanently. A port of native/src/system/health.h. */
 import { VarveError } from '../errors.js';
 import { advice, isOutOfFiles } from './disk-errors.js';
 
@@ -30,7 +30,7 @@ export class StoreHealth {
     return error;
   }
 
-  /** The error of a call that changed nothing: DISK_FULL if it lacked space or a descriptor. */
+  /** Builds the error for a failed call that changed nothing: DISK_FULL if it lacked space or a descriptor. */
   systemFailure(what: string, path: string, error: unknown): VarveError {
     if (error instanceof VarveError) return error;
     const { code } = error as NodeJS.ErrnoException;
@@ -39,7 +39,7 @@ export class StoreHealth {
     return new VarveError(isFull ? 'DISK_FULL' : 'DISK_FAILED', text + advice(String(code), isFull), { cause: error });
   }
 
-  /** The error of a write or sync whose outcome is unknown. */
+  /** Builds the error for a failed write or sync, whose effect on the file is unknown. */
   finalFailure(what: string, path: string, error: unknown): VarveError {
     if (error instanceof VarveError) return error;
     const { code } = error as NodeJS.ErrnoException;

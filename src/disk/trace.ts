@@ -44,7 +44,7 @@ export interface TraceEvent {
   readonly kind: TraceKind;
   /** The file's name at the time, relative to the data directory, which is ''. */
   readonly path: string;
-  /** A number that stays with the file through renames; 0: a directory, or no file. */
+  /** A file id that survives renames; 0 for a directory or an event without a file. */
   readonly file: number;
   /** Whether the synced file is a directory. */
   readonly directory: boolean;
@@ -57,20 +57,23 @@ export interface TraceEvent {
   readonly sync: number;
   /** For a failed sync or an injected fault: 'EIO', …, or 'short write'. */
   readonly error: string | undefined;
-  /** First byte of a write, store, allocation or write-back. Truncation: the new size. */
+  /** The first byte of a write, mapped write, allocation or write-back. For a truncation, the new size. */
   readonly position: number;
   /** For a sync: the length of the file prefix that it covers; 0 means the whole file. */
   readonly length: number;
   /** The bytes that were written or stored; undefined when all of them are zero. */
   readonly bytes: Buffer | undefined;
   /**
-   * Rename: the new path. Create: for a hard link, the existing file, relative to the link's directory. Fault: the kind of call
-   * that failed. Latch: why nothing is accepted any more. Note: its text.
+   * Depends on the kind. Rename: the new path. Create: a hard link's existing file, relative to the link's directory.
+   * Fault: the
+   * kind of call that failed. Latch: why the store failed. Note: its text.
    */
   readonly text: string;
 }
 
-/** Kinds of calls that can be made to fail. 'sync-begin' stands for the sync; 'open' is for writing. */
+/**
+ * Kinds of calls that can be made to fail. 'sync-begin' means the sync itself, and 'open' means opening for writing.
+ */
 const FAILING_KINDS = [
   'create',
   'open',
@@ -84,16 +87,19 @@ const FAILING_KINDS = [
   'write-back',
 ] as const satisfies readonly TraceKind[];
 
-/** Kinds of events that a fault can be planted in. */
+/** Kinds of calls into which a fault can be injected. */
 export type FailingKind = (typeof FAILING_KINDS)[number];
 
 const TRACE_ERRORS = ['EIO', 'ENODATA', 'ENOSPC', 'EDQUOT', 'EMFILE', 'EINTR', 'short write'] as const;
 
-/** A call that is to fail. */
+/** Selects a file call that should fail, and its error. */
 export interface TraceFault {
-  /** 'short write' concerns writes only: half of the bytes are written, and the call says so. */
+  /**
+   * The error to inject. 'short write' applies only to writes: half of the bytes are written, and the call returns that
+   * count.
+   */
   readonly error: (typeof TRACE_ERRORS)[number];
-  /** Which one of the calls from now on fails, counted from 1. */
+  /** The nth matching call from now on fails, counting from 1. */
   readonly call: number;
   /** All later calls fail too; default false. With EINTR only every other call fails, since interrupted calls are retried. */
   readonly repeat?: boolean;
@@ -105,9 +111,7 @@ export interface TraceFault {
 
 const SHORT_WRITE = -1;
 
-/**
- * Records, in one order, what a store does to its files, and makes calls fail on demand: for tests (docs/internals/testing.md).
- */
+/** For tests: records a store's file operations in order, and injects faults on demand (docs/internals/testing.md). */
 export class Trace {
   /** The native handle, for src/disk. @internal */
   readonly handle: NativeTraceHandle;
@@ -141,7 +145,7 @@ export class Trace {
       }));
   }
 
-  /** Makes calls fail from now on; replaces the fault before, if there was one. @throws VarveError INVALID_ARGUMENT */
+  /** Injects a fault into future calls, replacing any previous fault. @throws VarveError INVALID_ARGUMENT */
   fail(fault: TraceFault): void {
     const { error, call, repeat = false, path = '' } = fault;
     const kinds = fault.kinds ?? (error === 'short write' ? ['write'] : FAILING_KINDS);
@@ -162,12 +166,12 @@ export class Trace {
     this.#native.traceSetFault(this.handle, 0, 0, 0, 0, '');
   }
 
-  /** Calls so far that could have been made to fail. */
+  /** The number of calls so far that were eligible for an injected fault. */
   get calls(): number {
     return this.#native.traceCounts(this.handle)[0];
   }
 
-  /** Calls so far that were made to fail. */
+  /** The number of calls so far that received an injected fault. */
   get injected(): number {
     return this.#native.traceCounts(this.handle)[1];
   }

@@ -1,6 +1,7 @@
 /**
- * The calls of node:fs, traced: each asks the trace first whether it is to fail, and is recorded when it is done. Only the
- * store opened with a trace gets these.
+ * Traced node:fs calls, used only by a store opened with a trace. Each call first checks for an injected fault, and is
+ * recorded
+ * when it completes.
  */
 import { constants as fsConstants } from 'node:fs';
 import { constants } from 'node:os';
@@ -35,7 +36,7 @@ interface Details {
   readonly bytes?: Uint8Array;
 }
 
-/** Attaches a trace to a portable store. The trace learns its directory, to which its paths are relative, when the addon opens that. */
+/** Attaches a trace to a portable store. Briefly opening the directory with the addon tells the trace its root path. */
 export function attachTrace(handle: NativeTraceHandle, root: string): Promise<void> {
   return addon().closeStore(addon().openStore(root, 1, handle));
 }
@@ -175,7 +176,7 @@ class Recorder {
     );
   }
 
-  /** @returns how many of the bytes the write may take */
+  /** @returns how many bytes to write, which is fewer than `length` for an injected short write */
   allowWrite(path: string, length: number): number {
     const error = this.ask('write', path);
     if (error > 0) throw systemError(error, SYSCALLS.write, path);

@@ -1,6 +1,7 @@
 /**
- * Files that were written and are to be synced later. They stay open until then: the kernel tells of an error at writing back
- * to those who had the file open, and one that is opened afterwards may never hear of it.
+ * Keeps written files open until their deferred sync. The kernel reports a write-back error to the descriptors that
+ * were open at
+ * the time, so a later one might miss it.
  */
 import { readFileSync } from 'node:fs';
 import type { OpenFile } from './file-calls.js';
@@ -15,7 +16,7 @@ export class UnsyncedFiles {
     this.#maxOpen = Math.min(maxOpen, descriptorLimit() / 2);
   }
 
-  /** Takes a file out of the set. It belongs to the caller until it is kept again. */
+  /** Removes a file from the set. The caller owns it until it passes it to `keep` again. */
   take(path: string): OpenFile | undefined {
     const file = this.#files.get(path);
     this.#files.delete(path);

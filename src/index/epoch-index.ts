@@ -33,7 +33,7 @@ export class EpochIndex {
     return index;
   }
 
-  /** Loads a file's bytes; undefined when they are inconsistent, or an epoch begins beyond `endOffset`. */
+  /** Parses the index file; undefined if it is inconsistent, or an epoch begins beyond `endOffset`. */
   static fromBytes(bytes: Buffer, limits: { readonly endOffset: number }): EpochIndex | undefined {
     const lines = bytes.toString('latin1').split('\n');
     if (lines.pop() !== '' || lines[0] !== VERSION || lines[1] !== String(lines.length - 2)) return undefined;
@@ -66,7 +66,7 @@ export class EpochIndex {
     return this.#entries.at(-1)?.epoch ?? UNKNOWN_EPOCH;
   }
 
-  /** A batch of `epoch` was appended at `startOffset`. Nothing happens unless the epoch is new. */
+  /** Records that a batch of `epoch` was appended at `startOffset`. Does nothing unless the epoch is new. */
   append(epoch: number, startOffset: number): void {
     const last = this.#entries.at(-1);
     if (last !== undefined && epoch === last.epoch) {
@@ -85,21 +85,22 @@ export class EpochIndex {
     return this.#entries[this.#lastAtOrBelow((entry) => entry.startOffset <= offset)]?.epoch ?? UNKNOWN_EPOCH;
   }
 
-  /** The largest epoch ≤ the one asked for, and where it ends; epoch −1 and the log start where there is none. */
+  /** Returns the largest epoch ≤ `epoch` and its end offset; epoch −1 and the log start if there is none. */
   endForEpoch(epoch: number, logStart: number, logEnd: number): { readonly epoch: number; readonly end: number } {
     const found = this.#lastAtOrBelow((entry) => entry.epoch <= epoch);
     if (found < 0) return { epoch: UNKNOWN_EPOCH, end: logStart };
     return { epoch: this.#entries[found]!.epoch, end: this.#entries[found + 1]?.startOffset ?? logEnd };
   }
 
-  /** The log now ends at `end`: epochs that begin at or after it are gone. */
+  /** Removes the epochs that begin at or after the new log end. */
   truncateTo(end: number): void {
     this.#entries.length = this.#lastAtOrBelow((entry) => entry.startOffset < end) + 1;
   }
 
   /**
-   * The log now starts at `start`: epochs that ended before are forgotten. The epoch of record start − 1 is kept, since
-   * Raft asks for it when it replicates from `start` (what a snapshot's last term is elsewhere).
+   * Removes the epochs that ended before the new log start. The epoch of offset start − 1 is kept, since Raft needs it
+   * as the
+   * previous term when it replicates from `start`.
    */
   trimStart(start: number): void {
     const first = this.#lastAtOrBelow((entry) => entry.startOffset <= start - 1);

@@ -30,7 +30,7 @@ export interface OffsetIndexLimits {
   readonly sizeBytes: number;
 }
 
-/** Whether an index entry with this offset matches the batch with the given header. The header may be garbage. */
+/** Whether an index entry's offset matches the batch header at `header[at]`. The header may be garbage. */
 export function entryMatches(offset: number, header: Buffer, at: number): boolean {
   const base = header.readUInt32BE(at) * 2 ** 32 + header.readUInt32BE(at + 4);
   return offset === base || (offset > base && offset === base + lastOffsetDeltaAt(header, at));
@@ -48,7 +48,7 @@ export class OffsetIndex {
     this.baseOffset = baseOffset;
   }
 
-  /** Loads a file's bytes; undefined when they are inconsistent in themselves or with the segment. */
+  /** Parses the index file; undefined if it is malformed or does not match the segment. */
   static fromBytes(bytes: Buffer, limits: OffsetIndexLimits): OffsetIndex | undefined {
     if (bytes.length % OFFSET_INDEX_ENTRY_BYTES !== 0) return undefined;
     const index = new OffsetIndex(limits.baseOffset);
@@ -85,12 +85,14 @@ export class OffsetIndex {
     return this.#count;
   }
 
-  /** Position of the last entry; 0 when there is none: the next entry is due `indexIntervalBytes` after it. */
+  /** The position of the last entry, or 0 if there is none. The next entry is due `indexIntervalBytes` after it. */
   get lastPosition(): number {
     return this.#lastPosition;
   }
 
-  /** The batch that holds this offset begins at this position. Both must be greater than those of the entry before. */
+  /**
+   * Adds an entry for the batch at `position` that holds `offset`. Both values must exceed those of the previous entry.
+   */
   append(offset: number, position: number): void {
     const relativeOffset = offset - this.baseOffset;
     const last = this.#count - 1;
@@ -109,7 +111,9 @@ export class OffsetIndex {
     return [this.positionAt(entry), this.positionAt(Math.min(entry + 1, this.#count - 1))];
   }
 
-  /** The offset of an index entry. Entry −1 stands for the segment's first batch, which has no entry and lies at position 0. */
+  /**
+   * The offset of an index entry. Entry −1 means the segment's first batch, which has no entry and lies at position 0.
+   */
   offsetAt(entry: number): number {
     return entry < 0 ? this.baseOffset : this.baseOffset + this.#relativeOffsets[entry]!;
   }

@@ -38,7 +38,7 @@ export class TimeIndex {
     this.baseOffset = baseOffset;
   }
 
-  /** Loads a file's bytes; undefined when they are inconsistent in themselves or with the segment. */
+  /** Parses the index file; undefined if it is malformed or does not match the segment. */
   static fromBytes(bytes: Buffer, limits: TimeIndexLimits): TimeIndex | undefined {
     if (bytes.length % TIME_INDEX_ENTRY_BYTES !== 0) return undefined;
     const index = new TimeIndex(limits.baseOffset);
@@ -94,15 +94,12 @@ export class TimeIndex {
     this.#push(timestamp, relativeOffset);
   }
 
-  /**
-   * An offset such that all records below it (in this segment) are older than `timestamp`: scan from the batch that holds
-   * it.
-   */
+  /** Returns the offset at which to start a search: all earlier records of the segment are older than `timestamp`. */
   lookup(timestamp: number): number {
     return this.offsetAt(this.entryBefore(timestamp));
   }
 
-  /** Offset of an entry; −1 stands for the segment's beginning. */
+  /** The offset of an entry. Entry −1 means the start of the segment. */
   offsetAt(entry: number): number {
     return entry < 0 ? this.baseOffset : this.baseOffset + this.#relativeOffsets[entry]!;
   }

@@ -20,7 +20,10 @@ import { applyPatch, type RowPatch } from './row-patch.js';
 export const CHECKPOINT_FILE = 'checkpoint';
 export const PREVIOUS_CHECKPOINT_FILE = 'checkpoint.previous';
 
-/** Format versions. Releases that know no deltas refuse `Open`, instead of taking its snapshot for the whole checkpoint. */
+/**
+ * Format versions. Older releases reject `Open`, which has deltas, instead of mistaking its snapshot for the whole
+ * checkpoint.
+ */
 export const Format = { Closed: 1, Open: 2 } as const;
 export type Format = (typeof Format)[keyof typeof Format];
 
@@ -28,7 +31,7 @@ const MAGIC = 'VARVECKP';
 /** The bytes that begin a frame of format `Open`. No body contains them, since JSON has no zero bytes. */
 const OPEN_FRAME = Buffer.concat([Buffer.from(MAGIC), Buffer.of(Format.Open, 0, 0, 0)]);
 const HEADER_BYTES = 20;
-/** Closes the array of rows, and the body. */
+/** The JSON text that closes the array of rows and the body. */
 const END = ']}';
 const COMMA = 0x2c;
 const PIECE_BYTES = 256 * 1024;
@@ -42,15 +45,18 @@ export interface Checkpoint {
   readonly bootId: string;
   /** Number of the first journal file whose records are not all covered. */
   readonly journalFile: number;
-  /** The journal's LSN when the store was opened. The journal continues from this LSN if `journalFile` does not exist yet. */
+  /** The journal's LSN when the store was opened. The journal continues from it if `journalFile` does not exist yet. */
   readonly journalLsn: number;
   readonly journalChecksum: number;
   /**
-   * True if `journalFile` was on disk, with its header, when the checkpoint was written: if the file is not there now, it was lost. If
-   * absent, the file may not have been written yet, as in the first checkpoint after opening.
+   * True if `journalFile` was on disk when the checkpoint was written, so a missing file means data loss. If absent,
+   * the file
+   * may not have been created yet, as in the first checkpoint after opening.
    */
   readonly journalStarted?: boolean;
-  /** Sequence of the checkpoint that opened the store; identifies its tail witness. Missing: written by release 0.1.0. */
+  /**
+   * The sequence number of the checkpoint written at opening, as recorded in tail-witness.ts. Absent in release 0.1.0.
+   */
   readonly opening?: number;
   readonly logs: readonly LogState[];
 }
@@ -66,7 +72,7 @@ export interface DeltaHead extends CheckpointHead {
 
 const encodedRows = new WeakMap<LogState, Buffer>();
 
-/** One row, as the checkpoint holds it. A state never changes, so it is encoded once. */
+/** Encodes a log's checkpoint row. A `LogState` is immutable, so each is encoded only once. */
 export function encodeLogState(state: LogState): Buffer {
   let row = encodedRows.get(state);
   if (row === undefined) {
@@ -84,7 +90,7 @@ export function encodeCheckpoint({ logs, ...head }: Checkpoint, format: Format =
   }
 }
 
-/** Makes a frame of encoded rows or patches, and yields after every fraction of a millisecond. */
+/** Builds a checkpoint frame from encoded rows or patches, yielding several times per millisecond. */
 export function* assembleCheckpoint(
   { sequence, ...head }: CheckpointHead | DeltaHead,
   rows: readonly Buffer[],
@@ -120,7 +126,7 @@ export function decodeCheckpoint(bytes: Buffer, file: string): Checkpoint {
   return checkpoint;
 }
 
-/** The sequence that decoding would give, without parsing the rows. Undefined for a file that is missing or cannot be read. */
+/** Reads the checkpoint's sequence number without parsing its rows. Undefined if the file is missing or unreadable. */
 export function peekSequence(bytes: Buffer | undefined): number | undefined {
   try {
     const match = bytes && /^\{"sequence":(\d+)/.exec(readBodies(bytes, '').at(-1)!.toString('latin1', 0, 32));
@@ -152,7 +158,7 @@ function readBodies(bytes: Buffer, file: string): Buffer[] {
     bodies.push(body);
     at += HEADER_BYTES + body.length;
   }
-  // A delta is written only once the one before it is durable.
+  // A delta is written only after the previous one is durable, so a later frame proves that this is not a torn write.
   if (bytes.includes(OPEN_FRAME, at + 1)) throw corrupt(file, `the delta at position ${at} is corrupted`);
   return bodies;
 }
@@ -161,7 +167,7 @@ function deltaAt(bytes: Buffer, at: number): Buffer | undefined {
   const start = at + HEADER_BYTES;
   if (start > bytes.length || OPEN_FRAME.compare(bytes, at, at + OPEN_FRAME.length) !== 0) return undefined;
   const end = start + bytes.readUInt32LE(at + 12);
-  // Zeros after a torn header would pass as an empty body with its CRC.
+  // Reject an empty body, since the zeros of a torn header would pass as one with a valid CRC.
   const isValid = end > start && end <= bytes.length && crc32c(bytes, start, end) === bytes.readUInt32LE(at + 16);
   return isValid ? bytes.subarray(start, end) : undefined;
 }

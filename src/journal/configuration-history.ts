@@ -68,7 +68,7 @@ export class ConfigurationHistory {
     }
   }
 
-  /** A known offset is ignored: recovery sees some batches twice. */
+  /** Adds a configuration. An offset that is already known is ignored, since recovery sees some batches twice. */
   add(offset: number, value: Buffer): void {
     const at = this.#entries.findIndex((entry) => entry.offset >= offset);
     if (this.#entries[at]?.offset === offset) return;
@@ -81,7 +81,7 @@ export class ConfigurationHistory {
     this.#replace(this.#entries.filter(({ offset }) => offset < end));
   }
 
-  /** The log now starts at `start`: of the configurations up to it only the last one counts. */
+  /** Drops the configurations at or below the new log start, except the latest of them. */
   trimStart(start: number): void {
     const first = this.#entries.findLastIndex(({ offset }) => offset <= start);
     if (first > 0) this.#replace(this.#entries.slice(first));

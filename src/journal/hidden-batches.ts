@@ -17,7 +17,7 @@ import { stampAt } from '../record/control-batch.js';
 import { baseOffsetAt } from '../record/record-batch.js';
 import { batchesOf } from './configuration-history.js';
 
-/** In a checkpoint row: how many hidden batches have been deleted, then the raw offsets of the others. */
+/** The hidden batches in a checkpoint row: the number already deleted, then the raw offsets of the remaining ones. */
 export type HiddenRow = readonly [deleted: number, ...offsets: number[]];
 
 export function isHiddenRow(value: unknown): value is HiddenRow {
@@ -27,15 +27,15 @@ export function isHiddenRow(value: unknown): value is HiddenRow {
 
 /** Translates between raw offsets and dense offsets, which skip hidden control batches. Exact from the log's physical start on. */
 export interface OffsetTranslation {
-  /** Hidden batches up to the log end, deleted ones included. */
+  /** The number of hidden batches up to the log end, including deleted ones. */
   readonly count: number;
-  /** Hidden batches below a raw offset. */
+  /** The number of hidden batches below a raw offset. */
   below(raw: number): number;
-  /** The raw offset of the first hidden batch at or after this one; Infinity if there is none. */
+  /** The raw offset of the first hidden batch at or after `raw`; Infinity if there is none. */
   nextFrom(raw: number): number;
   /** A hidden batch maps to the dense offset of the next visible record. */
   toDense(raw: number): number;
-  /** The raw offset of the visible record with this dense offset, or of where it will be. */
+  /** Converts a dense offset to the raw offset of its record, which need not have been appended yet. */
   toRaw(dense: number): number;
 }
 
@@ -82,13 +82,14 @@ export class HiddenBatches implements OffsetTranslation {
   }
 
   /**
-   * Checks the stamps of batches that are about to be appended.
-   * @returns whether there are any
+   * Checks the stamps (hidden-batch counts) of batches that are about to be appended.
+   * @returns whether any batch has a stamp
    * @throws VarveError INVARIANT_BROKEN if a stamp contradicts this cache
    */
   check(bytes: Buffer, start: number, end: number, name: string): boolean {
     let expected = this.count;
-    // A log that lost its tail in recovery may restart beyond stamps that it never saw.
+    // A log that lost its tail in recovery may resume after hidden batches that it never saw, so the count may jump
+    // once.
     let mayJump = this.#offsets.length === 0;
     for (const pos of batchesOf(bytes, start, end)) {
       const stamp = stampAt(bytes, pos);
@@ -103,7 +104,7 @@ export class HiddenBatches implements OffsetTranslation {
     return expected > this.count;
   }
 
-  /** Notes the stamped batches in [start, end). Recovery meets some of them twice. */
+  /** Records the hidden batches in [start, end). Recovery may pass the same batch twice. */
   noteBatches(bytes: Buffer, start: number, end: number): void {
     for (const pos of batchesOf(bytes, start, end)) {
       const stamp = stampAt(bytes, pos);

@@ -48,15 +48,15 @@ export const RecordType = {
 
 export interface Truncation {
   readonly to: number;
-  /** The segment that ends at `endLength` from now on; undefined when `to` is the base of the first one removed. */
+  /** The segment that is cut to `endLength`; undefined if `to` is the base offset of the first removed segment. */
   readonly endSegment: SegmentName | undefined;
   readonly endLength: number;
-  /** Tag of the segment that starts at `to`. */
+  /** The file name tag of the new segment that starts at `to`. */
   readonly newTag: number;
   readonly removed: readonly SegmentName[];
 }
 
-/** Compaction: one segment takes the place of neighbouring ones. */
+/** A journal record that replaces adjacent segments with one compacted segment. */
 export interface Swap {
   /** The replaced segments in offset order, at least one. The first one's base is that of the new segment. */
   readonly replaced: readonly SegmentName[];
@@ -69,11 +69,11 @@ export interface Swap {
   readonly maxTimestamp: number;
   /** Tombstones below this offset may have been removed; 0: none. */
   readonly tombstonesRemovedTo: number;
-  /** Compaction must restart from this offset, because a repair brought back records below the old one. */
+  /** The offset from which compaction must restart, after a repair has restored uncompacted records. */
   readonly compactedTo?: number;
 }
 
-/** Empties a log, and restarts its epoch and configuration history. */
+/** A journal record that empties a log, and restarts its epoch and configuration history. */
 export interface Reset {
   /** The first offset that readers see. */
   readonly logStart: number;

@@ -1,6 +1,7 @@
 /**
- * What must be known of one partition's log to open it without reading it: a row of the checkpoint. The durable mark is
- * the end of the last segment in the list: (that segment, its length, `end`, the last epoch).
+ * A log's row in the checkpoint: the state needed to open the log without reading it. The log is durable up to its
+ * *durable
+ * mark*, which is the end of the last listed segment: (that segment, its length, `end`, the last epoch).
  */
 
 import type { SegmentName } from '../segment/file-names.js';
@@ -13,16 +14,19 @@ import { type HiddenRow, isHiddenRow } from './hidden-batches.js';
 const TOPIC_ID_PATTERN = /^[0-9a-f]{32}$/;
 
 export interface SegmentState extends SegmentName {
-  /** Bytes of whole batches. A segment holds the offsets from its base to the next one's base, the last one to `end`. */
+  /**
+   * The size of the segment's whole batches. Its offsets extend to the next segment's base, or to `end` for the last
+   * one.
+   */
   readonly length: number;
   readonly damaged?: readonly DamagedRange[];
   /** The segment's largest timestamp; −1 if no record has one, absent if unknown. */
   readonly maxTimestamp?: number;
-  /** The segment has ended and its index files are durable, so opening it reads nothing. */
+  /** The segment is rolled and its index files are durable, so opening it reads nothing. */
   readonly sealed?: true;
-  /** An unsealed segment's partial seals, by length. Missing: sealing reads the whole segment. */
+  /** Checksums of prefixes of an unsealed segment, ordered by length. If absent, sealing reads the whole segment. */
   readonly sealMarks?: readonly SealMark[];
-  /** An unsealed segment's indexes so far. Missing: recovery scans the segment from its start. */
+  /** How much of an unsealed segment's indexes is saved. If absent, recovery scans the segment from its start. */
   readonly index?: IndexMark;
   /** When the segment's first and last bytes were stored, by this machine's clock (ms since 1970). Absent if unknown. */
   readonly firstAppend?: number;
@@ -43,9 +47,9 @@ export interface LogState {
   /** A lower bound on the high watermark. */
   readonly hwFloor: number;
   readonly generation: number;
-  /** Unsynced records may have been acknowledged. */
+  /** True if the log may have acknowledged records that were not synced. */
   readonly relaxed: boolean;
-  /** Compaction has processed all records below this offset: none has a later record of its key below it. Missing: 0. */
+  /** The log is compacted below this offset: each key has at most one record there. Default 0. */
   readonly compactedTo?: number;
   /** Compaction may have removed tombstones below this offset. Missing: 0. */
   readonly tombstonesRemovedTo?: number;
@@ -55,11 +59,11 @@ export interface LogState {
   readonly epochs: readonly (readonly [epoch: number, start: number])[];
   /** The membership history (configuration-history.ts); offsets rise, values are base64. Missing: empty. */
   readonly configurations?: readonly ConfigurationRow[];
-  /** The batches that dense offsets hide (hidden-batches.ts). Missing: none. */
+  /** The control batches that are hidden from clients' offsets (hidden-batches.ts). Absent if there are none. */
   readonly hidden?: HiddenRow;
-  /** The committed record of a tiered log's uploads (src/tier/remote-log.ts). Missing: none. */
+  /** A tiered log's committed upload state (src/tier/remote-log.ts). Absent if there is none. */
   readonly remote?: string;
-  /** Batches below this offset leave no trace in the producer state. Default 0. */
+  /** No batch below this offset contributes to the producer state. Default 0. */
   readonly producersEmptyBelow?: number;
   /** A small producer snapshot that is newer than the log's snapshot files. */
   readonly producers?: readonly [generation: number, ...ProducersInRow];

@@ -31,12 +31,15 @@ import {
 } from './journal-records.js';
 import { type LogState, type ProducersInRow, producersInRow } from './log-state.js';
 
-/** Journalled bytes that survive: where they belong, and which record of the log holds them. */
+/**
+ * A range of journalled bytes that survived all truncations: its place in a segment, and the journal record that holds
+ * it.
+ */
 export interface Piece {
   readonly segmentBase: number;
   readonly position: number;
   readonly length: number;
-  /** Bytes at the front of the record's payload that belong to what the checkpoint covers already. */
+  /** The number of bytes at the start of the record's payload that the checkpoint already covers. */
   readonly skip: number;
   readonly startOffset: number;
   readonly endOffset: number;
@@ -44,7 +47,10 @@ export interface Piece {
   readonly record: number;
 }
 
-/** A segment after replay. `tag` −1: rolled after the checkpoint; its file is the one in the directory, if there is one. */
+/**
+ * A segment after replay. `tag` is −1 if it was created after the checkpoint; its file, if any, must be looked up in
+ * the directory.
+ */
 export interface FoldedSegment {
   readonly base: number;
   readonly tag: number;
@@ -83,7 +89,7 @@ export class LogFold {
   readonly hidden: HiddenBatches;
   /** Segments that truncations removed, or compaction replaced. */
   readonly removed: SegmentName[] = [];
-  /** The checkpoint's durable mark, lowered by truncations: nothing below it is in the journal. */
+  /** The checkpoint's durable position, lowered by truncations. No data below it is replayed from the journal. */
   mark: DurablePoint | undefined;
   /** The end points of direct flushes that no truncation has cut off, in order. */
   directEnds: DurablePoint[] = [];
@@ -91,7 +97,7 @@ export class LogFold {
   recordCount = 0;
   appliedCount = 0;
   #tail: DurablePoint | undefined;
-  /** No record has moved the log end yet, so the next one may still be covered by the checkpoint. */
+  /** True until a record moves the log end; until then, records may already be covered by the checkpoint. */
   #maybeCovered = true;
 
   constructor(state: LogState) {
@@ -136,7 +142,7 @@ export class LogFold {
         break;
       case RecordType.HardState: {
         const { term, vote, forgot } = decodeHardState(record.payload);
-        // Hard states that the checkpoint covers are replayed in order too, up to the latest.
+        // Skip a hard state that is older than the checkpoint's term.
         if (term < this.term) break;
         if (term > this.term || vote !== 0) this.vote = vote;
         this.term = term;
@@ -178,8 +184,9 @@ export class LogFold {
     if (!this.#moves(record)) return;
     const tail = this.#tail;
     const { segmentBaseOffset: segmentBase, lastOffset } = record;
-    // The journal joins neighbouring appends into one record, so a record may begin below the mark of a checkpoint that
-    // was captured between two of them. Both the mark and the record's end are batch boundaries.
+    // The journal merges adjacent appends into one record, so a record may begin below the checkpoint's durable
+    // position.
+    // That position and the record's end are both batch boundaries.
     const isFirst = this.#maybeCovered && tail !== undefined && segmentBase === tail.segmentBase;
     const skip = isFirst ? Math.max(0, tail.position - record.position) : 0;
     const position = record.position + skip;
@@ -237,7 +244,7 @@ export class LogFold {
     this.appliedCount++;
   }
 
-  /** A record names the epoch of its last batch; the batches before it may be older. */
+  /** Records the leader epochs of a journal record's batches. The record's own epoch is only that of its last batch. */
   #noteEpochs({ epoch, payload }: JournalRecord, skip: number): void {
     if (epoch <= this.epochs.lastEpoch) return;
     for (let at = skip; at + BATCH_HEADER_BYTES <= payload.length; at += batchSizeAt(payload, at)) {
@@ -323,7 +330,7 @@ export class LogFold {
       const segment = this.segments[first + i];
       return segment?.base === name.base && isReplaced(segment);
     });
-    // The following segment is not in the list while it is still empty.
+    // An empty next segment is not in the list yet, so fall back to the log's tail offset.
     if (!allThere || (following?.base ?? this.#tail?.offset) !== end) {
       throw this.#corrupt(
         `a compaction replaces segments from ${base} up to offset ${end}, which do not match the log's segments`,
@@ -341,7 +348,7 @@ export class LogFold {
     this.appliedCount++;
   }
 
-  /** A segment that was rolled ends where its durable bytes end. */
+  /** Sets the final length of the last segment. */
   #endLastSegment(length: number): void {
     const last = this.segments.at(-1);
     if (last !== undefined) this.segments[this.segments.length - 1] = { ...last, length };

@@ -1,5 +1,6 @@
 /**
- * The difference between two checkpoint rows of one log. Its size follows what changed, however many segments or epochs the log has.
+ * The difference between two checkpoint rows of one log. Its size depends on what changed, not on the number of
+ * segments or epochs.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { LogState, SegmentState } from './log-state.js';

@@ -53,7 +53,7 @@ export class TailWitness {
   }
 }
 
-/** The log tails that the process identified by `opening` recorded in the volatile file, by `logKey`. */
+/** Reads the log ends, by `logKey`, that the process identified by `opening` recorded in shared memory. */
 export function readTails(file: VolatileFile, directoryId: string, opening: number): Map<string, Tail> {
   const bytes = file.read() ?? Buffer.alloc(0);
   const tails = new Map<string, Tail>();

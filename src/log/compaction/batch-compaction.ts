@@ -66,14 +66,14 @@ export interface CompactionRules {
   /** True for a batch that is needed to detect its producer's duplicates. */
   readonly isProducersLast: (producerId: number, baseOffset: number) => boolean;
   readonly isAborted: AbortedBatches;
-  /** Whether a marker at this point of the log may go. Default: false. */
+  /** Whether a transaction marker at the current position may be removed. Default: false. */
   readonly mayRemoveMarker?: () => boolean;
   /** Called periodically within a batch to yield to the event loop. */
   readonly pause?: () => Promise<void> | undefined;
 }
 
 export interface CompactedBatch {
-  /** The compacted batch. Undefined if it is removed: the caller must then cover its offsets. */
+  /** The compacted batch. Undefined if it is removed; the caller must then fill its offsets with an empty batch. */
   readonly bytes: Buffer | undefined;
   readonly kept: number;
   readonly removed: number;
@@ -94,7 +94,7 @@ export function isJudged(buf: Buffer, pos: number, isAborted: AbortedBatches): b
   return !isTransactionalAt(buf, pos) || !isAborted(producerIdAt(buf, pos), baseOffsetAt(buf, pos));
 }
 
-/** The records with a key of the batch at buf[pos, end); none if they do not decode. */
+/** Returns the keyed records of the batch at buf[pos, end), or none if the batch cannot be decoded. */
 export async function keysOf(buf: Buffer, pos: number, end: number): Promise<Iterable<KeyedRecord>> {
   return (await RecordSection.of(buf, pos, end))?.keys() ?? [];
 }
@@ -128,7 +128,7 @@ export async function compactBatch(
     bytes = await rewrite(buf, pos, section, kept, undefined, isLast, rules);
   }
   if (bytes.length > Math.max(maxBytes, end - pos)) {
-    // Without a horizon the tombstones stay, which is harmless.
+    // Skip setting the delete horizon. The tombstones then stay, which is harmless.
     if (removed === 0) return unchanged(buf, pos, end);
     const what = `removing ${removed} of ${count} records grows it from ${end - pos} to ${bytes.length} bytes: the producer compressed it better`;
     throw new VarveError('BATCH_TOO_LARGE', `compaction of the batch at offset ${baseOffsetAt(buf, pos)}: ${what}`);
@@ -196,7 +196,7 @@ function isProducersLast(buf: Buffer, pos: number, rules: CompactionRules): bool
   return producerId >= 0 && rules.isProducersLast(producerId, baseOffsetAt(buf, pos));
 }
 
-/** What is left of a batch that loses all its records. */
+/** Returns the compaction result for a batch whose records are all removed. */
 function withoutRecords(buf: Buffer, pos: number, rules: CompactionRules, tombstonesRemovedTo = 0): CompactedBatch {
   return {
     bytes: isProducersLast(buf, pos, rules) ? emptied(buf, pos) : undefined,
@@ -207,8 +207,9 @@ function withoutRecords(buf: Buffer, pos: number, rules: CompactionRules, tombst
 }
 
 /**
- * Rebuilds the batch from the retained records. A horizon becomes its base timestamp. A producer's last batches keep their max
- * timestamp, because the producer state records it.
+ * Rebuilds the batch from the retained records, with the delete horizon, if any, as its base timestamp. A producer's
+ * last batches
+ * keep their max timestamp, because the producer state records it.
  */
 async function rewrite(
   buf: Buffer,
@@ -223,7 +224,7 @@ async function rewrite(
   let codec = codecAt(buf, pos);
   let packed = await compress(codecFor(compressionOf(codec)!), records);
   if (records.length > outputBoundBytes(DEFAULT_DECOMPRESSION_LIMITS, packed.length)) {
-    // The remaining records exceed the compression ratio that readers allow, so use LZ4, which never does.
+    // The output exceeds the compression ratio that readers allow, so use LZ4, which cannot exceed it.
     codec = COMPRESSIONS.indexOf('lz4');
     packed = await compress(codecFor('lz4'), records);
   }

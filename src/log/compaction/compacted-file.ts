@@ -1,8 +1,9 @@
 /**
- * The output of a compaction or repair: a durable .log file with its indexes and seal. It is unreferenced until it is swapped in,
+ * The output of a compaction or repair: a durable .log file with its indexes and seal. It is unreferenced until it is
+ * swapped in,
  * and removed if unfinished. Unchanged bytes can be skipped; if all are, no file is created.
  *
- * DISK_FULL only makes the file useless. On DISK_FAILED the caller must fail the store.
+ * After DISK_FULL the file is just abandoned. After DISK_FAILED the caller must fail the store.
  */
 import { crc32c } from '../../disk/addon.js';
 import type { Disk } from '../../disk/disk.js';
@@ -89,7 +90,7 @@ export class CompactedFile {
     await this.#disk.writeFile(this.#path, position, bytes, { unreferenced: true });
   }
 
-  /** Makes indexes and seal durable. */
+  /** Writes the indexes and the seal (the segment's checksum) durably. */
   async finish(): Promise<void> {
     const stem = this.#path.slice(0, -'.log'.length);
     await this.indexes.save(this.#disk, stem);

@@ -51,7 +51,7 @@ export interface SegmentSwap {
 export interface RemovedMarkers {
   /** The offset after the last removed marker. */
   readonly to: number;
-  /** The offsets of the abort markers that are left in these segments. */
+  /** The offsets of the abort markers that remain in the compacted segments. */
   readonly keptAborts: ReadonlySet<number>;
 }
 
@@ -69,10 +69,10 @@ export interface CompactibleLog {
   abortedBetween(from: number, to: number): Promise<readonly AbortedTransaction[]>;
   /** Whether the producer is still known; false if it has expired. */
   knowsProducer(producerId: number): boolean;
-  /** The producer and transaction state is incomplete because batches were corrupted. */
+  /** True if the producer and transaction state is incomplete because batches were corrupted. */
   readonly hasGaps: boolean;
   readonly mayRemoveMarkers: boolean;
-  /** Commits the swap. @returns false when the segments are no longer there. @throws VarveError DISK_FAILED */
+  /** Replaces the segments with their compacted one. @returns false if they are gone. @throws VarveError DISK_FAILED */
   swap(swap: SegmentSwap): Promise<boolean>;
   /** Records that a pass compacted [from, to), assuming that everything below `from` was compacted before. */
   noteCompacted(from: number, to: number): void;
@@ -197,7 +197,7 @@ export class CompactionPass {
     return this.#to < last.end ? 'buffer-full' : 'complete';
   }
 
-  /** Fills the map from the offset where the last pass ended; `#to` is how far it got. */
+  /** Builds the key-to-offset map, starting where the last pass ended. Sets `#to` to the offset reached. */
   async #readKeys(segments: readonly Segment[], end: number): Promise<OffsetMap> {
     const log = this.#log;
     this.#from = Math.min(end, Math.max(log.start, log.compactedTo));
@@ -211,7 +211,7 @@ export class CompactionPass {
       for await (const batch of this.#batches(segment)) {
         const { bytes, position, baseOffset, lastOffset } = batch;
         const producerId = producerIdAt(bytes, position);
-        // The log remembers a bounded number of producers, while its segments may name any number.
+        // Track only producers that the log still knows, since its segments may contain an unbounded number.
         const isKnown = producerId >= 0 && log.knowsProducer(producerId);
         if (isKnown && isControlAt(bytes, position)) this.#producers.addMarker(producerId, baseOffset);
         else if (isKnown) this.#producers.add(producerId, baseOffset);
@@ -241,7 +241,7 @@ export class CompactionPass {
     // An earlier attempt may have left a longer file.
     await output.remove();
     const discard = async (): Promise<void> => {
-      // A closed log may have been reopened and reused this name. Otherwise the next opening removes the file.
+      // A closed log may have been reopened and reused the file name, so leave the file for the next opening to remove.
       if (this.#log.isClosed) return;
       await output.remove();
       segments.returnName(name);
@@ -427,7 +427,7 @@ interface GroupResult {
   readonly isChanged: boolean;
 }
 
-/** Neighbouring segments that fit into one, up to the one that holds the last offset below `to`. */
+/** Groups adjacent segments that fit into one segment, covering the offsets below `to`. */
 export function* groupsOf(segments: readonly Segment[], to: number, segmentBytes: number): Generator<Segment[]> {
   let group: Segment[] = [];
   let bytes = 0;
