@@ -1,4 +1,4 @@
-/** The condition of a conditional append, for embedded and replicated logs. */
+/** Checks the expected offset of a conditional append, for embedded and replicated logs. */
 import { VarveError } from '../errors.js';
 import { shown } from '../shown.js';
 

@@ -21,13 +21,16 @@ export type { AbortedRange } from '../record/aborted-records.js';
 export { ControlKind } from '../record/control-batch.js';
 export type { CutBytes, DamageReport, LogPosition, RecoveryReport } from './recovery-report.js';
 
-/** Where a run of records lies in the log. */
+/** The offsets that an append's records received. */
 export interface AppendedRange {
   readonly baseOffset: number;
   readonly lastOffset: number;
   /** Set for an idempotent producer's retry. The range is that of the original batch, and is acknowledged with it. */
   readonly duplicate?: true;
-  /** For a duplicate in a log with dense offsets: the number of hidden batches below it, including deleted ones. @internal */
+  /**
+   * For a duplicate: the number of hidden control batches below it, including deleted ones (dense offsets only).
+   * @internal
+   */
   readonly hiddenBelow?: number;
 }
 
@@ -35,7 +38,10 @@ export interface AppendedRange {
 export interface ReadOptions {
   /** The most bytes to return. At least one whole batch is returned even if it is larger. Default 1 MiB. */
   readonly maxBytes?: number;
-  /** Wait until this many bytes are there; 0: answer at once. Default: 1 when `maxWaitMs` is given, 0 otherwise. */
+  /**
+   * The read waits until this many bytes are available; 0 returns at once. Default: 1 if `maxWaitMs` is given,
+   * otherwise 0.
+   */
   readonly minBytes?: number;
   /** The longest wait for `minBytes`. Default 0; Infinity waits forever. */
   readonly maxWaitMs?: number;
@@ -44,7 +50,7 @@ export interface ReadOptions {
    * 'read_uncommitted', reads up to the high watermark, whatever the outcome of transactions.
    */
   readonly isolation?: Isolation;
-  /** Ends the wait: the read then rejects with the signal's reason. */
+  /** Aborts the wait, and the read rejects with the signal's reason. */
   readonly signal?: AbortSignal;
 }
 
@@ -81,15 +87,18 @@ export interface ProducerDescription {
 
 /** A log's producer and transaction state. */
 export interface LogProducers {
-  /** Corrupted batches are missing from this state until they are repaired. */
+  /** True if this state is incomplete because some batches are corrupted and not yet repaired. */
   readonly hasGaps: boolean;
   /** Whether any aborted transaction is known. */
   readonly hasAborted: boolean;
   /** Aborted transactions with records in the raw offsets [from, to), which lie below the last stable offset. */
   abortedBetween(from: number, to: number): Promise<readonly (AbortedRange & { readonly lastOffset: number })[]>;
-  /** Describes one producer, or all. `transactionStart` is a dense offset. */
+  /** Describes one producer, or all. `transactionStart` is a client-visible (dense) offset. */
   describe(producerId?: number): ProducerDescription[];
-  /** The headers for a batch that moves a tiered log's local start: producers/producer-seeds.ts. @internal */
+  /**
+   * Headers that carry producer state in the batch that moves a tiered log's local start (producers/producer-seeds.ts).
+   * @internal
+   */
   seedHeaders(localStart: number): Header[];
 }
 
@@ -108,7 +117,7 @@ export interface ReadViewsResult {
 export interface ReadResult {
   /** Copies of the records, starting at exactly the requested offset. Control batches are left out. */
   readonly records: readonly Record[];
-  /** The offset to read next. It passes control batches even if `records` is empty. */
+  /** The offset to read next. It advances past control batches even if `records` is empty. */
   readonly nextOffset: number;
   readonly highWatermark: number;
 }
@@ -123,7 +132,9 @@ export interface VerifyOptions {
   readonly active?: boolean;
   /** Verifies only the segment that holds this offset. */
   readonly at?: number;
-  /** For the scrubber: only the segments that begin in [from, to), with a call after each. @internal */
+  /**
+   * For the scrubber: verifies only the segments that begin in [from, to), and calls `onSegment` after each. @internal
+   */
   readonly part?: { readonly from: number; readonly to: number; onSegment(end: number, bytes: number): Promise<void> };
 }
 
@@ -135,7 +146,10 @@ export interface VerifyReport {
   readonly bytes: number;
   /** Newly found corruption, excluding what recovery or an earlier call reported. */
   readonly damaged: readonly DamageReport[];
-  /** Base offsets of segments that had no readable seal, and were sealed again because all their batches are valid. */
+  /**
+   * Base offsets of segments whose seal (checksum file) was unreadable, and was rewritten because all their batches are
+   * valid.
+   */
   readonly resealed: readonly number[];
 }
 
@@ -144,9 +158,9 @@ export type Health = 'sound' | 'suspect' | 'damaged';
 
 /** How far a log has been compacted. This decides whether a repair can combine the batches of two replicas. */
 export interface Compaction {
-  /** No record below this offset has a later one of its key below it. */
+  /** The log is compacted below this offset: each key has at most one record there. */
   readonly compactedTo: number;
-  /** Below this offset tombstones may have been removed for good. */
+  /** Compaction may have removed tombstones below this offset. */
   readonly tombstonesRemovedTo: number;
 }
 
@@ -162,7 +176,7 @@ export interface WantedBatches {
   readonly form: 'original' | 'any';
 }
 
-/** Whole batches, and how far the log that they are from has been compacted. */
+/** Whole batches from another replica, with that replica's compaction progress. */
 export interface OfferedBatches extends Compaction {
   readonly bytes: Buffer;
 }
@@ -171,7 +185,7 @@ export interface OfferedBatches extends Compaction {
 export interface BatchSource {
   /**
    * Returns a prefix of the wanted batches; the source chooses its size.
-   * @param refuse says why an offer is unusable, in which case another replica is asked
+   * @param refuse returns the reason if a replica's batches are unusable, in which case another replica is asked
    * @throws VarveError CORRUPT_LOG when no replica has them
    */
   batches(wanted: WantedBatches, refuse: (offered: OfferedBatches) => Refusal | undefined): Promise<OfferedBatches>;
@@ -192,7 +206,7 @@ export interface RepairReport {
   readonly bytes: number;
 }
 
-/** What retention and tiering know of a segment. @internal */
+/** The segment properties that retention and tiering use. @internal */
 export interface TimedSegment {
   readonly base: number;
   readonly end: number;
@@ -216,7 +230,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   readonly start: number;
   /** The first stored offset: a batch boundary at or below `start`, or the log end if the log is empty. */
   readonly physicalStart: number;
-  /** Bytes of the batches in all segments: what `retentionBytes` limits. */
+  /** The total size of the batches in all segments, which `retentionBytes` limits. */
   readonly sizeBytes: number;
   /** Everything below this offset is in the page cache, and may be acknowledged under a relaxed flush mode. */
   readonly written: number;
@@ -242,7 +256,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
 
   // ---- replication ----
 
-  /** Term and vote as last persisted. */
+  /** The last persisted term and vote. */
   readonly hardState: HardState;
   /**
    * Journals term and vote (always synced); `done` runs when durable.
@@ -275,8 +289,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
     headers?: readonly Header[],
   ): AppendedRange;
   /**
-   * Ends the producer's transaction in this partition with a control batch; always synced. The transaction coordinator
-   * calls it; sent again, it is appended again, which changes nothing.
+   * Appends the marker that ends a producer's transaction in this partition; always synced. The transaction coordinator
+   * calls
+   * this. A repeated call appends another marker, which has no effect.
    * @param epoch leader epoch; default: that of the last record
    * @throws VarveError PRODUCER_FENCED, COORDINATOR_FENCED, INVALID_ARGUMENT, DISK_FULL, DISK_FAILED, CLOSED
    */
@@ -288,14 +303,16 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
     epoch?: number,
   ): AppendedRange;
   /**
-   * The follower path: whole batches stamped by the leader, the first of which starts at `end`. Checks structure, CRC,
-   * that offsets join and epochs neither exceed `maxEpoch` nor go back.
+   * Appends a leader's batches on a follower. The first must start at the log end. Checks structure, CRC, contiguous
+   * offsets, and
+   * that epochs never decrease or exceed `maxEpoch`.
    * @param isValidated the caller has just checked each batch's structure and CRC
    */
   appendReplicated(bytes: Buffer, start: number, end: number, maxEpoch: number, isValidated?: boolean): AppendedRange;
   /**
-   * Removes everything from `to` on. Refused (INVARIANT_BROKEN) below the high watermark. Journalled before any new byte
-   * is stored.
+   * Truncates the log at offset `to`. Throws INVARIANT_BROKEN below the high watermark. The truncation is journalled
+   * before any
+   * new byte is stored.
    */
   truncate(to: number): void;
   /**
@@ -316,12 +333,12 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   /** Raises the high watermark, never lowers it, and wakes waiting reads. */
   advanceHighWatermark(to: number): void;
   /**
-   * Resolves once no crash can bring the log back with a lower high watermark than it has now. Works on a full disk.
+   * Persists the high watermark, so that no crash can lower it. Works on a full disk.
    * @throws VarveError DISK_FAILED, CLOSED
    */
   saveHighWatermark(): Promise<void>;
   /**
-   * The log start moves up to `offset` (≤ high watermark); whole segments below it are deleted.
+   * Advances the log start to `offset` (≤ high watermark), and deletes the whole segments below it.
    * @throws VarveError OFFSET_OUT_OF_RANGE, DISK_FAILED, CLOSED
    */
   deleteBefore(offset: number): Promise<void>;
@@ -332,13 +349,16 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   retentionPoint(): number;
   /** The log's segments with their times, oldest first. @internal */
   readonly timedSegments: readonly TimedSegment[];
-  /** The committed record of a tiered log's uploads, which the log stores without interpreting it. A reset removes it. @internal */
+  /** A tiered log's committed upload state, which the log stores as opaque text. A reset removes it. @internal */
   readonly remote: string | undefined;
   /** Replaces `remote` at once, and resolves when that is durable. @throws VarveError DISK_FAILED, CLOSED @internal */
   saveRemote(remote: string | undefined): Promise<void>;
-  /** Changes the options of a replicated log in place, as far as `liveOptions` allows. @internal */
+  /** Changes a replicated log's options in place, except those that need a reopen (see `liveOptions`). @internal */
   reconfigure(options: LogOptions): void;
-  /** Tells compaction whether every replica can detect that it missed a removed marker. @internal */
+  /**
+   * Compaction removes transaction markers only if this returns true: every replica can then detect a missed one.
+   * @internal
+   */
   mayRemoveMarkers: (() => boolean) | undefined;
   /** Called when a group commit moved `durable` or `written`, or `generation` changed. */
   onProgress: (() => void) | undefined;
@@ -349,11 +369,15 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
 
   // ---- reading ----
 
-  /** Whole batches from `start` (a batch boundary) on, at most `maxBytes` but at least one. Synchronous: call `warm` first. */
+  /**
+   * Returns whole batches from `start` (a batch boundary): at most `maxBytes`, but at least one. It blocks, so call
+   * `warm` first.
+   */
   span(start: number, maxBytes: number): LogSpan;
   /**
-   * Views of [offset, …) below `limit`. Synchronous, no waiting. A replicated log verifies the batches: the views end before a
-   * corrupted one, and its `health` changes. @throws VarveError CORRUPT_LOG when that is the first
+   * Returns views of the batches from `offset` up to `limit`, without waiting. A replicated log verifies them: the
+   * views end before
+   * a corrupted batch, and `health` changes. @throws VarveError CORRUPT_LOG if the first batch is corrupted
    */
   viewsFrom(offset: number, maxBytes: number, limit?: ReadLimit): ReadViewsResult;
   /**
@@ -368,7 +392,7 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
    */
   readViews(offset: number, options?: ReadOptions): Promise<ReadViewsResult>;
   /**
-   * Decoded copies below the high watermark, with long poll.
+   * Reads decoded copies of the records below the high watermark, with long polling.
    * @throws VarveError INVALID_ARGUMENT, OFFSET_OUT_OF_RANGE, CORRUPT_LOG for a damaged range, DISK_FAILED, CLOSED
    */
   read(offset: number, options?: ReadOptions): Promise<ReadResult>;
@@ -389,9 +413,9 @@ export interface Log extends Omit<LogView, 'logStart' | 'span' | 'hiddenBelow'> 
   readonly damaged: readonly DamageReport[];
   /** Whether corruption is known or suspected. */
   readonly health: Health;
-  /** Called when `health` may have changed, or `damaged`. */
+  /** Called when `health` or `damaged` may have changed. */
   onHealth: (() => void) | undefined;
-  /** Called when the log was closed, or its store. */
+  /** Called when the log or its store was closed. */
   onClosed: (() => void) | undefined;
   /** Reports a failed read in a replicated log. The segment is verified, and `onHealth` signals the result. */
   suspect(offset: number): void;

@@ -27,11 +27,11 @@ export interface StoreOptions {
   /** Bytes of one journal file. Default 64 MiB. */
   readonly journalFileBytes: number;
   /**
-   * Journal bytes not yet covered by a checkpoint at which appends wait; at half of it checkpointing speeds up. Default 1
-   * GiB.
+   * Appends wait once this many journal bytes are not covered by a checkpoint. Checkpoints speed up at half of it.
+   * Default 1 GiB.
    */
   readonly journalMaxBytes: number;
-  /** Largest journal group. Default 4 MiB. */
+  /** The size limit of one journal write (group commit). Default 4 MiB. */
   readonly journalGroupMaxBytes: number;
   /** The longest time that data stays unflushed under `flush: 'async'`. Default 50 ms. */
   readonly asyncMaxMs: number;
@@ -49,12 +49,14 @@ export interface StoreOptions {
    */
   readonly relaxedDirectFlushBytes: number;
   /**
-   * How long directly flushed batches may lack their durable mark in the journal, in milliseconds. They survive a power cut at
-   * once; but until the mark is there, corruption in them would be taken for a torn write. Default 50.
+   * The longest delay, in milliseconds, before a direct flush is recorded in the journal. The batches survive a power
+   * cut at once,
+   * but until then, corruption in them would be mistaken for a torn write. Default 50.
    */
   readonly directMarkMaxMs: number;
   /**
-   * Bytes accepted and not yet durable (under 'sync') at which `append` waits; at most `reserveBytes`, unless that is 0.
+   * `append` waits once this many bytes are accepted but not yet durable (under 'sync'). At most `reserveBytes`, unless
+   * that is 0.
    * Default 64 MiB, or `reserveBytes` if that is less.
    */
   readonly pendingMaxBytes: number;
@@ -66,13 +68,14 @@ export interface StoreOptions {
   readonly compactionBufferBytes: number;
   /** Limit on compaction's reads and writes combined. Default 0: no limit. */
   readonly compactionBytesPerSecond: number;
-  /** A testing tool: records what the store does to its files, and makes calls fail. Default: none. See the class. */
+  /** For tests: records the store's file operations and injects faults; see `Trace`. Default: none. */
   readonly trace?: Trace;
   /** The most mapped segments across all logs; the least recently used are unmapped. Default 1,024. */
   readonly maxMappedSegments: number;
   /**
-   * Space kept allocated for a full disk (checkpoint, one journal file, segments of truncations): appends get DISK_FULL before
-   * any of it is used. 0: none; then pending writes on a full disk wait for space. Default journalFileBytes + 2 MiB.
+   * Disk space reserved for a checkpoint, one journal file and truncations on a full disk. Appends fail with DISK_FULL
+   * before any
+   * of it is used. With 0, pending writes on a full disk wait for space. Default journalFileBytes + 2 MiB.
    */
   readonly reserveBytes: number;
 }
@@ -85,7 +88,7 @@ export type Cleanup = 'delete' | 'compact' | 'compact,delete' | 'compact+delete'
 
 /** Settings of one partition's log. */
 export interface LogOptions {
-  /** When acknowledged appends are on disk: docs/reference/durability.md. Default 'sync'. */
+  /** Determines when acknowledged appends reach the disk: see docs/reference/durability.md. Default 'sync'. */
   readonly flush: FlushMode;
   /** A segment is rolled at this size. Default 256 MiB, at least 1 MiB, at most 1 GiB. */
   readonly segmentBytes: number;

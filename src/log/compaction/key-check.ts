@@ -1,6 +1,7 @@
 /**
- * Records of a compacted log have keys: one without could neither be replaced nor removed. `validateRecords` checks encoded batches.
- * Compaction keeps a record without a key that was stored before the log became compacted.
+ * Requires keys in a compacted log, since a keyless record could never be replaced or removed. `validateRecords` checks
+ * encoded
+ * batches. Compaction keeps keyless records that were stored before it was enabled.
  */
 import { VarveError } from '../../errors.js';
 import type { RecordInput } from '../../record/types.js';

@@ -65,7 +65,7 @@ export class OffsetMap {
     return this.#offsets[slot] === EMPTY ? ABSENT : this.#offsets[slot]!;
   }
 
-  /** The slot of the key, or the free one where it belongs: there always is one, since the map never fills up. */
+  /** Returns the key's slot, or the free slot where it belongs. The table always has a free slot. */
   #find(key: Uint8Array): number {
     const digest = createHash('sha256').update(this.#salt).update(key).digest();
     const hash = this.#hash;

@@ -1,4 +1,7 @@
-/** The uncompressed records of one batch, checked once and then read one at a time, so that a reader can pause and keeps none. */
+/**
+ * The uncompressed records of one batch, validated once and then iterated one at a time, so that a reader can pause and
+ * need not buffer.
+ */
 import { VarveError } from '../../errors.js';
 import { forEachRecordAsync } from '../../record/decode.js';
 import {
@@ -11,7 +14,9 @@ import {
 } from '../../record/record-batch.js';
 import { VarintReader } from '../../record/varint.js';
 
-/** Errors that records stored without validation can cause. */
+/**
+ * Error codes that mean a batch's records cannot be decoded, which is possible if they were stored without validation.
+ */
 const UNDECODABLE: ReadonlySet<string> = new Set(['CORRUPT_BATCH', 'UNSUPPORTED_CODEC', 'BATCH_TOO_LARGE']);
 
 export interface KeyedRecord {

@@ -17,7 +17,7 @@ import { checkExtent, validateProducedBatch, validateStoredBatch } from '../../r
 import { shown } from '../../shown.js';
 import { MAX_STORED_BATCH_BYTES } from '../../record/limits.js';
 
-/** The largest run given to one append, unless it is a single batch. */
+/** The most bytes that one append accepts, unless they are a single batch. */
 export const MAX_RUN_BYTES = 8 * 1024 * 1024;
 
 const MAX_INT16 = 0x7fff;
@@ -129,8 +129,8 @@ function isWithin(value: number, max: number): boolean {
 }
 
 /**
- * Stamps checked batches, in place.
- * @returns the offset after the run
+ * Writes the base offset and leader epoch into validated batches, in place.
+ * @returns the offset after the last batch
  * @throws VarveError INVALID_BATCH
  */
 export function stampProduced(bytes: Buffer, start: number, end: number, baseOffset: number, epoch: number): number {
@@ -153,9 +153,9 @@ export function validateStored(bytes: Buffer, start: number, end: number): void 
 }
 
 /**
- * Checks the order of a leader's validated batches: the run starts at `baseOffset`, joins end to end, and its epochs lie in
- * [minEpoch, maxEpoch] and do not go back.
- * @returns the offset after the run, and whether it has a control batch
+ * Checks that a leader's validated batches start at `baseOffset`, are contiguous, and have non-decreasing epochs within
+ * [minEpoch, maxEpoch].
+ * @returns the offset after the last batch, and whether any is a control batch
  * @throws VarveError CORRUPT_BATCH
  */
 export function checkReplicated(

@@ -17,7 +17,7 @@ export interface CommitTarget {
   durableUpTo(end: number, generation: number): boolean;
   /** Called once after a group commit in which `durableUpTo` returned true. */
   committed(): void;
-  /** Set while the log is queued for `committed`. */
+  /** True while the log is queued for a call of `committed`. */
   listedForCommit: boolean;
 }
 
@@ -52,7 +52,7 @@ export class CommitQueue {
   #bytes = new Float64Array(INITIAL_CAPACITY);
   #modes = new Uint8Array(INITIAL_CAPACITY);
   #times = new Float64Array(INITIAL_CAPACITY);
-  /** Tickets [#head, #tail) are waiting. */
+  /** The tickets in [#head, #tail) are not durable yet. */
   #head = 1;
   #tail = 1;
   #syncBytes = 0;
@@ -113,7 +113,7 @@ export class CommitQueue {
     return this.#tail - this.#head;
   }
 
-  /** How long appends wait for the disk at present: until they are durable, or for room in a full journal. */
+  /** The current disk delay of appends: the wait until they are durable, or for room in a full journal. */
   get delayMs(): number {
     if (this.#failed !== undefined) return 0;
     const now = this.#now();
@@ -153,7 +153,10 @@ export class CommitQueue {
     if (this.journalledBytes >= this.alarmAtBytes) this.onAlarm();
   }
 
-  /** `done` runs once: without an error when durable, with one when the store failed before that. */
+  /**
+   * Tracks a small journal record. `done` runs once: when the record is durable, or with an error if the store fails
+   * first.
+   */
   addRecord(ticket: number, done: (error?: Error) => void): void {
     if (this.#failed !== undefined) {
       // The store may have failed while the caller was awaiting something else.
@@ -252,12 +255,15 @@ export class CommitQueue {
     return this.#now() - this.#oldestAsync > this.#limits.asyncMaxMs;
   }
 
-  /** True at twice the pending limit, where callers that ignore `throttled` are refused. */
+  /** True once pending bytes reach twice their limit. Appends that ignore `throttled` are then refused. */
   get overloaded(): boolean {
     return this.#syncBytes >= 2 * this.#limits.pendingMaxBytes;
   }
 
-  /** Calls `run` once the mode is unthrottled and earlier callers have run, possibly at once. */
+  /**
+   * Calls `run`, possibly at once, when appends of this flush mode are no longer throttled and earlier callers have
+   * run.
+   */
   runWhenWritable(mode: FlushMode, run: () => void, reject: (error: Error) => void): void {
     if (this.#failed !== undefined) reject(this.#failed);
     else if (this.#waiting[mode].length === 0 && !this.throttledFor(mode)) run();

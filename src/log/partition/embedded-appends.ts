@@ -84,7 +84,7 @@ export class EmbeddedAppends {
     spareBuilder = undefined;
     try {
       builder.appendAll(records, now);
-      // Storing copies the batch, so its buffer serves the next append.
+      // `append` copies the batch, so the builder's buffer can be reused.
       if (compression === 'none' && this.#encoding === undefined)
         return this.#store(builder.finishInPlace(), expectedOffset);
       const { sizeBytes } = builder;

@@ -111,7 +111,7 @@ export class LogAppender {
       );
     }
     if (!isMapped(bytes)) return this.#produce(bytes, start, end, epoch, expectedOffset);
-    // A view that a read returned cannot be stamped in place.
+    // Copy the bytes, since a read-only view from a read cannot be modified in place.
     const copy = Buffer.from(bytes.subarray(start, end));
     return this.#produce(copy, 0, copy.length, epoch, expectedOffset);
   }
@@ -135,8 +135,8 @@ export class LogAppender {
     this.#checkEpochOrder(epoch);
     const baseOffset = this.#cursors.end;
     const { count } = this.#cursors.hidden;
-    // Once a control batch carries the count of hidden batches (a stamp), all later ones do, so deletion never removes the last
-    // stamp.
+    // Once one control batch carries the count of hidden batches, all later ones do, so deletion never removes the
+    // latest count.
     const stamp = hide || count > 0 ? count : undefined;
     const batch = encodeControlBatch(kind, value, baseOffset, epoch, this.#host.environment.now(), stamp, headers);
     this.#storeControl(batch, 0, batch.length, baseOffset + 1);
@@ -168,7 +168,7 @@ export class LogAppender {
     const { end: logEnd, lastEpoch } = this.#cursors;
     const baseOffset = this.#holdsLogStart(bytes, start) ? baseOffsetAt(bytes, start) : logEnd;
     const { endOffset, hasControl } = checkReplicated(bytes, start, end, baseOffset, lastEpoch, maxEpoch, this.#name);
-    // Control batches are accepted on a full disk, because they announce deletions.
+    // Accept control batches even on a full disk, because they replicate the deletions that free space.
     if (hasControl) {
       this.#storeControl(bytes, start, end, endOffset);
     } else {
@@ -210,7 +210,7 @@ export class LogAppender {
     const { generation, start } = cursors;
     this.#journal.submit(RecordType.Reset, encodeReset(reset), (error) => {
       if (error !== undefined || generation !== cursors.generation) return;
-      // This also completes a preceding reset, whose generation is now stale.
+      // This record also completes any preceding reset, whose own completion is now ignored as stale.
       cursors.truncationDurable(start);
       this.#onCut();
     });
@@ -251,13 +251,14 @@ export class LogAppender {
     return { baseOffset, lastOffset: endOffset - 1 };
   }
 
-  /** Stores a run that has a control batch: synced, whatever the flush mode, and on a full disk too. */
+  /** Stores batches that include a control batch. They are synced in every flush mode, and accepted on a full disk. */
   #storeControl(bytes: Buffer, start: number, end: number, endOffset: number): void {
     const isConfiguration = holdsConfiguration(bytes, start, end);
-    // A batch that deletes everything before it starts a new segment: otherwise it would keep the old one on disk.
+    // A control batch that deletes all earlier records starts a new segment, or it would keep the old segment on disk.
     if (deletesAllBefore(bytes, start)) withReserve(this.#host, () => this.#segments.roll(this.#cursors.generation));
-    // Replay learns configurations and stamps from the journalled copy, since the segment may be deleted before a checkpoint. A
-    // batch that follows a journal record is never flushed directly, so repeat the log start record.
+    // Recovery reads configurations and hidden-batch counts from the journal, since the segment may be deleted before a
+    // checkpoint.
+    // Repeat the log start record, because the batch after it is always journalled and never flushed directly.
     const { configurations, hidden, startSubmitted } = this.#cursors;
     const hasStamp = hidden.check(bytes, start, end, this.#name);
     if (isConfiguration || hasStamp)

@@ -83,7 +83,7 @@ export class LogCompaction implements CompactibleLog {
         if (!gate.isClosed) segments.roll(cursors.generation);
       });
     } catch (error) {
-      // Without space for a new segment, the active one is left out.
+      // On a full disk the roll fails, and the active segment is simply not compacted.
       if (!isDiskFull(error)) throw host.fail(error);
     }
     // Only durable records can be compacted.
@@ -148,7 +148,7 @@ export class LogCompaction implements CompactibleLog {
   async swapRepaired(segment: Segment, by: CompactedSegment, whole: Compaction): Promise<boolean> {
     // The log was emptied or truncated meanwhile, and its new records have lost no tombstones.
     if (!this.#parts.segments.list.holds([segment])) return false;
-    // Understating the progress is harmless if the swap fails.
+    // Lower the compaction progress before the swap, which is harmless if the swap fails.
     this.#compactedTo = Math.min(this.#compactedTo, whole.compactedTo);
     this.#tombstonesRemovedTo = Math.max(this.#tombstonesRemovedTo, whole.tombstonesRemovedTo);
     const compaction = { compactedTo: this.#compactedTo, tombstonesRemovedTo: whole.tombstonesRemovedTo };

@@ -27,7 +27,7 @@ export class LogCursors {
   remote: string | undefined;
   /** How often the log was emptied since it was opened. */
   resets = 0;
-  /** If false, only durable records count as written (unsynced-tail.ts). */
+  /** If false, the `written` offset advances only with durable records (unsynced-tail.ts). */
   countsUnsynced = true;
   readonly #name: string;
   #start: number;
@@ -115,7 +115,8 @@ export class LogCursors {
   }
 
   /**
-   * Called when the last truncation's record is durable. This also covers the appends below `cut`, whose completions were ignored
+   * Called when the last truncation's journal record is durable. So are the appends below `cut`, whose completions were
+   * ignored
    * as stale.
    */
   truncationDurable(cut: number): void {
@@ -123,7 +124,7 @@ export class LogCursors {
     this.#writtenLimit = NO_LIMIT;
   }
 
-  /** The log was emptied, and starts and ends at `logStart`; all below counts as committed. */
+  /** Resets the cursors of an emptied log to `logStart`. All earlier offsets count as committed. */
   reset(
     logStart: number,
     epochs: readonly EpochStart[],
@@ -141,16 +142,16 @@ export class LogCursors {
     this.startSubmitted = logStart;
     this.#end = logStart;
     this.#highWatermark = logStart;
-    // Until the record is durable, what is on disk is the log as it was.
+    // Until the reset's journal record is durable, a crash restores the old log.
     this.#durable = Math.min(this.#durable, logStart);
     this.#writtenLimit = this.#writtenLimit === NO_LIMIT ? this.#durable : Math.min(this.#writtenLimit, this.#durable);
   }
 
-  /** Called when the batch that contains the end of an empty log begins earlier, at `base`. */
+  /** Called when an empty log receives a batch that begins at `base`, below the current log end. */
   extendBack(base: number): void {
     this.#generation++;
     this.epochs.extendBack(base);
-    // Until the record is durable, a crash brings the empty log back, and sets aside the new segment.
+    // Until the journal record is durable, a crash restores the empty log and discards the new segment.
     if (this.#writtenLimit === NO_LIMIT) this.#writtenLimit = this.#end;
   }
 

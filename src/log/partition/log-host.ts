@@ -14,14 +14,14 @@ export interface LogHost {
   readonly witness: TailWitness;
   readonly queue: CommitQueue;
   readonly environment: Environment;
-  /** Why nothing is accepted any more: the first failure, or CLOSED. */
+  /** The error with which the store refuses writes: its first failure, or CLOSED. */
   readonly refusal: Error | undefined;
   /** Set while the disk is full: user records are refused, other writes are not. */
   readonly full: VarveError | undefined;
-  /** Releases the disk reserve. Returns false if there was none. */
+  /** Frees the disk space reserved for a full disk. Returns false if there was none. */
   giveUpReserve(): boolean;
   spaceFreed(): void;
-  /** An append was refused because its segment could not grow. */
+  /** Reports that an append was refused because its segment could not grow. */
   noteFull(): void;
   /** Fails the store permanently. */
   fail(error: unknown): Error;
@@ -40,7 +40,7 @@ export function checkAccepting({ refusal }: LogHost): void {
   if (refusal !== undefined) throw refusal;
 }
 
-/** Lets `run` use the disk reserve. For operations that free space or that others wait for. */
+/** Lets `run` use the reserved disk space. Meant for operations that free space or that others wait for. */
 export function withReserve<T>(host: LogHost, run: () => T): T {
   try {
     return run();

@@ -18,8 +18,9 @@ export class LogJournal {
   #lastTicket = 0;
 
   /**
-   * @param target is told how far batches are durable
-   * @param replicated if true, direct flushes count as durable only once their marks are journalled, because a replica must be able to
+   * @param target is notified as batches become durable
+   * @param replicated if true, direct flushes count as durable only once their marks are journalled, because a replica
+   * must be able to
    * tell a lost tail from a torn write
    */
   constructor(
@@ -45,10 +46,7 @@ export class LogJournal {
     return this.#host.journal.flush();
   }
 
-  /**
-   * Submits a small record, synced. `done` runs once: without an error when it is durable, with one when the store
-   * failed.
-   */
+  /** Submits a small record to be synced. `done` runs once: when it is durable, or with an error if the store fails. */
   submit(type: number, payload: Uint8Array, done: (error?: Error) => void, hwFloor = 0): void {
     const { journal, queue } = this.#host;
     const { generation, lastEpoch } = this.#cursors;
@@ -67,7 +65,7 @@ export class LogJournal {
     });
   }
 
-  /** Submits batches that were stored at `position` of a segment, and end where the log ends now. */
+  /** Submits the batches that were just stored at `position` of a segment. They must end at the current log end. */
   submitBatches(segment: Segment, position: number, length: number, mode: FlushMode): void {
     const { end, lastEpoch, generation, highWatermark, durable } = this.#cursors;
     try {

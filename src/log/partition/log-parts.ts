@@ -12,7 +12,7 @@ export interface LogParts {
   readonly name: string;
   /** The log's options, which `Log.reconfigure` replaces. */
   options: LogOptions;
-  /** If true, the replica moves the high watermark and the log start. */
+  /** If true, replication moves the high watermark and the log start, instead of the log itself. */
   readonly replicated: boolean;
   readonly host: LogHost;
   readonly gate: LogGate;

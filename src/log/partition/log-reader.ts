@@ -129,7 +129,7 @@ export class LogReader {
         const fault = headerFault(view, position, view.length, expected);
         if (fault !== undefined) throw this.#corrupt(expected < 0 ? offset : expected, fault, files);
         const end = position + batchSizeAt(view, position);
-        // Check skipped batches too: a corrupted header could be the reason for skipping.
+        // Also check the CRC of batches that may be skipped, since a corrupted header could cause the skip.
         const isJudged = aborted !== undefined || isControlAt(view, position);
         if (isJudged) this.#checkCrc(view, position, end, files);
         if (!aborted?.skips(view, position) && !isControlAt(view, position)) {
@@ -174,7 +174,7 @@ export class LogReader {
           if (position >= segment.length) break;
         }
         if (segment.isClosed) {
-          // Deleted or compacted meanwhile: the search goes on in whatever holds the next offset now.
+          // The segment was deleted or compacted meanwhile, so continue in the one that now holds the next offset.
           log.checkOpen();
           next = Math.max(from, expected);
           break;
@@ -184,11 +184,11 @@ export class LogReader {
         const { file } = segment;
         const batch = segment.batchAt(position, end);
         const isYoung = segment.maxTimestampAt(position) >= timestamp && !isControlAt(batch, 0);
-        // A corrupted timestamp could be the reason for skipping the batch.
+        // Check the CRC before skipping a batch, since its timestamp could be corrupted.
         if (!isYoung) this.#checkCrc(batch, 0, batch.length, [file]);
         if (isYoung) {
           let found: { offset: number; timestamp: number } | undefined;
-          // A small batch may hold millions of records, so none is kept.
+          // Visit the records without collecting them, since even a small batch may hold millions.
           const visit = (offset: number, time: number): boolean => {
             if (time >= timestamp && offset >= log.start) found = { offset, timestamp: time };
             return found === undefined;
@@ -286,7 +286,7 @@ export class LogReader {
     const [first] = result.views;
     if (first === undefined) return { result: { ...result, abortedTransactions: [] }, files };
     const aborted = await this.#log.abortedBetween(baseOffsetAt(first, 0), result.nextOffset);
-    // A concurrent deletion would also have dropped the range's aborted transactions.
+    // Recheck the range, since a concurrent deletion would also have dropped its aborted transactions.
     this.#log.checkOpen();
     this.#checkRange(offset, this.#log.start);
     const abortedTransactions = withMarkers(aborted, result.views).map(({ producerId, firstOffset }) => ({
@@ -361,7 +361,7 @@ export class LogReader {
     return limit === 'committed' ? log.highWatermark : limit === 'end' ? log.end : log.lastStableOffset;
   }
 
-  /** Replication also sends stored batches below the log start. */
+  /** The lowest readable offset. Replication (limit 'end') may also read stored batches below the log start. */
   #startOf(limit: ReadLimit): number {
     return limit === 'end' ? this.#log.physicalStart : this.#log.start;
   }

@@ -37,7 +37,7 @@ import { verifySegment } from '../segments/segment-verification.js';
 /** Why a segment could not be replaced. */
 interface Failure {
   readonly why: VarveError;
-  /** The intact batches do not match the seal. */
+  /** True if the intact batches do not match the segment's seal (its recorded checksum). */
   readonly isUnlikeSeal: boolean;
 }
 
@@ -165,7 +165,7 @@ export class LogRepair {
     await output.remove();
     let isSwapped = false;
     try {
-      // Where nothing is compacted, no marker is missing, and the rest of the log need not be read.
+      // Only compaction removes transaction markers, so an uncompacted log needs no scan for missing ones.
       const around = options.cleanup !== 'delete' || segments.list.all.some(isCompacted) ? segments.list.all : [];
       const markers = isOriginal ? undefined : await MarkerCheck.before(host.disk, around, segment);
       const compacted = markers && new CompactedParts(this.#repairedLog(segment), output, source, markers);
@@ -186,7 +186,8 @@ export class LogRepair {
       this.#bytes += parts.bytes;
       return isSwapped;
     } finally {
-      // Keep the file if the journal may name it: after a swap, or a failure of the store. A closed log removes it on opening.
+      // Keep the file if the journal may refer to it: after a swap or a store failure. A closed log removes it when
+      // reopened.
       if (!isSwapped && host.refusal === undefined && !gate.isClosed) {
         await output.remove();
         segments.returnName(name);

@@ -76,7 +76,7 @@ import { LogReader } from './log-reader.js';
 import { ReadCheck } from './read-check.js';
 import { UnsyncedTail } from './unsynced-tail.js';
 
-/** Limits deletions per turn, so that they do not delay a checkpoint, which waits for them. */
+/** Limits the segments deleted at a time, since a checkpoint waits for running deletions. */
 const MAX_DELETED_SEGMENTS_PER_TURN = 32;
 
 export interface PartitionLogParts {
@@ -119,7 +119,7 @@ export class PartitionLog implements Log, CommitTarget {
   readonly #tail = new BatchTail();
   readonly #locator: BatchLocator;
   readonly #health: LogHealth;
-  /** Only a replicated log, which can be repaired, has a read check. */
+  /** Verifies batches as they are read. Set only for a replicated log, since only that can be repaired. */
   readonly #readCheck: ReadCheck | undefined;
   readonly #reader: LogReader;
   readonly #appender: LogAppender;
@@ -353,8 +353,9 @@ export class PartitionLog implements Log, CommitTarget {
   }
 
   /**
-   * A truncation or reset begins a new generation. Its record is in the journal before any byte of the new history, and until
-   * it is durable nothing above the cut counts as written (log-cursors.ts).
+   * Truncates the log and begins a new generation. The journal record precedes any new data, and until it is durable
+   * nothing
+   * above the cut counts as written (log-cursors.ts).
    */
   truncate(to: number): void {
     const { name, host, gate, cursors, segments, producers } = this.#parts;
@@ -431,7 +432,8 @@ export class PartitionLog implements Log, CommitTarget {
   async saveHighWatermark(): Promise<void> {
     this.#gate.checkAccepting();
     const { startSubmitted, highWatermark } = this.#cursors;
-    // Repeating the log start changes nothing else, and every release can replay that record.
+    // Save the high watermark in a repeated log start record, which changes nothing else and which every release can
+    // replay.
     await this.#journal.record(RecordType.LogStart, encodeLogStart(startSubmitted), highWatermark);
   }
 
@@ -459,7 +461,8 @@ export class PartitionLog implements Log, CommitTarget {
     this.options = options;
     this.#parts.options = options;
     this.segments.reconfigure(options);
-    // Retention deletes only rolled segments, and an operator may have lowered it to free a full disk.
+    // Roll now if due: retention deletes only rolled segments, and an operator may have shortened it to free a full
+    // disk.
     if (this.#host.refusal === undefined) this.rollIfDue();
   }
 
@@ -602,7 +605,10 @@ export class PartitionLog implements Log, CommitTarget {
     return this.#journal.record(type, payload);
   }
 
-  /** Rolls an old segment of an idle log. Returns true if a checkpoint has work that no journal record announces. */
+  /**
+   * Rolls an idle log's active segment if it is old. Returns true if the segments need a checkpoint even without new
+   * journal records.
+   */
   rollIfDue(): boolean {
     // The store may already have saved a closed log's state, so the next opening would miss a new segment.
     if (this.isClosed) return false;
@@ -618,7 +624,9 @@ export class PartitionLog implements Log, CommitTarget {
     return this.segments.writeback.hasNews;
   }
 
-  /** Applies retention, a bounded number of segments per turn. A replicated log is told by its leader instead. */
+  /**
+   * Applies retention to a bounded number of segments. In a replicated log, the leader decides on deletions instead.
+   */
   async enforceRetention(): Promise<void> {
     if (this.#parts.replicated || this.isClosed) return;
     const point = this.retentionPoint(MAX_DELETED_SEGMENTS_PER_TURN);
@@ -629,8 +637,9 @@ export class PartitionLog implements Log, CommitTarget {
   }
 
   /**
-   * A key that changes whenever `state()` may have changed, or the segments have work for a checkpoint. It is cheap to compute, and is
-   * all that an unchanged log costs a checkpoint.
+   * A key that changes whenever `state()` may have changed or the segments need a checkpoint. It is cheap to compute,
+   * and lets a
+   * checkpoint skip an unchanged log.
    */
   get stateKey(): string {
     const { cursors, journal, segments, producers } = this.#parts;
@@ -663,7 +672,7 @@ export class PartitionLog implements Log, CommitTarget {
     };
   }
 
-  /** Forgets producers that were idle for too long. @returns the snapshot that is due */
+  /** Expires idle producers. @returns the producer snapshot to write, if one is due */
   captureProducers(need: 'roll' | 'now'): SnapshotWork | undefined {
     this.expireProducers();
     return this.producers.capture(need);

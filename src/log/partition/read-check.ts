@@ -14,7 +14,7 @@ import { faultText } from '../segments/segment-scan.js';
 import { epochFault } from '../segments/segment-verification.js';
 import type { LogParts } from './log-parts.js';
 
-/** The longest time for which a newly appended batch is read without a corruption check. The shortest is half of this. */
+/** Newly appended batches are read without a corruption check for between half of this time and all of it. */
 export const FRESH_MS = 200;
 const ALL_BATCHES = 0x7fff_ffff;
 const NEVER = Number.NEGATIVE_INFINITY;
@@ -43,16 +43,16 @@ export class ReadCheck {
   }
 
   /**
-   * Shortens the range that the locator has just found for `offset` to its intact batches, and reports the segment of the first
-   * corrupted one.
-   * @throws VarveError CORRUPT_LOG when that is the first of the range
+   * Shortens the range just located for `offset` to its intact batches, and reports the segment of the first corrupted
+   * batch.
+   * @throws VarveError CORRUPT_LOG if the range's first batch is corrupted
    */
   keepIntact(offset: number): void {
     const locator = this.#locator;
     const { from, to } = locator;
     if (from === to || this.#isFresh(offset)) return;
     const { list } = this.#log.segments;
-    // For an older batch, the locator has already checked the base offset.
+    // The base offset is −1 for a batch that is not recent, whose offset the locator has already checked.
     let next = locator.recentBaseOf(offset);
     for (let i = list.indexOfPlace(from), place = from; place < to; i++) {
       const segment = list.all[i]!;

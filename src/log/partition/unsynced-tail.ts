@@ -20,7 +20,7 @@ export class UnsyncedTail {
   #isFlagged = false;
   #hasAppended = false;
 
-  /** @param onWritten called when `written` has moved because the flag is durable */
+  /** @param onWritten called when `written` advances because the `relaxed` flag has become durable */
   constructor(log: LogParts, witness: (tail: Tail) => void, onWritten: () => void) {
     this.#log = log;
     this.#witness = witness;
@@ -35,7 +35,7 @@ export class UnsyncedTail {
 
   /** Called after batches were stored and submitted to the journal in this flush mode. */
   noteAppend(mode: FlushMode): void {
-    // Control batches are synced anyway, so an election leaves an idle log unflagged.
+    // Control batches are synced anyway, so an election does not set an idle log's `relaxed` flag.
     if (mode === 'sync' && !this.#isFlagged) return;
     const { cursors, journal } = this.#log;
     this.#witness(cursors);

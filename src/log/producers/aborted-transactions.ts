@@ -28,10 +28,10 @@ import type { TxnIndexCache } from './txn-index-cache.js';
 const REBUILD_ATTEMPTS = 3;
 
 export interface TxnFilesWork {
-  /** The files that the snapshot will list. */
+  /** The `.txnindex` files that the producer snapshot will list. */
   readonly files: readonly TxnFile[];
   readonly writes: readonly TxnFileWrite[];
-  /** The files will cover the markers below this offset. */
+  /** The files will cover the abort markers below this offset. */
   readonly offset: number;
 }
 
@@ -54,9 +54,9 @@ export class AbortedTransactions {
   readonly #segments: SegmentList;
   /** The `.txnindex` files, sorted by segment base. The list is replaced as a whole, so that a reader keeps the one it began with. */
   #files: readonly TxnFile[];
-  /** Entries with markers below this offset are in the files. */
+  /** Aborted transactions with markers below this offset are in the `.txnindex` files. */
   #filed: number;
-  /** Entries not yet in a file, in marker order. */
+  /** Aborted transactions that are not yet in a `.txnindex` file, in marker order. */
   #recent: AbortedTransaction[] = [];
   readonly #loaded: TxnIndexCache;
   /** Entries of pruned or rebuilt files, to write with the next snapshot. */
@@ -136,7 +136,7 @@ export class AbortedTransactions {
     return { files: [...files.values()].sort((a, b) => a.base - b.base), writes, offset };
   }
 
-  /** Writes the files durably. They take effect once a snapshot lists them. */
+  /** Writes the `.txnindex` files durably. They take effect once a producer snapshot lists them. */
   async write({ writes }: TxnFilesWork): Promise<void> {
     for (const { base, position, bytes } of writes) {
       await this.#disk.writeFile(this.#path(base), position, bytes, { unreferenced: true });
@@ -154,7 +154,7 @@ export class AbortedTransactions {
     this.#recent = this.#recent.filter(({ lastOffset }) => lastOffset >= offset);
   }
 
-  /** Forgets the files of segments below `base`, which are gone. @returns their paths */
+  /** Forgets the `.txnindex` files of the deleted segments below `base`. @returns their paths */
   removeBelow(base: number): string[] {
     const removed = this.#files.filter((file) => file.base < base);
     if (removed.length === 0) return [];
@@ -167,7 +167,8 @@ export class AbortedTransactions {
   }
 
   /**
-   * Forgets the transactions whose markers were in [from, to) and are not among `kept`. Readers do not depend on it.
+   * Forgets the aborted transactions whose markers were in [from, to) and are not in `kept`. Reads are correct without
+   * this.
    * @returns the paths of the files that have no entries left
    */
   async prune(from: number, to: number, kept: ReadonlySet<number>): Promise<string[]> {
@@ -213,7 +214,7 @@ export class AbortedTransactions {
   async #rebuild(base: number): Promise<AbortedTransaction[]> {
     for (let attempt = 1; ; attempt++) {
       const { entries, isWhole } = await this.#replay(base);
-      // Compaction may have put another file in the place of one that was about to be read.
+      // Retry an incomplete replay, since compaction may have replaced a segment file before it was read.
       if (isWhole || attempt === REBUILD_ATTEMPTS) return entries;
     }
   }
