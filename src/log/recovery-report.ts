@@ -7,7 +7,7 @@ import type { DamagedRange } from '../segment/segment.js';
 
 /** A position in a log, as a byte of a segment and as an offset. */
 export interface LogPosition {
-  /** Names the segment file. */
+  /** The base offset of the segment, which names its file. */
   readonly segmentBaseOffset: number;
   /** The byte position in the segment file. */
   readonly position: number;
@@ -17,7 +17,7 @@ export interface LogPosition {
 
 /** A torn write: bytes discarded after a segment's last whole batch. */
 export interface CutBytes {
-  /** Names the segment file. */
+  /** The base offset of the segment, which names its file. */
   readonly segmentBaseOffset: number;
   readonly position: number;
   /** Bytes discarded, up to the last non-zero one. Preallocated space is not counted. */
@@ -25,9 +25,9 @@ export interface CutBytes {
   readonly reason: string;
 }
 
-/** A once durable range that is now corrupted. It is kept, but not served. */
+/** A range that was durable and is now corrupted. It is kept, but not served. */
 export interface DamageReport {
-  /** Names the segment file. */
+  /** The base offset of the segment, which names its file. */
   readonly segmentBaseOffset: number;
   readonly position: number;
   /** Where the damaged range ends: the next position that is known to be a batch boundary. */
@@ -41,7 +41,9 @@ export interface DamageReport {
 /** The result of a log's recovery at opening. */
 export interface RecoveryReport {
   readonly clean: boolean;
-  /** After an unclean stop: no reboot or remount was detected since. It does not prove that unflushed data survived. */
+  /**
+   * After an unclean stop: true if no reboot or remount was detected. This does not prove that unflushed data survived.
+   */
   readonly pageCacheSurvived: boolean;
   /** Sequence number of the checkpoint that recovery began with; 0: there was none. */
   readonly checkpoint: number;
@@ -59,9 +61,11 @@ export interface RecoveryReport {
   /** Bytes cut after the last whole batch (a torn write): the sum of `cuts`. */
   readonly truncatedBytes: number;
   readonly cuts: readonly CutBytes[];
-  /** Bytes of whole batches beyond the durable mark, which were kept: read from the segment, written again and synced. */
+  /** Bytes of whole batches beyond the durable mark that recovery kept, by rewriting and syncing them. */
   readonly rewrittenBytes: number;
-  /** Segment files that are no part of the log (removed by a truncation, or outside it), renamed and then deleted. */
+  /**
+   * Segment files that recovery renamed and then deleted, because they were truncated away or do not belong to the log.
+   */
   readonly setAside: readonly string[];
   /** Segments whose index files were rebuilt. */
   readonly rebuiltIndexes: number;

@@ -1,6 +1,7 @@
 /**
- * Options with their defaults, checked once and frozen. Every refusal names the option, what was given and what is
- * allowed.
+ * Applies defaults to store and log options, validates them once and freezes them. Every error names the option, the
+ * given value
+ * and the allowed values.
  */
 import { MEASURED } from '../disk/direct-flush.js';
 import { isDeepStrictEqual } from 'node:util';
@@ -36,7 +37,7 @@ const DEFAULT_STORE_OPTIONS: StoreOptions = {
   reserveBytes: 66 * MIB,
 };
 
-/** Without fsync a checkpoint costs little and a direct flush nothing, so the journal can be small. */
+/** A temporary store never fsyncs, so checkpoints are cheap, direct flushes are free, and the journal can be small. */
 const TEMPORARY_STORE_OPTIONS: StoreOptions = {
   ...DEFAULT_STORE_OPTIONS,
   journalFileBytes: 512 * KIB,
@@ -66,10 +67,12 @@ export const DEFAULT_LOG_OPTIONS: Readonly<LogOptions> = {
   deleteRetentionMs: DAY_MS,
 };
 
-/** Raft's commit rule, the size of a segment's mapping and the layout of its index are decided when a log is opened. */
+/**
+ * Options that need a reopen: they determine Raft's commit rule, the size of a segment's mapping and its index layout.
+ */
 const FIXED_WHILE_OPEN = ['flush', 'segmentBytes', 'indexIntervalBytes'] as const;
 
-/** The options that an open log can take: `wanted`, except for those that need it reopened. */
+/** The options to apply to an open log: `wanted`, but with the current values of those that need a reopen. */
 export function liveOptions(current: LogOptions, wanted: LogOptions): LogOptions {
   return frozen({ ...wanted, ...Object.fromEntries(FIXED_WHILE_OPEN.map((name) => [name, current[name]])) });
 }
@@ -165,7 +168,7 @@ function checkBackend({ disk, temporary = false }: StoreOptions): void {
 
 type Threshold = 'directFlushBytes' | 'relaxedDirectFlushBytes';
 
-/** A threshold at its default leaves the choice to measurement, also if a configuration file spells it out. */
+/** A threshold equal to its default, even if set explicitly, means that the device's measured speed decides. */
 export function directFlushThresholds(options: StoreOptions): Record<Threshold, number> {
   const of = (name: Threshold): number => (options[name] === DEFAULT_STORE_OPTIONS[name] ? MEASURED : options[name]);
   return { directFlushBytes: of('directFlushBytes'), relaxedDirectFlushBytes: of('relaxedDirectFlushBytes') };
@@ -229,7 +232,9 @@ export function resolveLogOptions(given: Partial<LogOptions>): LogOptions {
   return frozen({ ...options, cleanup });
 }
 
-/** A fast path: thousands of partitions of a topic resolve the same options in a row. */
+/**
+ * Whether `given` resolves to `options`. A fast path, since thousands of partitions resolve the same options in a row.
+ */
 function resolvesTo(given: Partial<LogOptions>, options: LogOptions): boolean {
   return LOG_SETTINGS.every((name) => {
     const value = Object.hasOwn(given, name) ? given[name] : undefined;
@@ -244,7 +249,7 @@ function checkRanges<K extends string>(
   for (const [name, range] of Object.entries<Range>(ranges)) checkInteger(name, options[name as K], ...range);
 }
 
-/** `{ key: undefined }` means the default, as a missing key does. */
+/** Drops undefined values, so that `{ key: undefined }` selects the default, as a missing key does. */
 function withoutUndefined<T extends object>(given: Partial<T>): Partial<T> {
   return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) as Partial<T>;
 }

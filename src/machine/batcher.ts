@@ -9,7 +9,7 @@ import { MachineRecord } from './machine-record.js';
 import { ValueWriter } from './values.js';
 import { invalid } from '../arguments.js';
 
-/** A batch is closed at either limit, unless one record is larger. */
+/** A batch is closed at either of these limits, though a single record may exceed the byte limit. */
 const BATCH_BYTES = 256 * 1024;
 const BATCH_RECORDS = 2048;
 /** An upper bound on a record's overhead in a batch, and also on the size of the batch's header. */
@@ -22,7 +22,7 @@ export interface Waiter {
 
 export interface CommandBatch {
   readonly bytes: Buffer;
-  /** One waiter per record, aligned with the end of the batch. */
+  /** One waiter for each of the batch's last `waiters.length` records. */
   readonly waiters: readonly Waiter[];
 }
 
@@ -80,15 +80,16 @@ export class Batcher {
   }
 
   /**
-   * While held, the open batch stays open beyond this event-loop turn, until it is full or flushed. Releasing the hold closes it at once,
-   * so that its disk write overlaps with handling the answers to the previous batch.
+   * While held, the current batch stays open beyond this event-loop turn, until it is full or flushed. Releasing the
+   * hold closes it at
+   * once, so that its disk write overlaps with handling the previous batch's results.
    */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld;
     if (!isHeld) this.flush();
   }
 
-  /** Closes the open batch, if it has anything. */
+  /** Closes the current batch unless it is empty. */
   flush(): void {
     const waiters = this.#waiters;
     if (waiters.length === 0) return;

@@ -12,13 +12,15 @@ import { invalid } from '../arguments.js';
 const WINDOW_BYTES = 64 * 1024;
 /** The most cached read windows. A machine needs one for each position that it reads from, such as the heads of its queues. */
 const MAX_WINDOWS = 32;
-/** Windows expire, because they keep deleted segments mapped and their CRC check goes stale. */
+/**
+ * Cached read windows expire after this time, because they keep deleted segments mapped and their CRC check goes stale.
+ */
 const KEEP_MS = 1000;
 /** A long read gives the event loop a turn after this many windows. */
 const WINDOWS_PER_TURN = 16;
 const NO_BODY = Buffer.alloc(0);
 
-/** The commands of the offsets [start, end), by offset − start. */
+/** A cached range of commands for the offsets [start, end), indexed by offset − start. */
 interface Window {
   readonly start: number;
   readonly end: number;
@@ -88,7 +90,7 @@ export class CommandReader {
     let start = offset;
     const end = scanStep(this.#log.log, offset, WINDOW_BYTES, (at, _time, bytes, key, keyLength, value, length) => {
       if (buffers.length === 0) start = Math.min(at, offset);
-      // Control batches leave gaps.
+      // Add empty slots for the offsets of control batches.
       while (start + buffers.length < at) {
         buffers.push(undefined);
         positions.push(0, 0, 0, 0);

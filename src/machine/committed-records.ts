@@ -1,4 +1,4 @@
-/** The records of a machine's log from an offset on, as far as they are committed and fit into one step. */
+/** Reads the committed records of a state machine's log in steps, each small enough for one turn of the event loop. */
 import { VarveError } from '../errors.js';
 import { findCorruption } from '../log/repair/corruption.js';
 import { forEachRecord } from '../record/decode.js';
@@ -8,15 +8,15 @@ import type { CommittedLog } from './machine-log.js';
 
 /** Bytes read per turn of the event loop. */
 export const STEP_BYTES = 512 * 1024;
-/** Records per turn, but a batch is never split. */
+/** The most records per event-loop turn, except that a batch is never split. */
 const STEP_RECORDS = 4096;
 
 /** Receives one record. `value` and `body` are views of the log: never write to them, and copy what is kept. */
 export type VisitRecord = (offset: number, timestamp: number, value: Buffer, body: Buffer | undefined) => void;
 
 /**
- * Loads what the next step reads, off the event loop. A failure surfaces at the read.
- * @returns undefined when it is in memory already
+ * Prefetches the data for the next step, off the event loop. Errors surface in the read itself.
+ * @returns undefined if the data is already in memory
  */
 export function warmStep(log: CommittedLog, offset: number, maxBytes = STEP_BYTES): Promise<unknown> | undefined {
   return log.warm(offset, maxBytes)?.catch(() => undefined);
@@ -36,7 +36,10 @@ export function visitStep(log: CommittedLog, offset: number, visit: VisitRecord)
   });
 }
 
-/** As `visitStep`, with positions instead of views, and from the start of the batch that holds `offset`. `isOver` ends it early. */
+/**
+ * Like `visitStep`, but passes positions instead of views, and starts at the batch that holds `offset`. `isOver` ends
+ * it early.
+ */
 export function scanStep(
   log: CommittedLog,
   offset: number,

@@ -1,7 +1,9 @@
 /**
- * The time that a leader stamps on a machine's entries. It is the wall clock, unless that is behind the log: it was set back, or
- * an earlier leader's was ahead. Waiting for it would stop every timer for as long, so the log's time then advances at half the
- * speed of the monotonic clock, until the wall clock has caught up.
+ * The clock for a leader's entry timestamps. It follows the wall clock, unless that is behind the log's time because it
+ * was set
+ * back or an earlier leader's was ahead. Freezing would stop every timer, so the log's time then advances at half the
+ * speed of
+ * the monotonic clock until the wall clock has caught up.
  */
 import type { Environment } from '../environment.js';
 
@@ -10,7 +12,7 @@ const SLOWDOWN = 2;
 export class LeaderClock {
   readonly #environment: Environment;
   readonly #logTime: () => number;
-  /** A time of the log, and when it was seen by the monotonic clock. */
+  /** A log timestamp, and the monotonic time at which it was observed. */
   #anchor = { time: 0, seenAt: 0 };
 
   /** @param logTime returns the time of the last applied entry */

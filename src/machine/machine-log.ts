@@ -5,7 +5,7 @@
 import { VarveError } from '../errors.js';
 import type { Log } from '../log/log.js';
 
-/** The part of a log that is read: what is committed, from the log start on. */
+/** The read-only interface to a log's committed records. */
 export type CommittedLog = Pick<Log, 'start' | 'highWatermark' | 'viewsFrom' | 'warm' | 'suspect'>;
 
 export interface MachineLog {
@@ -16,7 +16,7 @@ export interface MachineLog {
   readonly isReplicated: boolean;
   /** Largest batch that `append` takes. */
   readonly maxBatchBytes: number;
-  /** The term in which this replica leads and has committed; otherwise −1. */
+  /** The term in which this replica leads and has committed an entry; otherwise −1. */
   readonly leadingTerm: number;
   /** Why the log has stopped, if it has. */
   readonly stopped: VarveError | undefined;
@@ -26,13 +26,13 @@ export interface MachineLog {
    * @returns a function that stops watching
    */
   watch(onChange: () => void): () => void;
-  /** Undefined if the log takes an append now, or else a promise to wait for. That rejects when the log has failed. */
+  /** Undefined if the log accepts an append now; otherwise a promise to wait for, which rejects if the log fails. */
   whenWritable(): Promise<void> | undefined;
   /**
-   * Appends a copy of one batch; it is committed when the high watermark passes it.
-   * @param onLost called when the outcome has become unknown
+   * Appends a copy of one batch, which is committed once the high watermark passes it.
+   * @param onLost called if it becomes unknown whether the batch will be committed
    * @returns the offset of its first record
-   * @throws VarveError when it was refused: nothing was appended
+   * @throws VarveError if the batch was refused; nothing was appended
    */
   append(batch: Buffer, onLost: (error: VarveError) => void): number;
   /** The offset up to which the machine must apply to reflect everything acknowledged before this call. @throws VarveError NOT_LEADER */

@@ -58,7 +58,7 @@ export interface SnapshotPart {
   readonly bytes: Buffer;
 }
 
-/** A record whose value is msgpack after the kind. */
+/** Encodes a record value: the kind byte, then the content as msgpack. */
 export function encodeRecord(kind: number, content: unknown): Buffer {
   return Buffer.concat([Buffer.of(kind), pack(content)]);
 }

@@ -18,9 +18,10 @@ const ANY = -1;
 export type FaultVisitor = (segment: Segment, position: number, offset: number) => void;
 
 /**
- * Calls `visit` for the batches with records in [from, to); `segments` are those of the log. The first one may begin below
- * `from`: a log that was emptied counts as empty up to its start, which may lie inside the batch that comes next.
- * @returns false when a file was gone: retention or compaction took its segment meanwhile, or it is lost
+ * Calls `visit` for the batches with records in [from, to). The first batch may begin below `from`, because the start
+ * of a log
+ * that was reset may lie inside a batch.
+ * @returns false if a segment file was missing: removed by retention or compaction meanwhile, or lost
  */
 export async function replayBatches(
   disk: Disk,
@@ -44,7 +45,7 @@ export async function replayBatches(
   return isWhole;
 }
 
-/** Where the batch that holds `offset` begins; 0 when damage keeps that from being known. */
+/** The position of the batch that holds `offset`, or 0 if corruption prevents the lookup. */
 async function positionOf(segment: Segment, offset: number): Promise<number> {
   try {
     await segment.prepareLookup(offset);

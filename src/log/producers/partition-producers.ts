@@ -68,7 +68,7 @@ export interface ProducersContext {
 /** The starting point of a replay: an optional snapshot, and the offset to continue from. */
 interface Origin {
   readonly from: number;
-  /** The snapshot, kept encoded because decoded entries would take heap that no limit counts. */
+  /** The snapshot, kept encoded because decoded entries would use heap that no memory limit accounts for. */
   readonly snapshot?: Buffer;
 }
 
@@ -105,7 +105,9 @@ export class PartitionProducers implements LogProducers {
   #aborted: AbortedTransactions;
   /** Where the replay began, if it had to skip corrupted batches. */
   #gaps: Origin | undefined;
-  /** Batches appended during `fillGaps`. Reset to undefined on overflow or truncation. */
+  /**
+   * Batches appended while `fillGaps` runs. Set to undefined if they exceed the buffer limit or the log is truncated.
+   */
   #meanwhile: Buffer[] | undefined;
   #meanwhileBytes = 0;
   /** Counts truncations and resets. */
@@ -205,7 +207,7 @@ export class PartitionProducers implements LogProducers {
     }
   }
 
-  /** Rebuilds the state after a repair, if it had gaps. */
+  /** Rebuilds the producer state after a repair, if corrupted batches had been skipped. */
   async fillGaps(now: number, hidden: OffsetTranslation): Promise<void> {
     while (this.#gaps !== undefined) {
       const first = this.#segments.all[0]!.base;
@@ -220,7 +222,8 @@ export class PartitionProducers implements LogProducers {
       let isWhole = true;
       let meanwhile: Buffer[] | undefined;
       try {
-        // If the buffer of concurrent appends overflows, read those from the log too. Each round has less to read.
+        // If the buffer of concurrent appends overflows, read those batches from the log too. Each round has less to
+        // read.
         for (let at = origin.from; meanwhile === undefined && isWhole && cuts === this.#cuts; ) {
           const { end } = this.#segments.active;
           this.#meanwhile = [];
@@ -306,7 +309,7 @@ export class PartitionProducers implements LogProducers {
     this.#aborted.truncate(offset);
   }
 
-  /** Forgets all producers when the log is emptied. Each may then start at any sequence (KIP-360). */
+  /** Forgets all producers when the log is emptied. Each may then start at any sequence number (KIP-360). */
   reset(logStart: number): void {
     this.#cuts++;
     this.#meanwhile = undefined;
@@ -318,7 +321,7 @@ export class PartitionProducers implements LogProducers {
     this.commit(logStart);
   }
 
-  /** Removes the files of a discarded history. Must finish before its offsets are reused. */
+  /** Removes the producer state files after the log was emptied. Must finish before the old offsets are reused. */
   async removeFiles(): Promise<void> {
     const snapshots = this.#snapshots.map((offset) => `${this.#directory}/${snapshotFileName(offset)}`);
     const paths = [...snapshots, ...this.#aborted.paths];
@@ -341,19 +344,19 @@ export class PartitionProducers implements LogProducers {
     return this.#aborted.between(from, to);
   }
 
-  /** For the checkpoint row: batches below this offset leave no producer state. */
+  /** For the checkpoint row: no batch below this offset contributes to the producer state. */
   get emptyBelow(): number {
     const isEmpty = this.#gaps === undefined && this.#state.isEmpty && this.#aborted.isEmpty;
     if (isEmpty) this.#emptyBelow = this.#highWatermark;
     return this.#emptyBelow;
   }
 
-  /** The snapshot for the checkpoint row, if no file is newer. */
+  /** The small snapshot to store in the checkpoint row, unless a snapshot file is newer. */
   get inRow(): ProducersInRow | undefined {
     return this.#inRow;
   }
 
-  /** `inRow` as a field of the row. It is the same array while unchanged, so checkpoints do not write it again. */
+  /** The row's `producers` field. It is the same array while unchanged, so checkpoints do not write it again. */
   row(generation: number): Pick<LogState, 'producers'> {
     if (this.#inRow === undefined) return {};
     if (this.#field?.[0] !== generation || this.#field[2] !== this.#inRow[1])
@@ -362,8 +365,9 @@ export class PartitionProducers implements LogProducers {
   }
 
   /**
-   * The snapshot file that is due, as of this moment. May renew `inRow` instead.
-   * @param need 'roll': one is due when the log has rolled or grown since the last; 'now': when the last lies below the high
+   * Captures the snapshot file to write, if one is due. A small snapshot may update `inRow` instead.
+   * @param need 'roll': due if the log has rolled or grown since the last snapshot; 'now': due if the last one is below
+   * the high
    *   watermark
    */
   capture(need: 'roll' | 'now'): SnapshotWork | undefined {
@@ -428,7 +432,9 @@ export class PartitionProducers implements LogProducers {
     if (old.length > 0) await this.#disk.removeFiles(old.map((each) => `${this.#directory}/${snapshotFileName(each)}`));
   }
 
-  /** Compaction has removed the abort markers in [from, to), except those at these offsets. */
+  /**
+   * Forgets the aborted transactions whose markers compaction has removed: those in [from, to) that are not in `kept`.
+   */
   async pruneAborted(from: number, to: number, kept: ReadonlySet<number>): Promise<void> {
     const paths = await this.#aborted.prune(from, to, kept);
     if (paths.length > 0) await this.#disk.removeFiles(paths);
@@ -462,7 +468,7 @@ function derive(log: LogFiles, origin: Origin, now: number): Derived | undefined
   return { origin, state, aborted: new AbortedTransactions(log, offset, txnFiles) };
 }
 
-/** The row's snapshot, if it is at or after `lowest`. Compaction may have removed markers since the row was written. */
+/** The checkpoint row's snapshot, unless it is below `lowest`, or compaction may have removed markers after it. */
 function originInRow(row: LogState, segments: SegmentList, lowest: number): Origin | undefined {
   const producers = producersInRow(row);
   if (producers === undefined) return undefined;
@@ -471,7 +477,10 @@ function originInRow(row: LogState, segments: SegmentList, lowest: number): Orig
   return { from, snapshot: Buffer.from(text, 'base64') };
 }
 
-/** The log start is committed, and may lie inside a batch, which then is committed as a whole. */
+/**
+ * The offset up to which the log start implies a commit. If the log start lies inside a batch, the whole batch is
+ * committed.
+ */
 async function committedWith(segments: SegmentList, { logStart, end, hwFloor }: LogState): Promise<number> {
   const segment = segments.all[segments.indexOf(logStart)]!;
   if (logStart >= end || logStart <= segment.base || logStart < hwFloor) return logStart;

@@ -17,7 +17,9 @@ export interface ProducerBatch {
   readonly baseOffset: number;
   readonly lastOffset: number;
   readonly timestamp: number;
-  /** Hidden batches below this batch. Stored here because the log forgets those below its start. */
+  /**
+   * The number of hidden control batches below this batch. Stored here because the log forgets those below its start.
+   */
   readonly hiddenBelow: number;
 }
 
@@ -30,15 +32,18 @@ export interface ProducerEntry {
   readonly timestamp: number;
   /** The first offset of the open transaction; −1 if none is open. */
   readonly txnFirstOffset: number;
-  /** Hidden batches below `txnFirstOffset`. */
+  /** The number of hidden control batches below `txnFirstOffset`. */
   readonly txnHiddenBelow: number;
-  /** The producer's last batches: at most five, the newest last; none when a marker began the epoch. */
+  /**
+   * The producer's last batches, at most five, oldest first. Empty if a marker began the epoch and no batch has
+   * followed.
+   */
   readonly batches: readonly ProducerBatch[];
   /** When the producer's idle time starts: at the first `expire` call after its last write. ∞ until then. */
   readonly seenAt: number;
 }
 
-/** The columns of a row. A marker has no first sequence, and repeats the last one of its epoch. */
+/** The columns of a row. A marker's row has no first sequence, and repeats the last sequence of its epoch. */
 const OFFSET = 0;
 const LAST_OFFSET = 1;
 const FIRST_SEQUENCE = 2;
@@ -54,14 +59,14 @@ const ROW = 11;
 
 /** How many unneeded rows may accumulate before they are dropped together. */
 const SLACK_ROWS = 3;
-/** The heap that a history takes with its map entry, and that a number takes with the array's spare capacity. */
+/** Estimated heap bytes of a history with its map entry, and of one number including the array's spare capacity. */
 const OBJECT_BYTES = 200;
 const NUMBER_BYTES = 12;
 
 export class ProducerHistory {
   readonly producerId: number;
   readonly #rows: number[] = [];
-  /** Where the rows end; the array keeps its length, and its memory. */
+  /** The used length of the array, which is never shrunk. */
   #end = 0;
   #trimAt = (REMEMBERED_BATCHES + SLACK_ROWS) * ROW;
 
@@ -69,7 +74,7 @@ export class ProducerHistory {
     this.producerId = producerId;
   }
 
-  /** @param entry a committed state */
+  /** Creates a history from a producer's committed state. */
   static of(entry: ProducerEntry): ProducerHistory {
     const history = new ProducerHistory(entry.producerId);
     for (const batch of entry.batches) history.addBatch(entry.epoch, batch, false);
@@ -90,7 +95,7 @@ export class ProducerHistory {
     return OBJECT_BYTES + NUMBER_BYTES * this.#rows.length;
   }
 
-  /** True after more than one change. The row that `of` adds does not count. */
+  /** Whether the producer has written more than one batch or marker. The initial row that `of` adds does not count. */
   get hasWrittenAgain(): boolean {
     return this.#end > (this.offset === NO_OFFSET ? 2 * ROW : ROW);
   }
@@ -141,7 +146,7 @@ export class ProducerHistory {
     this.#add(batch, epoch, coordinatorEpoch, opens ? batch.baseOffset : txnFirstOffset, txnHiddenBelow);
   }
 
-  /** A marker of a newer epoch fences the older one, and sequences begin anew. */
+  /** Adds a transaction marker. A newer epoch fences the older one, and restarts the sequence numbers. */
   addMarker(offset: number, epoch: number, coordinatorEpoch: number, timestamp: number): void {
     const lastSequence = epoch === this.epoch ? this.lastSequence : NO_SEQUENCE;
     const marker = { firstSequence: NO_SEQUENCE, lastSequence, baseOffset: offset, lastOffset: offset };
@@ -165,7 +170,7 @@ export class ProducerHistory {
     this.#end = at + ROW;
   }
 
-  /** Adds the batches of a committed state that precede all changes here. */
+  /** Prepends the batches of an earlier, committed state of this producer. */
   prepend({ epoch, batches }: ProducerEntry): void {
     const rows = this.#rows;
     if (rows[EPOCH] !== epoch) return;
@@ -175,7 +180,7 @@ export class ProducerHistory {
     const older = new ProducerHistory(this.producerId);
     for (const batch of batches) if (batch.baseOffset < oldest) older.addBatch(epoch, batch, false);
     if (older.isEmpty) return;
-    // With earlier batches prepended, a leading marker no longer begins the epoch.
+    // Markers at the start of this history inherit the last sequence number of the prepended batches.
     for (let row = 0; row < this.#end && rows[row + EPOCH] === epoch; row += ROW) {
       if (rows[row + LAST_SEQUENCE] === NO_SEQUENCE) rows[row + LAST_SEQUENCE] = older.lastSequence;
     }
@@ -188,7 +193,7 @@ export class ProducerHistory {
     this.#end = this.#endBelow(offset);
   }
 
-  /** Drops the rows that no state from the high watermark on needs, once enough have accumulated. */
+  /** Drops the rows that are not needed for the state at or after the high watermark, once enough have accumulated. */
   trim(highWatermark: number): void {
     if (this.#end < this.#trimAt) return;
     const committed = this.#endBelow(highWatermark);
@@ -207,7 +212,7 @@ export class ProducerHistory {
     if (rows.length > 2 * this.#trimAt) rows.length = to;
   }
 
-  /** One of the last five batches, if it has these sequences. */
+  /** Finds the batch with these sequence numbers among the producer's last five. */
   findBatch(firstSequence: number, lastSequence: number): ProducerBatch | undefined {
     const rows = this.#rows;
     for (let row = this.#end - ROW, left = REMEMBERED_BATCHES; left > 0; left--, row -= ROW) {
@@ -219,7 +224,7 @@ export class ProducerHistory {
     return undefined;
   }
 
-  /** The state after the changes below `offset`; undefined: there were none. */
+  /** The producer's state just before `offset`; undefined if it has no earlier changes. */
   entry(offset: number = NOT_YET): ProducerEntry | undefined {
     const end = this.#endBelow(offset);
     if (end === 0) return undefined;
@@ -242,7 +247,7 @@ export class ProducerHistory {
     return end;
   }
 
-  /** The last five batches before `end`, as far as they are of one epoch. */
+  /** The rows of the last five batches before `end`, stopping at an epoch change. */
   #batchRows(end: number): number[] {
     const found: number[] = [];
     for (let row = end - ROW; row >= 0 && found.length < REMEMBERED_BATCHES; row -= ROW) {

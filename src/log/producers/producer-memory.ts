@@ -10,15 +10,21 @@ import { TxnIndexCache } from './txn-index-cache.js';
 const SHARE = 1 / 8;
 /** The part of the limit that one eviction frees, small enough to keep the pause short. */
 const STEP = 1 / 256;
-/** Open transactions and uncommitted batches cannot be forgotten. At this multiple of the limit, new transactions are refused. */
+/**
+ * New transactions are refused at this multiple of the limit, since open transactions and uncommitted batches cannot be
+ * evicted.
+ */
 const OVERDRAFT = 1.25;
-/** The expiry while memory is short: Kafka's longest transaction, and far more than the default delivery timeout of its clients. */
+/**
+ * The producer expiry under memory pressure: Kafka's longest transaction, and far more than its clients' default
+ * delivery timeout.
+ */
 const SHORT_EXPIRATION_MS = 15 * 60_000;
 
 /** One log's producer state. */
 export interface ProducerHolder {
   readonly bytes: number;
-  /** Forgets some producers, if it can. */
+  /** Evicts some producers, if possible. */
   evict(): void;
 }
 
@@ -46,9 +52,9 @@ export class ProducerMemory {
   /** The limit of the node's memory account. */
   memoryLimitBytes = (): number => this.#defaultBytes;
   #bytes = 0;
-  /** After an eviction that fell short, the next waits until the state has grown by this much. */
+  /** After an eviction that freed too little, the next one waits until the state has grown by this much. */
   #graceBytes = 0;
-  /** An equal share of the limit, as of the last eviction. */
+  /** Each topic's fair share of the limit, as of the last eviction. */
   #shareBytes = Number.POSITIVE_INFINITY;
 
   get bytes(): number {
@@ -87,7 +93,10 @@ export class ProducerMemory {
     };
   }
 
-  /** Gets below the limit, as far as the topics above their share can forget producers. */
+  /**
+   * Evicts producers from the topics above their fair share, until the total is below the limit or no more can be
+   * evicted.
+   */
   evict(): void {
     if (this.#bytes <= this.#limitBytes) return;
     const targetBytes = (1 - STEP) * this.#limitBytes;

@@ -1,9 +1,12 @@
 /**
- * The producer state that a tiered log's old batches leave behind. A new replica copies only the local part, and must still recognize
- * a retry of an uploaded batch, and an epoch that was fenced there. So the batch that moves the local start has a header with those
- * producers, as a snapshot. It lies above that start, so every replica stores it, and every replay that needs it meets it.
+ * Carries producer state (*seeds*) past the start of a tiered log's local part. A new replica copies only the local
+ * part, but must
+ * still recognize a retry of an uploaded batch, or an epoch that was fenced there. So the batch that moves the local
+ * start has a
+ * header with a snapshot of those producers. That batch lies above the new start, so every replica stores and replays
+ * it.
  *
- * Seeds are committed history, and no truncation has to undo them.
+ * Seeds are committed history, so no truncation has to undo them.
  */
 import { raftHeaderAt } from '../../record/control-batch.js';
 import type { Header } from '../../record/types.js';
@@ -14,8 +17,10 @@ const KEY = 'varve.producers';
 /** The most producers recorded in one batch, which keeps it below half a MiB. */
 const MAX_SEEDS = 2500;
 /**
- * The producers with no local batch go first, up to this many: a new replica treats the rest as expired, and would store their retries
- * again. It knows the sequence of a producer with a local batch, and refuses a retry that it does not recognize.
+ * Producers without a local batch get priority, up to this many, since a new replica would otherwise store their
+ * retries twice.
+ * For a producer with a local batch, the replica knows the sequence number, and refuses a retry that it does not
+ * recognize.
  */
 const MAX_REMOTE_ONLY = 2000;
 /** A placeholder identity for the snapshot, since the batch's CRC already ties it to its log. */

@@ -41,7 +41,7 @@ const SNAPSHOT_PATTERN = /^(\d{20})\.snapshot$/;
 
 /** The valid prefix of a `.txnindex` file. */
 export interface TxnFile {
-  /** Base offset of the segment whose markers it lists. */
+  /** The base offset of the segment whose abort markers the file lists. */
   readonly base: number;
   readonly count: number;
   readonly crc: number;
@@ -172,7 +172,7 @@ function writeBatch(writer: Writer, batch: ProducerBatch | undefined, timestamp:
   writer.i64(timestamp);
 }
 
-/** `hiddenBelow` is filled in from the end of the file. */
+/** A batch whose `hiddenBelow` is mutable, since it is read later, from the end of the file. */
 type StoredBatch = Omit<ProducerBatch, 'hiddenBelow'> & { hiddenBelow: number };
 
 function readBatch(reader: Reader): StoredBatch {
@@ -222,7 +222,7 @@ class Writer {
   }
 }
 
-/** Throws a RangeError where the bytes end, or a number does not fit. */
+/** A buffer reader that throws a RangeError past the end of the bytes, or if a number is out of range. */
 class Reader {
   readonly #bytes: Buffer;
   #at: number;

@@ -52,7 +52,7 @@ export class ProducerState {
   #highWatermark = 0;
   /** Transactions that are open or have an uncommitted marker, by first offset. */
   #transactions: Transaction[] = [];
-  /** How many of `#transactions` have ended. */
+  /** The number of entries in `#transactions` that have ended. */
   #ended = 0;
   #now: number;
   #evictAt = MAX_PRODUCERS;
@@ -160,7 +160,7 @@ export class ProducerState {
     let first: ProducerBatch | undefined;
     let last: ProducerBatch | undefined;
     let contiguous = true;
-    /** Producers as they will be after the batches looked at so far. */
+    /** The producers' states as they will be once the batches checked so far are stored. */
     let ahead: Map<number, ProducerHistory> | undefined;
     for (let pos = start; pos < end; pos += batchSizeAt(bytes, pos)) {
       if (!hasProducerAt(bytes, pos)) {
@@ -247,7 +247,8 @@ export class ProducerState {
   seed(entries: readonly ProducerEntry[]): void {
     for (const entry of entries) {
       const known = this.#find(entry.producerId);
-      // An open transaction lies in the local part, so its producer is known unless those batches are corrupted.
+      // An open transaction lies in the log's local part, so its producer can be unknown only if those batches are
+      // corrupted.
       if (known === undefined && entry.txnFirstOffset >= 0) continue;
       const bytesBefore = known?.bytes ?? 0;
       const history = known ?? ProducerHistory.of(entry);
@@ -259,7 +260,7 @@ export class ProducerState {
     if (entries.length > 0) this.#account?.enforce();
   }
 
-  /** `offset` must be at or above the high watermark. */
+  /** Undoes the changes at and above `offset`, which must not be below the high watermark. */
   truncate(offset: number): void {
     this.#oldestSeenAt = Number.NEGATIVE_INFINITY;
     for (const history of this.#histories.values()) {
@@ -278,7 +279,7 @@ export class ProducerState {
     }
   }
 
-  /** Changes below the high watermark can no longer be undone. */
+  /** Marks the changes below the high watermark as committed, so that they can no longer be undone. */
   commit(highWatermark: number): void {
     this.#highWatermark = Math.max(this.#highWatermark, highWatermark);
     if (this.#ended === 0) return;
@@ -287,7 +288,7 @@ export class ProducerState {
     for (const { endOffset } of this.#transactions) if (endOffset !== Number.POSITIVE_INFINITY) this.#ended++;
   }
 
-  /** First offset of a transaction whose end does not lie below the high watermark; ∞ if there is none. */
+  /** The first offset of the oldest transaction without a committed marker; ∞ if there is none. */
   get firstUnstableOffset(): number {
     return this.#transactions.length === 0 ? Number.POSITIVE_INFINITY : this.#transactions[0]!.firstOffset;
   }
@@ -313,8 +314,9 @@ export class ProducerState {
   }
 
   /**
-   * Forgets a tenth of the producers that could expire, least recent writers first. It evicts either from the producers that wrote once
-   * or from those that wrote again, whichever are more, so a flood of one kind does not evict the other.
+   * Evicts a tenth of the producers that could expire, least recent writers first. It picks from the larger of two
+   * groups, those that
+   * wrote once and those that wrote repeatedly, so a flood of one kind does not evict the other.
    */
   evict(): void {
     const once: ProducerHistory[] = [];
@@ -360,14 +362,18 @@ export class ProducerState {
   }
 }
 
-/** @returns the batch of the log that this one repeats; undefined when it is the producer's next one */
+/**
+ * Checks a batch's epoch and sequence. @returns the stored batch that it duplicates; undefined if it is the producer's
+ * next batch
+ */
 function judge(
   entry: ProducerHistory | undefined,
   bytes: Buffer,
   pos: number,
   name: string,
 ): ProducerBatch | undefined {
-  // KIP-360: the log may have lost what this producer wrote (retention, expiry), so it may begin anywhere.
+  // KIP-360: an unknown producer may start at any sequence number, since retention or expiry may have removed its
+  // state.
   if (entry === undefined) return undefined;
   const epoch = producerEpochAt(bytes, pos);
   const sequence = baseSequenceAt(bytes, pos);

@@ -1,4 +1,4 @@
-/** The `.txnindex` files that the readers of a store's logs used last, decoded. */
+/** An LRU cache of decoded `.txnindex` files, shared by all logs of a store. */
 import type { AbortedTransaction } from '../../index/txn-index.js';
 import type { TxnFile } from './producer-snapshot.js';
 

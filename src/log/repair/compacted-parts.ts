@@ -22,11 +22,11 @@ import type { StoredBatch } from '../segments/segment-batches.js';
 export interface RepairedLog extends Compaction {
   /** The first offset that readers see. */
   readonly start: number;
-  /** Where the log begins, and where the segment does. */
+  /** The log's first stored offset. */
   readonly physicalStart: number;
   readonly segmentBase: number;
   readonly hidden: OffsetTranslation;
-  /** Epoch of the record at an offset; undefined where the log start has passed it. */
+  /** The leader epoch at an offset; undefined below the log start. */
   readonly epochAt: (offset: number) => number | undefined;
 }
 
@@ -36,7 +36,7 @@ export class CompactedParts implements LostParts {
   readonly #source: BatchSource;
   readonly #chain: ChainWriter;
   readonly #markers: MarkerCheck;
-  /** How far the readable records before the next batch have been compacted. */
+  /** The offset up to which the log before the next batch is compacted. */
   #compactedBelow: number;
   #lastEpoch = 0;
   #compactedTo: number;
@@ -105,7 +105,7 @@ export class CompactedParts implements LostParts {
     this.batches++;
   }
 
-  /** Covers deleted offsets up to `end`. */
+  /** Fills deleted offsets up to `end` with empty batches, and recreates the hidden control batches among them. */
   #fillTo(end: number, epoch: number): void {
     const { hidden } = this.#log;
     for (let next = this.#chain.next; next < end; next = this.#chain.next) {
@@ -132,7 +132,7 @@ export class CompactedParts implements LostParts {
     this.#lastEpoch = epoch;
   }
 
-  /** Checks that the offer is compatible with the local data before and after it. */
+  /** Checks that a replica's offered batches are compatible with the local data before and after them. */
   #refuse(
     offset: number,
     end: number,

@@ -12,7 +12,7 @@ import { verifySegment } from '../segments/segment-verification.js';
 export interface VerifiedLog {
   readonly environment: Environment;
   readonly disk: Disk;
-  /** Epoch of the record at an offset; undefined where that is not known any more. */
+  /** The leader epoch at an offset; undefined if it is no longer known. */
   epochAt(offset: number): number | undefined;
   /** @throws VarveError CLOSED */
   checkOpen(): void;

@@ -32,8 +32,8 @@ export interface LostParts {
 }
 
 /**
- * The lost parts of a segment as they were, byte for byte: what a leader wrote is the same on every replica that has not
- * compacted it.
+ * Restores the lost parts of a segment byte for byte. A leader's batches are identical on every replica that has not
+ * compacted them.
  */
 export class OriginalParts implements LostParts {
   readonly #output: CompactedFile;
@@ -78,7 +78,7 @@ export interface LostBatches {
   readonly end: number;
   /** Total size of the lost batches, if known. */
   readonly bytes: number | undefined;
-  /** Epoch of the record at an offset; undefined where the log start has passed it. */
+  /** The leader epoch at an offset; undefined below the log start. */
   readonly epochAt: (offset: number) => number | undefined;
   /** If set, compacted batches are accepted, beginning as early as this offset. Otherwise only the originals are. */
   readonly from?: number;

@@ -1,5 +1,6 @@
 /**
- * Keeps a repair from joining records of a transaction with a part of the log that has lost its marker
+ * Keeps a repair from combining a transaction's records with a part of the log from which compaction has removed its
+ * marker
  * (src/record/open-transactions.ts). Other corrupted ranges are checked when they are repaired.
  */
 import type { Disk } from '../../disk/disk.js';
@@ -18,8 +19,9 @@ export class MarkerCheck {
   readonly #later: readonly BatchExtent[];
   #open = new OpenTransactions();
   /**
-   * Producers with a marker between the lost range and the next place where compaction removed markers; undefined without such a
-   * place.
+   * The producers with a marker between the lost range and the next batch from which compaction removed markers;
+   * undefined if there
+   * is no such batch.
    */
   #endedLater: Set<number> | undefined;
 
@@ -45,7 +47,9 @@ export class MarkerCheck {
     this.#open.add(bytes, position);
   }
 
-  /** Reads the log after a lost range, before batches are offered for it. */
+  /**
+   * Scans the log after a lost range for transaction markers. Call this before checking batches offered for the range.
+   */
   async lookBeyond({ to, endOffset }: LostRange): Promise<void> {
     const { path, end, length } = this.#segment;
     const ended = new Set<number>();

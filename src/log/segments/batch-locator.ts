@@ -1,8 +1,9 @@
 /**
  * Maps offsets to the byte ranges of batches, for replication, consumers and Raft's view of the log.
  *
- * Recent batches come from `BatchTail`, which also defines *place* (no header is read); older ones from the sparse index and a
- * walk over batch headers. Offsets given lie in [log start, log end].
+ * A *place* is a byte position in the log as a whole. Recent batches are located by `BatchTail`, without reading
+ * headers; older
+ * ones by the sparse index and a walk over batch headers. Offsets must lie in [log start, log end].
  */
 import type { SegmentFile } from '../../disk/disk.js';
 import type { Segment } from '../../segment/segment.js';
@@ -11,7 +12,7 @@ import type { BatchTail } from './batch-tail.js';
 
 /** Extra bytes to prefetch beyond a read, to cover an index interval and batch headers. */
 const WARM_EXTRA_BYTES = 64 * 1024;
-/** Segments that one read may open, however small they are. */
+/** The most segments that one read may open, however small they are. */
 const SEGMENTS_PER_READ = 64;
 const TINY_SEGMENT_BYTES = 8 * 1024;
 
@@ -25,7 +26,7 @@ export class BatchLocator {
   from = 0;
   to = 0;
   next = 0;
-  /** Set once some range is known to be damaged; then every header is looked at. */
+  /** Set once any range is known to be corrupted. Reads then check every batch header. */
   hasDamage = false;
 
   constructor(segments: SegmentList, tail: BatchTail) {
@@ -50,8 +51,9 @@ export class BatchLocator {
   }
 
   /**
-   * Whole batches from the one that holds `offset`, all of them below `limit` (≤ log end), at most `maxBytes` but at
-   * least one if there is one, from at most SEGMENTS_PER_READ segments. Sets `from`, `to` and `next`; from = to and next = offset when there is none.
+   * Locates whole batches, from the one that holds `offset` up to `limit` (≤ log end): at most `maxBytes` but at least
+   * one batch, from
+   * at most SEGMENTS_PER_READ segments. Sets `from`, `to` and `next`; without a batch, from = to and next = offset.
    * @throws VarveError CORRUPT_LOG
    */
   extend(offset: number, maxBytes: number, limit: number): void {
@@ -80,7 +82,7 @@ export class BatchLocator {
       this.next = atEnd ? limit : this.baseOf(limit);
     } else if (slot >= 0) {
       const last = Math.max(this.#tail.lastSlotUpTo(from + maxBytes, slot), slot + 1);
-      // The newest batch, larger than `maxBytes`, ends at the log end.
+      // True if the read is just the newest batch, which exceeds `maxBytes` and ends at the log end.
       const isEnd = last === this.#tail.nextSlot;
       this.to = isEnd ? limitPlace : this.#tail.placeAt(last);
       this.next = isEnd ? limit : this.#tail.offsetAt(last);
@@ -137,17 +139,17 @@ export class BatchLocator {
     if (slot < 0) {
       await first.prepareLookup(offset);
       if (first.isClosed) return;
-      // The first batch begins between two index entries, and may be larger than what was asked for.
+      // The index locates the first batch only to within two entries, and that batch may be larger than `maxBytes`.
       [start, latest] = first.rangeOf(offset);
     }
     await first.warm(start, latest - start + maxBytes + WARM_EXTRA_BYTES);
     let rest = maxBytes - (first.length - latest);
     for (let count = 1, segment = first; count < SEGMENTS_PER_READ && rest > 0 && segment.end < limit; count++) {
-      // A segment that was compacted meanwhile has been replaced by one that is in memory.
+      // Stop if the segment was compacted meanwhile, since its replacement is already in memory.
       const next = segment.isClosed ? undefined : this.#segments.all[this.#segments.indexOf(segment.base) + 1];
       if (next === undefined) return;
       segment = next;
-      // The next read may begin in this segment. The index of a tiny one costs more to load than its batches.
+      // Load the index too, since the next read may begin in this segment. A tiny segment is cheaper to scan.
       if (segment.length > TINY_SEGMENT_BYTES) await segment.prepareLookup(segment.base + 1);
       if (segment.isClosed) return;
       await segment.warm(0, rest);

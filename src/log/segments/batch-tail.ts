@@ -1,9 +1,9 @@
 /**
- * Where the last batches of a log lie: a ring of (base offset, place). Replication and tailing consumers ask for what
- * was just appended; this answers them without touching an index or a header.
+ * A ring of (base offset, place) for a log's latest batches. Replication and tailing consumers read what was just
+ * appended, and the
+ * ring locates it without touching an index or a header.
  *
- * A *place* is a position in the log as a whole: the bytes of all segments counted as one run, so that a boundary is one
- * number whichever segment it lies in.
+ * A *place* is a byte position in the log as a whole, with all segments counted end to end.
  */
 import { unboxed } from '../../record/unboxed.js';
 
@@ -24,7 +24,7 @@ export class BatchTail {
   /** Slot numbers [first, next) only grow; `slot & mask` is the index in the ring. */
   #first = 0;
   #next = 0;
-  /** The slot at which the ring will have been filled once more, and when that lap began. */
+  /** The slot at which the ring next wraps around, and the time of the previous wrap. */
   #lapEnd = INITIAL_CAPACITY;
   #lapBeganMs = 0;
 

@@ -49,7 +49,7 @@ export interface LogSegmentsParts {
   readonly disk: Disk;
   readonly directory: string;
   readonly options: LogOptions;
-  /** The largest run of batches that is stored as one. */
+  /** The most bytes of batches that one append may store. */
   readonly maxRunBytes: number;
   readonly mapped: MappedSegments;
   readonly environment: Environment;
@@ -68,7 +68,7 @@ export class LogSegments {
   readonly #reserveBytes: number;
   readonly #names: Set<string>;
   readonly #environment: Environment;
-  /** Caches `rollAfterMs` for one segment. */
+  /** Caches the result of `rollAfterMs` for one segment. */
   #rollAfter = { base: -1, ms: 0 };
 
   private constructor(parts: LogSegmentsParts, { topicId, partition, segments }: LogState, names: Set<string>) {
@@ -129,12 +129,12 @@ export class LogSegments {
       const end = state.segments[i + 1]?.base ?? state.end;
       const isLast = i === state.segments.length - 1;
       const damaged = row.damaged ?? (isLast ? await segments.#missingBytes(row, end) : undefined);
-      // A damaged segment is left as it is: the log goes on in a new one.
+      // A corrupted segment is never appended to, so the log continues in a new one.
       const isActive = isLast && damaged === undefined;
       segments.list.add(
         await segments.#openRow(damaged === undefined ? row : { ...row, damaged }, place, end, isActive),
       );
-      // Reserve the name even if the file is missing, since setting the segment aside will use it.
+      // Reserve the file name even if the file is missing, since removing the segment later will refer to it.
       segments.#names.add(logFileName(row));
       place += row.length;
     }
@@ -156,7 +156,7 @@ export class LogSegments {
     this.#files.onFault = listener;
   }
 
-  /** The segment that takes the next `length` bytes, which end at offset `endOffset`. */
+  /** Returns the segment for the next `length` bytes, which end at offset `endOffset`, rolling if necessary. */
   roomFor(length: number, endOffset: number, generation: number): Segment {
     let active = this.list.active;
     const isFull =
@@ -176,7 +176,7 @@ export class LogSegments {
     return hasExpired(this.list.active, this.#options, environment.now(), environment.testClock?.advancedMs);
   }
 
-  /** An old or expired segment is rolled although nothing is appended. @throws VarveError DISK_FULL */
+  /** Rolls the active segment if it is old or expired, even without an append. @throws VarveError DISK_FULL */
   rollIfDue(generation: number): void {
     if (this.hasExpired || this.#isDueToRoll(this.list.active, this.#environment.now())) this.#roll(generation);
   }
@@ -200,7 +200,7 @@ export class LogSegments {
     return this.list.all[this.list.indexOf(offset)]!.cutAt(offset).end;
   }
 
-  /** Ends the log at `cut`, a batch boundary below its end, and begins a new segment there. */
+  /** Truncates the log at `cut`, a batch boundary below its end, and starts a new segment there. */
   truncate(cut: number, generation: number): Truncation {
     const holder = this.list.all[this.list.indexOf(cut)]!;
     const { length: endLength } = holder.cutAt(cut);
@@ -219,7 +219,7 @@ export class LogSegments {
     };
   }
 
-  /** Empties the log: a new segment at `base` takes the place of all there are, which are set aside. */
+  /** Empties the log: replaces all segments with a new one at `base`. Their files are deleted later. */
   reset(base: number, generation: number): { readonly segment: SegmentName; readonly removed: SegmentName[] } {
     const { place, length } = this.list.active;
     const fresh = this.#newSegment(base, generation, place + length);
@@ -241,7 +241,7 @@ export class LogSegments {
   takeName(segment: SegmentName, next: (name: SegmentName) => SegmentName): SegmentName {
     let name = next(segment);
     while (this.#names.has(logFileName(name))) name = next(name);
-    // A repair and a compaction may begin with the same segment.
+    // Reserve the name now, since a repair and a compaction may rewrite the same segment.
     this.#names.add(logFileName(name));
     return name;
   }
@@ -313,7 +313,7 @@ export class LogSegments {
     const beforeLast = this.list.all.at(-2);
     const last = this.list.all.at(-1);
     if (last !== undefined) last.isActive = false;
-    // Data stored two segments ago may have left the page cache.
+    // Stop assuming that the segment before the previous one is still in the page cache.
     if (beforeLast !== undefined) beforeLast.residentFrom = beforeLast.length;
     this.list.add(segment);
     return segment;
@@ -389,7 +389,7 @@ export class LogSegments {
     if (!isActive && row.maxTimestamp === undefined) await segment.findMaxTimestamp();
     if (!isActive || length === 0) return segment;
     if (indexes === undefined) await segment.prepareLookup();
-    // Where batches cannot be read, the indexes may not know all of them.
+    // Also use the checkpoint's value, since the indexes may miss corrupted batches.
     segment.maxTimestamp = Math.max(row.maxTimestamp ?? -1, (indexes ?? segment.indexes).maxTimestamp);
     return segment;
   }
@@ -417,7 +417,10 @@ export class LogSegments {
   }
 }
 
-/** The error for a segment that is not a regular file. A linked segment could be read, but the first append would fail the whole store. */
+/**
+ * The error for a segment that is not a regular file. A symlink could be read, but the first append would fail the
+ * whole store.
+ */
 function notAFile(path: string): VarveError {
   return new VarveError(
     'CORRUPT_LOG',

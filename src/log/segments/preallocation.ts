@@ -1,6 +1,7 @@
 /**
- * Decides how far ahead of its appends a log's active segment is allocated and faulted in. Prepared pages are dirty zeros, which
- * the kernel writes if no append comes, so the amount follows the log's recent rate and never the segment's size.
+ * Decides how much of a log's active segment to preallocate and prefault. Prefaulted pages are dirty zeros, which the
+ * kernel writes
+ * back if no append comes, so the amount follows the log's recent append rate and not the segment's size.
  */
 import type { Segment } from '../../segment/segment.js';
 
@@ -16,7 +17,7 @@ const MAX_LOG_BYTES = 8 * 1024 * 1024;
 const MAX_STORE_BYTES = 1024 * 1024 * 1024;
 
 export class Preallocation {
-  /** Bytes appended since the log was last slow. */
+  /** Bytes appended since the log's append rate was last low. */
   #runBytes = 0;
   #stepBytes = 0;
   #stepBeganMs = 0;
@@ -28,7 +29,7 @@ export class Preallocation {
       const expected = (this.#stepBytes * AHEAD_MS) / Math.max(1, active.lastAppend - this.#stepBeganMs);
       this.#runBytes = expected < STEP.bytes ? 0 : this.#runBytes + this.#stepBytes;
       const bytes = Math.floor(Math.min(expected, this.#runBytes, MAX_LOG_BYTES, MAX_STORE_BYTES / mappedSegments));
-      // Only the batch that rolls the segment may lie beyond `segmentBytes`.
+      // Preallocate no further than `segmentBytes`, which only the segment's last batch may exceed.
       if (bytes > 0) active.file.prepare(Math.min(length + bytes, Math.max(segmentBytes - active.length - length, 0)));
       this.#dueBytes = bytes === 0 ? STEP.bytes : Math.min(bytes / 2, Math.max(STEP.bytes, STEP.appends * length));
       this.#stepBytes = 0;

@@ -11,8 +11,9 @@ import type { LogOptions } from '../options.js';
 export type { TimedSegment };
 
 /**
- * Time from a segment's first append to its roll: `segmentMs` minus a jitter that is fixed per segment, so that thousands
- * of partitions that began together do not roll together. Only a rolled segment can be compacted, so `maxCompactionLagMs` caps it.
+ * Time from a segment's first append to its roll: `segmentMs` minus a per-segment jitter, so that partitions created
+ * together do
+ * not roll together. `maxCompactionLagMs` caps it, since only rolled segments can be compacted.
  */
 export function rollAfterMs(options: LogOptions, log: string, base: number): number {
   const jitter = options.segmentJitterMs === 0 ? 0 : hash(`${log} ${base}`) % (options.segmentJitterMs + 1);
@@ -33,7 +34,9 @@ export function hasExpired(segment: TimedSegment, options: LogOptions, now: numb
   return segment.length > 0 && isExpired(segment, options, now, aheadMs);
 }
 
-/** Offset up to which the log may be deleted; its start when nothing may. At most `maxSegments` go at once. */
+/**
+ * The offset up to which retention may delete, covering at most `maxSegments`. The log start if nothing may be deleted.
+ */
 export function retentionPoint(
   segments: readonly TimedSegment[],
   options: LogOptions,
@@ -58,12 +61,15 @@ export function retentionPoint(
   return point;
 }
 
-/** A log that is only compacted keeps the last record of every key for ever. */
+/** Whether retention applies. A log that is only compacted keeps the last record of every key forever. */
 function deletes({ cleanup }: LogOptions): boolean {
   return cleanup.includes('delete');
 }
 
-/** @param aheadMs how far a test has moved `now` ahead of the producers' clocks, which makes no new record old */
+/**
+ * @param aheadMs how far a test has advanced `now` beyond the producers' clocks; added to timestamps, so new records do
+ * not expire
+ */
 function isExpired(segment: TimedSegment, options: LogOptions, now: number, aheadMs: number): boolean {
   const { retentionMs } = options;
   if (retentionMs < 0 || !deletes(options)) return false;

@@ -26,7 +26,7 @@ export interface BatchExtent {
   readonly position?: number;
 }
 
-/** One batch: bytes[position, end) of a piece that is valid until the next one is asked for. */
+/** One batch, at bytes[position, end). The buffer is valid only until the next batch is requested. */
 export interface StoredBatch {
   readonly bytes: Buffer;
   readonly position: number;
@@ -76,7 +76,7 @@ export async function* segmentBatches(disk: Disk, segment: BatchExtent): AsyncGe
 }
 
 /**
- * An unreadable page counts as corruption of the segment, and does not fail the store.
+ * Reads a range of a segment file. An unreadable page counts as corruption of the segment, and does not fail the store.
  * @throws VarveError CORRUPT_LOG, CLOSED
  */
 export async function readPiece(disk: Disk, segment: BatchExtent, at: number, length: number): Promise<Buffer> {

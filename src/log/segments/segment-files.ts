@@ -52,7 +52,7 @@ export class SegmentFiles implements SegmentSource {
       this.#disk.readFile(`${segment.stem}.index`),
       this.#disk.readFile(`${segment.stem}.timeindex`),
     ]);
-    // A checkpoint has written the files meanwhile.
+    // Read again if a checkpoint has written the index files meanwhile.
     if (segment.loadedIndexes?.saved !== saved) return this.readIndexes(segment);
     return this.#indexesOf(segment, offsets, times);
   }
@@ -83,7 +83,7 @@ export class SegmentFiles implements SegmentSource {
       (position, _size, _baseOffset, lastOffset, _epoch, maxTimestamp) =>
         indexes.add(position, lastOffset, maxTimestamp),
     );
-    // Valid batches that end elsewhere belong to another segment.
+    // Even valid batches must end at the expected position and offset, or the file is another segment's.
     const isWhole = scan.end === 'complete' && scan.at.position === length && scan.at.offset === end;
     return isWhole ? indexes : undefined;
   }

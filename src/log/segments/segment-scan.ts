@@ -37,15 +37,16 @@ export type BatchVisitor = (
 export interface SegmentScan {
   /** Why the scan ended. 'complete': the limit was reached at a batch boundary. */
   readonly end: ScanEnd;
-  /** Where the good batches end: position, offset, epoch. */
+  /** The position, offset and epoch at which the valid batches end. */
   readonly at: ScanStart;
   /** Bytes after the valid batches, up to the last non-zero one. Preallocated space is zero. */
   readonly trailingBytes: number;
 }
 
 /**
- * Scans [start, limit) of a file; a limit beyond its end is its end. A missing file is an empty one. `pieceBytes` are read
- * at a time, unless one batch is larger.
+ * Scans [start, limit) of a segment file, stopping at its end. A missing file counts as empty. Reads `pieceBytes` at a
+ * time,
+ * unless one batch is larger.
  */
 export async function scanSegment(
   disk: Pick<Disk, 'readFile'>,

@@ -42,7 +42,7 @@ export async function sealSegment(
   }
 }
 
-/** Completes the segment's seal; undefined if the segment changed meanwhile. */
+/** Computes the rest of the segment's seal (its checksum); undefined if the segment changed meanwhile. */
 async function finishSeal(
   segment: Segment,
   identity: SealIdentity,
@@ -63,7 +63,7 @@ async function finishSeal(
     for (let count = 0; count < BATCHES_PER_TURN && position < touchedTo; count++) {
       const end = segment.checkedEnd(position, expected);
       const batch = segment.batchAt(position, end);
-      // A seal over a corrupted header would reject every repair.
+      // Check the CRC first: a seal (segment checksum) computed over a corrupted header would reject every repair.
       if (!hasValidCrc(batch, 0, batch.length)) throw segment.corrupt(position, 'its CRC32C does not match');
       const last = lastOffsetAt(batch, 0);
       builder.add(batch, 0, batch.length, last, maxTimestampAt(batch, 0));

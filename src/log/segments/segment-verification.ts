@@ -24,11 +24,11 @@ export interface VerificationContext {
   readonly environment: Environment;
   readonly disk: Disk;
   readonly identity: SealIdentity;
-  /** Epoch of the record at an offset; undefined where that is not known any more. */
+  /** The leader epoch at an offset; undefined if it is no longer known. */
   readonly epochAt: (offset: number) => number | undefined;
   readonly signal: AbortSignal | undefined;
   readonly bytesPerSecond: number | undefined;
-  /** Rechecks and reports known corrupted ranges too. By default they are skipped. */
+  /** If true, known corrupted ranges are also rechecked and reported. By default they are skipped. */
   readonly afresh?: boolean;
 }
 
@@ -232,7 +232,7 @@ class Verification {
       );
       return 'none';
     }
-    // An unsealed segment is left to the next checkpoint.
+    // A segment that is not sealed yet has no checksum to compare; the next checkpoint seals it.
     if (!segment.sealed || this.isGone) return 'none';
     await disk.replaceFile(sealPath(segment), encodeSeal(found));
     return 'written';

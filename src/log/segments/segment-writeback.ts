@@ -47,7 +47,7 @@ export interface SegmentWritebackParts {
   readonly list: SegmentList;
   readonly mapped: MappedSegments;
   readonly environment: Environment;
-  /** Called when no usable checkpoint refers to a deleted file, so its name can be reused. */
+  /** Called once no usable checkpoint refers to a deleted file, so that its name can be reused. */
   readonly onNameFree: (file: string) => void;
 }
 
@@ -62,7 +62,7 @@ export class SegmentWriteback {
   /** Segments that a running checkpoint is sealing. */
   readonly #sealing = new Set<Segment>();
   #indexing: IndexWork | undefined;
-  /** At this `version`, no segment was waiting to be sealed. */
+  /** The last `version` at which no segment was waiting to be sealed. */
   #allSealedAt = -1;
   /** The last result of `rows`. Checkpoints recognize unchanged rows by their identity. */
   #rows: readonly SegmentState[];
@@ -76,7 +76,7 @@ export class SegmentWriteback {
     this.#directoryChanged = true;
   }
 
-  /** Rebuilt indexes change the checkpoint row, but need no file work. */
+  /** Records an index rebuild, which changes the checkpoint row but needs no file work. */
   noteRebuilt(): void {
     this.#newsCount++;
   }
@@ -87,7 +87,7 @@ export class SegmentWriteback {
     this.#newsCount++;
   }
 
-  /** The segment is no longer one of the log's; its file stays until no checkpoint needs it. */
+  /** Schedules a removed segment for deletion. Its file stays until no checkpoint needs it. */
   setAside(segment: Segment, generation: number): void {
     segment.isActive = false;
     const path = `${this.#parts.directory}/${setAsideName(logFileName(segment), generation)}`;
@@ -108,7 +108,7 @@ export class SegmentWriteback {
     return this.#parts.list.version + this.#newsCount;
   }
 
-  /** Whether a checkpoint has work that no journal record announces. */
+  /** Whether the segments need a checkpoint even without new journal records. */
   get hasNews(): boolean {
     if (this.#hasNews) return true;
     if (this.#allSealedAt === this.version) return false;
@@ -117,7 +117,7 @@ export class SegmentWriteback {
     return false;
   }
 
-  /** @param indexExtent how much of the active segment's indexes is saved */
+  /** @param indexExtent whether the active segment's new index entries are saved only when due, or always */
   take(indexExtent: 'if due' | 'all'): SegmentWork {
     const { list } = this.#parts;
     const dirty = list.all.filter((segment) => segment.dirty);
@@ -243,7 +243,7 @@ export class SegmentWriteback {
   }
 }
 
-/** Whether the segment is sealed and intact, and the row still describes it. */
+/** Whether the segment is sealed and intact, and its checkpoint row is up to date. */
 function isSealedAs(segment: Segment, row: SegmentState): boolean {
   if (!segment.sealed || !row.sealed || segment.damaged.length > 0 || row.damaged !== undefined) return false;
   return (
@@ -255,7 +255,7 @@ function isSealedAs(segment: Segment, row: SegmentState): boolean {
   );
 }
 
-/** A corrupted segment is not sealed. */
+/** Whether the segment still needs sealing. A corrupted segment is never sealed. */
 function isUnsealed(segment: Segment): boolean {
   return !segment.isActive && !segment.sealed && segment.damaged.length === 0;
 }
