@@ -141,9 +141,9 @@ describe('varve bench, on a real cluster', () => {
   }, 120_000);
 });
 
-// Each takes 10 to 30 s of CPU time, so CI runs them in a step of their own.
+// These tests take 10 to 30 s of CPU time each, so CI runs them in a separate step.
 describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
-  test('a simulated power cut loses records under flush=none and none under flush=sync, and says so', async () => {
+  test('reports that a simulated power cut loses records under flush=none, and none under flush=sync', async () => {
     writeFileSync(join(folder, 'events.txt'), 'short\na longer event, 世界\n');
     const args = '--acks all --flush sync,none --batch 256k --compression none --payload events.txt --rounds 1';
     const short = '--seconds 0.1 --warmup 0 --no-curves --faults power-all --strikes 2 --simulate-power-cut';

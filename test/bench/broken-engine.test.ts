@@ -9,7 +9,7 @@ import type { BenchResult } from '../../bench/result/result.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 
 const SMALL = ['--size', '1k', '--batch', '256k', '--compression', 'none', '--rounds', '1', '--seconds', '0.2'];
-/** Long enough for a machine that is busy with other tests. */
+/** The deadline allows for a machine that is busy with other tests. */
 const DEADLINE_MS = 600_000;
 
 async function benchOf(
@@ -31,7 +31,7 @@ async function benchOf(
   return { code, result: JSON.parse(readFileSync(json, 'utf8')) as BenchResult };
 }
 
-// Each takes 10 to 30 s of CPU time, so CI runs them in a step of their own.
+// These tests take 10 to 30 s of CPU time each, so CI runs them in a separate step.
 describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   test(
     'the run fails when a leader acknowledges without replicating and loses records',
@@ -47,7 +47,7 @@ describe.runIf(process.env['PROCESSES'] === '1')('whole benchmark runs', () => {
   test(
     'the run fails when an engine acknowledges before the fsync and all nodes lose power',
     async () => {
-      // One strike can miss. The second is at the low rate, where no full journal file causes an fsync.
+      // Cut the power twice: one cut may lose nothing. The second is at the low rate, where no journal roll fsyncs.
       const { code, result } = await benchOf('before-sync', 'power-all', 2);
       expect(result.failures.join()).toMatch(
         /power cut of all nodes, flush=sync, acks=all: the partition was offline until an unclean recovery/,

@@ -164,7 +164,7 @@ export function cannedResult(preset: 'default' | 'start' = 'default'): BenchResu
   return { ...result, comparisons: comparisonsOf(plan, cells, result.lightLoads), ...adviceFor(result) };
 }
 
-/** Loses as much as the guarantee allows, and more at a higher rate. */
+/** Fakes the result of a fault that loses as many records as the guarantee allows, and more at a higher rate. */
 export function strikeResult({ fault, rate }: Pick<Strike, 'fault' | 'rate'>, settings: CellSettings): SurvivalResult {
   const promise = promiseOf(fault, settings.acks, settings.flush);
   const recordsPerSecond = { low: 300, high: 10_000, max: 60_000 * ratioOf(settings) }[rate];

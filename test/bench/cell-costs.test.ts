@@ -11,7 +11,7 @@ import {
 import type { NodeStatus } from '../../src/cluster/status.js';
 
 describe('quantiles of the journal’s syncs', () => {
-  test('lie in the bucket that holds them', () => {
+  test('lie within the bounds of their histogram bucket', () => {
     // Bucket 3 ends at 128 µs and begins at 64.
     const counts = [0, 0, 0, 100, 0, 1, 0];
     expect(syncQuantile(counts, 0.5)).toBeGreaterThanOrEqual(0.064);

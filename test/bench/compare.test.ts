@@ -17,7 +17,7 @@ import { cannedResult } from './canned-result.js';
 const TOLERANCE = 0.1;
 const CANNED = cannedResult();
 
-/** A run whose rounds scatter by up to a tenth to either side, on a machine of its own speed. */
+/** Fakes a run on a machine of random speed, with up to 10 % of noise in each round. */
 function runOf(seed: number, speedOf: (cell: CellSettings) => number = () => 1): BenchResult {
   const random = randomFrom(seed);
   const machine = 0.3 + random();
@@ -167,7 +167,7 @@ describe('a result file', () => {
     expect(readResult(written(JSON.stringify(result)))).toEqual(result);
   });
 
-  test('written by the first release is compared with one of today', () => {
+  test('written by the first release can be compared with a current one', () => {
     const text = gunzipSync(readFileSync(new URL('result-606fd5a.json.gz', import.meta.url))).toString();
     const released = readResult(written(text));
     checkSameWork(released, CANNED);
@@ -190,7 +190,7 @@ describe('a result file', () => {
   });
 });
 
-test('the command compares two files, says so as JSON, and exits with 1 for a regression', async () => {
+test('bench compare prints its comparison as JSON, and exits with 1 for a regression', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'varve-test-'));
   try {
     const [base, next] = ['base.json', 'new.json'].map((name) => join(folder, name)) as [string, string];

@@ -50,7 +50,7 @@ test.each([1, 1.1, 1.4])(
   },
 );
 
-test('intervals from the pooled scatter of two rounds keep their coverage', () => {
+test('confidence intervals from the pooled variance of two rounds keep their coverage', () => {
   const plan = planFrom({ preset: 'start', environment: 'cloud' });
   const random = randomFrom(1);
   const comparisons = Array.from({ length: 100 }, () => {

@@ -20,14 +20,14 @@ const broken: BenchResult = { ...result, failed: true, failures: [FAULT, KILL_FA
 describe('CSV', () => {
   const lines = resultCsv(result).split('\r\n');
 
-  test('has a line for each round of each cell, all as long as the first', () => {
+  test('has one line per round of each cell, with as many columns as the header', () => {
     const rounds = result.cells.reduce((sum, { rounds }) => sum + rounds.length, 0);
     expect(lines.at(-1)).toBe('');
     expect(lines).toHaveLength(1 + rounds + 1);
     expect(new Set(lines.slice(0, -1).map((line) => line.split(',').length)).size).toBe(1);
   });
 
-  test('has the figures under their names', () => {
+  test('has each figure in the column of its name', () => {
     const at = lines[0]!.split(',').indexOf('recordsPerSecond');
     expect(Number(lines[1]!.split(',')[at])).toBe(cell.rounds[0]!.recordsPerSecond);
   });
@@ -37,7 +37,7 @@ describe('latency logs', () => {
   const folder = mkdtempSync(join(tmpdir(), 'varve-hgrm-'));
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  test('hold all rounds of a cell in milliseconds, a file for each', () => {
+  test('hold the latencies of all rounds in milliseconds, in one file per cell', () => {
     const logs = new LatencyLogs();
     for (const us of [2000, 8000]) {
       const round = latencyHistogram();
@@ -60,7 +60,7 @@ describe('Markdown', () => {
     expect(resultMarkdown({ ...result, valid: false })).toMatch(/^## varve bench: invalid run\n/);
   });
 
-  test('has tables with as many columns in each row as in their heads, and nothing that is taken for markup', () => {
+  test('has as many columns in each table row as in the header, and no stray markup', () => {
     const text = resultMarkdown(broken);
     for (const table of text.split('\n\n').filter((part) => part.startsWith('|'))) {
       const widths = table.split('\n').map((line) => line.split(/(?<!\\)\|/).length);
@@ -71,7 +71,7 @@ describe('Markdown', () => {
 });
 
 describe('JUnit', () => {
-  test('has a test per cell and per fault that it went through, and none fails when all guarantees held', () => {
+  test('has a test case per cell and per injected fault, and none fails when all guarantees held', () => {
     const xml = resultJunit(result);
     expect(xml.match(/<testcase /g)).toHaveLength(result.cells.length + result.survival.length + 1);
     expect(xml).toContain('failures="0"');

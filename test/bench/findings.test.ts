@@ -24,7 +24,7 @@ test('a resumed run uses its original data directory by default', () => {
   try {
     const file = join(folder, 'unfinished.json');
     const { startedAt, seconds, command, plan } = RESULT;
-    // No folder can be made there, so nothing is started.
+    // This directory cannot be created, so the run fails before it starts any node.
     const dir = join(file, 'data');
     const findings = new Findings();
     const run = { startedAt, seconds, command, dir, plan, environment: BEGUN, findings, latencies: {} };

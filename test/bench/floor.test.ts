@@ -62,7 +62,7 @@ describe('the baseline servers', () => {
     await producer.close();
   });
 
-  test('fail what is in flight when they die', async () => {
+  test('fail the records in flight when the servers die', async () => {
     const floor = await startFloor('memory', folder, cleanup);
     const producer = await FloorProducer.connect(floor.port, 2 ** 25);
     for (const follower of floor.servers.slice(0, 2)) await follower.freeze();

@@ -1,4 +1,4 @@
-/** Ports for nodes that will be killed and come back. */
+/** Allocation of ports for nodes that will be killed and restarted. */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
@@ -23,7 +23,7 @@ test.skipIf(process.platform !== 'linux')(
   },
 );
 
-test('no port is given out twice, and consecutive ones have no gap', async () => {
+test('no port is allocated twice, and ports requested as consecutive have no gap', async () => {
   const lists = await Promise.all([60, 60, 60].map((count) => freePorts(count, { consecutive: true })));
   expect(new Set(lists.flat()).size).toBe(180);
   expect(lists.map((ports) => ports.at(-1)! - ports[0]!)).toEqual([59, 59, 59]);
@@ -34,7 +34,7 @@ test('a process that picks a port block in use by another process takes a differ
   const script = `
     const { freePorts } = await import(${JSON.stringify(compiled('harness/free-ports.js'))});
     const { floor } = Math;
-    // The first call counts the blocks, and the second draws one.
+    // Force the block choice: the first call of Math.floor counts the port blocks, and the second picks one.
     let calls = 0;
     Math.floor = (value) => (++calls === 2 ? ${block - 100} : floor(value));
     console.log(String(await freePorts(1)));`;

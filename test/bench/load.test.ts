@@ -76,7 +76,7 @@ describe('the closed loop', () => {
     expect(load.ledger.pending).toBe(4);
   });
 
-  test('counts errors, and does not take them for acknowledgements', async () => {
+  test('counts errors separately from acknowledgements', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 2);
     const { done } = target.held.shift()!;
@@ -119,9 +119,9 @@ describe('the closed loop', () => {
 });
 
 describe('the open loop', () => {
-  test('counts a record from when it was due, although the stalled target got it later', async () => {
+  test('measures latency from when a record was due, even if a stalled target got it later', async () => {
     const target = new HeldTarget();
-    // One slot, 100 records a second: what is due during the stall is sent after it.
+    // The window is one record, so records that fall due during the stall are sent after it.
     const load = new Load([target], SOURCE, 1, { perSecond: 100 });
     const endOfStall = performance.now() + 200;
     setInterval(() => performance.now() > endOfStall && target.answer(), 1);
@@ -134,7 +134,7 @@ describe('the open loop', () => {
     await drained;
   });
 
-  test('tells how far behind its schedule it is', async () => {
+  test('reports how many records it is behind its schedule', async () => {
     const target = new HeldTarget();
     const load = new Load([target], SOURCE, 1, { perSecond: 1000 });
     const measured = await measure(load, 100);

@@ -32,7 +32,7 @@ describe('flags become a plan', () => {
     expect(planFrom({ preset: 'headline', survival: 'every' }).survival).toBe('every');
   });
 
-  test('limits change the emulated environment, or else the local one', () => {
+  test('disk and network limits apply to the emulated environment, or else to the local one', () => {
     const flags = {
       fsyncLatency: '0.7',
       diskIops: '500',
@@ -61,7 +61,7 @@ describe('flags become a plan', () => {
     ]);
   });
 
-  test('each cell is measured with all partitions, replicas, producers and lingers that are asked for', () => {
+  test('every combination of the requested partitions, replicas, producers and lingers is measured', () => {
     const one = { acks: 'all', flush: 'sync', batch: '256k', compression: 'none', size: '1k' };
     const plan = planFrom({ ...one, partitions: '1,64', producers: '1,8', linger: '5' });
     expect(plan.producers).toBe(8);
@@ -74,7 +74,7 @@ describe('flags become a plan', () => {
     expect(cellsOf(planFrom({ ...one, producers: '3' }))).toMatchObject([{ acks: 'all' }]);
   });
 
-  test('sizes, durations and acks are read as everywhere else', () => {
+  test('sizes, durations and acks accept the same formats as in other commands', () => {
     const flags = { size: '100, 1KiB', batch: '16kb, 256K, 0.5m', acks: '1, -1', flush: 'SYNC', seconds: '1.5m' };
     expect(planFrom({ ...flags, warmup: '500ms', linger: '0.1s' })).toMatchObject({
       ...{ recordBytes: [100, 1024], batch: [16_384, 262_144, 524_288], acks: [1, 'all'], flush: ['sync'] },

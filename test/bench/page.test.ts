@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { resultPage } from '../../bench/report/html.js';
 import { cannedResult } from './canned-result.js';
 
-/** CHROMIUM, or the first of the usual names on the PATH. */
+/** Returns $CHROMIUM, or the first browser with a common name on the PATH. */
 function findBrowser(): string | undefined {
   const folders = (process.env.PATH ?? '').split(delimiter);
   const names = ['chromium', 'chromium-browser', 'google-chrome-stable', 'google-chrome'];
@@ -53,7 +53,7 @@ describe.skipIf(executablePath === undefined)('the page in a browser', () => {
 
   async function open(viewport: typeof PHONE, colorScheme: 'light' | 'dark', look: (page: Page) => Promise<void>) {
     const page = await browser.newPage({ viewport, colorScheme });
-    // The deadline of the test is enough.
+    // Turn off the page's timeouts, since the test has its own.
     page.setDefaultTimeout(0);
     try {
       const asked: string[] = [];
@@ -125,7 +125,7 @@ const FOCUSED = `(() => {
   return [tagName.toLowerCase(), ...(className ? [className] : [])].join('.');
 })()`;
 
-/** Labels of a chart that cover each other or stick out of it. */
+/** A browser script that finds chart labels that overlap each other or stick out of the chart. */
 const OVERLAPS = `(() => {
   const charts = [...document.querySelectorAll('svg.chart')];
   const overlaps = charts.length === 2 ? [] : ['too few charts'];

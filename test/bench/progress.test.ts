@@ -20,7 +20,7 @@ function written(isTTY: boolean): { readonly text: () => string; readonly progre
 }
 
 describe('progress', () => {
-  test('into a file is plain lines, one a step', () => {
+  test('written to a file is one plain line per step', () => {
     const { text, progress } = written(false);
     progress.say('hello');
     progress.begin('first');
@@ -35,7 +35,7 @@ describe('progress', () => {
     expect(text()).not.toContain('\u001b');
   });
 
-  test('on a terminal is one line with the time left, never longer than the terminal, and gone at the end', () => {
+  test('on a terminal is one line with the time left, which fits the width and is erased at the end', () => {
     const { text, progress } = written(true);
     progress.begin('a step with a very long name that does not fit into sixty columns at all');
     expect(text()).toContain('1 m 00 s left');

@@ -122,7 +122,7 @@ describe('the compression ratio', () => {
     expect(Math.abs(ratio / compressible - 1)).toBeLessThan(0.1);
   });
 
-  test('that cannot be reached is refused, with those that can', async () => {
+  test('that cannot be reached is refused, and the error gives the possible range', async () => {
     await expect(templatesOf({ compressible: 1 }, 100)).rejects.toMatchObject({
       code: 'INVALID_CONFIG',
       message: expect.stringMatching(/records of 100 B allow ratios from [\d.]+ to [\d.]+, not 1/),

@@ -76,7 +76,7 @@ test('Ctrl-C deletes the benchmark topic', async () => {
   expect(await topics()).toEqual(before);
 });
 
-test('--kafka logs in over TLS with each mechanism, and says why it cannot', async () => {
+test('--kafka logs in over TLS with each SASL mechanism, and reports why a login fails', async () => {
   const { certFile, keyFile, caFile } = new Authority().issue({ names: ['IP:127.0.0.1'] });
   const listener = await listenKafka(secured.node(), { tls: { certFile, keyFile }, authenticationTimeoutMs: 120_000 });
   onTestFinished(() => listener.close());

@@ -19,7 +19,7 @@ function leadChart(result: BenchResult): string {
 
 const VOID_ELEMENTS = new Set(['meta', 'br', 'hr', 'img', 'link', 'input']);
 
-/** Names of elements left open or closed out of turn. */
+/** Returns the names of HTML elements that are left open or closed out of order. */
 function unbalanced(html: string): string[] {
   const open: string[] = [];
   const wrong: string[] = [];
@@ -36,7 +36,7 @@ describe('the page', () => {
   const result = cannedResult();
   const page = resultPage(result);
 
-  test('loads nothing from anywhere', () => {
+  test('loads no external resources', () => {
     expect(page).not.toMatch(/https?:\/\//);
     expect(page).not.toMatch(/\s(src=|href=(?!"#))|@import|url\((?!#)/);
     expect(page).not.toMatch(/<script(?! type="application\/json")/);
@@ -55,7 +55,7 @@ describe('the page', () => {
     expect(page).toContain('Processor &#60;A&#38;B&#62;');
   });
 
-  test('holds the whole result, to be read by a program', () => {
+  test('embeds the whole result in machine-readable form', () => {
     const [, json] = /<script type="application\/json" id="result">([\s\S]*?)<\/script>/.exec(page)!;
     expect(JSON.parse(json!)).toEqual(JSON.parse(JSON.stringify(result)));
   });
@@ -128,7 +128,7 @@ describe('the terminal', () => {
     expect(lines.at(-1)).toBe("  > cloud: Varve  compression: 'zstd'   Kafka  compression.type=zstd");
   });
 
-  test('says what a setting may lose even if no fault of the run could show it', () => {
+  test('shows what a setting may lose, even if no injected fault could cause that loss', () => {
     const rows = lossRows({ ...result, survival: result.survival.filter(({ fault }) => fault === 'kill-leader') });
     expect(rows.filter((row) => row.includes('nothing'))).toEqual([expect.stringMatching(/^all +sync/)]);
   });
@@ -222,7 +222,7 @@ describe.each(['start', 'default'] as const)('no two places of a %s report disag
 });
 
 describe('the JSON', () => {
-  test('names its schema, and carries for each cell what a reader needs', () => {
+  test('names its schema, and has the settings and the summary of each cell', () => {
     const result = JSON.parse(JSON.stringify(cannedResult())) as BenchResult;
     expect(result).toMatchObject({ schema: 'varve-bench', schemaVersion: 2, valid: true, failed: false });
     expect(result.cells).toHaveLength(34);

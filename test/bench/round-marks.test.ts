@@ -3,7 +3,7 @@ import { marksOf, notesOnMarks, quotable } from '../../bench/result/round-marks.
 import type { CellRound } from '../../bench/result/result.js';
 
 describe('a round', () => {
-  test('is marked when the disk was slow, and the disk matters', () => {
+  test('is marked "slow disk" when fsyncs were slow, unless the data is in memory', () => {
     expect(marksOf({ yardstickMs: 0.5 }, 'disk', 0.1)).toEqual(['slow disk']);
     expect(marksOf({ yardstickMs: 0.5 }, 'memory', 0.1)).toEqual([]);
     expect(marksOf({ yardstickMs: 0.19 }, 'disk', 0.1)).toEqual([]);

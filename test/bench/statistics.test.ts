@@ -74,7 +74,7 @@ test('the tail of Student’s t matches published tables', () => {
 });
 
 describe('comparing pairs', () => {
-  test('is not misled by one outlier', () => {
+  test('is not skewed by one outlier', () => {
     const { ratio, verdict } = comparePairs([1.51, 1.49, 1.5, 1.52, 0.2]);
     expect(ratio).toBeCloseTo(1.5);
     expect(verdict).toBe('higher');
@@ -102,7 +102,7 @@ describe('a setting measured in paired rounds', () => {
     expect(timesTold(1, rounds, 2000)).toBeLessThan(40);
   });
 
-  test('is found to be 30 % slower in nine rounds, nine times of ten', () => {
+  test('is detected as 30 % slower within nine rounds in 90 % of the trials', () => {
     expect(timesTold(0.7, 9, 1000)).toBeGreaterThan(900);
   });
 });

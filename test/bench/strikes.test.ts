@@ -20,7 +20,7 @@ test('every fault is injected under every flush mode, at a low and a high rate',
   ]);
 });
 
-test('the faults that show a loss come first, and no time budget drops them', () => {
+test('faults that can cause a loss are injected first, and are never dropped to save time', () => {
   const required = ALL.filter(({ isRequired }) => isRequired);
   expect(ALL.slice(0, required.length)).toEqual(required);
   expect(required.map(({ fault, cells }) => `${fault} ${cells[0]!.flush}`)).toEqual(

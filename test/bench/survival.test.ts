@@ -29,7 +29,7 @@ test('one lost record violates a no-loss guarantee, but not one that allows loss
   expect(whyBroken(promiseOf('cut-off', 1, 'sync'), LOSSY)).toBeUndefined();
 });
 
-test('a cluster that loses records and does not recover is reported for both', () => {
+test('both failures are reported if a cluster loses records and does not recover', () => {
   const failure = new Error('waited in vain');
   const promise = promiseOf('cut-off', 'all', 'sync');
   expect(whyBroken(promise, { ...KEPT, failure })).toBe('waited in vain');

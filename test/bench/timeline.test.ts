@@ -9,7 +9,7 @@ describe('the timeline of a load', () => {
     expect(timeline.between(1000, 1200, 1100)).toMatchObject({ startMs: -100 });
   });
 
-  test('gives whole steps only: a part of one would look like a stall', () => {
+  test('returns only whole steps, since a partial step would look like a stall', () => {
     const timeline = new Timeline(0);
     for (let ms = 0; ms < 500; ms += 1) timeline.add(ms);
     expect(timeline.between(70, 290)).toMatchObject({ startMs: 30, records: [50, 50, 50] });

@@ -55,7 +55,7 @@ describe.each(COMPRESSIONS)('batches as a log holds them (%s)', (compression) =>
     else expect(ratio).toBeGreaterThan(1.3);
   });
 
-  test('that are damaged are found, and what follows them is still read', async () => {
+  test('are reported if damaged, and later batches are still verified', async () => {
     const { source, ledger, batches } = await storedLog(compression);
     const damaged = Buffer.from(batches[1]!);
     damaged[damaged.length - 1] = (damaged[damaged.length - 1] as number) ^ 0x40;
@@ -66,7 +66,7 @@ describe.each(COMPRESSIONS)('batches as a log holds them (%s)', (compression) =>
     expect(found.findings[0]).toMatch(/damaged batch/);
   });
 
-  test('leave a hole if one is missing', async () => {
+  test('are reported as a hole if one is missing', async () => {
     const { source, ledger, batches } = await storedLog(compression);
     const verifier = new Verifier([{ ledger, source }], 100);
     verifier.addBatches(batches.toSpliced(3, 1));

@@ -16,7 +16,7 @@ interface StoredRecord {
   bytes: Buffer;
 }
 
-/** A ledger of records that were all acknowledged, and the log they make: producers in turn. */
+/** Returns a ledger of acknowledged records and the matching log, in which the producers take turns. */
 function acknowledgedLog() {
   const source = new RecordSource(TEMPLATES, '0badcafe');
   const ledger = new Ledger(PRODUCERS);
@@ -58,7 +58,7 @@ describe('a log that holds exactly what was acknowledged', () => {
 describe('every single fault is reported, wherever it is', () => {
   const index = fc.integer({ min: 0, max: PRODUCERS * EACH - 1 });
 
-  test('a record that is missing, the others moved up', () => {
+  test('a missing record, with the later records moved up', () => {
     fc.assert(
       fc.property(index, (at) => {
         const { source, ledger, log } = acknowledgedLog();
@@ -80,7 +80,7 @@ describe('every single fault is reported, wherever it is', () => {
     );
   });
 
-  test('a record that is there twice', () => {
+  test('a duplicated record', () => {
     fc.assert(
       fc.property(index, (at) => {
         const { source, ledger, log } = acknowledgedLog();
@@ -112,8 +112,7 @@ describe('every single fault is reported, wherever it is', () => {
         bytes[bit >> 3] = (bytes[bit >> 3] as number) ^ (1 << (bit & 7));
         log[at]!.bytes = bytes;
         const found = verify(ledger, source, log);
-        // A flip in the identity makes the record foreign, and any other makes it corrupt. The acknowledged record is lost either
-        // way.
+        // A flip in the record's id counts it as foreign, and any other flip as corrupt. Either way the record is lost.
         expect(found.corrupt + found.foreign).toBe(1);
         expect(found.lost).toBe(1);
         expect(findFault(found, 'all')).toBeDefined();

@@ -98,7 +98,7 @@ describe('produce and consume', () => {
     const consumer = consumerOf(cluster, { from: 'latest', maxWaitMs: 60_000 });
     const next = consumer[Symbol.asyncIterator]().next();
     const producer = producerOf(cluster);
-    // 'latest' is looked up by the first poll: whatever is sent until then lies before it.
+    // The first poll resolves 'latest', so records sent before then are not delivered.
     while (consumer.position === undefined) await producer.send({ topic: 'events', value: 'tick' });
     await producer.send({ topic: 'events', value: 'tick' });
     expect(String((await next).value!.value)).toBe('tick');
@@ -117,7 +117,7 @@ describe('bad requests', () => {
     await expect(consumerOf(cluster, { from: 10 }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   });
 
-  it('a record that the topic refuses for its size fails alone', async () => {
+  it('an oversized record fails without affecting the other records', async () => {
     const cluster = await start();
     const producer = producerOf(cluster);
     const [before, large, after] = await Promise.allSettled([
@@ -160,7 +160,7 @@ describe('bad requests', () => {
 });
 
 describe('Admin', () => {
-  it('sees the cluster, finds offsets, and moves the log start', async () => {
+  it('describes the cluster, lists offsets, and deletes records', async () => {
     const cluster = await start();
     const admin = adminOf(cluster);
     const leader = await admin.waitForLeader('events', 0);

@@ -6,7 +6,7 @@ import { systemEnvironment } from '../../src/environment.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { TestCluster } from '../cluster/harness.js';
 
-test('a connection whose other end is gone without a reset is replaced', async () => {
+test('a connection whose peer disappeared without a TCP reset is replaced', async () => {
   const cluster = await TestCluster.start(1);
   onTestFinished(() => cluster.close());
   const swallow = [];

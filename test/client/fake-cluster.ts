@@ -1,7 +1,6 @@
 /**
- * A cluster in this process that speaks the client protocol over real sockets and keeps its logs in arrays. It answers
- * like a cluster where all is well; a test takes over where it wants something else (`intercept`), moves leaders, and
- * kills nodes.
+ * An in-process fake cluster that speaks the client protocol over real sockets and keeps its logs in arrays. It behaves
+ * like a healthy cluster, unless a test intercepts requests (`intercept`), moves leaders or kills nodes.
  */
 import { VarveError } from '../../src/errors.js';
 import {
@@ -48,7 +47,7 @@ export class FakePartition {
     return last === undefined ? this.start : lastOffsetAt(last, 0) + 1;
   }
 
-  /** Appends a run of whole batches; returns the base offset. */
+  /** Appends whole batches and returns the base offset. */
   append(bytes: Buffer): number {
     const base = this.end;
     for (let at = 0; at < bytes.length; ) {
@@ -105,7 +104,7 @@ export class FakeCluster {
   readonly clusterId = 'fake';
   readonly nodes: FakeNode[] = [];
   readonly topics = new Map<string, FakePartition[]>();
-  /** Every request that came, in order, by type. */
+  /** All requests received, in order. */
   readonly seen: { readonly node: number; readonly type: number; readonly header: readonly unknown[] }[] = [];
   #nextProducerId = 0;
   /** Returns true when the test has dealt with the request. */

@@ -11,7 +11,7 @@ const LONG_MS = 10_000;
 
 afterEach(() => void vi.useRealTimers());
 
-/** The client knows the cluster's epochs only after a refresh. */
+/** Sets up a leader watch whose client learns of changes to `epochs` only through a metadata refresh. */
 function watching(epochs: number[]) {
   vi.useFakeTimers();
   let known = [...epochs];
@@ -57,7 +57,7 @@ test('the watch continues after a failed refresh, and stops when there are no wa
 
 test('a producer and a consumer find the new leader in the middle of a back-off', async () => {
   const cluster = await FakeCluster.open(2);
-  // Stretches every back-off but the first, which is none, to five minutes.
+  // Stretch every back-off to five minutes, except the first, which is always zero.
   const random = vi.spyOn(Math, 'random').mockReturnValue(3e4);
   const options = { brokers: cluster.brokers, requestTimeoutMs: 600_000 };
   const producer = new Producer(options);

@@ -5,7 +5,7 @@ import { Admin } from '../../src/main.js';
 import { FrameType } from '../../src/rpc/protocol.js';
 import { FakeCluster } from './fake-cluster.js';
 
-test('requests beyond those that a node takes at once wait for their turn', async () => {
+test('requests beyond the concurrency limit of a node are queued in the client', async () => {
   const cluster = await FakeCluster.open(1, { t: 1 });
   onTestFinished(() => cluster.close());
   const admin = new Admin({ brokers: cluster.brokers, requestTimeoutMs: 600_000 });

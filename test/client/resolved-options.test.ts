@@ -92,13 +92,13 @@ describe('resolveConsumerOptions', () => {
     expect(() => resolveConsumerOptions(options)).toThrow(/^from: 'first' is none of 'earliest', 'latest', an offset/);
   });
 
-  it.each([-1, 2 ** 53, 'first'])('refuses to begin at %j', (from) => {
+  it.each([-1, 2 ** 53, 'first'])('refuses the start position %j', (from) => {
     const options = { brokers, topic: 't', partition: 0, from } as ConsumerOptions;
     expect(() => resolveConsumerOptions(options)).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT' }));
   });
 });
 
-it('brokers and acks are read as on the command line', () => {
+it('brokers and acks accept the same formats as on the command line', () => {
   const brokers = [
     { host: 'a', port: 1 },
     { host: '::1', port: 2 },

@@ -81,7 +81,7 @@ async function valuesOf(batch: Buffer): Promise<string[]> {
   return records.map(({ value }) => value!.toString());
 }
 
-/** Lets everything that is due in this turn of the event loop, and in the next one, happen. */
+/** Waits for `count` turns of the event loop. */
 export async function turns(count = 2): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve));
 }

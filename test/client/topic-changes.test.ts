@@ -206,7 +206,7 @@ test('a producer does not look for partitions of topics that were deleted', asyn
  * until the next periodic refresh.
  */
 describe('record for a partition that was added', () => {
-  test('a record for a partition that was added is taken as soon as the producer has heard of it', async () => {
+  test('a record for a new partition is accepted as soon as the producer knows the partition', async () => {
     const cluster = await FakeCluster.open(2);
     onTestFinished(() => cluster.close());
     const producer = new Producer({ brokers: cluster.brokers });
@@ -220,7 +220,7 @@ describe('record for a partition that was added', () => {
 
   // Regression: records for a new partition were refused for up to five seconds, and consumers trusted the first node that did
   // not know it yet.
-  test('clients that name a partition which was just added wait until the nodes have heard of it', async () => {
+  test('clients that use a partition that was just added wait until the nodes know it', async () => {
     const cluster = await FakeCluster.open(1);
     onTestFinished(() => cluster.close());
     const options = { brokers: cluster.brokers };

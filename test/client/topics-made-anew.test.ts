@@ -103,7 +103,7 @@ test('a recreated topic may have fewer partitions', async () => {
   await expect.poll(polled, { timeout: 60_000 }).toBe('read');
 });
 
-/** An idempotent producer of one topic, whose id the test changes. */
+/** Sets up an idempotent producer for one topic. The test changes the topic's id. */
 function idempotent() {
   const transport = Object.assign(new ScriptedTransport(), { id: 'A', initProducerId: async () => 7 });
   Object.assign(transport, { topicIdOf: () => transport.id });

@@ -4,7 +4,7 @@ import type { NodeStatus } from '../../src/cluster/status.js';
 import { FrameType, type MetadataReplyHeader } from '../../src/rpc/protocol.js';
 import { batchOf, simulateCluster, startCluster, type TestCluster, until } from './harness.js';
 
-/** Every byte of a replica's log. */
+/** Returns all bytes of a replica's log. */
 function bytesOf({ log }: Replica): Buffer {
   const parts: Buffer[] = [];
   for (let offset = log.start; offset < log.end; ) {
@@ -23,7 +23,7 @@ function expectEqualReplicas(cluster: TestCluster, topic = 'events', partition =
 const otherThan = (id: number): number[] => [1, 2, 3].filter((other) => other !== id);
 
 describe('a cluster of three', () => {
-  test('elects one leader per partition, and everybody learns who it is', async () => {
+  test('elects one leader per partition, which all nodes learn', async () => {
     const cluster = await simulateCluster(3, { topics: [{ name: 'events', partitions: 4 }] });
     for (let partition = 0; partition < 4; partition++) {
       const leader = await cluster.leader('events', partition);
@@ -124,7 +124,7 @@ describe('a cluster of three', () => {
     await stopping;
   });
 
-  test('keeps everything over a restart of all nodes', async () => {
+  test('keeps all records across a restart of all nodes', async () => {
     const cluster = await startCluster(3, { topics: [{ name: 'events' }, { name: 'loose', flush: 'none' }] });
     for (const topic of ['events', 'loose']) {
       const client = await cluster.client(await cluster.leader(topic));
@@ -166,7 +166,7 @@ describe('a cluster of three', () => {
     for (const replica of cluster.replicas()) expect(replica.log.start).toBe(base + 2);
   });
 
-  test('a follower names the leader, and closes on acks 0', async () => {
+  test('a follower refuses requests with the id of the leader, and closes the connection under acks 0', async () => {
     const cluster = await simulateCluster(3);
     const leader = await cluster.leader();
     const [follower] = otherThan(leader);
@@ -254,7 +254,7 @@ describe('a cluster of one', () => {
     expect(await client.fetch(nextOffset, { minBytes: 1, maxWaitMs: 20 })).toMatchObject({ values: [], nextOffset });
   });
 
-  test('unknown topics and partitions are named', async () => {
+  test('unknown topics, partitions and offsets are refused with their own error codes', async () => {
     const cluster = await startCluster(1);
     const client = await cluster.client(await cluster.leader());
     await expect(client.produce(batchOf('x'), { topic: '../etc' })).rejects.toMatchObject({ code: 'UNKNOWN_TOPIC' });
@@ -264,7 +264,7 @@ describe('a cluster of one', () => {
     await expect(client.fetch(99)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   });
 
-  test('a bad batch is refused as a whole request part, and nothing of it is appended', async () => {
+  test('one bad batch refuses all batches of its partition in the request', async () => {
     const cluster = await startCluster(1, { topics: [{ name: 'events', maxBatchBytes: 65_536 }] });
     const client = await cluster.client(await cluster.leader());
     const { end } = cluster.node(1).replica('events', 0).log;

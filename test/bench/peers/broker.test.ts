@@ -91,7 +91,7 @@ test('a driver that does not reply is killed, and later requests fail at once', 
   await expect(driver.request('count')).rejects.toThrow('did not reply to "hang"');
 });
 
-test('a driver that cannot be started says why', async () => {
+test('a driver that cannot be started reports the cause', async () => {
   const driver = new DriverProcess([join(folder, 'absent')], join(folder, 'log'), cleanup);
   await expect(driver.request('connect')).rejects.toThrow(/did not start: .*ENOENT/);
 });

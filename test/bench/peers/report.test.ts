@@ -43,7 +43,7 @@ test('reports where another system is better, where Varve is, and where the diff
   expect(peersSentences(resultOf(varve, slower))).toEqual([expect.stringMatching(/Varve was faster than every/)]);
 });
 
-test('a system that won every round is named as faster, even if the rounds are too noisy for the test', () => {
+test('a system that won every round is reported as faster, even without statistical significance', () => {
   expect(peersSentences(resultOf(varve, contender('Noisy', 'peer', [1100, 2200, 6000])))).toEqual([
     'Noisy is faster than Varve with 100 B records: 2.00× (1.10–5.00), in every round but not statistically significant.',
   ]);

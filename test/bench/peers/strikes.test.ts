@@ -1,4 +1,4 @@
-/** `varve bench peers --faults`: verdicts, and the table, advice and chart that are made of them. */
+/** `varve bench peers --faults`: the verdict on each fault, and the resulting table, advice and chart. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -59,16 +59,16 @@ describe('the verdict on a fault', () => {
     expect(verdictOf(0, 1, 2, 5)).toMatchObject({ resumeMs: 700 });
   });
 
-  test('is no loss if the read ended before the last record', () => {
+  test('is "not read back", not a loss, if the read ended before the last record', () => {
     expect(verdictOf(0, 1)).toMatchObject({ outcome: 'not read back' });
     expect(verdictOf()).toMatchObject({ outcome: 'not read back' });
   });
 
-  test('is no loss if writes never resumed', () => {
+  test('is "did not resume", not a loss, if writes never resumed', () => {
     expect(judge({ times: times.slice(0, 4), found: [] }, TIMES)).toMatchObject({ outcome: 'did not resume' });
   });
 
-  test('is no success if the fault met no load', () => {
+  test('is "not applied" if no load was running at the time of the fault', () => {
     expect(judge({ times: [times[0]!, times[5]!], found: [0, 1] }, TIMES)).toMatchObject({ outcome: 'not applied' });
     expect(judge({ times: [times[0]!, times[5]!], found: [1] }, TIMES)).toMatchObject({ lost: 1 });
   });
@@ -92,7 +92,7 @@ function lost(fault: Fault, records: number, resumeMs = 1000): Strike {
 
 const uncounted = (fault: Fault, outcome: Uncounted['outcome']): Strike => ({ fault, outcome, why: 'a reason' });
 
-/** Builds a result row. Faults without a given strike count as one strike without loss. */
+/** Builds a result row. A fault without a result in `given` counts as injected once, without loss. */
 function row(settings: string, recordsPerSecond: number, promise: DocumentedPromise, ...given: Strike[]): RowResult {
   const others = FAULT_NAMES.filter((fault) => !given.some((one) => one.fault === fault));
   const strikes = [...given, ...others.map((fault) => lost(fault, 0))];
@@ -107,7 +107,7 @@ describe('the report of a run under faults', () => {
   const fast = row('fast', 90_000, NONE, lost('power-all', 20, 8000), lost('power-all', 700, 3000));
   const safe = row('safe', 10_000, SAFE, lost('cut-off', 0, 2500));
 
-  test('has the worst loss of each fault, the strikes that were applied, and the longest pauses', () => {
+  test('lists the worst loss of each fault, the number of faults injected, and the longest pauses', () => {
     const single = { ...row('single', 500, SAFE), nodes: 1 };
     single.strikes.splice(0, 5, uncounted('kill-all', 'not applied'), uncounted('power-all', 'did not restart'));
     expect(strikesTable(resultOf(fast, safe, single)).rows).toEqual([
@@ -161,7 +161,7 @@ describe('the report of a run under faults', () => {
     expect(isClean(unknown)).toBe(false);
   });
 
-  test('draws a chart that needs no style sheet, in which text stays text', () => {
+  test('draws a chart that needs no style sheet and escapes its text', () => {
     const svg = strikesChart(resultOf(fast, { ...safe, settings: '<b>' }));
     expect(svg).toMatch(/^<svg xmlns="http:\/\/www.w3.org\/2000\/svg"/);
     expect(svg).not.toMatch(/var\(--(?!plot)|NaN|<b>|href/);
@@ -169,7 +169,7 @@ describe('the report of a run under faults', () => {
     expect(strikesChart(resultOf())).not.toContain('NaN');
   });
 
-  test('is read back from its JSON, and from nothing else', () => {
+  test('is read back from its JSON file, and any other JSON is refused', () => {
     const cleanup = new Cleanup();
     onTestFinished(() => cleanup.finish());
     const file = join(cleanup.folder(), 'result.json');

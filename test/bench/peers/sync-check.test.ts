@@ -16,7 +16,7 @@ test('fsyncs are found in strace output, also those that were interrupted by ano
   expect(second!.end).toBeCloseTo(1700000000200.5, 2);
 });
 
-test('a node counts as synced if a whole fsync lies between send and acknowledgement; the worst record decides', () => {
+test('a node counts as synced only if a whole fsync lies between send and acknowledgement; the minimum over all records is reported', () => {
   const waits = [
     { start: 0, end: 10 },
     { start: 20, end: 30 },

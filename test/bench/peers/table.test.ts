@@ -1,4 +1,4 @@
-/** The Kafka table: what its rows need measured, its ratios, and the driver of Varve's client against one node. */
+/** The comparison with Kafka: the measurements per row, the ratios, and Varve's load driver against one node. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -19,7 +19,7 @@ test("rows with the same workload share one Kafka measurement, and consumer rows
   ]);
 });
 
-test('ratios pair the rounds, and are above 1 where Varve has more records or less latency', () => {
+test('ratios compare matching rounds, and exceed 1 where Varve has higher throughput or lower latency', () => {
   const rounds = (field: keyof Figures, ...values: number[]) =>
     values.map((value) => ({ recordsPerSecond: 1, nodeBytes: 0, [field]: value }));
   const works = {

@@ -1,4 +1,4 @@
-/** What an operator does to the replicas of a running cluster. */
+/** Admin operations on the replicas of a running cluster. */
 import { renameSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
@@ -59,7 +59,7 @@ test('a node that lost its disk rejoins all its partitions, and its old disk is 
   });
 });
 
-test('when most data directories of a partition are gone, every command says that only those bring it back', async () => {
+test('when a majority has lost its data directories, every command reports that only those can restore the partition', async () => {
   const { cluster, admin } = await start();
   await cluster.leader();
   for (const id of [1, 2]) {
@@ -120,7 +120,7 @@ test('a partition configured on only some nodes is replicated to all', async () 
   await expect(admin.describePartition('events', 2)).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
 });
 
-test('a move goes on when the leader that began it is gone', async () => {
+test('a replica move continues after the leader that began it is gone', async () => {
   const { cluster } = await start();
   const client = await cluster.client(await cluster.leader());
   await client.produce(batchOf('a'));
@@ -146,7 +146,7 @@ test('a move goes on when the leader that began it is gone', async () => {
   expect(await (await cluster.client(await cluster.leader())).readAll()).toEqual(['a']);
 });
 
-test('the leadership is handed to the node that is named; a planned stop hands over by itself', async () => {
+test('leadership is transferred to the requested node, and automatically at a planned stop', async () => {
   const { cluster, admin } = await start();
   const leader = await cluster.leader();
   const [transferee, other] = [1, 2, 3].filter((id) => id !== leader) as [number, number];

@@ -1,4 +1,4 @@
-/** Topics that an administrator makes and changes on a running cluster, while others write and read. */
+/** Creating and altering topics in a running cluster, while clients produce and consume. */
 import { expect, onTestFinished, test } from 'vitest';
 import { Admin } from '../../../src/client/admin/admin.js';
 import { Consumer } from '../../../src/client/consumer/consumer.js';
@@ -14,7 +14,7 @@ function clientsOf(cluster: TestCluster): { brokers: string[]; admin: Admin; pro
   return { brokers, admin, producer };
 }
 
-test('a producer that was there before the topic writes to it, and a consumer reads it', async () => {
+test('a producer that started before its topic was created can write to it', async () => {
   const cluster = await simulateCluster(3, { topics: [] });
   const { brokers, admin, producer } = clientsOf(cluster);
   await expect(producer.send({ topic: 'orders', value: 'too early' })).rejects.toMatchObject({
@@ -75,7 +75,7 @@ test('settings change on every node while records are written, and none is lost'
   expect(await client.readAll('orders')).toEqual(sent.map((_, i) => `${i}`));
 });
 
-test('a configured topic gets more partitions, and stays deleted when its nodes are started with its name', async () => {
+test('a configured topic can gain partitions, and stays deleted even if the configuration still lists it', async () => {
   const cluster = await simulateCluster(3);
   const { admin, producer } = clientsOf(cluster);
   await until('it is registered', async () => (await admin.listTopics()).length > 0);

@@ -13,7 +13,9 @@ const voters = [1, 2, 3].map((id) => ({ id, directory: `d${id}` }));
 const AWAY = 'away';
 const STOPPED = 'stopped';
 
-/** Three replicas that may have lost unflushed data. Node 1 has the longest log, and `first` lists its state for each request. */
+/**
+ * Three replicas that may have lost unflushed data. Node 1 has the longest log; `first` lists its successive states.
+ */
 function clusterOf(first: readonly string[]): { readonly cluster: NodesOfCluster; readonly words: unknown[] } {
   const words: unknown[] = [];
   let asked = 0;

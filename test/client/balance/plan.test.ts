@@ -24,7 +24,7 @@ function balanced(nodes: { id: number; rack: string }[], partitions: SurveyedPar
   return { ...plan, result, after: (name: string) => plan.nodes.map(({ after }) => after[name]) };
 }
 
-test('two new nodes get their share of every topic, with no more copies than that takes', () => {
+test('two new nodes get their share of every topic, with the minimum number of replica moves', () => {
   const partitions = [...topicOf('large', 20), ...topicOf('small', 10), ...topicOf('shards', 5)];
   const { moves, after, result } = balanced(nodesIn('', '', '', '', ''), partitions);
   expect([after('replicas'), after('leaders')]).toEqual([Array(5).fill(21), Array(5).fill(7)]);
@@ -37,7 +37,7 @@ test('two new nodes get their share of every topic, with no more copies than tha
   }
 });
 
-test('large replicas are exchanged for small ones where the counts are even already', () => {
+test('large replicas are swapped for small ones where the replica counts are already even', () => {
   const partitions = topicOf('t', 40, (i) => ({ replicas: [(i % 4) + 1], bytes: (i % 4 === 0 ? 100 : 1) * MIB }));
   const { after } = balanced(nodesIn('', '', '', ''), partitions);
   expect(after('replicas')).toEqual([10, 10, 10, 10]);
@@ -56,7 +56,7 @@ test('balancing puts rack spread before replica counts, also for the internal lo
   expect(moves.map(({ topic }) => topic)).not.toContain('fixed');
 });
 
-test('a replica that an interrupted balancing began to copy is used, and one beside a voter of its node is dropped', () => {
+test('a plan reuses a learner left by an interrupted balancing, unless its node already has a voter', () => {
   const nodes = nodesIn('a', 'b', 'c', 'c');
   const [used] = makePlan(
     nodes,
@@ -70,7 +70,7 @@ test('a replica that an interrupted balancing began to copy is used, and one bes
   expect(dropped.to).toEqual([1]);
 });
 
-test('whatever the layout, no rack is crowded, counts are even without racks, and a second plan is empty', () => {
+test('for any layout, a plan spreads replicas over racks, evens counts if there are no racks, and leaves nothing to move', () => {
   const clusters = fc.array(fc.constantFrom('', '', 'a', 'b', 'c'), { minLength: 3, maxLength: 8 }).chain((racks) => {
     const nodes = nodesIn(...racks);
     const partition = fc.record({

@@ -118,7 +118,7 @@ test("an administrator can read and delete a group's committed offsets", async (
   expect(await read(consumer(cluster), 1)).toEqual(['0']);
 });
 
-test('consumers of one group that read different partitions do not disturb each other', async () => {
+test('consumers of one group that read different partitions keep separate committed offsets', async () => {
   const cluster = await simulateCluster(1, { topics: [{ name: 'events', partitions: 2 }] });
   for (const partition of [0, 1]) await send(cluster, numbers(0, 4), partition);
   const both = [0, 1].map((partition) => consumer(cluster, { partition }));

@@ -49,7 +49,7 @@ test('an earlier commit does not undo a later one', async () => {
   const places = [0, 1].map((partition) => ({ topic: 't', partition }));
   const reader = consumer({ name: 'billing' });
   reader.assign(places);
-  // The seek skips the lookup of this partition's committed offset, so the commit has to take the partition over first.
+  // The seek skips the lookup of the committed offset, so the commit must first claim this partition.
   reader.seek('earliest', places[1]);
   while (reader.positions.length < 2) await reader.poll();
   const at = (partition: number, offset: number) => ({ topic: 't', partition, offset, epoch: 1 });
@@ -93,7 +93,7 @@ test('"earliest" is looked up again if retention has deleted that offset meanwhi
   expect((await consumer({ topic: 't', partition: 0 }).poll())[0]).toMatchObject({ offset: 5 });
 });
 
-test('a partition is assigned once', async () => {
+test('assigning the same partition twice is refused', async () => {
   const { consumer } = await opened();
   const place = { topic: 't', partition: 0 };
   expect(() => consumer({}).assign([place, place])).toThrow(/t-0.*twice/);

@@ -44,7 +44,7 @@ function appendControl(partition: FakePartition): void {
 const values = (records: readonly Record[]): string[] => records.map(({ value }) => String(value));
 const offsets = (records: readonly Record[]): number[] => records.map(({ offset }) => offset);
 
-/** Answers the next fetch with what `change` makes of the right answer. */
+/** Answers the next fetch with the correct response as modified by `change`. */
 function tamper(cluster: FakeCluster, change: (header: unknown[], body: Buffer) => [unknown[], Buffer]): void {
   cluster.intercept = (request: FakeRequest) => {
     if (request.type !== FrameType.Fetch) return false;
@@ -59,7 +59,7 @@ function tamper(cluster: FakeCluster, change: (header: unknown[], body: Buffer) 
 }
 
 describe('poll', () => {
-  it('gives records in order from the earliest on, and an empty array when there are no more', async () => {
+  it('returns records in order from the earliest offset, and an empty array at the end', async () => {
     const cluster = await start();
     await append(cluster.partition(), ['a', 'b']);
     await append(cluster.partition(), ['c']);
@@ -99,7 +99,7 @@ describe('poll', () => {
     },
   );
 
-  it('from the latest gives only what comes later', async () => {
+  it('from "latest" returns only records that are produced later', async () => {
     const cluster = await start();
     await append(cluster.partition(), ['old']);
     const c = consumer(cluster, { from: 'latest', maxWaitMs: 60_000 });
@@ -109,7 +109,7 @@ describe('poll', () => {
     expect(values(await polled)).toEqual(['new']);
   });
 
-  it('passes over control batches, at the start, in the middle and at the end', async () => {
+  it('skips control batches at the start, in the middle and at the end', async () => {
     const cluster = await start();
     const partition = cluster.partition();
     appendControl(partition);
@@ -157,7 +157,7 @@ describe('poll', () => {
 });
 
 describe('seek', () => {
-  it('finds the first record at a timestamp, or the log end if all records are older', async () => {
+  it('moves to the first record at a timestamp, or to the log end if all records are older', async () => {
     const cluster = await start();
     const partition = cluster.partition();
     await append(partition, ['a', 'b']);
@@ -198,7 +198,7 @@ describe('seek', () => {
 });
 
 describe('several partitions', () => {
-  it('are all read when none is named, each in order, and none keeps the others waiting', async () => {
+  it('are all read by default, each in order, and none starves the others', async () => {
     const cluster = await start(1, { t: 3 });
     for (const partition of [0, 2]) {
       for (let n = 0; n < 3; n++) await append(cluster.partition('t', partition), [`${partition}:${n}`]);
@@ -285,7 +285,7 @@ describe('iteration', () => {
     expect(seen).toEqual(['a', 'c']);
   });
 
-  it('answers calls that were not awaited in order, and gives nothing after return', async () => {
+  it('resolves calls that were not awaited in order, and yields nothing after return()', async () => {
     const cluster = await start();
     await append(cluster.partition(), ['a', 'b', 'c', 'd', 'e']);
     const c = consumer(cluster);
@@ -380,7 +380,7 @@ describe('a change of leader', () => {
     expect(values(await c.poll())).toEqual(['b']);
   });
 
-  it('that never comes ends in TIMEOUT, and polling again goes on', async () => {
+  it('that never completes makes poll fail with TIMEOUT, and a later poll resumes', async () => {
     const cluster = await start(1);
     await append(cluster.partition(), ['a']);
     cluster.partition().moveTo(0);

@@ -1,4 +1,4 @@
-/** What a group has stored after seeks, early restarts and control batches, and what storing it costs. */
+/** A group's committed offsets after seeks, early restarts and control batches, and the cost of committing. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import { PositionState } from '../../../src/controller/position-state.js';
 import { Admin, Consumer, type ConsumerOptions, Producer, type SeekTarget } from '../../../src/main.js';
@@ -23,11 +23,11 @@ afterAll(async () => {
   await cluster.close();
 });
 
-/** A new topic with sparse offsets, and a group of the same name. */
+/** Creates a topic with sparse offsets, and helpers for a consumer group of the same name. */
 async function created(partitions = 1) {
   const topic = `topic-${++topics}`;
   await admin.createTopic(topic, { partitions });
-  // A first leader appends two control batches, and a record that is sent at once may lie between them.
+  // The first leader appends two control batches. Wait for both, so that no record lands between them.
   for (let partition = 0; partition < partitions; partition++) {
     await expect.poll(async () => (await admin.listOffsets(topic, partition, 'latest')).offset).toBe(2);
   }
@@ -77,7 +77,7 @@ test.each(['after reading', 'before the first poll'])('a commit stores each kind
   }
 });
 
-test('a commit that has to look up its seek neither undoes a later commit nor moves the consumer twice', async () => {
+test('a commit that must first resolve a seek neither undoes a later commit nor repeats the seek', async () => {
   const { topic, send, consumer, committed } = await created();
   const [first] = await send(['a', 'b']);
   const seeker = consumer({ partition: 0 });
@@ -111,7 +111,7 @@ test('a group that began at latest reads a partition that was added while it was
   expect(await drain(consumer({ from: 'latest' }))).toEqual(['new']);
 });
 
-test('an offset given as `from` is not stored: its owner keeps the position', async () => {
+test('an explicit offset in `from` is not committed automatically', async () => {
   const { send, consumer, committed } = await created();
   const [, second] = await send(['a', 'b']);
   expect(await drain(consumer({ from: second! }))).toEqual(['b']);
@@ -136,7 +136,7 @@ test.each(['run', 'iteration'])('with %s, the committed offset follows control b
   await running;
 });
 
-test('control batches never carry the committed offset past a record that was not committed', async () => {
+test('control batches never advance the committed offset past a record that the consumer has not committed', async () => {
   const { topic, send, consumer, committed, appendControlBatch } = await created(2);
   const [, second] = await send(['a', 'b']);
   const reader = consumer();
@@ -144,12 +144,12 @@ test('control batches never carry the committed offset past a record that was no
   await reader.commit([{ topic, partition: 0, offset: second!, epoch: -1 }]);
   await appendControlBatch();
   await drain(reader);
-  // Commits are ordered: this one resolves after any that happened unasked.
+  // Commits are ordered, so this one resolves after any automatic commit.
   await reader.commit([{ topic, partition: 1, offset: 0, epoch: -1 }]);
   expect((await committed())[0]).toBe(second);
 });
 
-test('a commit sends the partitions that moved, and a group starts with a few requests', async () => {
+test('a commit sends only the partitions that advanced, and a group starts with few requests', async () => {
   const partitions = 60;
   const { send, consumer, committed } = await created(partitions);
   const sent = await Promise.all(Array.from({ length: partitions }, (_, partition) => send(['a'], partition)));
@@ -172,7 +172,7 @@ test('a stopped group that had read every record resumes after the control batch
   await first.commit();
   await first.close();
   await appendControlBatch();
-  // Each round deletes the batch that announced the previous one.
+  // Each deletion appends a control batch, which the next round deletes.
   for (let round = 0; round < 3; round++) await admin.deleteRecords(topic, 0, await end());
   await cluster.stopNode(1);
   await cluster.startNode(1);
@@ -181,7 +181,7 @@ test('a stopped group that had read every record resumes after the control batch
   await expect(consumer({ name: 'behind', from: last! }).poll()).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
 });
 
-test('a record that was deleted between control batches is never passed over', async () => {
+test('a consumer never silently skips a record that was deleted between control batches', async () => {
   const { topic, send, consumer, end, appendControlBatch } = await created();
   const [read] = await send(['a']);
   await appendControlBatch();

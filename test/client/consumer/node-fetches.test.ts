@@ -17,7 +17,7 @@ function consumerOf(cluster, options = {}) {
 
 const values = (records) => records.map(({ value }) => String(value));
 
-test('one request waits for all partitions of a node, and the next one names only those that were answered', async () => {
+test('one fetch waits on all partitions of a node, and the next lists only those that returned data', async () => {
   const cluster = await denseCluster(1, { partitions: 50 });
   const partitions = await Promise.all(Array.from({ length: 50 }, (_, i) => onLeader(cluster, 'events', i)));
   const requests = vi.spyOn(Connection.prototype, 'requestWith');
@@ -51,7 +51,7 @@ test('a partition that fails does not disturb the others, and an idle poll ends 
   for await (const { value } of consumer) return expect(String(value)).toBe('b');
 });
 
-test('read_committed waits for a transaction, and leaves an aborted one out', async () => {
+test('read_committed waits for an open transaction, and skips an aborted one', async () => {
   const cluster = await denseCluster(1);
   const partition = await onLeader(cluster);
   await partition.append(

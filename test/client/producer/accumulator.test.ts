@@ -67,7 +67,7 @@ describe('request contents', () => {
     expect(bench.outcomes.slice(1).map(({ value, offset }) => offset - Number(value))).toEqual(Array(30).fill(1));
   });
 
-  it('callbacks run in order, each with its own offset, over the batches of a part', async () => {
+  it('callbacks run in order, each with its own offset, across the batches of a partition', async () => {
     const bench = new Bench({ batchRecords: 2 });
     for (const value of ['a', 'b', 'c', 'd', 'e']) bench.send(value);
     const request = await bench.transport.nextRequest();
@@ -105,7 +105,7 @@ describe('request contents', () => {
     expect(counts.reduce((sum, count) => sum + count, 0)).toBe(30);
   });
 
-  it('a record larger than batchBytes travels alone, so that its refusal touches no other', async () => {
+  it('a record larger than batchBytes gets its own batch, so that its refusal affects no other record', async () => {
     const bench = new Bench({ batchBytes: 1000 });
     bench.send('a');
     bench.send('B'.repeat(5000));
@@ -127,7 +127,7 @@ describe('request contents', () => {
     expect(bench.outcomes).toEqual([ok('a', 0), failed('B'.repeat(20), 'BATCH_TOO_LARGE'), ok('c', 1)]);
   });
 
-  it('no batch is larger than the topic takes', async () => {
+  it('no batch exceeds the maxBatchBytes of its topic', async () => {
     const bench = new Bench();
     Object.assign(bench.transport, { maxBatchBytesOf: (topic: string) => (topic === 't' ? 1000 : undefined) });
     for (let i = 0; i < 50; i++) for (const topic of ['t', 'other']) bench.send('x'.repeat(100), 0, topic);
@@ -177,7 +177,7 @@ describe('request contents', () => {
     expect(bench.outcomes).toEqual([ok('a', 0), failed('B'.repeat(20), 'BATCH_TOO_LARGE'), ok('c', 1)]);
   });
 
-  it('a record that no batch can hold is refused at once, and nothing else is touched', async () => {
+  it('a record too large for any batch is refused at once, without affecting other records', async () => {
     const bench = new Bench();
     bench.send('a');
     expect(() => bench.send('x'.repeat(MAX_BATCH_BYTES))).toThrow(expect.objectContaining({ code: 'BATCH_TOO_LARGE' }));
@@ -185,7 +185,7 @@ describe('request contents', () => {
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['a', 'b']]]);
   });
 
-  it('a record that cannot be encoded is refused at once, and nothing else is touched', async () => {
+  it('a record that cannot be encoded is refused at once, without affecting other records', async () => {
     const bench = new Bench();
     const queue = bench.accumulator.queue('t', 0);
     const broken = { value: 7 as unknown as string };
@@ -202,7 +202,7 @@ describe('request contents', () => {
       const bench = new Bench({ compression, batchBytes: 2000, maxInFlight: 3 });
       const sent: string[] = [];
       for (let i = 0; i < 200; i++) {
-        // Large and small batches in turn, so that some are compressed much faster than those before them.
+        // Alternate large and small batches, so that some are compressed much faster than their predecessors.
         const value = `${i}:${'z'.repeat((i * 37) % 1500)}`;
         sent.push(value);
         bench.send(value);
@@ -259,13 +259,13 @@ describe('when a request goes out', () => {
     expect(bench.outcomes).toEqual([failed('c', 'CLOSED')]);
   });
 
-  it('when linger has passed, the batch goes out by itself', async () => {
+  it('an open batch is sent once the linger time has passed', async () => {
     const bench = new Bench({ lingerMs: 5 });
     bench.send('a');
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['a']]]);
   });
 
-  it('flush sends what lingers, and resolves when all of it is completed', async () => {
+  it('flush sends lingering batches, and resolves when all their records are completed', async () => {
     const bench = new Bench({ lingerMs: 60_000 });
     bench.send('a', 0);
     bench.send('b', 1);
@@ -308,7 +308,7 @@ describe('back-pressure', () => {
 });
 
 describe('failures', () => {
-  it('a part refused by a former leader is resent first, once the transport is ready', async () => {
+  it('records refused by a former leader are resent first, once the transport is ready', async () => {
     const bench = new Bench();
     bench.send('a');
     (await bench.transport.nextRequest()).resolve([refused('NOT_LEADER')]);
@@ -326,7 +326,7 @@ describe('failures', () => {
     expect(bench.outcomes).toEqual([ok('a', 7), ok('b', 8)]);
   });
 
-  it('several refused parts are sent again in their order, once all of them have been answered', async () => {
+  it('several refused batches are resent in their original order, once all have been answered', async () => {
     const bench = new Bench();
     for (const value of ['a', 'b', 'c']) {
       bench.send(value);
@@ -342,7 +342,7 @@ describe('failures', () => {
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['a'], ['b'], ['c']]]);
   });
 
-  it('later records do not overtake a refused part that waits for other answers, even if a leader was found meanwhile', async () => {
+  it('later records do not overtake a refused batch that waits for other answers, even if a leader was found meanwhile', async () => {
     const bench = new Bench();
     bench.send('a');
     await turns();
@@ -363,7 +363,7 @@ describe('failures', () => {
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['a'], ['b'], ['c']]]);
   });
 
-  it('a refused part that was overtaken fails instead of being appended out of order', async () => {
+  it('a refused batch that was overtaken fails instead of being appended out of order', async () => {
     const bench = new Bench();
     for (const value of ['a', 'b', 'c']) {
       bench.send(value);
@@ -379,7 +379,7 @@ describe('failures', () => {
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['c']]]);
   });
 
-  it('a refusal that comes after a later part was appended fails at once', async () => {
+  it('a batch that is refused after a later batch was appended fails at once', async () => {
     const bench = new Bench();
     bench.send('a');
     await turns();
@@ -393,7 +393,7 @@ describe('failures', () => {
     expect(bench.outcomes).toEqual([ok('b', 10), failed('a', 'OVERLOADED')]);
   });
 
-  it('records whose outcome is unknown fail and are never sent again; later ones go on', async () => {
+  it('records with an unknown outcome fail and are never resent; later records are still sent', async () => {
     const bench = new Bench();
     bench.send('a');
     const request = await bench.transport.nextRequest();
@@ -411,7 +411,7 @@ describe('failures', () => {
     expect(bench.outcomes).toEqual([failed('a', 'OUTCOME_UNKNOWN'), ok('b', 5), ok('c', 6)]);
   });
 
-  it('a part that is refused for good fails alone', async () => {
+  it('a permanent refusal for one partition does not affect the others', async () => {
     const bench = new Bench();
     bench.send('a', 0);
     bench.send('b', 1);
@@ -421,7 +421,7 @@ describe('failures', () => {
     expect(bench.transport.recoveries).toEqual([]);
   });
 
-  it('without a leader records wait for one', async () => {
+  it('records wait while their partition has no leader', async () => {
     const bench = new Bench();
     bench.transport.leader = () => 0;
     bench.send('a');
@@ -463,7 +463,7 @@ describe('failures', () => {
     expect(await (await bench.transport.nextRequest()).values).toEqual([[['c']]]);
   });
 
-  it('a callback that throws keeps no other from running', async () => {
+  it('a callback that throws does not prevent the others from running', async () => {
     const bench = new Bench();
     const thrown: unknown[] = [];
     const listeners = process.listeners('uncaughtException');

@@ -87,8 +87,8 @@ describe('records sent from a callback', () => {
 });
 
 /**
- * Under acks 0 a send is over once the kernel has its bytes. A node that is stopped, or cut off, takes none: the producer
- * must not wait for it longer than for an answer.
+ * Under acks 0, a send completes once the kernel has its bytes. A frozen or isolated node reads nothing, so the write
+ * may block. The producer must not wait longer for the write than it would for a response.
  */
 describe('acks 0 with a node that does not read', () => {
   let cluster: FakeCluster;

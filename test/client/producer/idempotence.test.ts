@@ -63,7 +63,7 @@ interface Sent {
   offset: number;
 }
 
-it('an idempotent producer stores every record once and in order, whatever becomes of its requests', async () => {
+it('an idempotent producer stores every record once and in order, whatever happens to its requests', async () => {
   let sentAgain = 0;
   let renumbered = 0;
   let tooLarge = 0;

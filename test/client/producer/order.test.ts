@@ -1,7 +1,6 @@
 /**
- * The accumulator against a partition that accepts, refuses, loses and answers out of turn, by a random script. However
- * it goes: appended records are in the order in which they were sent, none is appended twice, and each callback says
- * what happened.
+ * Runs the accumulator against a partition that randomly accepts, refuses and loses requests, and answers out of order.
+ * Records must be appended in send order, none twice, and each callback must report the true outcome.
  *
  * A failure prints the seed and the path: `fc.assert(property, { seed, path })` replays it.
  */
@@ -107,7 +106,7 @@ it('a producer keeps order, never appends twice and reports correct outcomes, wh
           if (recover) for (const recovery of transport.recoveries.splice(0)) recovery.resolve();
           await turns();
         }
-        // In the end everything is answered.
+        // Finally, answer all remaining requests.
         transport.leader = () => 1;
         const flushed = accumulator.flush();
         let done = false;

@@ -4,13 +4,13 @@ import { describe, expect, it } from 'vitest';
 import { murmur2, partitionOfKey } from '../../../src/client/producer/partitioner.js';
 import { unicode } from '../../record/records.js';
 
-/** An independent implementation. */
+/** The murmur2 of KafkaJS, as an independent reference. */
 const kafkaJsMurmur2 = createRequire(import.meta.url)('kafkajs/src/producer/partitioners/default/murmur2') as (
   key: Buffer,
 ) => number;
 
 describe('murmur2', () => {
-  // From Kafka's own UtilsTest.
+  // These test vectors come from Kafka's UtilsTest.
   it.each([
     ['21', -973932308],
     ['foobar', -790332482],

@@ -50,7 +50,7 @@ function holdNextProduce(cluster: FakeCluster): Promise<FakeRequest> {
 }
 
 describe('send', () => {
-  it('records without a key fill a batch of one partition after the other, also when none of them waits', async () => {
+  it('keyless records fill one batch per partition in turn, also when none has to wait', async () => {
     const cluster = await start(1, { t: 3 });
     const p = producer(cluster, { batchBytes: 1000 });
     await p.send({ topic: 't', value: 'first' });
@@ -59,7 +59,7 @@ describe('send', () => {
     for (const { partition } of await Promise.all(sent)) counts[partition]!++;
     expect(Math.min(...counts)).toBeGreaterThan(20);
     const sizes = cluster.topics.get('t')!.flatMap(({ batches }) => batches.map((batch) => decodeBatch(batch).length));
-    // No small batches of records that overflowed from the previous batch.
+    // All batches after the first are full: overflow records form no small batches.
     expect(sizes.toSorted((a, b) => a - b)).toEqual([1, ...Array.from({ length: 10 }, () => 9)]);
   });
 
@@ -100,7 +100,7 @@ describe('send', () => {
     expect(offsets).toEqual([1]);
   });
 
-  it('places records by key as Kafka does, and others in turn if asked to', async () => {
+  it('partitions by key as Kafka does, and keyless records round-robin if configured', async () => {
     const cluster = await start(1, { t: 5 });
     const p = producer(cluster, { partitioner: 'round-robin' });
     await p.send({ topic: 't', partition: 0, value: 'warm-up' });
@@ -112,7 +112,7 @@ describe('send', () => {
     expect(plain.map(({ partition }) => partition)).toEqual([0, 1, 2, 3, 4, 0]);
   });
 
-  it('fills a batch of one partition with records without a key, then one of the next that has a leader', async () => {
+  it('fills a batch with keyless records, then moves to the next partition that has a leader', async () => {
     const cluster = await start(1, { t: 3 });
     const p = producer(cluster, { batchRecords: 2, requestTimeoutMs: 60_000 });
     const partitionsOf = async (count: number): Promise<number[]> => {
@@ -130,7 +130,7 @@ describe('send', () => {
     expect(await waiting).toMatchObject({ partition: 2 });
   });
 
-  it('finds partitions that are added', async () => {
+  it('discovers partitions that are added to the topic', async () => {
     fakeIntervals();
     const cluster = await start(1, { t: 1 });
     const p = producer(cluster, { partitioner: 'round-robin' });
@@ -155,7 +155,7 @@ describe('send', () => {
     expect(cluster.count(FrameType.Metadata) - known).toBeLessThan(3);
   });
 
-  it('asks a partitioner of your own about every record that names no partition', async () => {
+  it('calls a custom partitioner for every record without an explicit partition', async () => {
     const cluster = await start(1, { t: 3 });
     const p = producer(cluster, { partitioner: ({ value }, partitions) => Number(value) % partitions });
     const sent = [{ value: '4' }, { value: '5', key: 'k' }, { value: '4', partition: 0 }];
@@ -218,7 +218,7 @@ describe('send', () => {
     expect(valuesOf(cluster.partition())).toEqual(['good']);
   });
 
-  it('an unknown topic does not hurt the others', async () => {
+  it('an unknown topic does not affect sends to other topics', async () => {
     const cluster = await start(2);
     const p = producer(cluster);
     await p.send({ topic: 't', value: 'a' });
@@ -245,7 +245,7 @@ describe('send', () => {
       }
       return true;
     };
-    // Each new leader makes the producer ask for metadata, another node each time.
+    // Each leader change makes the producer request metadata, from a different node each time.
     for (const leader of [2, 1, 2, 1]) {
       cluster.partition(record.topic, record.partition).moveTo(leader);
       await p.send(record);
@@ -306,7 +306,7 @@ describe('enqueue', () => {
     ]);
   });
 
-  it('returns false when the buffer is full, and whenWritable says when to go on', async () => {
+  it('returns false when the buffer is full, and whenWritable resolves once there is room', async () => {
     const cluster = await start();
     const p = producer(cluster, { batchBytes: 1000, bufferBytes: 1000 });
     const held = holdNextProduce(cluster);
@@ -346,7 +346,7 @@ describe('acks', () => {
     await p.send({ topic: 't', value: 'a' });
     cluster.partition().moveTo(2);
     while (!valuesOf(cluster.partition()).includes('last')) {
-      // What goes to the former leader is lost: acks 0 promises nothing else.
+      // Records sent to the former leader are lost, which acks 0 allows.
       await p.send({ topic: 't', value: 'last' });
       await turns();
     }
@@ -437,7 +437,7 @@ describe('a change of leader', () => {
     expect(await queued).toMatchObject({ offset: 1 });
   });
 
-  it('that never comes ends in TIMEOUT, and the records were not appended', async () => {
+  it('that never completes ends in TIMEOUT, and the records are not appended', async () => {
     const cluster = await start(1);
     cluster.partition().moveTo(0);
     const p = producer(cluster, { requestTimeoutMs: 300 });
@@ -447,7 +447,7 @@ describe('a change of leader', () => {
 });
 
 describe('answers', () => {
-  it('an error of one part fails the records of that part only', async () => {
+  it('an error for one partition fails only the records of that partition', async () => {
     const cluster = await start(1, { t: 2 });
     const p = producer(cluster);
     cluster.intercept = ({ type, connection, correlationId }) => {
@@ -533,7 +533,7 @@ describe('connecting', () => {
     expect(failure).toMatchObject({ code: 'TIMEOUT', message: expect.stringContaining('ECONNREFUSED') });
   });
 
-  it('needs one connection per node that leads something, besides the first', async () => {
+  it('opens one connection per leader, in addition to the bootstrap connection', async () => {
     const cluster = await start(3, { t: 3 });
     for (const id of [1, 2, 3]) cluster.partition('t', id - 1).leader = id;
     const p = producer(cluster);
@@ -606,7 +606,7 @@ describe('Admin', () => {
     await expect(a.listOffsets('t', 4, 'latest')).rejects.toMatchObject({ code: 'UNKNOWN_PARTITION' });
   });
 
-  it('closed while it waits, fails with CLOSED', async () => {
+  it('fails a pending call with CLOSED when it is closed', async () => {
     const cluster = await start();
     cluster.partition().moveTo(0);
     const a = admin(cluster);

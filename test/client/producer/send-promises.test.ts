@@ -1,4 +1,4 @@
-/** The promises of `send` that share a batch. */
+/** The promises that `send` returns for records in the same batch. */
 import { expect, test } from 'vitest';
 import { ProducerBatch } from '../../../src/client/producer/producer-batch.js';
 import { VarveError } from '../../../src/errors.js';
@@ -23,7 +23,7 @@ test('each send gets its own offset, as a plain object', async () => {
   expect(called).toEqual([11]);
 });
 
-test('the pieces of a divided batch keep their outcomes apart, in whatever order they finish', async () => {
+test('each piece of a split batch reports its own outcome, in whatever order the pieces finish', async () => {
   const { batch, called, outcomes } = mixedBatch();
   const pieces = batch.divide([2, 1, 1].map((records) => ({ records, bytes: 0, encoded: Buffer.alloc(0) })));
   const reason = new VarveError('TIMEOUT', 'too late');
@@ -34,7 +34,7 @@ test('the pieces of a divided batch keep their outcomes apart, in whatever order
   expect(called).toEqual([11]);
 });
 
-test('sends settle in the order of their outcomes, failures among successes, one microtask after their batch', async () => {
+test('sends settle in the order in which their batches succeed or fail, one microtask later', async () => {
   const settled: (number | string)[] = [];
   const batches = [0, 1, 2].map(() => {
     const batch = new ProducerBatch(7, 0);

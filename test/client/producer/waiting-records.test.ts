@@ -39,7 +39,7 @@ test('a send that waits for a producer id times out', async () => {
   await producer.close();
 });
 
-test('a flush comes to an end while others go on sending into a full buffer', async () => {
+test('a flush finishes while other callers keep sending into a full buffer', async () => {
   const cluster = await FakeCluster.open(1, { t: 1 });
   onTestFinished(() => cluster.close());
   const producer = new Producer({ brokers: cluster.brokers, batchBytes: 4000, bufferBytes: 4000 });

@@ -69,7 +69,7 @@ test.each([HOUR, -HOUR])("a jump of the leader's clock by %i ms expires nothing,
   ),
 );
 
-test('a node that starts an hour ahead while the third is down takes the time of the second', () =>
+test('a node that starts an hour ahead while one peer is down adopts the time of the other peer', () =>
   SimulatedCluster.run(
     2,
     async (cluster) => {
@@ -98,7 +98,7 @@ test('a node that was frozen ignores stale clock samples', () =>
     expect(clockEvents(cluster)).toEqual([]);
   }));
 
-test('time follows a majority of the clocks', () =>
+test('cluster time follows a majority of the node clocks', () =>
   SimulatedCluster.run(
     4,
     async (cluster) => {

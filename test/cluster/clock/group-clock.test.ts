@@ -43,7 +43,7 @@ test('a follower needs no ticks while node heartbeats cover its leader, and resu
   clock.onHeartbeat(link, [2, 1]);
   for (let i = 0; i < 4; i++) clock.tick(0);
   expect(ticks).toEqual([]);
-  // Half an election timeout.
+  // Advance by half an election timeout.
   for (let i = 0; i < 3; i++) clock.tick(0);
   expect(ticks).toEqual([6, 7, 8]);
 });
@@ -91,7 +91,7 @@ test('idle groups are quiescent on all nodes, and each wakes only for its own re
     cluster.replicas('events', 7).map(({ log }) => log.end),
   );
 
-  // Longer than any election timeout.
+  // Wait longer than any election timeout.
   await sleep(1000);
   expect(cluster.nodes.map((node) => node.status().partitions.map(({ term }) => term))).toEqual(terms);
 });

@@ -13,12 +13,12 @@ const [first, second] = groups as unknown as [Replica, Replica];
 const partitions = { find: (_topicId: string, partition: number) => [first, second][partition] };
 const inTermOne = (_replica: Replica, term: number): boolean => term === 1;
 
-/** Both ends of a connection that was just made. */
+/** Returns the leader's and the follower's end of a new connection. */
 function ends(): [leader: HeartbeatRoll, follower: HeartbeatRoll] {
   return [new HeartbeatRoll(partitions, 0), new HeartbeatRoll(partitions, 0)];
 }
 
-test('a node heartbeat names each group once, and covers it without naming it from then on', () => {
+test('a node heartbeat lists a group once, and later heartbeats cover it implicitly', () => {
   const [leader, follower] = ends();
   leader.speakFor(first);
   leader.speakFor(second);

@@ -1,11 +1,11 @@
-// A change of one topic does no work for the others.
+// Changing one topic causes no work for the other topics.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Partitions } from '../../../src/cluster/replica/partitions.js';
 import { ControllerState } from '../../../src/controller/controller-state.js';
 import { Store } from '../../../src/store/partition-store.js';
 import { simulateCluster, until } from '../harness.js';
 
-test('creating, altering and deleting a topic looks at no other topic, and keeps their views', async () => {
+test('creating, altering and deleting a topic looks up no other topic, and does not rebuild their views', async () => {
   const cluster = await simulateCluster(3, { topics: [{ name: 'configured' }], electionMs: 2000, balanceAfterMs: 0 });
   const { cluster: api } = cluster.node(1);
   await api.createTopic('complete', { targetReplicas: 3 });
@@ -22,7 +22,7 @@ test('creating, altering and deleting a topic looks at no other topic, and keeps
   const scans = [vi.spyOn(Store.prototype, 'listLogs'), vi.spyOn(Store.prototype, 'checkpoint')];
   onTestFinished(() => void vi.restoreAllMocks());
 
-  // The first rounds may overlap with the other topics' own start.
+  // Retry, because the other topics may still be starting during the first attempts.
   let work = {};
   const isFreeOfOthers = async (): Promise<boolean> => {
     const before = views();

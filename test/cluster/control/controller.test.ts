@@ -51,13 +51,13 @@ test('any node accepts commands, and its answers reflect all earlier ones', asyn
       for (const other of clients) expect(await topicsAt(other)).toEqual([...expected].sort());
     }
   }
-  // The controller begins this level by itself once every node supports it.
+  // The controller activates this feature level automatically once every node supports it.
   const level = async () => (await clients[0]!.connection.request(FrameType.DescribeCluster, [])).header[2];
   await eventually(async () => expect(await level()).toBe(FEATURE_LEVEL));
   await expect(create(clients[0]!, 't10')).rejects.toMatchObject({ code: 'TOPIC_EXISTS' });
 });
 
-test('a topic that the nodes were started with exists before they have registered it', async () => {
+test('a topic from the node configuration exists even before the controller has registered it', async () => {
   const { submit } = Controller.prototype;
   const held = vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
     if (command.type !== 'adopt-topic') return submit.call(this, command);
@@ -102,7 +102,7 @@ test.each([
   await until('the connection is closed', () => !connection.isOpen);
 });
 
-test('a node with a new disk follows without being a voter, and is registered with that disk', async () => {
+test('a node with a new disk follows the controller log as a non-voter, and is registered with that disk', async () => {
   const cluster = await simulateCluster(3);
   await ready(cluster);
   await cluster.stopNode(3);
