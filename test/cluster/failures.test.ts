@@ -8,7 +8,7 @@ import { batchOf, simulateCluster, until } from './harness.js';
 
 type Failing = 'appendReplicated' | 'appendProduced' | 'appendControl' | 'advanceHighWatermark';
 
-/** Makes a call of a log throw until the returned function is called. */
+/** Makes a method of the log throw until the returned function is called. */
 function fail(log: Log, name: Failing, error: Error): () => void {
   Object.defineProperty(log, name, {
     configurable: true,
@@ -24,7 +24,7 @@ function fail(log: Log, name: Failing, error: Error): () => void {
 const full = new VarveError('DISK_FULL', 'no space left');
 
 describe('a node whose disk', () => {
-  test('failed leaves replication, still serves reads of what is committed, and the others go on', async () => {
+  test('has failed leaves replication but still serves committed records, and the other nodes continue', async () => {
     const cluster = await simulateCluster(3);
     const leader = await cluster.leader();
     const client = await cluster.client(leader);
@@ -50,7 +50,7 @@ describe('a node whose disk', () => {
     expect(await client.readAll()).toEqual(['before', 'after', 'two are a majority']);
   });
 
-  test('fails in the middle of an append says that the outcome is unknown: the bytes may be there after a restart', async () => {
+  test('fails during an append reports an unknown outcome, since the bytes may survive a restart', async () => {
     const cluster = await simulateCluster(1);
     const { log } = cluster.node(await cluster.leader()).replica('events', 0);
     const client = await cluster.client(1);
@@ -92,7 +92,7 @@ describe('a node whose disk', () => {
     expect(await next.readAll()).toEqual(['taken']);
   });
 
-  test('is full and alone refuses producers, and takes them again when there is space', async () => {
+  test('is full refuses producers if it is the only replica, and accepts them again when there is space', async () => {
     const cluster = await simulateCluster(1);
     const client = await cluster.client(await cluster.leader());
     const mend = fail(cluster.node(1).replica('events', 0).log, 'appendProduced', full);
@@ -119,7 +119,7 @@ describe('a node whose disk', () => {
     expect(log.end).toBe(end + 10);
   });
 
-  test('is full when it is elected tries again later', async () => {
+  test('is full when it is elected retries its first append later', async () => {
     const cluster = await simulateCluster(1);
     await cluster.leader();
     await cluster.stopNode(1);
@@ -137,7 +137,7 @@ describe('a node whose disk', () => {
   });
 });
 
-test('a node that detects a broken invariant stops by itself, and says why', async () => {
+test('a node that detects a broken invariant stops itself and reports the error', async () => {
   const cluster = await simulateCluster(1);
   const client = await cluster.client(await cluster.leader());
   const node = cluster.node(1);
@@ -151,7 +151,7 @@ test('a node that detects a broken invariant stops by itself, and says why', asy
   await expect(cluster.client(1)).rejects.toMatchObject({ code: 'CONNECTION_LOST' });
 });
 
-test('a node that reaches another cluster at the address of a peer says so', async () => {
+test('a node reports a peer address that belongs to another cluster', async () => {
   const cluster = await simulateCluster(2);
   await cluster.stopNode(2);
   await cluster.startNode(2, { clusterId: 'tset', dataDirectory: cluster.directoryOf(3) });

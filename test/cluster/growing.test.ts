@@ -9,7 +9,7 @@ const PARTITIONS_PER_TOPIC = Math.min(50, PARTITIONS);
 const SEED = Number(process.env.SCALE_SEED ?? 1);
 const MIB = 2 ** 20;
 
-/** Writers that each send one message after the other, and remember what was acknowledged and the longest wait. */
+/** Writers that send one message at a time, and record the acknowledged messages and the longest wait. */
 class Load {
   readonly acknowledged = new Set<string>();
   longestMs = 0;
@@ -73,7 +73,7 @@ async function balanceAll(admin: Admin, options = {}): Promise<number> {
   return moved.length;
 }
 
-test('three nodes grow to five under load: even, nothing lost, and no writer waits for a second', async () => {
+test('three nodes grow to five under load and end up balanced, with no loss and no write delayed by a second', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();
     await admin.createTopic('orders', { partitions: 14 });
@@ -93,7 +93,7 @@ test('three nodes grow to five under load: even, nothing lost, and no writer wai
     // Only the moves that had begun finish: one for every two nodes.
     expect(onDone).toHaveBeenCalledTimes(2);
     expect(await balanceAll(admin)).toBeGreaterThan(0);
-    // The leaders are the preferred ones, so they come back after a restart.
+    // Balancing also set the preferred leaders, so a restarted node regains its partitions.
     await load.stop();
     await cluster.sim(4).stop();
     cluster.sim(4).start();
@@ -111,7 +111,7 @@ test('three nodes grow to five under load: even, nothing lost, and no writer wai
   expect(longestMs).toBeLessThan(1000);
 });
 
-test('a throttled copy takes its time, and ends by itself after an interruption', async () => {
+test('a throttled replica copy keeps to its rate, and finishes even if balancing is interrupted', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     const admin = cluster.admin();
     await admin.createTopic('large');

@@ -1,6 +1,6 @@
 /**
- * A cluster of nodes in one process, on the real host or a simulated one, and a client that speaks the protocol by hand.
- * Tests wait for events; the deadlines are only there so that a broken build ends.
+ * An in-process test cluster, on the real host or a simulated one, and a client that sends raw protocol frames.
+ * Tests wait for events; the deadlines only keep a broken build from hanging.
  */
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
@@ -84,7 +84,7 @@ export async function eventually(assertions: () => unknown): Promise<void> {
   }
 }
 
-/** Starts one more node and makes it known. @returns a client of all of them, which is closed when the test has ended */
+/** Starts another node and adds it to the cluster. @returns an admin client, which is closed when the test ends */
 export async function withNewNode(cluster: TestCluster, id: number): Promise<Admin> {
   const [port] = await freePorts(1);
   const address = { host: '127.0.0.1', port: port! };
@@ -95,7 +95,7 @@ export async function withNewNode(cluster: TestCluster, id: number): Promise<Adm
   return admin;
 }
 
-/** The committed voters according to the partition's leader, sorted; empty while there is none, or they are changing. */
+/** Returns the leader's committed voters, sorted. Empty if there is no leader or a change is in progress. */
 export function votersOf(cluster: TestCluster, topic: string, partition = 0): number[] {
   const replicas = cluster.nodes.flatMap((node) => node.replicas);
   const leader = replicas.find(({ log, mayRead }) => log.topic === topic && log.partition === partition && mayRead);
@@ -108,14 +108,14 @@ export function untilVoters(cluster: TestCluster, ids: number[], topic: string, 
   return until(`${topic}-${partition} has voters ${ids}`, () => `${voters()}` === `${ids}`, voters);
 }
 
-/** A cluster that is closed when the test has ended. */
+/** Starts a cluster that is closed when the test ends. */
 export async function startCluster(...args: Parameters<typeof TestCluster.start>): Promise<TestCluster> {
   const cluster = await TestCluster.start(...args);
   onTestFinished(() => cluster.close());
   return cluster;
 }
 
-/** As `startCluster`, on simulated time: for every test that needs no real socket, and no file of a running node. */
+/** Like `startCluster`, but on simulated time. For tests that need no real sockets and no files of a running node. */
 export function simulateCluster(...args: Parameters<typeof TestCluster.start>): Promise<TestCluster> {
   SimulatedHost.start();
   return startCluster(...args);
@@ -128,7 +128,7 @@ export class TestCluster {
   readonly peers: PeerOptions[];
   readonly events: (NodeEvent & { readonly node: number })[] = [];
   readonly #host = SimulatedHost.current;
-  /** The second argument of a client's constructor. */
+  /** The runtime to pass as the second argument of a client's constructor. */
   readonly runtime = this.#host?.runtime;
   readonly #directory: string;
   readonly #overrides: (id: number) => Partial<NodeOptions>;
@@ -181,7 +181,7 @@ export class TestCluster {
       formatIfMissing: true,
       heartbeatMs: 40,
       electionMs: 400,
-      // Otherwise leaders move once a test has run for half a minute.
+      // Turn off leader balancing, which would move leaders once a test has run for half a minute.
       balanceAfterMs: 0,
       onEvent: (event) => this.events.push({ ...event, node: id }),
       ...overrides,
@@ -209,7 +209,9 @@ export class TestCluster {
     await Promise.all([...this.#nodes.keys()].map((id) => this.stopNode(id)));
   }
 
-  /** Stops all other nodes. `action` does not wait for their stores to close: by then the leader may have stepped down. */
+  /**
+   * Runs `action` while all other nodes stop. If it waited for their stores to close, the leader might step down first.
+   */
   async leaveAlone<T>(leader: number, action: () => Promise<T>): Promise<T> {
     const stopping = [...this.#nodes.keys()].filter((id) => id !== leader).map((id) => this.stopNode(id));
     const [result] = await Promise.all([action(), ...stopping]);
@@ -272,7 +274,7 @@ export class TestCluster {
     return new TestClient(connection);
   }
 
-  /** Waits until a node that was just started can tell that there is no such topic. */
+  /** Waits until a node that was just started has caught up enough to report unknown topics. */
   async knowsTopics({ connection }: TestClient): Promise<void> {
     await until('the node knows which topics there are', async () => {
       try {
@@ -343,7 +345,7 @@ export class TestClient {
     return baseOffset;
   }
 
-  /** Sends with acks 0: no answer. */
+  /** Sends a produce request with acks 0, which gets no response. */
   send(bytes: Buffer, topic = 'events', partition = 0): void {
     this.connection.send(FrameType.Produce, [0, 0, [[topic, partition, bytes.length]]], [bytes]);
   }

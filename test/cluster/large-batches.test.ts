@@ -1,4 +1,4 @@
-// Batches above 4 MiB, wherever a batch is copied or checked.
+// Batches above 4 MiB, on every path that copies or checks a batch.
 import { createHash } from 'node:crypto';
 import { closeSync, openSync, readdirSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -70,7 +70,7 @@ test('the largest batch survives a crash and a compaction', async () => {
   await again.close();
 });
 
-test('no batch above 4 MiB is taken while a node is below feature level 5', async () => {
+test('batches above 4 MiB are refused while a node is below feature level 5', async () => {
   const cluster = await startCluster(2, (id) => (id === 1 ? {} : { featureLevel: 4 }));
   await expect(adminOf(...cluster.nodes).createTopic('large', LARGE)).rejects.toMatchObject({
     code: 'UNSUPPORTED_VERSION',

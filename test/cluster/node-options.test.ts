@@ -67,7 +67,7 @@ describe('node options', () => {
     );
   });
 
-  test('plain text beyond loopback is possible when asked for', () => {
+  test('allowPlaintext permits a plaintext listener on a non-loopback address', () => {
     const listen = { host: '0.0.0.0', port: 9101 };
     expect(resolveNodeOptions({ ...good, listen, allowPlaintext: true }).listen).toEqual(listen);
   });

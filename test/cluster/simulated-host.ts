@@ -1,7 +1,7 @@
 /**
- * A simulated loopback host for the nodes and clients of one test: its clock, network and disk follow from a seed, which
- * `CLUSTER_SEED` changes. Its time runs on while a test awaits anything real, such as `expect.poll`, a timer or `fs/promises`,
- * and the run is then no longer repeatable.
+ * A simulated loopback host for the nodes and clients of one test. Its clock, network and disk are determined by a seed
+ * (`CLUSTER_SEED`). Simulated time keeps running while a test awaits anything real, such as `expect.poll`, a timer or
+ * `fs/promises`, which makes the run unrepeatable.
  */
 import assert from 'node:assert';
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -27,7 +27,7 @@ const STEPS_PER_TURN = 1000;
 export class SimulatedHost {
   /** The host of the running test, if it has one. */
   static current: SimulatedHost | undefined;
-  /** Shared by the test and its clients. */
+  /** The runtime that the test and its clients share. */
   readonly runtime: NodeRuntime;
   readonly #loop = new EventLoop();
   readonly #machine = new SimMachine(this.#loop, '127.0.0.1', 1, new Prng(SEED));
@@ -36,7 +36,7 @@ export class SimulatedHost {
   #lastPort = 10_000;
   #steps = 0;
 
-  /** Runs until the test has ended. Meanwhile `Date.now` is the host's wall clock. */
+  /** Starts a host that runs until the test ends. Meanwhile, `Date.now` returns the host's wall clock. */
   static start(): void {
     if (SimulatedHost.current !== undefined) return;
     const [host, realNow] = [new SimulatedHost(), Date.now];

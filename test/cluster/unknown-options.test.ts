@@ -31,7 +31,7 @@ test.each([
   expect(existsSync(given.dataDirectory)).toBe(false);
 });
 
-test('other unknown options are warned about, and the node starts', async () => {
+test('unknown options that do not leave the node unprotected cause only a warning', async () => {
   const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
   onTestFinished(() => emitWarning.mockRestore());
   const events: NodeEvent[] = [];

@@ -32,7 +32,7 @@ test('CRC-32C matches RFC 3720, and uses the fastest implementation for this CPU
   expect(['sse4.2', 'armv8', 'table']).toContain(crc32cImplementation());
 });
 
-test('a CRC of any range agrees with the definition and continues from any cut', () => {
+test('the CRC of any range matches the reference, also when it is computed in two parts', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 4000 }), fc.nat(4000), fc.nat(4000), (bytes, a, b) => {
       const [start, end] = [Math.min(a, b, bytes.length), Math.min(Math.max(a, b), bytes.length)];

@@ -1,11 +1,11 @@
-// Whether the kernel answers from its caches or not, the disk's answers are the same.
+// File reads give the same results whether or not the kernel serves them from its caches.
 import { mkdir, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { cachedBytes, cachedSize } from '../../src/disk/cached-files.js';
 import { temporaryDisk } from './temporary-disk.js';
 
-test('reads of any range have the bytes of the file, and later reads do not change them', async () => {
+test('reads of any range return the bytes of the file, and later reads do not overwrite them', async () => {
   const { root, disk } = await temporaryDisk();
   const bytes = Buffer.from(Array.from({ length: 70_000 }, (_, i) => (i < 69_000 ? 1 + (i % 251) : 0)));
   await writeFile(join(root, 'file'), bytes);
@@ -20,7 +20,7 @@ test('reads of any range have the bytes of the file, and later reads do not chan
   }
 });
 
-test('links, missing files and the bytes of a directory are left to the ordinary calls', async () => {
+test('the cached-read path declines symlinks, missing files and directory contents', async () => {
   const { root } = await temporaryDisk();
   await writeFile(join(root, 'file'), 'bytes');
   await symlink('file', join(root, 'link'));

@@ -16,7 +16,7 @@ function largeFile(root: string) {
   return path;
 }
 
-/** Records what would be freed, in MiB, and how often the free space is asked for: also while a file is in use. */
+/** Fakes a disk that records the ranges freed, in MiB, and counts free-space queries, also while a file is in use. */
 function deletedFiles() {
   const disk = {
     freeBytes: 50,
@@ -73,7 +73,7 @@ test.each(['before', 'during'])('a hard link made %s the deletion keeps every by
   expect(fs.readFileSync(backup).equals(BYTES)).toBe(true);
 });
 
-test('a file that another process reads stays whole until that has ended', async () => {
+test('a deleted file stays whole while another process has it open', async () => {
   const path = largeFile(await temporaryDirectory());
   const fd = fs.openSync(path, 'r');
   const reader = spawn('sleep', ['60'], { stdio: [fd, 'ignore', 'ignore'] });

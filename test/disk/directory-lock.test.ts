@@ -18,7 +18,7 @@ const OPENERS: Record<string, (root: string) => Promise<Disk>> = {
 };
 const LOCKED = { code: 'DIRECTORY_LOCKED' };
 
-test.each(Object.keys(OPENERS))('a %s store excludes every other kind until it is closed', async (first) => {
+test.each(Object.keys(OPENERS))('an open %s store locks out every kind of store until it is closed', async (first) => {
   const root = await temporaryDirectory();
   const disk = await OPENERS[first]!(root);
   for (const open of Object.values(OPENERS)) {

@@ -6,7 +6,7 @@ import { SimulatedCluster } from '../simulated-cluster.js';
 const FSYNC_MS = 100;
 const PARTITIONS = 40;
 
-test('creating many partitions and writing to each waits for few fsyncs in a row', () =>
+test('creating many partitions and writing to each needs few sequential fsyncs', () =>
   SimulatedCluster.run(1, async (cluster) => {
     const [admin, producer] = [cluster.admin(), new Producer(...cluster.client())];
     await producer.send({ topic: 'events', value: 'x' });

@@ -1,4 +1,4 @@
-// Internal logs and topics with a target gain voters as nodes join, and the health checks say what has not.
+// Internal logs and topics with a target replication factor gain voters as nodes join. Health checks report shortfalls.
 import { expect, onTestFinished, test } from 'vitest';
 import { reachableReplicas } from '../../../src/controller/placement.js';
 import { Admin, Consumer, Producer } from '../../../src/main.js';
@@ -149,7 +149,7 @@ test('a cluster held at feature level 3 reports its single voters, and grows onc
   expect((await admin.describePartition('__positions', 0)).advice).toEqual([
     expect.stringContaining('feature level 4'),
   ]);
-  // A rolling upgrade waits for readiness.
+  // A rolling upgrade waits until all nodes are ready, so they must become ready before the logs can grow.
   await until('all are ready', () => cluster.nodes.every((node) => notReadyBecause(node.figures()).length === 0));
   await cluster.stopNode(1);
   await cluster.startNode(1, { featureLevel: 4 });

@@ -1,4 +1,4 @@
-/** What becomes of a replica when its partition was moved to other nodes. */
+/** What a node does with its replica after the partition was moved to other nodes. */
 import { expect, test } from 'vitest';
 import { type LeftReplica, mayGo } from '../../../src/cluster/control/left-replica.js';
 import type { Configuration, Member } from '../../../src/raft/types.js';

@@ -84,7 +84,7 @@ test('a node is not removed if no other node can take its partitions', async () 
   expect((await admin.describeCluster()).nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
 });
 
-/** A node that was just stopped may still appear to be connected. */
+/** Returns false for errors worth a retry. A node that was just stopped may still appear to be connected. */
 function isAskedAgain(error: unknown): false {
   if (isNotYet(error) || (error as VarveError).code === 'UNSUPPORTED_VERSION') return false;
   throw error;
@@ -99,7 +99,7 @@ test('the controller records the new replicas of a moved partition', async () =>
   await until('its rules have risen', async () => (await admin.describeCluster()).featureLevel === MEMBERSHIP_LEVEL);
 });
 
-/** Retries until there is a leader, and returns its refusal. */
+/** Retries the request until a leader answers, and returns the leader's error. */
 async function refusalOf(ask: () => Promise<unknown>): Promise<VarveError> {
   let refusal: unknown;
   await until('it is refused', async () => {

@@ -6,7 +6,7 @@ import { describeCluster, type MetadataContext } from '../../../src/cluster/cont
 
 const members = (ids: readonly number[]) => ids.map((id) => ({ id, directory: `d${id}` }));
 
-/** @returns the leader that a node names, its term, and the replicas */
+/** @returns the leader, term and replicas that the node reports to clients */
 function toldToClients(own: Leadership | undefined, told: Leadership | undefined): unknown {
   const replica = own && {
     ...own,

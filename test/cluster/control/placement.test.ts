@@ -219,7 +219,7 @@ describe('a placement that this node has not applied yet', () => {
 
   test('the replicas are compared with the placement last submitted to the controller', async () => {
     const told: Placement[] = [];
-    /** How far this node's copy of the controller's state has got. */
+    /** The offset up to which this node has applied the controller's log. */
     let heard = 0;
     let submitted = (): void => {};
     const node = { ...SELF, host: '127.0.0.1', port: 1, rack: '' };

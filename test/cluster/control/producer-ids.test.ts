@@ -1,4 +1,4 @@
-/** Producer ids: any node gives them out, each once, over changes of leader and restarts. */
+/** Any node allocates producer ids, and no id is repeated across leader changes and restarts. */
 import { expect, test } from 'vitest';
 import { CONTROLLER_TOPIC } from '../../../src/topic-name.js';
 import { FrameType } from '../../../src/rpc/protocol.js';

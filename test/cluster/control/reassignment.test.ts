@@ -1,4 +1,4 @@
-// Replicas that the caller chooses, at creation and later.
+// Explicit replica assignments, at topic creation and by reassignment.
 import { beforeEach, expect, test } from 'vitest';
 import { batchOf, simulateCluster, type TestCluster, until } from '../harness.js';
 import { code, onLeader, readAll } from '../partition/partitions.js';

@@ -101,7 +101,7 @@ test('a client accepts that a topic is deleted once a majority of the nodes say 
 describe('topic created before a crash', () => {
   const SELF = { id: 1, directory: 'd'.repeat(32) };
 
-  test('a topic that becomes known while others are opened at the start is opened, too', async () => {
+  test('a topic that becomes known while a starting node opens other topics is also opened', async () => {
     const opened: string[] = [];
     const state = new ControllerState((topicId) => {
       known.changed(topicId);
@@ -150,7 +150,7 @@ describe('topic created before a crash', () => {
 describe('topic taken out of the configuration', () => {
   const DAY_MS = 24 * 60 * 60_000;
 
-  test('a topic that is taken out of the configuration keeps the settings that it had there last', async () => {
+  test('a topic removed from the configuration keeps its last configured settings', async () => {
     let topics = [{ name: 'events', retentionMs: DAY_MS }];
     const cluster = await simulateCluster(1, () => ({ topics }));
     const admin = cluster.admin();

@@ -164,7 +164,7 @@ describe('settings of a configuration that was changed', () => {
  * A configured topic accepts records before the controller has registered it. Regression: altering it in that interval failed
  * with an unknown topic.
  */
-test('settings of a configured topic are changed before the controller has heard of it', async () => {
+test('a configured topic can be altered before the controller has registered it', async () => {
   const { submit } = Controller.prototype;
   let isHeldBack = true;
   vi.spyOn(Controller.prototype, 'submit').mockImplementation(function (this: Controller, command) {
@@ -185,7 +185,7 @@ test('settings of a configured topic are changed before the controller has heard
   await admin.close();
 });
 
-test('settings are applied in place: the replicas, their leader and its term stay', async () => {
+test('settings are applied in place, without changing the replicas, the leader or the term', async () => {
   const cluster = await simulateCluster(3, {
     electionMs: 3000,
     balanceAfterMs: 3_600_000,
@@ -218,7 +218,7 @@ test('settings are applied in place: the replicas, their leader and its term sta
   }
 });
 
-test('neither alterTopic nor the configuration gives the topic of a state machine retention', async () => {
+test('neither alterTopic nor the configuration can enable retention on a state machine topic', async () => {
   const applied = vi.spyOn(ControllerState.prototype, 'apply');
   onTestFinished(() => applied.mockRestore());
   let settings = {};

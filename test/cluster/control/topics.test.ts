@@ -115,7 +115,7 @@ test('the data of an unknown topic is kept and reported', async () => {
   expect(await read(cluster, 'events')).toEqual(['a']);
 });
 
-test('partitions are spread over racks, any node says who leads them, and one is moved to a node that had none', async () => {
+test('partitions are spread over racks, any node reports their leaders, and a replica can move to a node that had none', async () => {
   const cluster = await simulateCluster(4, (id) => ({ topics: [], rack: id % 2 === 0 ? 'even' : 'odd' }));
   await until('all are registered', async () => {
     const { connection } = await cluster.client(1);
@@ -143,7 +143,7 @@ test('partitions are spread over racks, any node says who leads them, and one is
   expect((await admin.describePartition('spread', 0)).replicas.map(({ node }) => node)).toEqual(others);
 });
 
-test('nodes without a replica of a topic keep nothing of it when it was deleted', async () => {
+test('nodes without a replica forget the leaders of a topic when it is deleted', async () => {
   const heard = vi.spyOn(Leaderships.prototype, 'heard');
   onTestFinished(() => heard.mockRestore());
   const cluster = await simulateCluster(3, { topics: [] });

@@ -62,7 +62,7 @@ async function createTopic(name: string, options = {}): Promise<void> {
   await Promise.all(cluster.nodes.map((node) => node.cluster.sync()));
 }
 
-/** A session repeats its command through the elections of a busy machine. */
+/** Submits through a session, which retries the command if an overloaded host causes elections. */
 const submit = (id: number, topic: string, item: unknown) => handleOn(id, topic).session().submit(item);
 
 test('a channel carries requests in order to any node that serves it', async () => {
@@ -147,7 +147,7 @@ test('a session applies each command once and in order while leadership moves, a
   await expect(session.submit(0)).rejects.toMatchObject(code('CLOSED'));
 });
 
-test('a node without the factory says so, and leaves leadership to one that has it', async () => {
+test('a node without the machine factory reports that, and leaves leadership to a node that has it', async () => {
   await createTopic('rare', { machine: 'rare' });
   await until('node 3 leads', () => handleOn(3, 'rare').local?.isLeading === true);
   expect(await submit(1, 'rare', 'x')).toBe(1);
@@ -157,7 +157,7 @@ test('a node without the factory says so, and leaves leadership to one that has 
   expect(said[0]!.details['message']).toContain('kind "rare"');
 });
 
-test('nothing but the machine writes to its topic or trims it', async () => {
+test('only the state machine can write to its topic or delete records from it', async () => {
   await createTopic('guarded');
   const { cluster: admin } = cluster.node(1);
   const invalid = code('INVALID_ARGUMENT');
@@ -186,7 +186,7 @@ test('nothing but the machine writes to its topic or trims it', async () => {
   await expect(call).rejects.toMatchObject(code('NOT_AUTHORIZED'));
 });
 
-test('a session that the leader has ended takes no more commands; a restart ends those of that node', async () => {
+test('a session ended by the leader accepts no more commands, and a restart ends the sessions of that node', async () => {
   await createTopic('brief', { machine: 'list' });
   const session = handleOn(2, 'brief').session();
   await session.submit('a');

@@ -31,7 +31,7 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** A port mapping. Returns the outer port. */
+/** Sets up a port forwarding, and returns the outer port. */
 function mapPort(innerPort: () => number): Promise<number> {
   return listen(
     createServer((outer) => {
@@ -42,7 +42,7 @@ function mapPort(innerPort: () => number): Promise<number> {
   );
 }
 
-test('a client does not follow an address into another cluster, and names that address', async () => {
+test('a client refuses an advertised address that leads to another cluster, and reports that address', async () => {
   const prod = await startCluster(1, { clusterId: 'prod' });
   const staging = await startCluster(1, { clusterId: 'staging', advertise: { varve: local(prod.node(1).port) } });
   await Promise.all([prod.leader(), staging.leader()]);
@@ -60,7 +60,7 @@ test('a client does not follow an address into another cluster, and names that a
   expect(await admin.listTopics()).toEqual([]);
 });
 
-test('bootstrap servers of two clusters, dialled at once, give answers of only one', async () => {
+test('a client whose bootstrap servers belong to two clusters uses only one of the clusters', async () => {
   const clusters = [await startCluster(1, { clusterId: 'a' }), await startCluster(1, { clusterId: 'b' })];
   const admin = closed(new Admin({ brokers: clusters.map((cluster) => `127.0.0.1:${cluster.node(1).port}`) }));
   const answers = await Promise.all([1, 2, 3, 4].flatMap(() => [admin.describeCluster(), admin.metadata()]));
@@ -107,7 +107,7 @@ test('a node with a wildcard address is reached through the mapped port at which
   expect(await (await cluster.client(1)).readAll()).toEqual(['a']);
 });
 
-test('all nodes can move after "node add", and one can move alone', async () => {
+test('all nodes can change their addresses after "node add", and so can a single node', async () => {
   const cluster = await startCluster(1);
   await withNewNode(cluster, 2);
   const admin = await withNewNode(cluster, 3);

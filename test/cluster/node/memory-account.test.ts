@@ -33,7 +33,7 @@ test('one node near its limit raises the alarm on all nodes, without flapping', 
   await SimulatedCluster.run(1, scenario, OPTIONS);
 });
 
-test('the alarm of a node that has gone silent ends on the others', async () => {
+test('the other nodes clear the memory alarm of a node that has gone silent', async () => {
   const scenario = async (cluster: SimulatedCluster) => {
     cluster.sim(3).node.memory.track('sessions', () => 90 * MIB);
     await cluster.until(() => cluster.sim(1).node.memory.alarm);

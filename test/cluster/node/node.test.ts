@@ -14,7 +14,7 @@ import { Faults, openFailing } from '../../log/failing-disk.js';
 import { batchOf, simulateCluster, startCluster, TestCluster, until } from '../harness.js';
 
 /** Callers that wait for a node to stop are notified even if its store cannot be closed cleanly. */
-test('a node whose store cannot be closed has stopped, with the reason', async () => {
+test('a node whose store cannot be closed still stops, and reports the error', async () => {
   const cluster = await TestCluster.start(1);
   const client = await cluster.client(await cluster.leader());
   await client.produce(batchOf('a'));
@@ -66,7 +66,7 @@ describe('no file descriptor after a log was opened', () => {
   /** Each value takes a segment of its own. */
   const VALUES = ['a', 'b', 'c'].map((letter) => letter.repeat(600_000));
 
-  test('a partition has a replica once there is a file descriptor for its segment', async () => {
+  test('opening a replica is retried until a file descriptor is free for its segment', async () => {
     const cluster = await startCluster(2, { topics: [{ name: 'events', segmentBytes: 2 ** 20 }] });
     const leader = await cluster.leader();
     const client = await cluster.client(leader);

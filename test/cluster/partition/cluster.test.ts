@@ -4,7 +4,7 @@ import { Authority } from '../../security/authority.js';
 import { batchOf, eventually, simulateCluster, startCluster, until } from '../harness.js';
 import { code, denseCluster, followerOf, marker, onLeader, produced, readAll, transactional } from './partitions.js';
 
-/** No client may do anything: the calls of a node's own process need no rights. */
+/** Denies all client requests. In-process calls must still work, since they need no authorization. */
 const NO_CLIENTS = { authorize: () => false };
 
 test('topics are created, altered, grown and deleted from any node, which sees each change at once', async () => {
@@ -53,7 +53,7 @@ test('wrong settings and properties are refused, and properties survive a restar
   await admin.alterTopic('events', { properties: { owner: 'billing' } });
   await cluster.stopNode(1);
   await expect(admin.sync()).rejects.toMatchObject(code('CLOSED'));
-  // The configuration still decides the settings.
+  // Changing the properties did not detach the topic's settings from the node configuration.
   const node = await cluster.startNode(1, { topics: [{ name: 'events', retentionMs: 7000 }] });
   const client = new Admin({ node }, cluster.runtime);
   onTestFinished(() => client.close());
@@ -114,7 +114,7 @@ test('a follower leaves the in-sync replicas when it lags, and returns when it h
   await until('it is back', () => seen.inSyncReplicas.length === 3);
 });
 
-test('a node that does not lead forwards appends, markers and reads, in call order and past the ACLs of clients', async () => {
+test('a non-leader forwards appends, markers and reads in call order, bypassing client ACLs', async () => {
   const authority = new Authority();
   const topics = [{ name: 'events', offsets: 'dense' }];
   const cluster = await startCluster(3, (id) => ({ ...NO_CLIENTS, topics, tls: authority.node(id), electionMs: 1500 }));
@@ -138,7 +138,7 @@ test('a node that does not lead forwards appends, markers and reads, in call ord
   await expect(partition.read(0)).rejects.toMatchObject(code('OFFSET_OUT_OF_RANGE'));
   await expect(partition.append(produced(1, 9, ['gap']))).rejects.toMatchObject(code('OUT_OF_ORDER_SEQUENCE'));
 
-  // The same handle follows the leadership, also to its own node.
+  // The handle follows leader changes, even if its own node becomes the leader.
   const waiting = expect(partition.read(2002, { maxWaitMs: 60_000 })).rejects.toMatchObject({ retriable: true });
   await cluster.stopNode(local.leader);
   await waiting;

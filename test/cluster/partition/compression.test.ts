@@ -18,7 +18,7 @@ import {
   transactional,
 } from './partitions.js';
 
-/** Too long to be compressed inline. */
+/** Pads the text so that its batch is too large to be compressed inline. */
 const long = (text: string, length = 8000): string => text.padEnd(length);
 
 function batchOf(compression: Compression, ...values: (string | Buffer)[]): Buffer {
@@ -41,7 +41,7 @@ async function storedCodecs(partition: Partition): Promise<Compression[]> {
   return codecs;
 }
 
-/** A cluster whose large batches stay in compression until `release`. */
+/** Starts a cluster in which the compression of large batches stalls until `release` is called. */
 async function stalledCluster(size: number, partitions = 1) {
   let release: () => void;
   const released = new Promise<void>((resolve) => (release = resolve));
@@ -60,7 +60,7 @@ async function stalledCluster(size: number, partitions = 1) {
   return { cluster, partition: await onLeader(cluster), release, seen };
 }
 
-test.each(COMPRESSIONS)('a topic with compression %s stores batches of every codec in it', async (compression) => {
+test.each(COMPRESSIONS)('a topic with compression %s converts every codec to its own', async (compression) => {
   const partition = await onLeader(await denseCluster(1, { compression }));
   const given = COMPRESSIONS.map((codec) => batchOf(codec, long(codec), 'second'));
   await Promise.all([...given, Buffer.concat(given)].map((batches) => partition.append(batches)));
@@ -119,7 +119,7 @@ describe('while a batch is being compressed', () => {
     expect(await storedCodecs(partition)).toEqual(['lz4', 'lz4', 'lz4', 'none']);
   });
 
-  test('a transaction whose marker waits is no longer open', async () => {
+  test('a transaction counts as closed while its marker is queued', async () => {
     const { partition, release } = await stalledCluster(1);
     await partition.append(transactional(7, 0, 'a'));
     const writes = [partition.append(batchOf('none', long('b')))];
@@ -154,7 +154,7 @@ describe('while a batch is being compressed', () => {
     release();
   });
 
-  test('producers are held back, then refused, and other topics go on', async () => {
+  test('producers are throttled and then refused, and other topics are unaffected', async () => {
     const { cluster, partition, release, seen } = await stalledCluster(1, 3);
     const batch = batchOf('none', long('a', 1_000_000));
     const others = [await onLeader(cluster, 'events', 1), await onLeader(cluster, 'events', 2)];
@@ -199,7 +199,7 @@ describe('limits', () => {
     await expect(partition.append(second)).rejects.toThrow(/topic's compression \(none\).* limit is 2048/);
   });
 
-  test('a batch stays as it came if compression would make it too large, or unreadable', async () => {
+  test('a batch is stored unchanged if compression would make it too large or unreadable', async () => {
     const cluster = await denseCluster(1, { compression: 'zstd', maxBatchBytes: 2048 });
     const partition = await onLeader(cluster);
     const random = new Prng(1);
@@ -222,7 +222,7 @@ describe('limits', () => {
   });
 });
 
-test('below feature level 6 the setting is refused, and static topics and stored Kafka configs get it when that begins', async () => {
+test('compression is refused below feature level 6; configured topics and stored Kafka configs get it at that level', async () => {
   const topics = [{ name: 'events', compression: 'lz4' }];
   const cluster = await simulateCluster(3, (id) => (id === 3 ? { featureLevel: 5 } : { topics }));
   const { cluster: admin } = cluster.node(1);

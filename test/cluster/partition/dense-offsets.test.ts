@@ -171,7 +171,7 @@ test('a follower that was reset has the offsets of its leader', async () => {
   expect(await readAll(await leadOn(cluster, away))).toEqual(['7:3']);
 });
 
-test('compaction moves no offset, and a read never ends in batches that it has emptied', async () => {
+test('compaction changes no offset, and a read never ends in batches that compaction has emptied', async () => {
   const cluster = await denseCluster(1, { cleanup: 'compact' });
   const append = async (value: string) => {
     const builder = new BatchBuilder();

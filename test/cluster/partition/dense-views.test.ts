@@ -4,7 +4,7 @@ import type { Log } from '../../../src/log/log.js';
 import { BatchBuilder } from '../../../src/record/batch-builder.js';
 import { stampBatch } from '../../../src/record/record-batch.js';
 
-/** Small and large batches of one record each, from an offset on. */
+/** Returns small and large batches of one record each, starting at `offset`. */
 function batchesFrom(offset: number): Buffer {
   const builder = new BatchBuilder();
   const batches = [10, 10, 70_000, 70_000, 10, 10].map((bytes, i) => {

@@ -38,7 +38,7 @@ test('the example broker stores each word once while its leader is killed, and s
   expect(await brokers[2].ask('PUT nothing 0 a')).toEqual([expect.stringMatching(/^ERROR UNKNOWN_TOPIC/)]);
   expect(await brokers[2].ask('PUT orders x a')).toEqual([expect.stringMatching(/^ERROR INVALID_ARGUMENT/)]);
 
-  /** The broker that all others send readers to. */
+  /** Returns the broker to which the other brokers redirect readers. */
   const leader = async () => {
     let found = brokers[0];
     await until('all name one leader', async () => {

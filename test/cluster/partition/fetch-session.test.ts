@@ -49,14 +49,14 @@ test('partitions take turns when the limit is too small for all, and the first b
   expect([await keys(1), await keys(1), await keys(2500), await keys(2500)]).toEqual([[0], [1], [2, 0], [1, 2]]);
 });
 
-test('an error ends the wait and concerns one key only', async () => {
+test('an error ends the wait, and affects only its own partition', async () => {
   const { partitions, session } = await sessionOf(2);
   session.set(1, partitions[1], 99);
   await session.wait({ maxWaitMs: 60_000 });
   expect(await session.read()).toMatchObject([{ read: { bytes: 0 } }, { key: 1, error: code('OFFSET_OUT_OF_RANGE') }]);
 });
 
-test('the next wait, or closing, ends a wait; closing leaves no watcher behind', async () => {
+test('a wait ends when the next wait begins or the session closes, and closing removes all watchers', async () => {
   const { cluster, partitions, session } = await sessionOf(1);
   const first = session.wait({ maxWaitMs: 60_000 });
   const second = session.wait({ maxWaitMs: 60_000 });

@@ -55,7 +55,7 @@ test('a RocketMQ pull is served by the local replica', () =>
     expect(await valuesOf(queue.read(0, 0))).toEqual(['a']);
   }));
 
-test('a forwarding handle asks the leader for what its replica does not know to be committed', () =>
+test('a forwarding handle reads from the leader what the local replica does not know to be committed', () =>
   SimulatedCluster.run(2, async (cluster) => {
     const { partitionOn, follower, append } = await setUp(cluster);
     await append('b');
@@ -78,7 +78,8 @@ test('a leader that expects readers on its followers announces each commit at on
       }
       return worst;
     };
-    // A leader begins to defer announcements at the group's own heartbeats, and a mostly idle group takes seconds to reach those.
+    // A leader starts deferring commit announcements only at a group heartbeat, which takes seconds in a mostly idle
+    // group.
     for (let i = 0; i < 200; i++) await cluster.sleep(30).then(() => append('b'));
     expect(await worstDelay()).toBeGreaterThan(20);
     cluster.sim(leader).node.cluster.expectFollowerReads('t', 0);

@@ -26,7 +26,7 @@ function ledBy1() {
   return { call, elect, watchers };
 }
 
-test('calls that a replaced leader leaves unanswered fail, and those to its successor go on', async () => {
+test('unanswered calls to a replaced leader fail, and calls to its successor continue', async () => {
   const { call, elect, watchers } = ledBy1();
   const calls = [call(FrameType.MachineCall), call(FrameType.Fetch), call(FrameType.Produce)];
   elect(2);

@@ -33,7 +33,7 @@ test('appends take effect in call order, and a long poll is woken by the commit'
   await expect(partition.read(-1)).rejects.toMatchObject(code('OFFSET_OUT_OF_RANGE'));
 });
 
-test('wrong arguments are named, and append nothing', async () => {
+test('invalid arguments are refused by name, and nothing is appended', async () => {
   const cluster = await denseCluster(1);
   const partition = await onLeader(cluster);
   const refusals = [
@@ -60,7 +60,7 @@ test('wrong arguments are named, and append nothing', async () => {
 test("producers follow Kafka's rules: five retries, unknown producers, epoch bumps and sequence wrap", async () => {
   const partition = await onLeader(await denseCluster(1));
   const offsetOf = async (batch: Buffer) => (await partition.append(batch)).baseOffset;
-  // An unknown producer may start anywhere.
+  // An unknown producer may start at any sequence number.
   for (let i = 0; i < 6; i++) expect(await offsetOf(produced(7, 100 + i, ['x']))).toBe(i);
   for (let i = 1; i < 6; i++) expect(await offsetOf(produced(7, 100 + i, ['x']))).toBe(i);
   await expect(offsetOf(produced(7, 100, ['x']))).rejects.toMatchObject(code('OUT_OF_ORDER_SEQUENCE'));
@@ -118,12 +118,12 @@ test('a leader that is cut off gives no answer that a client would take as final
   expect(answers.map(({ reason }) => reason?.code)).toEqual(Array(5).fill('NOT_LEADER'));
 });
 
-test('minInSyncReplicas above a majority is waited for, and refuses appends while a replica is down', async () => {
+test('minInSyncReplicas above a majority makes appends wait for that many replicas, and fail while one is down', async () => {
   const cluster = await denseCluster(3, { minInSyncReplicas: 3 });
   const partition = await onLeader(cluster);
   await until('all are in sync', () => partition.inSyncReplicas.length === 3);
   const follower = followerOf(partition);
-  // The follower hears nothing of the append, but stays connected.
+  // The follower stays connected, but ignores the append.
   const step = vi.spyOn(cluster.node(follower).replica('events', 0), 'step').mockImplementation(() => {});
   await expect(partition.append(batchOf('a'), { timeoutMs: 150 })).rejects.toMatchObject(code('OUTCOME_UNKNOWN'));
   const waiting = partition.append(batchOf('b'));
@@ -146,7 +146,7 @@ test('minInSyncReplicas above a majority is waited for, and refuses appends whil
   expect(await sent).toMatchObject({ offset: 3 });
 });
 
-test('offsets are found by timestamp and by epoch', async () => {
+test('offsets can be looked up by timestamp and by epoch', async () => {
   const cluster = await denseCluster(3);
   let partition = await onLeader(cluster);
   const at = (timestamp: number) => {

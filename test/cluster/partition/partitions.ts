@@ -1,4 +1,4 @@
-/** For tests of the broker API, which use nothing but what the package exports. */
+/** Helpers for tests of the broker API, which use only the package's public exports. */
 import { BatchBuilder, decodeRead, type Partition, VarveError } from '../../../src/main.js';
 import { type Overrides, simulateCluster, type TestCluster, until } from '../harness.js';
 
@@ -7,7 +7,7 @@ export function denseCluster(size: number, topic = {}, overrides: Overrides = {}
   return simulateCluster(size, { topics: [{ name: 'events', offsets: 'dense', ...topic }], ...overrides });
 }
 
-/** The partition on its leader, once that answers. */
+/** Waits until the partition's leader answers requests, and returns the partition's handle on that node. */
 export async function onLeader(cluster: TestCluster, topic = 'events', index = 0): Promise<Partition> {
   let found: Partition | undefined;
   await until(`${topic}-${index} has a leader`, async () => {
@@ -51,7 +51,7 @@ export function marker(producerId: number, result: 'commit' | 'abort', more = {}
   return { producerId, producerEpoch: 0, coordinatorEpoch: 0, result, ...more };
 }
 
-/** "offset:value" of everything that can be read now; long values are cut. */
+/** Returns all currently readable records as "offset:value", with long values shortened. */
 export async function readAll(partition: Partition, options = {}, from?: number): Promise<string[]> {
   const found: string[] = [];
   for (let offset = from ?? (await partition.offsetFor('start')).offset; ; ) {

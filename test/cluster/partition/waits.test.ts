@@ -3,7 +3,7 @@ import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { SimulatedCluster } from '../simulated-cluster.js';
 
-test('nodes that ensure a topic at once all get the same one, which then keeps its settings', () =>
+test('concurrent ensureTopic calls return the same topic, and later calls do not change its settings', () =>
   SimulatedCluster.run(1, async ({ nodes }) => {
     const topics = await Promise.all(nodes.map(({ node }) => node.cluster.ensureTopic('notes', { partitions: 2 })));
     topics.push(await nodes[0].node.cluster.ensureTopic('notes', { partitions: 5 }));

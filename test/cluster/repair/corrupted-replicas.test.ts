@@ -160,7 +160,7 @@ test('a log health check in the turn that commits a joint configuration stops no
   const acknowledged = () => replica.status().followers[0]?.durable;
   await until('the learner has everything', () => acknowledged() === log.end);
 
-  // The disk of the leader is the last one to have the joint configuration.
+  // Hold back the leader's log progress, so that it is the last to report the joint configuration as durable.
   const tell = log.onProgress!;
   log.onProgress = undefined;
   const changed = replica.changeMembership({ voters: [...voters, newcomer], learners: [] });

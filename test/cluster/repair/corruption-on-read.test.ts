@@ -1,4 +1,4 @@
-// Corruption that a read meets is reported and repaired, and the reader only waits. The scrubber is off throughout.
+// Corruption found by a read is reported and repaired, and the reader only sees a delay. The scrubber is turned off.
 import { closeSync, openSync, readFileSync, truncateSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { temporaryDirectory } from '../../log/crash-image.js';
 import { batchOf, startCluster, until } from '../harness.js';
 
 const OPTIONS = { topics: [{ name: 'events', segmentBytes: 2 ** 20 }], scrubIntervalMs: 0, balanceAfterMs: 0 };
-/** A closed segment and an active one. */
+/** These values fill one sealed segment and part of the active one. */
 const VALUES = Array.from({ length: 30 }, (_, i) => `${i}`.padEnd(50_000, '.'));
 
 async function fill(cluster) {
@@ -23,7 +23,7 @@ async function fill(cluster) {
   await sleep(FRESH_MS);
 }
 
-/** The fifth batch of one of the node's segments. */
+/** Locates the fifth batch in one of the node's segments. */
 function batchOn(cluster, node, segment) {
   const { path } = cluster.node(node).replica('events', 0).log.segments.list.all.at(segment);
   const file = join(cluster.directoryOf(node), path);
@@ -60,7 +60,7 @@ test('a consumer reads every record, whatever part of the leader is corrupted', 
     ['the length of a mapped file', ({ file, position }) => truncateSync(file, position + 100), 0],
   ]) {
     const leader = await cluster.leader();
-    // Maps the files, and gives an earlier check the chance to be trusted for too long.
+    // Read everything first. This maps the files, and would expose a cached check result that is trusted for too long.
     await (await cluster.client(leader)).readAll();
     cluster.events.length = 0;
     damage(batchOn(cluster, leader, segment));
@@ -120,7 +120,7 @@ test('a follower that catches up is not sent a corrupted leader epoch, which no 
   expect(new Set(stored).size).toBe(1);
 });
 
-test('the only replica serves what precedes the corruption, and then names it', async () => {
+test('the only replica serves the records before a corrupted batch, and fails with CORRUPT_LOG at that batch', async () => {
   const cluster = await startCluster(1, OPTIONS);
   await fill(cluster);
   const batch = batchOn(cluster, 1, 0);

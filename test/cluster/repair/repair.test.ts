@@ -119,7 +119,7 @@ test('independently compacted replicas, corrupted at different offsets, repair e
 
 test('the only electable replica leads only after it is repaired', async () => {
   const cluster = await filled();
-  // Node 1 misses the end, so node 2, which has it, is the one of these two that can be elected.
+  // One follower misses the last record, so it cannot be elected.
   const behind = (await cluster.leader()) === 1 ? 3 : 1;
   await cluster.stopNode(behind);
   const client = await cluster.client(await cluster.leader());

@@ -5,7 +5,7 @@ import { systemEnvironment } from '../../../src/environment.js';
 import { temporaryDirectory } from '../../temporary-directory.js';
 import { Faults, openFailing } from '../../log/failing-disk.js';
 
-/** Each segment takes a minute to read, and the scrubber's own pauses take no time. */
+/** Sets up a scrubber on a fake clock: each segment takes a minute to read, and pauses take no time. */
 async function setUp() {
   const faults = new Faults();
   const store = await openFailing(temporaryDirectory(), faults, {

@@ -39,7 +39,7 @@ test('with flush: none, a follower that has caught up stops abstaining without w
   await cluster.settled();
   const replica = cluster.node((leader % 3) + 1).replica('events', 0);
   const { self } = replica.host;
-  // The leader says that it has counted on one record more than the follower has.
+  // The leader's heartbeat claims that the follower had acknowledged one record more than it has.
   const end = replica.log.end + 1;
   replica.step({
     type: 'heartbeat',

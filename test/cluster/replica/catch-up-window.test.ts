@@ -3,7 +3,7 @@ import { GroupBudget, LearnerThrottle, ReplicationBudget } from '../../../src/cl
 
 const MIB = 2 ** 20;
 
-/** A minute of catching up through a bottleneck that takes `messageMs` for each message, and a round trip of `linkMs`. */
+/** Simulates a minute of catching up. A bottleneck takes `messageMs` per message, and a round trip takes `linkMs`. */
 function catchUp({ messageMs, linkMs }) {
   let time = 0;
   const now = () => time;
@@ -50,7 +50,7 @@ function laggingGroups(count, now) {
   return Array.from({ length: count }, share);
 }
 
-test('partitions take turns, although the acknowledged one refills the window first', () => {
+test('partitions share the catch-up window fairly, although the one just acknowledged refills it first', () => {
   let time = 0;
   const groups = laggingGroups(4, () => time);
   const [inflight, sent] = [[], [0, 0, 0, 0]];

@@ -1,4 +1,4 @@
-/** Idempotent producers over the wire: duplicates, refusals, and a new leader that knows what the old one stored. */
+/** Idempotent producers over the wire: duplicates, refusals, and deduplication across a leader change. */
 import { describe, expect, test } from 'vitest';
 import { FrameType } from '../../../src/rpc/protocol.js';
 import { type Produced, producedBatch } from '../../../torture/images/produced-batch.js';
@@ -28,7 +28,8 @@ describe('a batch that is sent again', () => {
     const client = await cluster.client(await cluster.leader());
     const { log } = cluster.node(1).replica('events', 0);
     const header = [acks, 30_000, [['events', 0, batch(0).length]]];
-    // Both arrive before the disk has the first: were the duplicate's answer not held back, it would come first.
+    // Both requests arrive before the original is durable, so the duplicate would be answered first unless it is held
+    // back.
     const answers: string[] = [];
     const send = (name: string) =>
       client.connection.request(FrameType.Produce, header, [batch(0)]).then((reply) => {

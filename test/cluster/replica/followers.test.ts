@@ -163,7 +163,7 @@ describe('follower over its limit of unflushed data', () => {
  * Regression: if the leader had deleted all of a follower's last epoch, and the log start lay inside a segment, it probed that
  * follower for ever and never sent it a record.
  */
-test('a follower catches up although the leader knows nothing any more of the epoch in which its log ends', async () => {
+test('a follower catches up although the leader has deleted all of the last epoch of the follower', async () => {
   const cluster = await simulateCluster(3, { topics: [{ name: 'events', segmentBytes: 1024 * 1024 }] });
   const first = await cluster.leader();
   await (await cluster.client(first)).produce(batchOf('before'));

@@ -113,7 +113,7 @@ describe('a planned stop', () => {
     await expect(handOverAll({ replicas: [candidate] }, systemEnvironment, 20)).resolves.toBeUndefined();
   });
 
-  test('tells the other nodes not to transfer leadership back', async () => {
+  test('tells the other nodes not to transfer leadership to the stopping node', async () => {
     const cluster = await simulateCluster(3);
     await cluster.leader();
     await cluster.settled();
@@ -124,7 +124,7 @@ describe('a planned stop', () => {
     expect(peerDown.mock.calls).toEqual([[2], [2]]);
   });
 
-  test('ends a transfer to that node before the election timeout', async () => {
+  test('ends a leadership transfer to the stopping node before the election timeout', async () => {
     const cluster = await simulateCluster(3, { electionMs: 2000 });
     const leader = await cluster.leader();
     await cluster.settled();
@@ -170,7 +170,7 @@ test('a leader without a confirmed majority does not reject batches based on its
   expect(answers).toMatchObject([{ reason: { code: 'NOT_LEADER' } }, { reason: { code: 'NOT_LEADER' } }]);
 });
 
-// A first leader records the members after its first commit, which Raft refuses during a transfer.
+// A partition's first leader appends the membership after its first commit, but Raft refuses that during a transfer.
 test.for([1, 2, 3])('the first leader of a partition can be asked at once to hand over (seed %i)', async (seed) => {
   await SimulatedCluster.run(seed, async (cluster) => {
     const replicas = () => cluster.nodes.flatMap(({ node }) => node.replicas).filter(({ log }) => log.topic === 'new');

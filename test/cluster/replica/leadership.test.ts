@@ -24,7 +24,7 @@ test('leadership is transferred to each node in turn, and no acknowledged record
   expect(await client.readAll()).toEqual(sent);
 });
 
-test('a leader without a majority does not answer where the log ends', async () => {
+test('a leader without a majority does not report the log end offset', async () => {
   const cluster = await simulateCluster(3);
   const leader = await cluster.leader();
   const client = await cluster.client(leader);

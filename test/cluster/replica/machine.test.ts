@@ -1,4 +1,4 @@
-/** A state machine on three nodes that replicate for real: leaders stop under load, logs are trimmed, a replica is reset. */
+/** A state machine on three real nodes: leaders stop under load, logs are trimmed, and a replica is reset. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -56,7 +56,7 @@ test('survives leader changes: every replica applies each acknowledged command o
   expect(cluster.replicas('ledger')[0]!.log.start).toBeGreaterThan(0);
 });
 
-test('a replica that is behind the log start begins with the snapshot', async () => {
+test('a replica that is behind the log start restores the state from the snapshot', async () => {
   const cluster = await simulateCluster(3, { topics: [{ name: 'ledger', segmentBytes: 2 ** 20 }] });
   const leader = await cluster.leader('ledger');
   const away = leader === 3 ? 2 : 3;

@@ -9,7 +9,7 @@ import { member, sender } from '../../raft/members.js';
 
 const openLog = sharedStore();
 
-/** Appends one record. @returns how long its batch is */
+/** Appends one record. @returns the size of its batch */
 function write(log: Log, value: string): number {
   const builder = new BatchBuilder();
   builder.append(1_700_000_000_000, 'key', value);
@@ -46,7 +46,7 @@ test('batches that were replaced while they were being read are not sent', async
       }),
   });
   const sent = sentOf(log, appendOf({ start: 0, end: 1, bytes }));
-  // Another node leads by now, and its log has something else there.
+  // Simulate a new leader that has different records at these offsets.
   log.truncate(0);
   expect(write(log, 'new')).toBe(bytes);
   read();

@@ -3,7 +3,7 @@ import { BatchBuilder } from '../../../src/main.js';
 import { until } from '../harness.js';
 import { denseCluster, followerOf, leadOn, marker, onLeader, readAll } from '../partition/partitions.js';
 
-test('a follower that has missed a removed marker copies the log again from the start', async () => {
+test('a follower that missed a transaction marker that compaction has removed copies the whole log again', async () => {
   const cluster = await denseCluster(3, { cleanup: 'compact', deleteRetentionMs: 0 });
   await until('level 5 has begun', () => cluster.nodes.every((node) => node.cluster.view.featureLevel >= 5));
   const partition = await onLeader(cluster);

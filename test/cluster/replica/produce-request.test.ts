@@ -48,7 +48,7 @@ describe('a produce queue', () => {
     expect(queue.length).toBe(1);
   });
 
-  test('a request of several parts is answered when the last one is settled', () => {
+  test('a request for several partitions is answered when the last partition is settled', () => {
     const { queue, settled, request } = setup();
     const other = new ProduceQueue();
     const both = request('both', 2);

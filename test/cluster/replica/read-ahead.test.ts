@@ -8,7 +8,7 @@ import { Faults, openFailing } from '../../log/failing-disk.js';
 const MIB = 1024 * 1024;
 const BATCHES = 60;
 
-/** Notes which offsets were read ahead when the log is asked for the batches there. */
+/** Wraps the log, and records in `asked` the start offset of each `span` call. */
 function watched(log: Log, asked: number[]): Pick<Log, 'span' | 'warm'> {
   return {
     warm: (offset, maxBytes) => log.warm(offset, maxBytes),

@@ -6,7 +6,7 @@ import { type ErrorCode, VarveError } from '../../../src/errors.js';
 import { impossible, isMember, sameMembers } from '../../../src/raft/membership.js';
 import type { Configuration, Member } from '../../../src/raft/types.js';
 
-/** Some nodes, each with one of two directories. */
+/** Generates a set of nodes, each with either its old or its new data directory. */
 const members = fc
   .uniqueArray(fc.record({ id: fc.integer({ min: 1, max: 5 }), directory: fc.constantFrom('old', 'new') }), {
     selector: ({ id }) => id,

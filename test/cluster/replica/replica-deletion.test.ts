@@ -14,7 +14,7 @@ test('retention deletes expired records, and then leaves an idle log alone', asy
   const log = await store.openLog('t', 0, { replicated: true, retentionMs: 1000 });
   const deletion = new ReplicaDeletion(log, 't-0', () => {}, expect.unreachable);
 
-  /** Does what a leader does, for several retention periods. */
+  /** Commits and applies retention as a leader does, for several retention periods. */
   async function idle(): Promise<number[]> {
     for (let i = 0; i < 4; i++) {
       await log.flush();
@@ -37,11 +37,11 @@ test('retention deletes expired records, and then leaves an idle log alone', asy
   expect(await idle()).toEqual([0, 1]);
   produce();
   expect(await idle()).toEqual([2, 3]);
-  // Control batches do not pile up.
+  // Control batches from elections do not accumulate in an idle log.
   elect();
   expect(await idle()).toEqual([4, 5]);
 
-  // A lone record is deleted.
+  // Retention also deletes a record that is the only batch in the log.
   await log.deleteBefore(5);
   produce();
   expect(await idle()).toEqual([6, 7]);

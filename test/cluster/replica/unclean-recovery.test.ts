@@ -113,7 +113,7 @@ describe('only replica that may have lost unflushed data', () => {
     await store.close();
   }
 
-  test('a sole initial voter that discards its log for that of the others follows them', async () => {
+  test('a sole initial voter that discards its log after an unclean recovery follows the new leader', async () => {
     const founded = await foundedAlone(3);
     const { cluster, admin, founder, others } = founded;
     await admin.moveReplicas('events', 0, [founder, ...others]);
@@ -135,7 +135,7 @@ describe('only replica that may have lost unflushed data', () => {
     expect(cluster.events.filter(({ event }) => event === 'fatal')).toEqual([]);
   });
 
-  test('a sole initial voter that has discarded its log does not lead alone after a restart before it has caught up', async () => {
+  test('a sole initial voter that has discarded its log does not elect itself after a restart', async () => {
     const founded = await foundedAlone(3);
     const { cluster, admin, founder, others } = founded;
     await admin.moveReplicas('events', 0, [founder, ...others]);

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { Consumer, Producer } from '../../../src/main.js';
 import { SimulatedCluster } from '../simulated-cluster.js';
 
-test('during the memory alarm a new native group waits, and a known one goes on', () =>
+test('during the memory alarm, a new consumer group waits and an existing one continues', () =>
   SimulatedCluster.run(1, async (sim) => {
     const committed: string[] = [];
     const consume = async (name: string): Promise<void> => {

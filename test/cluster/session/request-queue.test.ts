@@ -1,4 +1,4 @@
-/** One client's requests get a bounded amount of work in a turn, and of memory while they wait. */
+/** One client's requests are limited in the work per event loop turn, and in the memory that they hold while queued. */
 import { Packr } from 'msgpackr';
 import { expect, test, vi } from 'vitest';
 import { ControlPlane } from '../../../src/cluster/control/control-plane.js';
@@ -23,7 +23,7 @@ test('a burst of listings is answered in full, over many turns', async () => {
   expect(most).toBeLessThanOrEqual(14);
 });
 
-test('records that wait for their turn keep their order, also if the producer hangs up', async () => {
+test('queued produce requests keep their order, even if the producer disconnects', async () => {
   const cluster = await startCluster(1);
   await cluster.leader();
   const client = await cluster.client(1);
@@ -38,7 +38,7 @@ test('records that wait for their turn keep their order, also if the producer ha
   expect(await reader.readAll()).toEqual(values);
 });
 
-test('large requests cannot pile up while they wait', async () => {
+test('the memory of queued large requests is bounded', async () => {
   const cluster = await startCluster(1);
   await cluster.leader();
   const { connection } = await cluster.client(1);
@@ -55,7 +55,7 @@ test('large requests cannot pile up while they wait', async () => {
   expect(spy).toHaveBeenCalledTimes(2);
 });
 
-test('a request header cannot repeat a value by reference', () => {
+test('a request header that uses msgpack references is refused', () => {
   const part = ['x'.repeat(1000), 0, 0];
   const header = new Packr({ structuredClone: true, useRecords: false }).pack([1, 0, Array(100).fill(part)]);
   expect(header.length).toBeLessThan(2000);

@@ -114,7 +114,7 @@ describe('founding.json', () => {
     expect(decodeFounding(encodeFounding(INITIAL_VOTERS), '')).toEqual(INITIAL_VOTERS);
   });
 
-  test('is refused when a bit of it has changed, with what to do', () => {
+  test('is refused with recovery advice when any bit of it has changed', () => {
     const bytes = encodeFounding(INITIAL_VOTERS);
     for (let at = 0; at < bytes.length - 1; at++) {
       const wrong = Buffer.from(bytes);

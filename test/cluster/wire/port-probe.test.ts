@@ -1,4 +1,4 @@
-// A refused connection starts an election at once; nothing else about a port does.
+// Only a refused connection to a peer's port starts an election at once; other probe results do not.
 import { EventEmitter } from 'node:events';
 import { expect, test } from 'vitest';
 import { isRefused } from '../../../src/cluster/wire/port-probe.js';

@@ -146,7 +146,7 @@ describe('Raft messages', () => {
     );
   });
 
-  test('an append names each of its batches', () => {
+  test('a decoded append lists the offsets and epoch of each of its batches', () => {
     const body = Buffer.concat([batch(10, 3, 2), batch(12, 3, 1), batch(13, 5, 4)]);
     const received = unpackMessage(append(10, 3, 17), FROM, TO, body) as ReceivedAppend;
     expect(received).toMatchObject({ ...base, type: 'append', term: 7, start: 10, end: 17, bytes: body.length });
