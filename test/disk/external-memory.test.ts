@@ -27,7 +27,7 @@ it('V8 is told of mappings in a few large steps, and no more is deducted than wa
     expect(v8.advance).toBeGreaterThanOrEqual(0);
     expect(v8.advance).toBeLessThanOrEqual(1024 * MIB);
   }
-  // Counted one by one, these 4 GiB would start 64 collections.
+  // If each mapping were reported separately, these 4 GiB would trigger 64 garbage collections.
   expect(v8.surges).toBeGreaterThan(0);
   expect(v8.surges).toBeLessThanOrEqual(12);
 });

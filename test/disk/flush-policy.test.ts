@@ -17,7 +17,7 @@ class Writer {
     this.#journal(4);
   }
 
-  /** Commits runs back to back. @returns the part of their bytes that was flushed directly */
+  /** Commits rounds of appends back to back. @returns the fraction of their bytes that was flushed directly */
   run(ms: number, logs: number, kib: number, olderBytes = 0): number {
     const { fsyncMs, kibPerMs, segmentMs } = this.device;
     const shares = Array.from({ length: logs }, (_, log) => ({ log, bytes: kib * KIB, olderBytes }));
@@ -61,7 +61,7 @@ test.each([
   if (part === 1) expect(writer.switches).toBe(1);
 });
 
-test('direct flush also begins when each run takes seconds', () => {
+test('direct flush also begins when each commit takes seconds', () => {
   expect(new Writer({ ...VOLUME, kibPerMs: 1 }).run(200_000, 1, 4096)).toBeGreaterThan(0.8);
 });
 
@@ -76,7 +76,7 @@ test('a single stall and the backlog after it do not switch from the journal to 
   expect(writer.switches).toBe(0);
 });
 
-test('direct flush ends when the limit changes from bytes to operations', () => {
+test('direct flush ends when the bottleneck of the disk changes from throughput to IOPS', () => {
   const writer = new Writer({ ...VOLUME, segmentMs: 0.02 });
   expect(writer.run(3000, 12, 128)).toBeGreaterThan(0.9);
   writer.device = { ...VOLUME, kibPerMs: 2000, segmentMs: 1 };

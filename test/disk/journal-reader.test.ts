@@ -53,7 +53,9 @@ interface WriteOptions {
   readonly mode?: 'sync' | 'none';
 }
 
-/** What a real journal writes for `count` records, each in a group of its own; epochs number them from the first file × 100. */
+/**
+ * Returns the files that a real journal writes for `count` records, one per group, with epochs from firstFile × 100.
+ */
 function write(options: WriteOptions): Promise<Files> {
   return withDisk((disk) => writeOn(disk, options));
 }
@@ -81,7 +83,7 @@ async function writeOn(disk: Disk, options: WriteOptions): Promise<Files> {
   return files;
 }
 
-/** Four groups in one file; three small files. Written once, damaged in copies. */
+/** `single` has four groups in one file, and `several` has three small files. Tests damage only copies of them. */
 let single: Files;
 let several: Files;
 
@@ -90,7 +92,7 @@ beforeAll(async () => {
   several = await write({ fileBytes: 20 * KIB, payloadBytes: 3000, count: 8 });
 });
 
-test('an undamaged journal reads back whole, file by file, and says where it ends', async () => {
+test('an undamaged journal reads back completely, and reports where each file ends', async () => {
   const one = await read(single);
   expect(one.epochs).toEqual([100, 101, 102, 103]);
   expect(one.groups.map(({ position }) => position)).toEqual([4096, 8192, 12288, 16384]);
@@ -147,7 +149,7 @@ test('a file that is cut short in its last group ends before it', async () => {
   }
 });
 
-test('a flipped bit in any byte of any group but the last is corruption, by file and position', async () => {
+test('a flipped bit in any group but the last is reported as corruption, with file and position', async () => {
   const { groups } = await read(single);
   for (const { position } of groups.slice(0, -1)) {
     for (let byte = position; byte < position + 4096; byte++) {
@@ -180,7 +182,7 @@ test('an unreadable file header loses nothing if the first group is readable', a
   }
 });
 
-test('header and first group both unreadable are corruption when later groups or files say they were durable', async () => {
+test('an unreadable header and first group are corruption if later groups or files prove that they were durable', async () => {
   const first = copyOf(single);
   first.get(1)!.fill(0xee, 10, 5000);
   await expect(read(first)).rejects.toThrow(corrupt);
@@ -269,7 +271,7 @@ test('stale groups of a recycled file are never accepted', async () => {
   expect((await read(files)).epochs).toEqual([100, 101, 102, 103, 104, 105, 106, 107]);
 });
 
-test('a reopened journal continues the chain, over a torn tail that it has left behind', async () => {
+test('a reopened journal continues the chain in a new file, ignoring the torn tail of the old one', async () => {
   const { groups, end } = await read(single);
   const last = groups.at(-1)!;
   const torn = copyOf(single);
@@ -281,7 +283,7 @@ test('a reopened journal continues the chain, over a torn tail that it has left 
   expect((await read(both)).epochs).toEqual([100, 101, 102, 200, 201]);
   // Even if the torn bytes turn out to be readable later, the newer file decides where the chain continues.
   expect((await read(new Map([...single, ...second]))).epochs).toEqual([100, 101, 102, 200, 201]);
-  // But a file that continues from bytes which cannot be read is proof of a loss.
+  // But a file that continues from unreadable bytes proves that data was lost.
   const beyond = await write({ fileBytes: 64 * KIB, payloadBytes: 50, count: 1, firstFile: 2, from: end! });
   expect((await read(new Map([...single, ...beyond]))).epochs).toEqual([100, 101, 102, 103, 200]);
   await expect(read(new Map([...torn, ...beyond]))).rejects.toThrow(corrupt);
@@ -293,7 +295,7 @@ test('an opening that writes nothing still preserves the end of the journal chai
   expect((await read(idle)).end).toMatchObject({ lsn: end!.lsn, checksum: end!.checksum });
 });
 
-test('groups written without a sync may be torn in any order: only what was known to be durable counts as lost', async () => {
+test('unsynced groups may be torn in any order, and that is not reported as corruption', async () => {
   const files = await write({ fileBytes: 64 * KIB, payloadBytes: 100, count: 4, mode: 'none' });
   const { groups, epochs } = await read(files);
   expect(epochs).toEqual([100, 101, 102, 103]);
@@ -305,7 +307,7 @@ test('groups written without a sync may be torn in any order: only what was know
   }
 });
 
-test('a file of another directory is no part of the chain', async () => {
+test('a journal file of another data directory is reported as corruption', async () => {
   const other = new JournalReader(diskOf(single), 'journal', Buffer.alloc(16, 9));
   await expect(other.end()).rejects.toThrow(corrupt);
 });

@@ -49,7 +49,7 @@ function storeWithView(root, name) {
   return { store, segment, view: Buffer.from(native.segmentWindow(segment, 0, MIB, 2 ** 30), 0, MIB) };
 }
 
-/** Batches of one offset each, without a record. */
+/** Returns batches that take one offset each and hold no records. */
 function emptyBatches(count) {
   const bytes = Buffer.alloc(61 * count);
   for (let i = 0; i < count; i++) {
@@ -70,7 +70,7 @@ async function terminateAtWork(scene, root) {
   await worker.terminate();
 }
 
-/** For `worker-calls`: each returns the call to repeat. */
+/** Calls for the `worker-calls` scenario. Each entry returns the function that a worker repeats. */
 const CALLS = [
   () => () => native.crc32c('no bytes'),
   ({ segment }) =>
@@ -90,7 +90,7 @@ const CALLS = [
 ];
 
 const scenes = {
-  /** A view is held over close, deletion and collections; the mapping goes when the view has gone. */
+  /** Holds a view across close, deletion and garbage collections. The file is unmapped once the view is collected. */
   async 'view-outlives-close'(root) {
     let { store, segment, view } = storeWithView(root, 'pinned.log');
     native.closeSegment(segment);
@@ -105,13 +105,13 @@ const scenes = {
     report({ intact, mappedWhileHeld, unmapped: await collectUntil(() => !isMapped('pinned.log')) });
   },
 
-  /** Nobody closes anything: handles and views are simply dropped. */
+  /** Drops all handles and views without closing anything. */
   async 'forgotten-segment'(root) {
     (() => storeWithView(root, 'forgotten.log'))();
     report({ unmapped: await collectUntil(() => !isMapped('forgotten.log')) });
   },
 
-  /** Reading, copying and cloning a view of a file that was shortened by somebody. */
+  /** Reads, copies and clones a view of a file that was truncated externally. */
   async sigbus(root) {
     const { store, segment, view } = storeWithView(root, 'short.log');
     truncateSync(join(root, 'short.log'), 4096);
@@ -139,7 +139,7 @@ const scenes = {
     report({ written: view[0] });
   },
 
-  /** Reserves address space until there is none left, and goes on once some is given back. */
+  /** Reserves address space until it is exhausted, and continues once some is released. */
   async 'address-space'(root) {
     const store = openStore(root);
     const segments = [];
@@ -279,7 +279,7 @@ const scenes = {
 
   'worker-calls'(root) {
     const call = CALLS[Number(basename(root)) % CALLS.length](storeWithView(root, 'called.log'), root);
-    // Without a call the worker spins in the callback.
+    // If `call` is undefined, the worker is already spinning in a callback.
     while (call !== undefined) {
       try {
         call();

@@ -8,7 +8,7 @@ import { openTestDisk, temporaryDirectory, temporaryDisk } from './temporary-dis
 
 const withCode = (code: string) => expect.objectContaining({ name: 'VarveError', code });
 
-test('a second opener of a data directory is refused, by name and process, until the first has closed it', async () => {
+test('opening a data directory that is in use fails with its name and the process id, until it is closed', async () => {
   const { root, disk } = await temporaryDisk();
   await expect(openDisk(root)).rejects.toThrow(withCode('DIRECTORY_LOCKED'));
   await expect(openDisk(root)).rejects.toThrow(root);
@@ -67,7 +67,7 @@ test('a file is written at a position, read in parts, cut and extended', async (
   await expect(disk.truncateFile('nowhere', 0)).rejects.toThrow(withCode('DISK_FAILED'));
 });
 
-test('many changes of a file are synced once, when that is asked for', async () => {
+test('changes made with syncLater are synced once, by syncFile', async () => {
   const trace = new Trace();
   const { disk } = await temporaryDisk({ trace });
   await disk.writeFile('f', 0, Buffer.from('abc'));
@@ -118,7 +118,7 @@ test('free space is that of the file system, in whole blocks', async () => {
   await expect(disk.freeSpace()).rejects.toThrow(withCode('CLOSED'));
 });
 
-test('replacing a file leaves the new one, and the old one beside it when asked to', async () => {
+test('replacing a file keeps the old version beside it only on request', async () => {
   const { root, disk } = await temporaryDisk();
   await disk.replaceFile('checkpoint', Buffer.from('one'), { keepPrevious: true });
   expect((await readdir(root)).sort()).toEqual(['LOCK', 'checkpoint']);
@@ -149,7 +149,7 @@ test('errors of the system name the call and the path', async () => {
   expect(() => disk.createSegment('link', { reserveBytes: 10 })).toThrow(/creation of .*link failed/);
 });
 
-test('after close every call is refused, and closing again is the same close', async () => {
+test('after close, every call is refused, and a second close shares the result of the first', async () => {
   const { disk } = await temporaryDisk();
   const closing = disk.close();
   expect(disk.close()).toBe(closing);
@@ -158,7 +158,7 @@ test('after close every call is refused, and closing again is the same close', a
   expect(() => disk.createSegment('x', { reserveBytes: 1 })).toThrow(withCode('CLOSED'));
 });
 
-test('the lock file holds the process id for people to see', async () => {
+test('the lock file holds the process id as readable text', async () => {
   const root = await temporaryDirectory();
   await openTestDisk(root);
   expect(await readFile(join(root, 'LOCK'), 'utf8')).toBe(`${process.pid}\n`);

@@ -153,7 +153,7 @@ test('recycled files are reused, keep the disk small, and leave none of their ol
   expect(records.map((record) => record.epoch)).toEqual([87, 88, 89]);
 });
 
-test('files named as spares are used before new ones are made', async () => {
+test('spare journal files are reused before new ones are created', async () => {
   const { root, disk } = await temporaryDisk();
   const first = await openTestJournal(disk, { fileBytes: 64 * KIB });
   await first.durable(first.journal.append(first.journal.registerLog(TOPIC), 2, 0, 1, Buffer.from('a'), 'sync'));
@@ -189,7 +189,7 @@ test('asynchronous records become durable without a flush, by age or by bytes', 
   await byBytes.durable(ticket);
 });
 
-test('records that ask for no sync are covered by the next one, and by flush', async () => {
+test('records appended without a sync become durable with the next sync or flush', async () => {
   const { disk } = await temporaryDisk();
   const { journal, durable } = await openTestJournal(disk, { fileBytes: 8 * MIB });
   const log = journal.registerLog(TOPIC);
@@ -202,7 +202,7 @@ test('records that ask for no sync are covered by the next one, and by flush', a
   expect((await readAll(disk)).map((record) => record.epoch)).toEqual(Array.from({ length: 302 }, (_, i) => i));
 });
 
-test('flush of nothing, or of what is durable already, resolves', async () => {
+test('flush resolves when there is nothing to make durable', async () => {
   const { disk } = await temporaryDisk();
   const { journal, durable } = await openTestJournal(disk);
   await journal.flush();
@@ -210,7 +210,7 @@ test('flush of nothing, or of what is durable already, resolves', async () => {
   await journal.flush();
 });
 
-test('close makes everything durable; afterwards everything is refused but the counters', async () => {
+test('close makes all records durable; afterwards every call but stats is refused', async () => {
   const { disk } = await temporaryDisk();
   const { journal, reported } = await openTestJournal(disk);
   const log = journal.registerLog(TOPIC);
@@ -246,7 +246,7 @@ test('invalid arguments are refused before anything is queued', async () => {
   await expect(openTestJournal(disk)).rejects.toThrow(withCode('INVARIANT_BROKEN'));
 });
 
-test('after a failure nothing is durable, nothing is accepted, and the failure is reported once', async () => {
+test('after a failure, no further record becomes durable or is accepted, and the failure is reported once', async () => {
   const { root, disk } = await temporaryDisk();
   const { journal, durable, failed, failures, reported } = await openTestJournal(disk);
   const log = journal.registerLog(TOPIC);
@@ -271,7 +271,7 @@ test('after a failure nothing is durable, nothing is accepted, and the failure i
   expect(failures).toHaveLength(1);
 });
 
-test('a journal directory that is not there is an error at once; a file in the way is reported', async () => {
+test('a missing journal directory fails at once, and an existing journal file is never overwritten', async () => {
   const { disk } = await temporaryDisk();
   await expect(openTestJournal(disk, { path: 'nowhere' })).rejects.toThrow(withCode('DISK_FAILED'));
   await disk.makeDirectory('journal');

@@ -1,4 +1,4 @@
-// What can only be seen from outside a process: how it ends, what it still maps, what is on disk after it was killed.
+// Behaviour that is visible only from outside a process: its exit, its mappings, and its files after a kill.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -13,7 +13,7 @@ function start(scene: string, root: string): ChildProcess {
   return spawn(process.execPath, ['--expose-gc', script, scene, root], { stdio: ['ignore', 'pipe', 'inherit'] });
 }
 
-/** Runs a scene to its end. */
+/** Runs a scenario of native-child.mjs to its end. */
 async function play(scene: string): Promise<{ code: number | null; signal: string | null; reports: unknown[] }> {
   const child = start(scene, await temporaryDirectory());
   const reports: unknown[] = [];
@@ -36,7 +36,7 @@ test('a segment that nobody closes is unmapped once it and its views are collect
   expect(await play('forgotten-segment')).toEqual({ ...fine, reports: [{ unmapped: true }] });
 });
 
-test('a process that reads a view of a shortened file lives, and sees that the segment is poisoned', async () => {
+test('a process that reads a view of a truncated file survives, and the segment is marked poisoned', async () => {
   expect(await play('sigbus')).toEqual({ ...fine, reports: [{ sum: 4096 * 7, poisoned: true }] });
 });
 
@@ -46,7 +46,7 @@ test('writing to a view kills the process before a byte of the log has changed',
   }
 });
 
-test('without address space a segment is refused, leaves no file behind, and the next one is made once there is some', async () => {
+test('without address space, creating a segment fails and leaves no file, and succeeds once space is released', async () => {
   expect(await play('address-space')).toEqual({
     ...fine,
     reports: [{ code: 'DISK_FULL', advises: true, leftBehind: false, several: true }],
@@ -58,7 +58,7 @@ test('cloning a view, which copies the first MiB or the whole reservation, does 
   expect(await play('structured-clone')).toEqual({ ...fine, reports });
 });
 
-test('a process that never closes its journal ends, after the callbacks that somebody waits for', async () => {
+test('a process that never closes its journal exits once the awaited callbacks have run', async () => {
   expect(await play('no-close')).toEqual({ ...fine, reports: [{ durable: 1 }] });
   expect(await play('no-close-idle')).toEqual({ ...fine, reports: [{ idle: true }] });
 });

@@ -50,7 +50,7 @@ test.each(WRITERS)(
         const expected = Buffer.concat([all.subarray(0, size), last]);
         expect(again.view(0, again.size).equals(expected)).toBe(true);
         again.close();
-        // On disk: the bytes, then nothing but the zeros of the last chunk.
+        // The file holds the appended bytes, followed only by the zeros of the last preallocated chunk.
         const stored = (await disk.readFile(path))!;
         expect(stored.subarray(0, expected.length).equals(expected)).toBe(true);
         expect(stored.subarray(expected.length).every((byte) => byte === 0)).toBe(true);
@@ -89,7 +89,7 @@ test('views outside the stored bytes are refused', async () => {
   expect(segment.view(10, 0).length).toBe(0);
 });
 
-test('bounds of an append are checked, and beyond the reservation nothing changes', async () => {
+test('an append outside its source or beyond the reservation is refused and changes nothing', async () => {
   const { disk } = await temporaryDisk();
   const segment = disk.createSegment('s.log', { reserveBytes: 100 });
   const source = Buffer.alloc(200);
@@ -101,7 +101,7 @@ test('bounds of an append are checked, and beyond the reservation nothing change
   expect(() => segment.append(source, 0, 1)).toThrow(withCode('INVARIANT_BROKEN'));
 });
 
-test('a closed segment refuses everything; views made before stay', async () => {
+test('a closed segment refuses every call, but existing views stay valid', async () => {
   const { root, disk } = await temporaryDisk();
   const segment = disk.createSegment('s.log', { reserveBytes: MIB });
   segment.append(Buffer.from('kept'), 0, 4);
@@ -131,7 +131,7 @@ test.each(WRITERS)('%s: preallocation has no visible effect', async (writer) => 
   expect(segment.view(0, segment.size).equals(Buffer.concat(expected))).toBe(true);
 });
 
-test('touching a range resolves when it is resident, and changes nothing', async () => {
+test('touch resolves when the range is in memory, and changes no bytes', async () => {
   const { disk } = await temporaryDisk();
   await disk.writeFile('s.log', 0, Buffer.alloc(5 * MIB, 'abc'));
   const segment = disk.openSegment('s.log', { reserveBytes: 5 * MIB, writable: false });
@@ -143,7 +143,7 @@ test('touching a range resolves when it is resident, and changes nothing', async
   await expect(segment.touch(0, 1)).rejects.toThrow(withCode('CLOSED'));
 });
 
-test('touching pages that are lost ends in a poisoned segment, not in a dead process', async () => {
+test('touching lost pages poisons the segment instead of killing the process', async () => {
   const { root, disk } = await temporaryDisk();
   const segment = disk.createSegment('s.log', { reserveBytes: MIB });
   segment.append(Buffer.alloc(200_000, 7), 0, 200_000);
@@ -156,7 +156,7 @@ test('touching pages that are lost ends in a poisoned segment, not in a dead pro
   expect(segment.poisoned).toBe(true);
 });
 
-test('closing the disk settles every touch that waits', async () => {
+test('closing the disk settles every pending touch', async () => {
   const { disk } = await temporaryDisk();
   await disk.writeFile('s.log', 0, Buffer.alloc(5 * MIB, 1));
   const segment = disk.openSegment('s.log', { reserveBytes: 5 * MIB, writable: false });
@@ -198,7 +198,7 @@ test.each(WRITERS)('%s: a finished segment frees exactly the space allocated aft
   expect(after.blocks * 512).toBeLessThan(segment.size + 128 * 1024);
   expect(view.equals(Buffer.concat(Array.from({ length: 60 }, () => bytes)))).toBe(true);
   expect(view.buffer.byteLength).toBeGreaterThan(view.length + MIB);
-  // All of a window that reaches into the hole can still be read.
+  // The view's buffer extends into the freed range, which must still be readable, as zeros.
   expect(new Uint8Array(view.buffer, view.length).every((byte) => byte === 0)).toBe(true);
   expect(() => segment.append(bytes, 0, 1)).toThrow(withCode('INVARIANT_BROKEN'));
   await segment.sync();

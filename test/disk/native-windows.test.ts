@@ -1,4 +1,4 @@
-// What reads of a native segment cost: bytes that V8 counts, and mappings that wait for a garbage collection.
+// The cost of reading a native segment: bytes charged to V8, and mappings that wait for a garbage collection.
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -1,4 +1,4 @@
-// What is particular to the portable backend. scripts/portable.mjs runs the suites of the store, the log and the brokers on it.
+// Behaviour specific to the portable backend. scripts/portable.mjs runs the store, log and broker suites on it.
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -51,7 +51,7 @@ test('a temporary store never syncs, takes little space, and reopens whole on th
   const trace = new Trace();
   const store = await openStore(root, { create: true, temporary: true, trace });
   const log = await store.openLog('t', 0);
-  // Each of these takes a block of the journal: 6 MiB together.
+  // Each append takes a block of the journal, 6 MiB in total.
   for (let i = 0; i < 1500; i++) await log.append([{ value: `${i}` }]);
   await store.close();
   expect(trace.take().filter(({ kind }) => kind === 'sync-begin')).toEqual([]);
@@ -76,7 +76,7 @@ test('descriptors are bounded: a clean one is closed first, and a dirty one only
   expect(disk.stats().openFiles).toBe(2);
 });
 
-test('a sync that fails when a descriptor is given up fails the store', async () => {
+test('a failed sync while a file descriptor is evicted fails the store', async () => {
   const { disk, trace } = await tracedDisk(1);
   const segment = disk.createSegment('a', ROOM);
   segment.append(BYTES, 0, 10);
@@ -85,7 +85,7 @@ test('a sync that fails when a descriptor is given up fails the store', async ()
   await expect(segment.sync()).rejects.toMatchObject({ code: 'DISK_FAILED' });
 });
 
-test('a directory is renamed with its segments synced and closed, and they go on under the new name', async () => {
+test('renaming a directory syncs and closes its segments, which stay usable under the new name', async () => {
   const { root, disk, steps } = await tracedDisk();
   await disk.makeDirectory('old');
   const segment = disk.createSegment('old/a', ROOM);
@@ -97,7 +97,7 @@ test('a directory is renamed with its segments synced and closed, and they go on
   expect(fs.readFileSync(join(root, 'new/a'))).toEqual(BYTES);
 });
 
-test('a deleted segment is closed without a sync, and never reads the next file of its name', async () => {
+test('a deleted segment is closed without a sync, and never reads a new file of the same name', async () => {
   const { root, disk, steps } = await tracedDisk();
   const segment = disk.createSegment('a', ROOM);
   segment.append(BYTES, 0, 10);
@@ -108,7 +108,7 @@ test('a deleted segment is closed without a sync, and never reads the next file 
   expect([segment.view(0, 10), segment.poisoned]).toEqual([Buffer.alloc(10), true]);
 });
 
-test('a file that a virus scanner has open is renamed when it lets go', async () => {
+test('a rename waits until a virus scanner has closed the file', async () => {
   const { root, disk } = await tracedDisk();
   await disk.writeFile('a', 0, BYTES);
   const rename = vi.spyOn(fs, 'renameSync');
@@ -122,7 +122,7 @@ test('a file that a virus scanner has open is renamed when it lets go', async ()
   expect(fs.readFileSync(join(root, 'b'))).toEqual(BYTES);
 });
 
-test('an append that half fits leaves nothing behind, and the next one succeeds', async () => {
+test('an append that only partly fits on the disk leaves nothing behind, and the next one succeeds', async () => {
   const { root, disk } = await tracedDisk();
   const segment = disk.createSegment('a', ROOM);
   segment.append(BYTES, 0, 2);

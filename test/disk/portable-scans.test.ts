@@ -7,7 +7,7 @@ import { crc32c, scanBatches, walkRecords } from '../../src/disk/portable-scans.
 const SCAN_ENDS = ['complete', 'short', 'malformed', 'bad-crc', 'out-of-order'];
 const EDGES = [0n, 1n, 63n, 64n, 2n ** 31n, 2n ** 52n, 2n ** 53n - 1n, 2n ** 53n, 2n ** 63n - 1n];
 const edge = fc.constantFrom(...EDGES, ...EDGES.map((value) => -value), -(2n ** 63n));
-/** Some bytes get another value; in half of the cases none does. */
+/** Generates up to two byte changes, and none in half of the cases. */
 const damage = fc.oneof(
   fc.constant([]),
   fc.array(fc.tuple(fc.nat(), fc.constantFrom(0, 1, 2, 0x0f, 0x10, 0x7f, 0x80, 0xff)), { minLength: 1, maxLength: 2 }),

@@ -1,4 +1,4 @@
-// What segments cost: descriptors, mappings, bytes of files that are gone.
+// The resources that segments hold: file descriptors, mappings, and the space of deleted files.
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ const areasBelow = (root: string): number =>
     .split('\n')
     .filter((line) => line.includes(root)).length;
 
-test('300 segments take 16 descriptors, whatever is done with them', async () => {
+test('300 segments use at most maxOpenFiles descriptors through appends, preallocation and syncs', async () => {
   const { root, disk } = await temporaryDisk({ maxOpenFiles: 16 });
   const segments = Array.from({ length: 300 }, (_, i) => disk.createSegment(`${i}.log`, { reserveBytes: 4 * MIB }));
   for (let round = 0; round < 3; round++) {
@@ -104,7 +104,7 @@ test('bytes of files that were removed after their directory got another name ar
   expect(views.map(({ length }) => length)).toEqual([1000, 1000]);
 });
 
-test('the journal lets go of a segment as soon as its bytes are durable', async () => {
+test('the journal releases a segment as soon as its bytes are durable', async () => {
   const { disk } = await temporaryDisk();
   const { journal } = await openTestJournal(disk);
   const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
@@ -118,7 +118,7 @@ test('the journal lets go of a segment as soon as its bytes are durable', async 
   expect(disk.stats().mappedSegments).toBe(0);
 });
 
-test('a segment whose file was replaced under its name does not touch the other one', async () => {
+test('a segment whose file was replaced by another of the same name does not modify the new file', async () => {
   const { root, disk } = await temporaryDisk({ maxOpenFiles: 0 });
   const segment = disk.createSegment('s.log', { reserveBytes: MIB });
   segment.append(Buffer.alloc(1000, 1), 0, 1000);

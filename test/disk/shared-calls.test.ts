@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { SharedCalls } from '../../src/disk/shared-calls.js';
 
-/** Calls that end when the test says so. */
+/** Fake calls that finish when the test says so. */
 function scripted() {
   const open: { readonly name: string; readonly end: (error?: Error) => void }[] = [];
   const begun: string[] = [];

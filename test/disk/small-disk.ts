@@ -35,7 +35,7 @@ async function whyNoExt4(): Promise<string | undefined> {
   }
 }
 
-/** Mounts an ext4 image at `mounted` in the directory. @returns the reason if that fails */
+/** Mounts an ext4 image at `<parent>/mounted`. @returns the reason if that fails */
 async function mountExt4(parent: string, bytes: number): Promise<string | undefined> {
   const image = join(parent, 'image');
   await mkdir(join(parent, 'mounted'));
@@ -48,8 +48,8 @@ async function mountExt4(parent: string, bytes: number): Promise<string | undefi
 }
 
 /**
- * An ext4 of this size, until the test ends. Its image is in memory where there is room: each sync on a loop device would wait for
- * all that other tests have written to the same disk.
+ * Mounts an ext4 of this size until the test ends. Its image is kept in memory if possible, since each sync on a loop
+ * device would wait for everything that other tests have written to the same disk.
  */
 export async function smallExt4(bytes: number): Promise<string> {
   const parent = fastDirectory();
@@ -74,7 +74,7 @@ export async function smallDisk(bytes: number): Promise<string> {
   return root;
 }
 
-/** Takes space, with a file named `ballast`, until about this much is left. A store may be taking space at the same time. */
+/** Fills the disk with a file named `ballast` until about `freeBytes` are left. A store may be writing concurrently. */
 export async function leave(root: string, freeBytes: number): Promise<void> {
   for (;;) {
     const { stdout } = spawnSync('df', ['--output=avail', '--block-size=1', root], { encoding: 'utf8' });

@@ -1,4 +1,4 @@
-// The recorder and fault hook: one order of events, files with an identity, and calls that fail on demand.
+// Disk tracing and fault injection: the order of events, file identities, and calls that fail on demand.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -18,7 +18,7 @@ async function tracedDisk() {
 
 const kinds = (events: readonly TraceEvent[]): string[] => events.map((event) => `${event.kind} ${event.path}`);
 
-test('a file that is replaced is seen as: created, written, synced, renamed, directory synced', async () => {
+test('replacing a file is traced as create, write, sync, rename and directory sync', async () => {
   const { trace, disk } = await tracedDisk();
   await disk.replaceFile('meta.json', Buffer.from('{}'));
   const events = trace.take();
@@ -97,7 +97,7 @@ test('replaying the trace of a whole store reproduces its files', async () => {
   for (const [path, bytes] of files) expect(readFileSync(join(root, path)).equals(bytes), path).toBe(true);
 });
 
-test('the Nth call fails as the system would have failed it, once, and is recorded', async () => {
+test('an injected fault fails the Nth call once with a system error, and is recorded', async () => {
   const { trace, disk } = await tracedDisk();
   trace.fail({ error: 'ENOSPC', call: 2, kinds: ['create'] });
   await disk.replaceFile('a', Buffer.from('a'));

@@ -1,4 +1,4 @@
-/** Images of what a crash leaves. */
+/** Copies of a data directory as a crash would leave it. */
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
@@ -24,9 +24,9 @@ export { temporaryDirectory } from '../temporary-directory.js';
 const PAGE_BYTES = 4096;
 
 /**
- * What kill -9 would leave at this moment: the files as every process sees them (the page cache), copied while the store
- * is open. The copy is synchronous, so only the store's threads can come in between: the journal's spare files may get
- * new names, and then the copy is made again.
+ * Returns a copy of an open store's files as kill -9 would leave them, including the page cache. The copy is
+ * synchronous, so only the store's own threads can interfere. If they rename a spare journal file meanwhile, the copy
+ * is repeated.
  */
 export function crashImage(directory: string): string {
   const copy = copyFiles(directory);
@@ -127,8 +127,8 @@ export function journalRecords(directory: string): JournalRecord[] {
 }
 
 /**
- * How far a segment must have been synced by direct flushes: to its last durable mark, and to the last durable batch that
- * the journal does not hold.
+ * Returns how far direct flushes must have synced a segment: to its last durable mark, and to the last durable batch
+ * that is not in the journal.
  */
 function directlySynced(file: Buffer, records: readonly JournalRecord[], durable: number): number {
   let synced = 0;
@@ -150,7 +150,7 @@ function directlySynced(file: Buffer, records: readonly JournalRecord[], durable
 
 function losePages(file: string, from: number, survives: () => boolean): void {
   const bytes = readFileSync(file);
-  // The page in which the synced bytes end keeps them whatever happens to the rest of it.
+  // The last partly synced page keeps its synced bytes, whatever happens to the rest of that page.
   for (let at = from; at < bytes.length; at = (Math.floor(at / PAGE_BYTES) + 1) * PAGE_BYTES) {
     if (!survives()) bytes.fill(0, at, Math.min(bytes.length, (Math.floor(at / PAGE_BYTES) + 1) * PAGE_BYTES));
   }

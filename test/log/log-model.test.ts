@@ -1,5 +1,5 @@
-// A log against a naive model: random appends, truncations, deletions, checkpoints, reopenings and crashes. After a
-// crash the log must hold everything that was durable, and beyond it only a prefix of something it once held.
+// Compares a log with a naive model under random appends, truncations, deletions, checkpoints, reopenings and crashes.
+// After a crash, the log must hold all durable records, and beyond them only a prefix of what it once held.
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Log } from '../../src/log/log.js';
@@ -60,7 +60,7 @@ interface Batch {
   readonly bytes: Buffer;
 }
 
-/** Batches of the log as it reads back. */
+/** Reads back the batches of the log. */
 function contentOf(log: Log): Batch[] {
   const batches: Batch[] = [];
   for (let offset = log.start; offset < log.end; ) {

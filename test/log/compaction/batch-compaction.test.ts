@@ -1,4 +1,4 @@
-// Batches that are compacted one by one and chained, against a naive model over their records.
+// Compacts batches one by one, and compares the chained result with a naive model of their records.
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
@@ -67,7 +67,7 @@ async function recordsOf(batches: readonly Buffer[]): Promise<Record[]> {
   return all;
 }
 
-/** Keyed records stay if they are the last of their key; those without a key stay anyway. */
+/** Returns the records that compaction keeps: the last of each key, and all records without a key. */
 function lastOfKeys(records: readonly Record[], options: { tombstones: boolean; mapEnd?: number }): Record[] {
   const mapEnd = options.mapEnd ?? Infinity;
   const latest = new Map<string, number>();
@@ -90,7 +90,7 @@ function expectChain(input: readonly Buffer[], output: readonly Buffer[]): void 
 
 const plans = fc.array(batchPlan, { minLength: 1, maxLength: 14 });
 
-test('the last record of every key stays as it was, every offset stays covered in its epoch', async () => {
+test('compaction keeps the last record of every key unchanged, and every offset stays in a batch of its epoch', async () => {
   await fc.assert(
     fc.asyncProperty(plans, async (given) => {
       const input = (await makeBatches(given)).map(({ bytes }) => bytes);
@@ -131,7 +131,7 @@ test('a compacted batch keeps its offsets, producer and codec, and gets a delete
   );
 });
 
-test('the last five batches of each producer keep their header, whatever became of their records', async () => {
+test('the last five batches of each producer keep their headers, even if all their records are removed', async () => {
   await fc.assert(
     fc.asyncProperty(plans, async (given) => {
       const lastFive = (batches: readonly Buffer[]) => {

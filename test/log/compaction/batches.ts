@@ -26,7 +26,7 @@ export interface BatchPlan {
   /** The producer id, or 0 for none. */
   readonly producer: number;
   readonly transactional: boolean;
-  /** Undefined: a control batch. */
+  /** Undefined for a control batch. */
   readonly records: readonly Required<RecordInput>[] | undefined;
 }
 
@@ -60,7 +60,7 @@ export interface MadeBatch {
   readonly plan: BatchPlan;
 }
 
-/** Gives a batch producer fields, and makes its CRC right again. */
+/** Sets the producer fields of a batch, and recomputes its CRC. */
 export function asProducer(batch: Buffer, id: number, epoch: number, sequence: number, transactional = false): Buffer {
   writeInt64(batch, PRODUCER_ID_AT, id);
   batch.writeInt16BE(epoch, PRODUCER_EPOCH_AT);
@@ -70,7 +70,7 @@ export function asProducer(batch: Buffer, id: number, epoch: number, sequence: n
   return batch;
 }
 
-/** Stamped batches that join end to end. */
+/** Builds batches with contiguous offsets, starting at `baseOffset`. */
 export async function makeBatches(plans: readonly BatchPlan[], baseOffset = 0): Promise<MadeBatch[]> {
   const made: MadeBatch[] = [];
   const sequences = new Map<number, number>();

@@ -1,5 +1,6 @@
-// End-to-end test: many records over 1,000 keys, compacted while the store is killed before every step that changes a file.
-// COMPACTION_RECORDS=1000000 is the run whose figures are quoted; a run of all tests takes 20,000.
+// End-to-end test: many records over 1,000 keys, compacted while the store is killed before every step that changes a
+// file.
+// The default is 20,000 records; the quoted figures come from COMPACTION_RECORDS=1000000.
 import { rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import type { Disk } from '../../../src/disk/disk.js';

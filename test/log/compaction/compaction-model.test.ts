@@ -1,5 +1,5 @@
-// A log that is compacted against a naive model: random batches in every codec, tombstones, epochs, producers, truncations
-// between compactions, deletions, reopenings and kills. After each compaction the log holds exactly what the model says.
+// Compares a compacted log with a naive model: random batches in every codec, tombstones, epochs, producers,
+// truncations, deletions, reopenings and kills. After each compaction, the log must match the model exactly.
 import fc from 'fast-check';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { bootId } from '../../../src/disk/boot-id.js';
@@ -56,7 +56,7 @@ class Run {
   #now = 1_800_000_000_000;
   #epoch = 1;
   #records: ModelRecord[] = [];
-  /** Epoch of every offset from the log start on, and where batches end. */
+  /** The epoch of every offset from the log start on. `#ends` has the end offsets of the batches. */
   #epochs = new Map<number, number>();
   #ends: number[] = [];
   readonly #sequences = new Map<number, number>();
@@ -180,7 +180,7 @@ class Run {
       return record.value !== null || batch.horizon === undefined || this.#now < batch.horizon;
     });
     for (const { record, batch } of this.#records) {
-      // Whole batches are rewritten: those that begin below the end of what was compacted.
+      // Every batch that begins below `report.to` is rewritten as a whole, so all its tombstones get a delete horizon.
       if (record.value === null && batch.base < report.to) batch.horizon ??= this.#now + RETENTION_MS;
     }
   }
@@ -218,7 +218,7 @@ class Run {
 const runs = Number(process.env['COMPACTION_RUNS'] ?? 15);
 
 test('a log matches a naive compaction under any sequence of operations', async () => {
-  // After a checkpoint the store compacts of its own accord, and the model would not know at what time.
+  // Turn off the automatic compaction after checkpoints, since the model could not know when it ran.
   const wake = vi.spyOn(Compactor.prototype, 'wake').mockImplementation(() => {});
   onTestFinished(() => wake.mockRestore());
   await fc.assert(

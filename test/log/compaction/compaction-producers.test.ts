@@ -72,7 +72,7 @@ test("duplicates of each producer's last five batches are still detected, also w
     const again = await openStore(directory, STORE);
     const found = await again.openLog('t', 0, COMPACT);
     expect(answers(found, sent)).toEqual(before);
-    // A second pass has only what the first one left.
+    // A second pass sees only the batches that the first pass left.
     await found.compact();
     expect(answers(found, sent)).toEqual(before);
     expect(append(found, batchOf(3, 12, ['d']))).toEqual({ baseOffset: found.end - 1, lastOffset: found.end - 1 });

@@ -14,7 +14,7 @@ const STORE = { create: true, journalFileBytes: MIB, journalMaxBytes: 8 * MIB, c
 const COMPACT: OpenLogOptions = { cleanup: 'compact', segmentBytes: MIB };
 const KEYS = 1000;
 
-/** The last value of each key, by offset; what a compacted log is to hold. */
+/** The expected contents of a compacted log: the last offset and value of each key. */
 type Model = Map<string, { readonly offset: number; readonly value: string | null }>;
 
 /** Appends `count` records over `KEYS` keys, in batches of 200. */
@@ -94,7 +94,7 @@ test('keeps the last record of every key at its offset, over passes and reopenin
   expect(await log.compact()).toMatchObject({ end: 'complete', from: 20_000, to: 30_000, recordsKept: KEYS });
   expectModel(await recordsOf(log), model);
   await store.checkpoint();
-  // One compacted segment and the active one.
+  // The log now has one compacted segment and the active one.
   expect(logFiles(path)).toHaveLength(2);
   await fill(log, model, 200);
   await store.close();
@@ -107,7 +107,7 @@ test('keeps the last record of every key at its offset, over passes and reopenin
   await store.close();
 });
 
-test('a log is compacted by itself after a checkpoint, once half of it is new', async () => {
+test('a log is compacted automatically after a checkpoint, once half of it is dirty', async () => {
   const store = await openStore(temporaryDirectory(), STORE);
   const log = await store.openLog('t', 0, COMPACT);
   const other = await store.openLog('u', 0, { segmentBytes: MIB });
@@ -118,7 +118,7 @@ test('a log is compacted by itself after a checkpoint, once half of it is new', 
   await until(() => store.stats().compaction.passes === 1);
   expect((await recordsOf(log)).length).toBeLessThan(20_000);
   expect(await recordsOf(other)).toHaveLength(20_000);
-  // What was compacted is clean now: little new data changes nothing.
+  // The log is now below its dirty ratio, so another checkpoint starts no compaction.
   await store.checkpoint();
   expect(store.stats().compaction.passes).toBe(1);
   await store.close();
@@ -175,7 +175,7 @@ test('tombstones stay for deleteRetentionMs after their first compaction, and th
   await store.close();
 });
 
-test('a full buffer for keys ends the pass, and the next one goes on from there', async () => {
+test('a pass ends when its key buffer is full, and the next pass continues from there', async () => {
   const store = await openStore(temporaryDirectory(), { ...STORE, compactionBufferBytes: 24 * 400 });
   const log = await store.openLog('t', 0, COMPACT);
   const model: Model = new Map();
@@ -251,7 +251,7 @@ test('appends, truncations and deletions go on while a log is compacted', async 
   await store.close();
 });
 
-test('closing the store ends a compaction; what was replaced before counts, and nothing is left behind', async () => {
+test('closing the store interrupts a compaction, keeps its finished swaps, and leaves no partial files', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, { ...STORE, compactionBytesPerSecond: 1_000_000 });
   const log = await store.openLog('t', 0, COMPACT);
@@ -376,7 +376,7 @@ describe('a compaction that fails', () => {
     const { store, log } = await prepared(faults);
     let failing = false;
     const check = faults.check.bind(faults);
-    // The last thing before the swap is journalled.
+    // Fail the journal at the last disk call before the swap is journalled.
     faults.check = (method, path) => {
       check(method, path);
       if (failing || method !== 'replaceFiles' || !pathText(path).includes('.1000000000001.timeindex')) return;

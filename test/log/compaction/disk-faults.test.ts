@@ -94,7 +94,7 @@ describe('compaction on a full disk', () => {
   const COUNT = 50;
   const value = (index: number): string => `${index}:`.padEnd(VALUE_BYTES, 'x');
 
-  /** Two thirds of the first half have a newer record. */
+  /** Two thirds of the records in the first half are superseded by a later record. */
   const keyOf = (index: number): string => (index % 3 === 0 ? `only ${index}` : `key ${index % 25}`);
 
   async function fill(log: Log, key: (index: number) => string): Promise<void> {
@@ -111,7 +111,7 @@ describe('compaction on a full disk', () => {
     return found;
   }
 
-  /** Files that a compaction has written: their names have a tag. */
+  /** Returns the files written by compaction, which have a compaction tag in their names. */
   function compactedFiles(path: string): string[] {
     return readdirSync(path, { recursive: true })
       .map(String)
@@ -220,7 +220,7 @@ describe('compaction on a full disk', () => {
       const path = temporaryDirectory();
       const store = await openStore(path, OPTIONS);
       let log = await store.openLog('t', 0, { segmentBytes: 12 * MIB });
-      // The first record of `twice` lies beyond two steps of writing.
+      // The first removable record (key `twice`) lies beyond the first two chunks that compaction writes.
       for (let i = 0; i < 200; i++) await log.append([{ key: i === 190 ? 'twice' : `key ${i}`, value: value(i) }]);
       while (log.end < 300) await log.append([{ key: 'twice', value: value(log.end) }]);
       await log.close();

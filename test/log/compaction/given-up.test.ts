@@ -51,7 +51,7 @@ test.each(['stays open', 'is killed', 'is closed'] as const)(
       log = await store.openLog('t', 0, COMPACT);
       log.advanceHighWatermark(log.end);
     }
-    // The first compaction removes what the tombstone hides, the second one the tombstone.
+    // The first compaction removes the records before the tombstone, and the second removes the tombstone.
     for (let i = 0; i < 2; i++) expect((await log.compact()).end).toBe('complete');
     const { records } = await log.read(0);
     expect(records.map(({ key, value }) => `${key} ${value}`)).toEqual(['a 2', 'b 2', 'c 2']);

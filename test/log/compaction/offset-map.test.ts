@@ -5,7 +5,7 @@ import { OffsetMap, SALT_BYTES, SLOT_BYTES } from '../../../src/log/compaction/o
 const SALT = Buffer.alloc(SALT_BYTES);
 const key = fc.oneof(fc.uint8Array({ maxLength: 2 }), fc.uint8Array({ minLength: 60, maxLength: 70 }));
 
-test('holds the latest offset of each key, as a Map does, until it is full', () => {
+test('the offset map holds the latest offset of each key until it is full', () => {
   fc.assert(
     fc.property(fc.array(key, { maxLength: 200 }), fc.integer({ min: 0, max: 100 * SLOT_BYTES }), (keys, maxBytes) => {
       const map = new OffsetMap(maxBytes, keys.length, SALT);
@@ -22,7 +22,7 @@ test('holds the latest offset of each key, as a Map does, until it is full', () 
   );
 });
 
-test('takes no more memory than allowed, and no more than the keys expected need', () => {
+test('the offset map uses no more memory than its limit, or than the expected keys need', () => {
   expect(new OffsetMap(1024 * SLOT_BYTES, 1e9, SALT).memoryBytes).toBe(1024 * SLOT_BYTES);
   expect(new OffsetMap(1e9, 600, SALT)).toMatchObject({ capacity: expect.any(Number), memoryBytes: 801 * SLOT_BYTES });
   expect(new OffsetMap(1e9, 600, SALT).capacity).toBeGreaterThanOrEqual(600);

@@ -36,7 +36,7 @@ describe('appendProduced', () => {
     expect([log.end, log.lastEpoch]).toEqual([1, 5]);
   });
 
-  test('goes on in the epoch of the last record when none is given', () => {
+  test('uses the epoch of the last record when none is given', () => {
     const batch = batchOf('a');
     log.appendProduced(batch, 0, batch.length);
     expect(log.lastEpoch).toBe(0);
@@ -106,7 +106,7 @@ describe('append', () => {
     expect(log.end).toBe(0);
   });
 
-  test('takes records as they were read', async () => {
+  test('accepts the records that read() returns', async () => {
     const headers = [{ key: 'h', value: Buffer.from('1') }];
     await log.append([
       { key: 'k', value: 'a', headers, timestamp: 7 },

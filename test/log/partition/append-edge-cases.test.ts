@@ -142,7 +142,7 @@ describe('batches that claim billions of offsets', () => {
     return bytes;
   }
 
-  test('a run that claims more offsets than a segment can index is stored, and the store goes on and opens again', async () => {
+  test('batches that span more offsets than a segment can index are stored, and the store still works and reopens', async () => {
     const directory = `${temporaryDirectory()}/store`;
     const store = await openStore(directory, { create: true });
     const log = await store.openLog('events', 0);

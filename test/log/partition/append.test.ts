@@ -35,7 +35,7 @@ function progress(log: Log, holds: () => boolean): Promise<void> {
   });
 }
 
-test('a run of batches is appended as a whole or not at all', async () => {
+test('the batches of one append are stored all or not at all', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0, { replicated: true });
   const good = batchOf('a', 'b');
@@ -51,7 +51,7 @@ test('a run of batches is appended as a whole or not at all', async () => {
   await store.close();
 });
 
-test('producers cannot write control batches, and batches have a largest size', async () => {
+test('producers cannot write control batches or batches above maxBatchBytes', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0, { replicated: true, maxBatchBytes: 2048 });
   const control = encodeControlBatch(ControlKind.LeaderChange, Buffer.alloc(0), 0, 0, 1);
@@ -117,7 +117,7 @@ test('new bytes count as written only once the truncation before them is durable
   const store = await openEmpty();
   const log = await store.openLog('t', 0, { replicated: true, flush: 'none' });
   const batch = batchOf('a');
-  // The first append waits for the relaxed flag.
+  // The first append counts as written only once the journal has recorded the relaxed flush mode.
   log.appendProduced(batchOf('a'), 0, batch.length, 1);
   await log.flush();
   for (let i = 0; i < 4; i++) log.appendProduced(batchOf('a'), 0, batch.length, 1);
@@ -144,7 +144,7 @@ test('completions of an older generation do not move the durable cursor', async 
   await store.close();
 });
 
-test('one progress report per group commit, however many batches it holds', async () => {
+test('a log reports progress once per group commit, however many batches that holds', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0, { replicated: true });
   let reports = 0;

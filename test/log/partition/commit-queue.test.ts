@@ -21,7 +21,7 @@ class Target implements CommitTarget {
   }
 }
 
-test('a durable ticket completes everything up to it, in order, and tells each log once', () => {
+test('a durable ticket completes all earlier entries in order, and notifies each log once', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ log: fc.nat(2), bytes: fc.nat(100), record: fc.boolean() }), {
@@ -56,7 +56,7 @@ test('a durable ticket completes everything up to it, in order, and tells each l
   );
 });
 
-test('a completion of another generation moves nothing', () => {
+test('a completion from before a truncation does not advance the durable offset', () => {
   const queue = new CommitQueue(LIMITS, () => 0);
   const log = new Target();
   queue.addAppend(1, log, 5, 0, 10, 'sync');
@@ -68,7 +68,7 @@ test('a completion of another generation moves nothing', () => {
   expect([log.durable, log.commits]).toEqual([3, 1]);
 });
 
-test('an admitted append may fill the limit again, and the others keep waiting', () => {
+test('when an admitted append fills the limit again, the other appends keep waiting', () => {
   const queue = new CommitQueue(LIMITS, () => 0);
   const log = new Target();
   let ticket = 0;

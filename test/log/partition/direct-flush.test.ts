@@ -69,7 +69,7 @@ function damage(file: string, position: number): void {
   writeFileSync(file, bytes);
 }
 
-test('large appends are synced in their segment and not copied; what the statistics call syncs is the sum of both kinds', async () => {
+test('large appends are synced in their segment instead of the journal, and the syncs statistic counts both kinds', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
@@ -88,7 +88,7 @@ test('large appends are synced in their segment and not copied; what the statist
   await store.close();
 });
 
-test('what was flushed directly survives a power cut at once, before its mark is in the journal', async () => {
+test('directly flushed records survive a power cut even before their durable mark is journalled', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
@@ -141,7 +141,7 @@ test('until the durable mark is written, corruption looks like a torn write (a d
   await again.close();
 });
 
-test('a truncation right after a direct flush: no mark of the old history is ever applied to the new one', async () => {
+test('after a truncation, the durable mark of an earlier direct flush is never applied to the new records', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
@@ -228,7 +228,7 @@ test('flush=none causes no fsync, however much is appended at once', async () =>
   await store.close();
 });
 
-test('relaxed batches that nobody waits for are synced in their segment, and survive a power cut from then on', async () => {
+test('flush=async batches that nobody awaits are synced in their segment, and then survive a power cut', async () => {
   const path = temporaryDirectory();
   const store = await open(path, { directFlushBytes: 0, relaxedDirectFlushBytes: THRESHOLD, asyncMaxMs: 2 });
   const log = await store.openLog('r', 0, { ...LOG_OPTIONS, flush: 'async' });
@@ -254,7 +254,7 @@ test('relaxed batches that nobody waits for are synced in their segment, and sur
   await again.close();
 });
 
-test('leader epochs within and between direct flushes are found again', async () => {
+test('leader epochs that begin within or between direct flushes are recovered', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, { ...LOG_OPTIONS, replicated: true });
@@ -278,7 +278,7 @@ test('leader epochs within and between direct flushes are found again', async ()
   }
 });
 
-test('marks that a checkpoint covers are passed over, also when it was captured between direct flush and mark', async () => {
+test('recovery skips durable marks that a checkpoint covers, even one taken between a direct flush and its mark', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);

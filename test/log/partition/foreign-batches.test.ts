@@ -1,4 +1,4 @@
-// Batches that other programs encoded: what is accepted can be read and found, and the rest is refused.
+// Batches encoded by other programs: accepted batches must be readable and searchable, and the rest are refused.
 import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -43,7 +43,7 @@ describe.each(COMPRESSIONS)('with %s', (compression) => {
     expect(decodeBatch(stored, 0, stored.length, { checkCrc: true })).toHaveLength(3);
   });
 
-  test('records with log-append time are read and found by that time, also after compaction', async () => {
+  test('records with log-append time are read and looked up by that time, also after compaction', async () => {
     const log = await openLog({ cleanup: 'compact' });
     const batch = await buildBatch([{ key: 'first', value: 'v', timestamp: TIME }, ...UNORDERED], compression);
     stampLogAppendTime(batch, TIME + 500);

@@ -1,4 +1,7 @@
-/** The map of dense offsets, in states that the cluster simulation seldom reaches. */
+/**
+ * Dense offsets hide control batches. These tests cover states of that mapping that the cluster simulation seldom
+ * reaches.
+ */
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -18,7 +21,7 @@ async function open(path = temporaryDirectory(), more = {}) {
   return { path, store, log };
 }
 
-/** "h" is a hidden batch, "r" a record of 400 KB, two of which fill a segment. All of it is committed. */
+/** Appends and commits a layout: "h" is a hidden batch, and "r" a record of 400 KB, two of which fill a segment. */
 async function write(log: Log, layout: string) {
   for (const kind of layout) {
     if (kind === 'h') log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 1, true);

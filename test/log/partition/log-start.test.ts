@@ -103,7 +103,7 @@ describe('first batch of an emptied log', () => {
     return { store, log: await store.openLog('t', 0, { replicated: true, flush: 'async' }) };
   }
 
-  test('a batch that holds the log start counts as written once a killed process would find it again', async () => {
+  test('a batch that holds the log start counts as written only once it would survive a kill', async () => {
     const path = temporaryDirectory();
     const { store, log } = await open(path);
     log.reset(100, 5, undefined);

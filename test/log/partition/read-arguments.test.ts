@@ -53,7 +53,7 @@ test.each([[undefined], [Number.NaN], [Number.POSITIVE_INFINITY], ['5'], [null]]
   },
 );
 
-test('a read that is given a time to wait waits for a record', async () => {
+test('a read with maxWaitMs waits for a record', async () => {
   const read = log.read(1, { maxWaitMs: 600_000 });
   await log.append([{ value: 'b' }]);
   expect((await read).records.map(({ value }) => String(value))).toEqual(['b']);
@@ -63,7 +63,7 @@ test('a read with minBytes 0 returns at once, whatever its maxWaitMs', async () 
   expect((await log.read(log.end, { minBytes: 0, maxWaitMs: 600_000 })).records).toEqual([]);
 });
 
-test('undefined options are the defaults', async () => {
+test('options that are undefined take their defaults', async () => {
   const options = { maxBytes: undefined, minBytes: undefined, maxWaitMs: undefined, isolation: undefined };
   expect((await log.read(0, options as object)).records[0]).toMatchObject({ offset: 0 });
 });

@@ -64,7 +64,7 @@ test('a read that waits at the end goes on waiting when old records are deleted'
 
 // A lookup by timestamp yields while it decodes a batch. Regression: a header with a timestamp that none of its records had made
 // it continue past the bytes present at its start, so concurrent appends caused a RangeError.
-test('a lookup by timestamp beside appends finds what was there when it began, or nothing', async () => {
+test('a lookup by timestamp during appends searches only the records that existed when it began', async () => {
   const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
   const log = await store.openLog('events', 0);
   const builder = new BatchBuilder();
@@ -108,15 +108,15 @@ test.each([2 ** 31, Number.POSITIVE_INFINITY])('a read that may wait %d ms waits
   const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
   const log = await store.openLog('events', 0);
   const read = log.read(0, { minBytes: 1, maxWaitMs: wait });
-  // Timers fire in order, so one of 1 ms would be over.
+  // Timers fire in order, so a timeout that had become 1 ms would have fired by now.
   await new Promise((resolve) => setTimeout(resolve, 5));
   await log.append([{ value: 'x' }]);
   expect((await read).records).toHaveLength(1);
   await store.close();
 });
 
-// The log start may lie inside a batch, and replication sends that batch as a whole. Regression: it was not read ahead, so a cold
-// one was read from the disk on the event loop.
+// The log start may lie inside a batch, and replication sends that whole batch. Regression: it was not prefetched, so
+// an uncached batch was read from the disk on the event loop.
 test('the batch that holds the log start is prefetched for replication', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, { create: true });
@@ -141,7 +141,7 @@ describe('page lost under a log', () => {
   const MIB = 1024 * 1024;
   const LOST = { code: 'DISK_FAILED', message: expect.stringMatching(/t-0.*00000000000000000000.*\.log/) };
 
-  /** A log of two segments, of which the first one's file is emptied under it. */
+  /** Runs `use` on a log of two segments, after emptying the file of the first one. */
   async function withLostPages(use: (log: Log) => Promise<void>): Promise<void> {
     const path = temporaryDirectory();
     const store = await openStore(path, { create: true, journalFileBytes: MIB });

@@ -37,7 +37,7 @@ test('consumers see what is committed, replication sees everything', async () =>
     [1, 'b'],
     [2, 'c'],
   ]);
-  // Beyond the high watermark, but inside the log: nothing yet.
+  // A read above the high watermark but within the log returns no records.
   expect((await log.read(4)).records).toEqual([]);
   await expect(log.read(5)).rejects.toMatchObject({
     code: 'OFFSET_OUT_OF_RANGE',
@@ -74,7 +74,7 @@ test('views hold whole batches, at least one, however many segments they come fr
   await store.close();
 });
 
-test('reads of batches that have left the ring of recent batches find the same batches', async () => {
+test('batches evicted from the ring of recent batches are still read correctly', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0);
   for (let i = 0; i < 10_000; i++) produce(log, [`${i}`]);
@@ -121,14 +121,14 @@ test('a long poll ends as soon as enough is committed', async () => {
   await store.close();
 });
 
-test('a long poll that gets nothing ends with nothing, where it began', async () => {
+test('a long poll that times out returns no records and the same offset', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0);
   expect(await log.read(0, { minBytes: 1, maxWaitMs: 20 })).toEqual({ records: [], nextOffset: 0, highWatermark: 0 });
   await store.close();
 });
 
-test('control batches take offsets, and reading moves over them', async () => {
+test('control batches take up offsets, and reads skip them', async () => {
   const store = await openEmpty();
   const log = await store.openLog('t', 0, { replicated: true });
   expect(log.appendControl(ControlKind.LeaderChange, Buffer.from('x'), 3)).toEqual({ baseOffset: 0, lastOffset: 0 });

@@ -59,7 +59,7 @@ test('a reset log starts and ends at the new log start, and has only the history
   const { generation } = log;
   log.reset(100, 5, CONFIGURATION);
   expect(log).toMatchObject({ ...EMPTIED, generation: generation + 1 });
-  // What is on disk is still the old log.
+  // The reset is not durable yet, so the durable offset is still that of the old log.
   expect(log.durable).toBe(7);
   await log.flush();
   expect(log).toMatchObject({ durable: 100, written: 100 });
@@ -72,7 +72,7 @@ test('a reset log starts and ends at the new log start, and has only the history
   await store.close();
 });
 
-test('the batch that holds the log start comes as a whole, and readers see it from the log start on', async () => {
+test('the batch that holds the log start is replicated whole, and readers see it from the log start on', async () => {
   const path = temporaryDirectory();
   const { store, log } = await oldLog(path);
   log.reset(100, 5, CONFIGURATION);
@@ -110,7 +110,7 @@ test('the batch that holds the log start may overlap what was deleted', async ()
   await store.close();
 });
 
-test('an append that begins below the end of a log which holds something is refused', async () => {
+test('an append that begins below the end of a non-empty log is refused', async () => {
   const { store, log } = await oldLog(temporaryDirectory());
   expect(() => replicate(log, batch(5, 2, 4))).toThrow(/must start at 7/);
   log.reset(100, 5, CONFIGURATION);
@@ -183,7 +183,7 @@ test('a reset and the first batch after it survive a crash, whether or not the b
   }
 });
 
-test('a reset that was closed cleanly opens again where it was', async () => {
+test('a reset survives a clean close and reopening', async () => {
   const path = temporaryDirectory();
   const { store, log } = await oldLog(path);
   log.reset(100, 5, CONFIGURATION);

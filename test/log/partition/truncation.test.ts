@@ -29,7 +29,7 @@ describe('two consecutive truncations', () => {
         log.appendProduced(bytes, 0, bytes.length, epoch);
       }
     };
-    // The first append waits for the relaxed flag.
+    // The first append counts as written only once the journal has recorded the relaxed flush mode.
     append(1, 1);
     await log.flush();
     append(9, 1);
@@ -115,7 +115,7 @@ describe('truncation lost together with the truncated records', () => {
     append(1);
     log.truncate(0);
     await store.checkpoint();
-    // The name is free once the checkpoint before it is not needed any more either.
+    // The file name becomes reusable only once the previous checkpoint is obsolete too.
     log.saveHardState({ term: 1, vote: 0 }, () => {});
     await store.checkpoint();
     append(2);

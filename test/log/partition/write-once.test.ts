@@ -1,4 +1,4 @@
-// With a fixed threshold, logs under load are written once, however many there are, and light loads stay in the journal.
+// With a fixed direct-flush threshold, any number of busy logs bypass the journal, and light loads still use it.
 import { readdirSync, renameSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { DURABLE_MARK_RECORD_TYPE } from '../../../src/disk/journal-format.js';
@@ -19,7 +19,7 @@ const STORE = {
   directMarkMaxMs: 10_000,
 };
 
-/** Under `flush: 'none'` nothing is written until somebody waits, so the test decides what a run holds. */
+/** Opens logs with `flush: 'none'`, which writes nothing until a flush, so the test decides what each flush covers. */
 async function loaded(
   options: { trace?: Trace; directFlushBytes?: number } = {},
 ): Promise<{ path: string; store: Store; logs: Log[] }> {
@@ -96,7 +96,7 @@ test.each([
   expect(logs.map((log) => log.durable)).toEqual(logs.map(() => 1 + flushesBefore));
 });
 
-test('long appends bypass the journal only from the threshold on, and short ones never', async () => {
+test('large appends bypass the journal only once they total the threshold, and small ones never do', async () => {
   const { store, logs } = await loaded();
   const directFlushesAfter = async (count: number, bytes: number): Promise<number> => {
     for (let i = 0; i < count; i++) await appendToAll(logs.slice(0, 1), bytes);
@@ -116,7 +116,7 @@ test('by default, one burst is journalled however large it is', async () => {
   expect(store.stats().journal.directFlushes).toBe(0);
 });
 
-test('if the directory of one segment cannot be opened, the whole run is journalled', async () => {
+test('if the directory of one segment cannot be opened, the whole flush goes through the journal', async () => {
   const { path, store, logs } = await loaded();
   await appendToAll(logs, SHARE);
   const directory = `${path}/${readdirSync(path).find((name) => name.startsWith('t-7.'))}`;

@@ -43,8 +43,8 @@ function collectGarbage(): void {
 }
 
 /**
- * Memory that a copy would show up in: what the process holds that belongs to no file. Node's own `external` counts the
- * address space of mappings.
+ * Returns the process's anonymous memory, where a copy would show up. Node's `external` is unsuitable, since it counts
+ * the address space of mappings.
  */
 function unmappedBytes(): number {
   collectGarbage();
@@ -111,7 +111,7 @@ test('scanning 256 MiB through views takes no memory of its own', async () => {
   for (let offset = 0; offset < log.end; ) {
     const { views, nextOffset } = await log.readViews(offset, { maxBytes: 4 * MIB });
     for (const view of views) {
-      // The last record's last byte stands in for the bytes of a batch: comparing all of them is another test's work.
+      // Check only the last byte of the batch; another test compares all bytes.
       expect(view[BATCH_BYTES - 1]).toBe(written[BATCH_BYTES - 1]);
       held.push(view);
       bytes += view.length;

@@ -17,7 +17,7 @@ import { openStore } from '../../store/small-store.js';
 describe('aborted records of a deleted segment', () => {
   const MIB = 1024 * 1024;
 
-  test('a segment that is deleted while its committed records are read gives no aborted ones', async () => {
+  test('a read_committed read returns no aborted records from a segment that is deleted during the read', async () => {
     let beforeIndex = async (): Promise<void> => {};
     const options = { create: true, checkpointIntervalMs: 3_600_000 };
     const store = await openDelayed(temporaryDirectory(), options, async (file) => {
