@@ -15,7 +15,7 @@ export function replicateRecords(log: Log, ...values: string[]): number {
   return bytes.length;
 }
 
-/** Changes a byte in the first segment of log 0 of topic `t`, under the store that has it open. */
+/** Overwrites a byte in the first segment of partition `t-0`, while the store has it open. */
 export function rotByte(path: string, position: number, value = 0x7f): void {
   const directory = readdirSync(path).find((name) => name.startsWith('t-0.'))!;
   const file = openSync(join(path, directory, '00000000000000000000.log'), 'r+');

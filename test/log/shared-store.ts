@@ -1,4 +1,4 @@
-/** One store for all tests of a file: opening one takes longer than most of them. */
+/** One store shared by all tests of a file, since opening a store takes longer than most tests. */
 import { join } from 'node:path';
 import { afterAll, beforeAll } from 'vitest';
 import { type Log, type OpenLogOptions, openStore, type Store } from '../../src/main.js';

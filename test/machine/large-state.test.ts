@@ -1,4 +1,4 @@
-/** Batches, bodies, reading commands back and snapshots in parts, on an embedded log. */
+/** State machines on an embedded log: command batching, bodies, reading commands back, and multi-part snapshots. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { type Entry, type PartedStateMachine, runMachine } from '../../src/main.js';
@@ -42,7 +42,7 @@ async function start<Machine extends Table>(machine: Machine) {
 
 const rows = (count: number) => Array.from({ length: count }, (_, i) => ({ i, text: 'x'.repeat(100) }));
 
-test('commands of one turn share a batch, are copied at once, and a refused one affects no other', async () => {
+test('commands of one event loop turn share a batch, are copied at submit, and fail independently', async () => {
   const { log, running } = await start(new Table());
   const command = { n: 1 };
   const answers = [running.submit(command), running.submit(new Map()), running.submit(Buffer.alloc(5 << 20))];
@@ -74,7 +74,7 @@ test('commands and bodies are read back in any order', async () => {
   await expect(running.read(1e9)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
 });
 
-test('a snapshot in parts spans many turns, and holds no command that arrives meanwhile', async () => {
+test('a multi-part snapshot spans many event loop turns, and excludes commands that arrive meanwhile', async () => {
   const { log, running } = await start(new Table());
   await Promise.all(rows(5000).map((row) => running.submit(row)));
   const late: Promise<unknown>[] = [];
@@ -95,7 +95,7 @@ test('a snapshot in parts spans many turns, and holds no command that arrives me
   expect(restarted.machine.rows).toEqual([...rows(5000), ...late.keys()]);
 });
 
-test('a machine that changes to parts restores its earlier whole snapshot', async () => {
+test('a machine that switches to multi-part snapshots can restore its earlier single-part snapshot', async () => {
   const { log, running } = await start(
     Object.assign(new Table(), { snapshotParts: undefined as never, snapshot: () => ['old'] }),
   );

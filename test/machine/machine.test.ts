@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../temporary-directory.js';
 import { Ledger } from './ledger.js';
 import { ModelClock, ModelGroup } from './model-group.js';
 
-/** Three replicas of one machine, of which the first leads. */
+/** Starts three replicas of one machine, with the first as leader. */
 function startGroup<Machine extends StateMachine>(create: () => Machine, options: MachineOptions = {}) {
   const clock = new ModelClock();
   const group = new ModelGroup(3);
@@ -86,7 +86,7 @@ describe('a replicated state machine', () => {
     expect(machines.map(({ machine }) => machine.effects.includes('rang 1'))).toEqual([false, true, false]);
   });
 
-  test('fires an overdue timer soon after the log has refused it, also by a clock that is behind', async () => {
+  test('retries an overdue timer soon after the log refused its entry, even if the clock is behind', async () => {
     const { clock, group, machines, commit } = startGroup(() => new Ledger());
     void machines[0]!.submit({ id: 1, ringAfterMs: 0 });
     await commit();
@@ -104,7 +104,7 @@ describe('a replicated state machine', () => {
     expect(machines[2]!.machine.lines).toEqual([expect.stringMatching('^1 v1'), expect.stringMatching('^ring 1')]);
   });
 
-  test('takes a snapshot for which there was no space as soon as there is some', async () => {
+  test('retries a snapshot that failed on a full disk as soon as there is space', async () => {
     const { clock, group, machines, commit } = startGroup(() => new Ledger(), { snapshotBytes: 500 });
     await commit();
     void machines[0]!.submit({ id: 1, padding: 'x'.repeat(600) });
@@ -132,7 +132,7 @@ describe('a replicated state machine', () => {
     expect(machines[2]!.machine.lines.map((line) => line.split(' ', 2).join(' '))).toEqual(['1 v1', 'ring 1', '2 v1']);
   });
 
-  test('keeps its time when the clock of the next leader is behind', async () => {
+  test('does not move its time back when the clock of the next leader is behind', async () => {
     const { clock, group, machines, commit } = startGroup(() => new Ledger());
     void machines[0]!.submit({ id: 1 });
     await commit();
@@ -202,7 +202,7 @@ describe('a replicated state machine', () => {
     expect((await machines[2]!.stopped).code).toBe('LOG_TRUNCATED');
   });
 
-  test('a machine that throws ends, and says at which entry', async () => {
+  test('a machine that throws stops, and reports the entry that caused it', async () => {
     class Fragile extends Ledger {
       override apply(...args: Parameters<Ledger['apply']>): number {
         if (args[0].id === 2) throw new RangeError('two is too much');
@@ -288,7 +288,7 @@ describe('a state machine on an embedded log', () => {
     await store.close();
   });
 
-  test('keeps the log from the first command that it still needs, and reads it there', async () => {
+  test('retains the log from the first command that it still needs, and can read that command back', async () => {
     const store = await openStore(await temporaryDirectory(), options);
     const log = await store.openLog('ledger', 0);
     const ledger = runMachine(log, new Ledger());
@@ -303,7 +303,7 @@ describe('a state machine on an embedded log', () => {
     await store.close();
   });
 
-  test('is refused where records are deleted by age, size or key', async () => {
+  test('is refused on a log with retention by age or size, or with compaction', async () => {
     const store = await openStore(await temporaryDirectory(), options);
     const log = await store.openLog('ledger', 0, { retentionMs: 1000 });
     expect(() => runMachine(log, new Ledger())).toThrow(/ledger-0 cannot hold a state machine/);

@@ -18,7 +18,7 @@ interface Batch {
   readonly onLost?: (error: VarveError) => void;
 }
 
-/** Time that stands still until the test lets it pass. */
+/** A fake clock that advances only when the test says so. */
 export class ModelClock {
   now = 1_000_000;
   #timers: { readonly at: number; readonly task: () => void }[] = [];
@@ -49,7 +49,7 @@ export class ModelClock {
     for (const { task } of due) task();
   }
 
-  /** Resolves when nobody asks for another turn. */
+  /** Resolves when no more event loop turns are requested. */
   async settle(): Promise<void> {
     for (let seen = -1; seen !== this.#turns; ) {
       seen = this.#turns;

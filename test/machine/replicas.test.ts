@@ -1,9 +1,9 @@
 /**
- * Random commands, crashes, changes of leader, replaced disks, passing time and snapshots, on a model of the replicated log:
- * every replica must end in the state that applying the whole log from its beginning gives.
+ * Runs random commands, crashes, leader changes, disk replacements, clock advances and snapshots on a model of the
+ * replicated log. Every replica must end in the state that results from applying the whole log.
  *
- *   MACHINE_SEEDS=5000 npx vitest run test/machine/replicas.test.ts    more of them
- *   MACHINE_SEED=17 npx vitest run test/machine/replicas.test.ts       one of them again
+ *   MACHINE_SEEDS=5000 npx vitest run test/machine/replicas.test.ts    runs more seeds
+ *   MACHINE_SEED=17 npx vitest run test/machine/replicas.test.ts       replays one seed
  */
 import { expect, test } from 'vitest';
 import { MachineState } from '../../src/machine/machine-state.js';
@@ -87,7 +87,7 @@ class Run {
     } else if (member !== group.leader) {
       const { start } = group.members[group.leader]!;
       happened.resets++;
-      // A replica that was merely away for too long goes on; one whose disk was replaced starts empty.
+      // A replica that only fell behind the log start keeps its machine; one whose disk was replaced starts a new one.
       const isBehind = group.members[member]!.highWatermark < start;
       if (!isBehind) this.machines[member]!.close();
       group.members[member]!.reset(start);

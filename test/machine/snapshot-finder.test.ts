@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { SnapshotFinder } from '../../src/machine/snapshot-search.js';
 
-/** Parts as [as of, index], one per offset from 100 on; `!` marks the last part of a snapshot. */
+/** Feeds snapshot parts to a SnapshotFinder, one per offset from 100 on. `!` marks a snapshot's last part. */
 function found(...parts: (readonly [asOf: number, index: number, mark?: '!'])[]): unknown {
   const finder = new SnapshotFinder();
   for (const [i, [asOf, index, mark]] of parts.entries()) {

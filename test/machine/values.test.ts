@@ -37,7 +37,7 @@ test.each([
   expect(isDeepStrictEqual(unpack(pack(value)), value)).toBe(true);
 });
 
-test('a decoded copy keeps no view of its bytes, nor of those of the next value', () => {
+test('a value from unpackCopy shares no memory with its source bytes or with the next value', () => {
   const values = [...Object.values(released).flat(), Float64Array.of(1.5), 2n ** 70n, [Buffer.of(1), Buffer.of(2)]];
   const copies = values.map((value) => {
     const bytes = Buffer.concat([Buffer.of(0), pack(value)]);

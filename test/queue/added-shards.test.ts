@@ -1,4 +1,4 @@
-// More shards in a running cluster, on simulated time.
+// Adding queue shards to a running cluster, on simulated time.
 import { expect, test } from 'vitest';
 import { ShardMachine } from '../../src/queue/shard/shard-machine.js';
 import { hashOf, shardOf } from '../../src/queue/shard/shard-commands.js';
@@ -36,7 +36,7 @@ test('queues keep their shards and messages, new ones use all shards, and the le
   await SimulatedCluster.run(1, scenario, { queueShards: 2, balanceAfterMs: 1000 });
 });
 
-test('a node that has not heard of the new shards creates no second queue of a name', async () => {
+test('a node that does not know the new shards yet creates no duplicate of a queue', async () => {
   await SimulatedCluster.run(2, async (cluster) => {
     const { view } = cluster.sim(3).node.cluster;
     const { cluster: behind } = cluster.sim(3).node;
@@ -58,7 +58,7 @@ test('a node that has not heard of the new shards creates no second queue of a n
   });
 });
 
-test('a shard stays fenced through a snapshot', async () => {
+test('a shard restored from a snapshot still refuses declarations made with an outdated shard count', async () => {
   const entry = { offset: 0, time: 0, version: 2, session: { id: 1 } };
   const [machine, restored] = [new ShardMachine(0, 1), new ShardMachine(0, 1)];
   machine.apply(['declare', 'old', {}, undefined], entry);

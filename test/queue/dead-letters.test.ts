@@ -1,4 +1,4 @@
-/** Dead letters that cannot leave at once, and repeated sends, through the public API. */
+/** Dead letters that cannot be delivered at once, and resent messages, through the public API. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import {
   type DeadLetterRouter,
@@ -48,7 +48,7 @@ async function bodiesOf(name: string, count: number): Promise<string[]> {
   return (await engine.peek(queue()!, 1000)).map(({ message }) => `${message.body}`);
 }
 
-test('at-least-once dead letters wait for their target through a restart, within the limit, and let others pass', async () => {
+test('at-least-once dead letters wait for their target across a restart, count towards maxLength, and do not block others', async () => {
   const source = await expiring('source', 'by body', { maxLength: 3, overflow: 'reject' });
   await declare('present');
   await publish(source, 'absent', 'absent', 'present');
@@ -91,7 +91,7 @@ test('waiting dead letters are set aside when their queue deletes itself', async
   expect(await bodiesOf('passing/refused', 1)).toEqual(['nowhere']);
 });
 
-test('dead letters that a router cannot process are set aside; one that fails once keeps its place', async () => {
+test('dead letters that a router cannot process are set aside; a single routing failure is retried in order', async () => {
   const queues = [await declare('good')];
   let hasFailed = false;
   engine.route('picky', ({ message }) => {
@@ -131,7 +131,7 @@ test('a resent message is stored once after many other producers, and is stored 
   expect(await bodiesOf('small', 1)).toEqual(['long']);
 });
 
-test('before every node is upgraded, the shards keep their old rules and letters wait in the outbox', async () => {
+test('until every node is upgraded, shards keep the old version, and dead letters wait in the outbox', async () => {
   await cluster.close();
   cluster = await TestCluster.start(1, { machines: queueMachines(), featureLevel: 4 });
   await open();

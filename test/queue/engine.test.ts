@@ -1,4 +1,4 @@
-/** The engine through its public API. Of four nodes, one has no replica of a given shard. */
+/** Tests the queue engine through its public API. There are four nodes, so one lacks a replica of each shard. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { decodeRead, type Partition, VarveError } from '../../src/main.js';
 import {
@@ -136,7 +136,7 @@ test('a paused consumer is assigned a bounded share, which is returned without r
   await engine.delete(queue);
 });
 
-test('a message of 16 MiB is read on nodes with and without a replica; more is refused', async () => {
+test('a message of 16 MiB is read on nodes with and without a replica, and a larger one is refused', async () => {
   const queues = [await declare({}, 0), await declare({}, 0)];
   const node = cluster.nodes.find((each) => each.machine(SHARDS, 0).local === undefined)!;
   const body = Buffer.alloc(MAX_BODY_BYTES, 'abcdefg');
@@ -179,7 +179,7 @@ test('a message at the limit of metadata can still be dead-lettered, and stays r
   await engine.delete(dead);
 });
 
-test('a dead letter waits for its router, and outlives its queue', async () => {
+test('a dead letter waits until its router is registered, even if its queue is deleted meanwhile', async () => {
   const target = await declare();
   const queue = await declare({ ttlMs: 0, deadLetter: { router: 'late' } });
   await publish(queue, text('later', { delayMs: 20 }));
@@ -211,7 +211,7 @@ test('a transaction over two shards is applied whole or not at all', async () =>
   expect(await publish(full, 'd')).toEqual([false]);
 });
 
-test('topology entries are deleted with the objects that they refer to, and every node has a change when it resolves', async () => {
+test('topology entries are deleted with the objects that they refer to, and a change resolves only once every node has it', async () => {
   const owner = engine.owner();
   const { queue } = await engine.declare('owned', {}, owner);
   expect(await engines[1]!.declare('owned', { ttlMs: 1 })).toMatchObject({ isNew: false, queue: { owner: owner.id } });

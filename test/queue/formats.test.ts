@@ -1,4 +1,4 @@
-/** What the engine stores must stay readable: these bytes and numbers never change. */
+/** The queue engine's stored formats must stay readable, so these bytes and numbers never change. */
 import { expect, test } from 'vitest';
 import { checkMessage, firstBySize } from '../../src/queue/contract/arguments.js';
 import { decodeMessage, encodeMessage } from '../../src/queue/contract/message-format.js';

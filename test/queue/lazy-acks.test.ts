@@ -4,7 +4,7 @@ import type { Engine } from '../../src/queue/engine.js';
 import type { Delivery } from '../../src/queue/main.js';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 
-test('a lazy acknowledgement waits for the next command or its time, unless the prefetch runs short', () =>
+test('a lazy acknowledgement waits for the next command or a timeout, unless the prefetch window runs low', () =>
   SimulatedCluster.run(1, async (cluster) => {
     const engine = cluster.engine(1) as Engine;
     const { queue } = await engine.declare('jobs');

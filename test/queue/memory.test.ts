@@ -1,4 +1,4 @@
-/** The engine under the memory alarm, and the commands that write nothing, on simulated nodes. */
+/** The queue engine under the memory alarm, and calls that write nothing, on simulated nodes. */
 import { expect, test, vi } from 'vitest';
 import { Exchanges } from '../../src/exchange/routing/exchanges.js';
 import type { Delivery } from '../../src/queue/main.js';
@@ -63,7 +63,7 @@ test('a node at its memory limit refuses operations that add state, and serves t
     expect([await engine.purge(queue), await engine.delete(queue)]).toEqual([1, 0]);
   }));
 
-test('a full node fans dead letters out only as their targets are drained', () =>
+test('a node at its memory limit fans out dead letters only as their target queues are drained', () =>
   run(async (cluster) => {
     const engine = cluster.engine(1);
     const queues = await times(2, async (i) => (await engine.declare(`target${i}`)).queue);

@@ -18,7 +18,7 @@ const TYPED = {
 };
 const STRINGS = { n: '5', ten: '10', x: '2.5', big: '4611686018427387905', s: 'hello', t: 'TRUE' };
 
-/** TRUE, FALSE or UNKNOWN, told apart by also asking for the opposite. */
+/** Evaluates a selector to true, false or null (UNKNOWN). Its negation distinguishes false from UNKNOWN. */
 function truth(text: string, values: Record<string, PropertyValue>, dialect?: SelectorDialect): boolean | null {
   const lookUp = (name: string) => new Map(Object.entries(values)).get(name);
   if (parseSelector(text, dialect)(lookUp)) return true;

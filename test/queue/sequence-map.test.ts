@@ -24,7 +24,7 @@ test('a SequenceMap agrees with a Map', () => {
   fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test('an iteration sees each entry once, while entries come and go', () => {
+test('an iteration sees each entry once, while entries are added and deleted', () => {
   const map = new SequenceMap<{ key: number }>();
   for (let key = 1; key <= 5000; key++) map.add(key, { key });
   const seen = [];

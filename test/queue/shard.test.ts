@@ -1,6 +1,6 @@
 /**
- * One shard's machine without a log: random commands against the model, with a second replica that is repeatedly restored from
- * snapshots.
+ * Runs random commands on one shard's state machine, without a log, and compares it with a model. A second replica is
+ * repeatedly restored from snapshots.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
@@ -124,7 +124,7 @@ test('random commands have the effect that the model says, also after snapshots'
       const body = Buffer.alloc(random.pick([10, 10, 5000]));
       const run = (command: ShardCommand, bytes?: Buffer) => () => driver.apply(command, session, bytes);
       const move = () => {
-        // A new entry of another outbox, or one that was sent before.
+        // Pick a new entry from another shard's outbox, or repeat one that was sent before.
         const number = moves === 0 || random.chance(0.5) ? ++moves : moves - random.below(Math.min(moves, 6));
         return run(
           [
@@ -283,7 +283,7 @@ test('a list of many blocks keeps its order through insertion, expiry, relocatio
   expect([list.length, list.size]).toEqual([model.length, model.reduce((sum, { size }) => sum + size, 0)]);
 });
 
-test('a backlog takes a few bytes a message and is not copied; a lone old message is, once for all its queues', async () => {
+test('reclaiming the log copies a lone old message once for all its queues, but not a backlog, which takes a few bytes a message', async () => {
   const machine = new ShardMachine(0, 1 << 20);
   const driver = new Driver([machine]);
   const [a, b, backlog] = ['a', 'b', 'backlog'].map((name) => driver.apply(['declare', name, {}, undefined]).queue.id);
@@ -339,7 +339,7 @@ test('a round of dead letters is sealed once, with exactly its messages, and sur
   expect([seal(1, 4, 8), seal(3, 4, 9)]).toEqual([undefined, 9]);
 });
 
-test('a target refuses repeats, and remembers little, while the dead letters of one queue are held up', () => {
+test('a target shard refuses duplicate dead letters with little state, even while those of one queue are held up', () => {
   const outbox = new LetterOutbox();
   const [held, flowing] = [1, 257];
   for (let number = 2; number < 100; number++) expect(outbox.admit([flowing, number, number, 1])).toBe(true);
@@ -364,7 +364,7 @@ test('the pieces of a message that was never published do not become part of the
   expect(driver.machines[0]!.answer(['peek', id, 9]).map(([pieces]) => pieces)).toEqual([[3], [5, 6, 7]]);
 });
 
-test('the archive of sequences is bounded, forgets the oldest first, and outlives a snapshot', () => {
+test('the archive of sequence numbers is bounded, evicts the oldest first, and survives a snapshot', () => {
   const [archive, restored] = [new SequenceArchive(5000), new SequenceArchive(5000)];
   for (let i = 0; i < 12_000; i++) archive.add(1, `p${i}`, { from: 2, sequence: 4, until: i });
   for (const rows of archive.snapshot()) restored.restore(unpack(pack(rows)) as Float64Array);
@@ -412,7 +412,7 @@ test("a policy's settings survive a snapshot, and so do the declared ones beneat
   expect([readyAfterFive(), restored.state.outbox.sources.get(256)!.letters.length]).toEqual([3, 4]);
 });
 
-/** Queues with `count` messages each, on two replicas under the given rules. */
+/** Creates queues with `count` messages each, on two replicas of the given shard version. */
 function filled(version: number, queues: number, count: number, settings: QueueSettings = {}) {
   const machines = [new ShardMachine(0, 1 << 30), new ShardMachine(0, 1 << 30)];
   const driver = Object.assign(new Driver(machines), { version });

@@ -1,4 +1,4 @@
-/** One node of three falls silent with its connections open. Times are simulated, so they are the same in every run. */
+/** One of three nodes stops responding with its connections open. Time is simulated, so every run is the same. */
 import { expect, test } from 'vitest';
 import { SimulatedCluster } from '../cluster/simulated-cluster.js';
 
@@ -45,7 +45,7 @@ test.each(SEEDS)('the other nodes go on within 3 s of a freeze, and nothing is l
   }),
 );
 
-test.each(SEEDS)('a declaration outlasts the lease of a leader that is cut off (seed %i)', (seed) =>
+test.each(SEEDS)('a declaration waits out the lease of an isolated topology leader (seed %i)', (seed) =>
   SimulatedCluster.run(seed, async (cluster) => {
     await cluster.sleep(seed * 170);
     const isolated = topologyLeader(cluster);

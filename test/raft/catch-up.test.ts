@@ -7,7 +7,7 @@ function ticks(catchUp: CatchUp, count: number): void {
   for (let i = 0; i < count; i++) catchUp.tick();
 }
 
-test('a learner that has everything has caught up at once', () => {
+test('a learner that already has the whole log counts as caught up at once', () => {
   expect(new CatchUp(100, ELECTION_TICKS).check(100, 100, 100)).toBe('caught-up');
 });
 
@@ -31,7 +31,7 @@ test('catch-up fails after ten slow rounds', () => {
   expect(catchUp.check(1000, 1000, 1100)).toMatchObject({ failed: expect.stringMatching(/slower than the load/) });
 });
 
-test('catch-up fails without progress, and continues with any', () => {
+test('catch-up fails without progress, and continues as long as there is some', () => {
   const catchUp = new CatchUp(100, ELECTION_TICKS);
   for (let match = 1; match < 50; match++) {
     ticks(catchUp, ELECTION_TICKS);

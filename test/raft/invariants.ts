@@ -1,6 +1,6 @@
 /**
- * The referee of the simulation: it sees every node from outside, also what no node can know, and checks the properties of
- * Raft (paper, figure 3) whenever something changed. It shares no code with the core.
+ * The referee of the simulation: an observer with a global view, which checks Raft's safety properties (paper, figure
+ * 3) after every change. It shares no code with the core.
  *
  * Each batch gets an identity from all that precedes it (a hash chain, with exact comparison instead of a hash), so
  * "the logs are equal up to here" is one comparison.
@@ -44,7 +44,7 @@ export class Referee {
   /** Log matching: batches with the same (start, epoch) have the same content and predecessors on every node. */
   stored(node: number, batch: StoredBatch, previous: StoredBatch | undefined): void {
     const past = previous === undefined ? (batch.start === 0 ? 0 : undefined) : this.#identity(previous);
-    // The batch before is gone by retention: its identity is known by position only.
+    // Retention has deleted the preceding batch, so the chain cannot be checked.
     if (past === undefined) return;
     const chain = `${past}|${batch.start}|${batch.end}|${batch.epoch}|${batch.value}`;
     let identity = this.#chains.get(chain);
@@ -78,7 +78,7 @@ export class Referee {
     );
   }
 
-  /** State-machine safety for followers; for leaders also that the commit was allowed. */
+  /** Checks state machine safety, and for a leader also that the commit was allowed. */
   committedTo(node: number, leads: Configuration | undefined, term: number, from: number, to: number): void {
     assert(to >= from, `node ${node}: high watermark went back from ${from} to ${to}`);
     const { store } = this.#stores.get(node)!;
@@ -130,7 +130,7 @@ export class Referee {
     return held !== undefined && same(held, last);
   }
 
-  /** A log is emptied only below what is committed, which others still hold. */
+  /** Checks that a log is reset only to a committed offset, whose records other nodes still hold. */
   reset(node: number, logStart: number): void {
     assert(
       logStart <= this.committedEnd,
@@ -138,16 +138,16 @@ export class Referee {
     );
   }
 
-  /** The disk of this node is about to be replaced. */
+  /** Keeps the contents of a disk that is about to be replaced. */
   lost({ id, directory, store }: Holder): void {
     this.#lost.push({ id, directory, store });
   }
 
-  /** One change at a time, by way of a joint phase, after a commit in the leader's own term. */
+  /** Checks that membership changes come one at a time, through a joint phase, after a commit in the leader's term. */
   configured(node: number, term: number, before: LoggedConfiguration, next: Configuration): void {
     const what = `node ${node} wrote a configuration in term ${term}`;
     assert(before.offset < this.committedEnd, `${what} while the one at ${before.offset} was not committed`);
-    // Others may have committed more since, in later terms.
+    // Ignore batches that other leaders have committed since, in later terms.
     const hasCommitted = this.committed.findLast(({ epoch }) => epoch <= term)?.epoch === term;
     assert(hasCommitted, `${what} before it had committed anything`);
     const previous = before.configuration;
@@ -162,7 +162,7 @@ export class Referee {
     }
   }
 
-  /** The hard state behind a message is on disk before the message leaves. */
+  /** Checks that the hard state that a message depends on is durable before the message is sent. */
   sent(message: Message): void {
     const { state } = this.#stores.get(message.from.id)!.store.image;
     const asksOnly = message.type === 'pre-vote' || (message.type === 'pre-vote-reply' && message.granted);

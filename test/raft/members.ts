@@ -1,4 +1,4 @@
-/** Names for tests: node 2 has directory d2, and its first process is i2.1. */
+/** Naming scheme for tests: node 2 has the directory d2, and its first incarnation is i2.1. */
 import type { Configuration, Member, Sender } from '../../src/raft/types.js';
 
 export function member(id: number): Member {
@@ -13,7 +13,7 @@ export function votersOf(...ids: number[]): Configuration {
   return { voters: ids.map(member), outgoing: [], learners: [] };
 }
 
-/** "1 2d2x+3": voters, directories where they are not the usual ones, learners after a plus. Joint: "1 2 > 1 3". */
+/** Formats as "1 2x + 3": voters, a directory suffix if not the default, and learners after "+". Joint: "1 2 > 1 3". */
 export function describeConfiguration({ voters, outgoing, learners }: Configuration): string {
   const names = (members: readonly Member[]): string =>
     members.map(({ id, directory }) => (directory === `d${id}` ? `${id}` : `${id}${directory}`)).join(' ');

@@ -95,7 +95,7 @@ describe('a change of membership', () => {
     expect(leader.request([1, 2, 3], [])).toBeUndefined();
   });
 
-  it('waits for a new voter that had the log before, and abstains until it has all of it again', () => {
+  it('waits for a returning voter that abstains until it has caught up again', () => {
     const leader = new Leader();
     leader.request([1, 2, 3], [4]);
     leader.commit();

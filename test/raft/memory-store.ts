@@ -19,7 +19,7 @@ import type {
 
 export interface StoredBatch extends BatchSpan {
   readonly bytes: number;
-  /** Stands for the records. */
+  /** A stand-in for the batch's records, so that batches can be compared. */
   readonly value: number;
 }
 
@@ -52,7 +52,7 @@ export class MemoryStore implements LogView {
   #log: Contents = { ...EMPTY, batches: [] };
   image: Contents & { state: HardState } = { ...EMPTY, batches: [], state: { term: 0, vote: 0 } };
   pending: Change[] = [];
-  /** The high watermark this store was last told: nothing below it may be cut. */
+  /** The last high watermark given to this store. Truncation must not go below it. */
   highWatermark = 0;
   /** min(high watermark, durable end) at the last sync. */
   floor = 0;
@@ -164,7 +164,7 @@ export class MemoryStore implements LogView {
   // ---- the disk ----
 
   get progress(): LogProgress {
-    // A truncation on its way to the disk already ends the durable prefix of the log that is accepted now.
+    // A pending truncation or reset already limits the durable prefix of the current log.
     let durable = endOf(this.image);
     for (const change of this.pending) {
       if (change.kind === 'truncate') durable = Math.min(durable, change.to);
@@ -173,7 +173,7 @@ export class MemoryStore implements LogView {
     return { generation: this.generation, written: this.end, durable };
   }
 
-  /** The oldest `count` changes reach the disk. Returns the progress to report, as of now. */
+  /** Makes the oldest `count` pending changes durable, and returns the progress to report. */
   sync(count: number): LogProgress {
     const done = this.pending.splice(0, count);
     const states: HardState[] = [];
@@ -186,14 +186,14 @@ export class MemoryStore implements LogView {
     return this.progress;
   }
 
-  /** The power fails when the disk has taken `more` of the pending changes. What is left is what is found at start. */
+  /** Cuts the power after `more` of the pending changes have reached the disk. A restart finds only those. */
   cutPower(more: number): void {
     const lost = this.pending.length > more;
     for (const change of this.pending.splice(0, more)) this.#persist(change);
     this.#restart(lost);
   }
 
-  /** The process dies: what was written to the page cache stays, hard states that were waiting in memory do not. */
+  /** Kills the process. Writes in the page cache survive, but hard states still waiting in memory are lost. */
   killProcess(): void {
     for (const change of this.pending) if (change.kind !== 'state') this.#persist(change);
     this.#restart(false);
@@ -214,7 +214,7 @@ export class MemoryStore implements LogView {
     if (state.term > 0) this.image.state = { ...state, forgot: state.forgot ?? state.term };
   }
 
-  /** The batches of [start, end), as far as they are there. */
+  /** Returns the batches of [start, end) that the log has. */
   slice(start: number, end: number): StoredBatch[] {
     if (start >= end || end <= this.start || this.batches.length === 0) return [];
     const first = this.#indexAt(Math.max(start, this.start));
@@ -226,7 +226,7 @@ export class MemoryStore implements LogView {
     this.pending = [];
     this.onDurableState = undefined;
     const { batches, logStart, prevEpoch, before, generation } = this.image;
-    // Cutting a tail at open raises the generation too.
+    // Truncating a lost tail at opening also increments the generation.
     this.image.generation = generation + (lost ? 1 : 0);
     this.#log = { batches: [...batches], logStart, prevEpoch, before, generation: this.image.generation };
     assert(this.end >= this.floor, `log end ${this.end} is below the floor ${this.floor}`);

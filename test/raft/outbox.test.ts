@@ -77,7 +77,7 @@ describe('Outbox', () => {
     expect(outbox.takeMessages()).toEqual([heartbeatReply(2, 4), ack(4, 99)]);
   });
 
-  it('drops what it held for a term that has passed', () => {
+  it('drops the messages that it held for an earlier term', () => {
     const outbox = new Outbox({ term: 3, vote: 0 });
     outbox.setState({ term: 4, vote: 2 });
     outbox.send({ type: 'vote-reply', from: sender(1), to: member(2), term: 4, granted: true });

@@ -25,7 +25,7 @@ it('reports each state change once, and omits unchanged state', () => {
   expect(output.take(now)).toBeUndefined();
 });
 
-it('gives outcomes and writes once, in order, and lets nothing happen before the writes are taken', () => {
+it('returns results and writes once, in order, and fails an assertion if the writes are not taken first', () => {
   const output = new Output(new Outbox({ term: 1, vote: 0 }), FOUND);
   output.write({ type: 'truncate', to: 5 });
   output.write({ type: 'leader-change', epoch: 1 });

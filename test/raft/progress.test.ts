@@ -38,7 +38,7 @@ describe('Inflight', () => {
     expect(inflight.hasRoomFor(1)).toBe(false);
   });
 
-  it('lets one message go however large it is', () => {
+  it('admits a single message however large it is', () => {
     const inflight = new Inflight(LIMITS);
     expect(inflight.hasRoomFor(1_000_000)).toBe(true);
     inflight.add(1, 1_000_000);
@@ -101,7 +101,7 @@ describe('Progress', () => {
     peer.update(reply(10, 10, 4));
     peer.forget();
     expect(peer.status(true)).toMatchObject({ state: 'probe', next: 10, written: 0, durable: 0 });
-    // A restart can bring an earlier generation back: its truncation was not durable.
+    // A restart can bring back an earlier generation, if the truncation was not durable.
     expect(peer.update(reply(3, 3, 3))).toBe(true);
     expect(peer.match).toBe(3);
   });

@@ -1,4 +1,6 @@
-/** Single calls into one core: what it does at start, and what it refuses. Conversations are in testdata/. */
+/**
+ * Single calls into one Raft core: what it does at start, and what it refuses. Multi-node scenarios are in testdata/.
+ */
 import { describe, expect, it } from 'vitest';
 import { RaftInvariantError } from '../../src/raft/invariant.js';
 import { Raft } from '../../src/raft/raft.js';
@@ -53,7 +55,7 @@ function append(
   return { ...common, start, prevEpoch, end, batches, ...change };
 }
 
-/** Performs the truncations and appends of a ready, as a driver would. */
+/** Performs the truncations and appends of a `Ready`, as a driver would. */
 function perform(raft: Raft, store: MemoryStore, ready: Ready | undefined): void {
   for (const write of ready?.writes ?? []) {
     if (write.type === 'truncate') store.truncate(write.to);
@@ -76,7 +78,7 @@ describe('a core at start', () => {
     expect(coreOf(storeOf(1)).ready()).toBeUndefined();
   });
 
-  it('enters the term of its last batch, if the disk lost that, and has no vote in it', () => {
+  it('adopts the term of its last batch if the hard state is older, and grants no vote in that term', () => {
     const raft = coreOf(storeOf(1, 4));
     const first = raft.ready();
     expect(first?.hardState).toEqual({ term: 4, vote: 1 });
@@ -95,7 +97,7 @@ describe('a core at start', () => {
     ]);
   });
 
-  it('takes what lies before the log start as committed', () => {
+  it('treats everything before the log start as committed', () => {
     const store = storeOf(1, 1, 1);
     store.highWatermark = 2;
     store.deleteBefore(2);
@@ -151,7 +153,7 @@ describe('a follower', () => {
     expect(raft.ready()?.messages).toMatchObject([{ type: 'append-reply', rejectedStart: -1, written: 2, durable: 2 }]);
   });
 
-  it('learns of a commit only as far as its log is known to equal the leader’s', () => {
+  it('advances its high watermark only as far as its log is known to match the leader', () => {
     const raft = coreOf(storeOf(1, 1, 1, 1));
     raft.step({ type: 'heartbeat', from: sender(2), to: member(1), term: 1, highWatermark: 4, round: 0, counted: 0 });
     expect(raft.highWatermark).toBe(0);
@@ -237,7 +239,7 @@ describe('a follower', () => {
     expect(raft.ready()?.messages).toMatchObject([{ granted: true }]);
   });
 
-  it('does not know after a restart which directory it voted for, and votes for none of them again', () => {
+  it('after a restart, refuses another vote to the node that it voted for, since the directory is unknown', () => {
     const raft = coreOf(storeOf(1), { hardState: { term: 2, vote: 2 } });
     raft.step({ type: 'vote', from: sender(2), to: member(1), term: 2, lastEpoch: 1, end: 1, transfer: false, led: 0 });
     expect(raft.ready()?.messages).toMatchObject([{ granted: false }]);

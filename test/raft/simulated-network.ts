@@ -72,7 +72,7 @@ export class SimulatedNetwork {
     return true;
   }
 
-  /** Yields the messages that arrive in this step, in any order. Messages for a paused node wait. */
+  /** Yields the messages that arrive in this step, in any order. Messages for a paused node stay queued. */
   *arriving(step: number, isStopped: (node: number) => boolean): Generator<Envelope> {
     const isDue = ({ due, message }: Sent): boolean => due <= step && !isStopped(message.to.id);
     const due = this.#sent.filter(isDue);

@@ -1,10 +1,10 @@
 /**
- * A whole cluster from one seed: several cores over memory stores, with a network that loses, doubles, delays and reorders,
- * partitions, disks that take their time, crashes and restarts, disks that are replaced by empty ones, and changes of
- * membership. Each step is put to the reference model, which must permit it, and the referee looks on.
+ * Simulates a whole Raft cluster from one seed: several cores on memory stores, a network that loses, duplicates,
+ * delays, reorders and partitions, slow disks, crashes and restarts, disk replacements, and membership changes. The
+ * reference model must permit each step, and the referee (invariants.ts) checks Raft's safety properties.
  *
- * Connections are modelled as the driver promises them: nothing of an earlier incarnation is delivered, and the first
- * message of a new one is preceded by `peerReset`.
+ * Connections behave as the driver guarantees: no message of an earlier incarnation is delivered, and `peerReset`
+ * precedes the first message of a new one.
  */
 import assert from 'node:assert/strict';
 import { includes, isSoleVoter, sameMembers } from '../../src/raft/membership.js';
@@ -33,19 +33,19 @@ interface Node {
   store: MemoryStore;
   raft: Raft | undefined;
   incarnation: number;
-  /** Stopped until this step. */
+  /** The node is paused until this step. */
   pausedTo: number;
   /** Whether part of the node's log is corrupted. */
   isDamaged: boolean;
-  /** Incarnations of the peers this one has met. */
+  /** The incarnation of each peer that this node has met. */
   readonly met: Map<number, number>;
   /** If the node leads, the configuration in effect before the current event. */
   leads?: Configuration | undefined;
-  /** Reports of the disk that the core has not seen yet. */
+  /** Disk progress reports that the core has not seen yet. */
   reports: LogProgress[];
 }
 
-/** A step without its node, for each kind of step. */
+/** Omits the `node` field from each kind of step. */
 type Unnamed<T> = T extends unknown ? Omit<T, 'node'> : never;
 
 /** To the model, a node with a new disk is a different node. */
@@ -138,7 +138,7 @@ export class Simulation {
     }
   }
 
-  /** Everything heals: within a bounded time there is one leader, and what it is given is committed everywhere. */
+  /** Heals all faults, and checks that a leader emerges and commits a record on all nodes within a bounded time. */
   recover(): void {
     this.#network.heal();
     for (const node of this.#nodes) node.pausedTo = 0;
@@ -222,7 +222,7 @@ export class Simulation {
     });
   }
 
-  /** A majority of these voters still has its disk, also without `except`. */
+  /** Whether a majority of these voters still has its disk, not counting node `except`. */
   #isSound(voters: readonly Member[], except = 0): boolean {
     const intact = voters.filter(({ id, directory }) => id !== except && this.#node(id).directory === directory);
     return intact.length > voters.length / 2;
@@ -315,7 +315,7 @@ export class Simulation {
       this.#log(`${node.id} is ${node.isDamaged ? 'damaged' : 'whole'}`);
       this.#call(node, (raft) => raft.setDamaged(node.isDamaged));
     }
-    // Reports may come late: the log may have been cut meanwhile, and be longer again.
+    // Reports may arrive late, after the log was truncated and has grown again.
     while (node.reports.length > 0 && this.#prng.chance(weather.report)) this.#report(node, node.reports.shift()!);
     if (this.#prng.chance(weather.tick)) this.#call(node, (raft) => raft.tick());
     if (this.#prng.chance(weather.read)) this.#read(node);
@@ -352,7 +352,7 @@ export class Simulation {
 
   #report(node: Node, report: LogProgress): void {
     const { progress } = node.store;
-    // A driver reads the log's own cursors; only a report of an earlier generation can still be about another history.
+    // A real driver reads the log's current cursors, so only a report of an earlier generation is passed on stale.
     if (report.generation !== progress.generation) this.happened.lateReports++;
     const told = report.generation === progress.generation ? progress : report;
     this.#call(node, (raft) => raft.logProgress(told));
@@ -419,7 +419,7 @@ export class Simulation {
     this.#call(node, (raft) => raft.setDamaged(node.isDamaged));
   }
 
-  /** A sole voter continues with whatever is left, so its losses are permitted. */
+  /** Whether the node is the sole voter, which continues with whatever is left, so its losses are permitted. */
   #isAlone(node: Node): boolean {
     return node.store.configurations.slice(-3).some(({ configuration }) => isSoleVoter(configuration, node));
   }

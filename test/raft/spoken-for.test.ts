@@ -8,7 +8,7 @@ import { MemoryStore } from './memory-store.js';
 
 const ELECTION_TICKS = 20;
 const HEARTBEAT_TICKS = 2;
-/** Half an election timeout. */
+/** The number of heartbeat intervals in half an election timeout. */
 const PATIENT_BEATS = ELECTION_TICKS / HEARTBEAT_TICKS / 2;
 
 let store: MemoryStore;
@@ -126,7 +126,7 @@ test('a follower whose reply is overdue by half an election timeout is asked aga
   expect(replication.quorumActive()).toBe(false);
 });
 
-test('a follower that node heartbeats do not cover, or that may have lost something, gets every heartbeat', () => {
+test('a follower that node heartbeats do not cover, or that may have lost data, gets every group heartbeat', () => {
   spokenFor.delete(2);
   replication.unreachable(3);
   for (let i = 0; i < 2; i++) replication.beat(false);

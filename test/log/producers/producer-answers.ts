@@ -10,7 +10,7 @@ import { type Produced, producedBatch } from '../../../torture/images/produced-b
 
 const ALL = 64 * 1024 * 1024;
 
-/** The model of the batches that the log holds. */
+/** Builds the producer model from the batches that the log holds. */
 export function modelOf(log: Log): ProducerModel {
   const model = new ProducerModel();
   for (let offset = log.start; offset < log.end; ) {

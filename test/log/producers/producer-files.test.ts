@@ -1,5 +1,5 @@
-// Snapshots and aborted-transaction indexes on disk: when they are written, what opening makes of them, and that damage to
-// them costs time and never a wrong answer.
+// Producer snapshots and aborted-transaction indexes on disk: when they are written, and how opening uses them. Damage
+// to them may slow an opening down, but never causes a wrong answer.
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -46,7 +46,7 @@ function produce(log: Log, producerId: number, sequence: number, more: Partial<P
   return log.appendProduced(bytes, 0, bytes.length, Math.max(0, log.lastEpoch));
 }
 
-/** Makes the log durable, and thereby committed when nobody replicates it. */
+/** Flushes the log, which also commits it if it is not replicated. */
 const settle = (log: Log): Promise<void> => log.flush();
 
 function filesOf(path: string, extension: string): string[] {
@@ -69,7 +69,7 @@ async function closedStore(): Promise<string> {
   return path;
 }
 
-/** The answers that `closedStore` must give, whatever became of its snapshots. */
+/** Checks the answers that the store from `closedStore` must give, whatever happened to its snapshots. */
 async function expectAnswers(path: string): Promise<void> {
   const { store, log } = await open(path);
   expect(log.end).toBe(7);
@@ -247,7 +247,7 @@ describe('a snapshot', () => {
     expect(produce(after, 1, 6)).toEqual({ baseOffset: 12, lastOffset: 12 });
   });
 
-  test('is written at the high watermark, and what lies above it can be cut after opening', async () => {
+  test('is written at the high watermark, so that later records can still be truncated after reopening', async () => {
     const { store, log, path } = await openEmpty({ replicated: true });
     produce(log, 1, 0);
     produce(log, 1, 1);
@@ -276,7 +276,7 @@ describe('a snapshot', () => {
     await store.close();
   });
 
-  test('is never written for a log without producer ids, which is not read at opening either', async () => {
+  test('is never written for a log without producer ids, and opening does not scan such a log', async () => {
     const { store, log, path } = await openEmpty();
     for (let i = 0; i < 6; i++) await log.append([{ value: Buffer.alloc(FILLER) }]);
     await store.checkpoint();
@@ -310,7 +310,7 @@ describe('a snapshot', () => {
 });
 
 describe('dedupe', () => {
-  test('is right after kill -9, whether a checkpoint was written or not', async () => {
+  test('works after kill -9, with or without a checkpoint', async () => {
     const { store, log, path } = await openEmpty();
     for (let i = 0; i < 3; i++) produce(log, 1, i, { bytes: FILLER });
     await settle(log);
@@ -435,7 +435,7 @@ describe('an index of aborted transactions', () => {
     expect(records).toEqual([]);
   });
 
-  test('is right when a marker was cut off and the transaction ended otherwise', async () => {
+  test('is correct when an abort marker is truncated and the transaction then commits', async () => {
     const { log } = await openEmpty({ replicated: true });
     produce(log, 1, 0, { transactional: true });
     log.advanceHighWatermark(1);
@@ -471,7 +471,7 @@ describe('read_committed', () => {
     expect([records.map((record) => record.offset), nextOffset]).toEqual([[0, 1, 2], 4]);
   });
 
-  test('leaves out what was aborted and hands out what the same producer committed later, in one read', async () => {
+  test('skips aborted records and returns what the same producer committed later, in one read', async () => {
     const { log } = await openEmpty();
     for (const [sequence, result] of [
       [0, 'abort'],
@@ -488,7 +488,7 @@ describe('read_committed', () => {
     expect(records.map((record) => record.offset)).toEqual([2, 6, 8]);
   });
 
-  test('knows of a transaction that was aborted long after the offsets that are read', async () => {
+  test('skips records whose transaction was aborted long after the offsets that are read', async () => {
     const { store, log, path } = await openEmpty();
     produce(log, 1, 0, { transactional: true });
     produce(log, 2, 0, { transactional: true });

@@ -81,7 +81,7 @@ test('producers expire after 15 minutes only while memory is short', async () =>
   expect(other.producerState.describe()).toEqual([]);
 });
 
-test('the cache of aborted transactions drops the file that was used longest ago', () => {
+test('the cache of aborted transactions evicts the least recently used file', () => {
   const cache = new TxnIndexCache(() => 25_000);
   const files = range(3).map((base) => ({ base, count: 100, crc: 0 }));
   cache.set(files[0], []);

@@ -19,7 +19,7 @@ type Item =
 export interface ModelTransaction {
   readonly producerId: number;
   readonly first: number;
-  /** Offset of the marker; undefined while it is open. */
+  /** The offset of the transaction's marker; undefined while the transaction is open. */
   marker?: number;
   result?: 'commit' | 'abort';
 }

@@ -1,4 +1,4 @@
-// The pure producer state against a model that scans the whole log for every query.
+// Compares ProducerState with a model that scans the whole log for every query.
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { VarveError } from '../../../src/errors.js';
@@ -17,7 +17,7 @@ class Partition {
   highWatermark = 0;
   aborted: { firstOffset: number; lastOffset: number; lastStableOffset: number }[] = [];
 
-  /** @returns the verdict */
+  /** @returns an error code, the offsets of the original if the batch is a duplicate, or 'new' */
   produce(batch: Produced): string | [number, number] {
     const bytes = producedBatch(batch);
     try {
@@ -90,7 +90,7 @@ describe('a producer', () => {
     expect(partition.produce({ ...first, sequence: 3, count: 2 })).toBe('OUT_OF_ORDER_SEQUENCE');
   });
 
-  test('that is unknown may begin anywhere, and goes on from there', () => {
+  test('that is unknown may start at any sequence number, and continues from there', () => {
     const partition = new Partition();
     expect(partition.produce({ ...first, sequence: 500 })).toBe('new');
     expect(partition.produce({ ...first, sequence: 504 })).toBe('OUT_OF_ORDER_SEQUENCE');
@@ -106,7 +106,7 @@ describe('a producer', () => {
     expect(partition.produce(first)).toBe('PRODUCER_FENCED');
   });
 
-  test('counts to 2^31 − 1 and begins again with 0', () => {
+  test('wraps its sequence number from 2^31 − 1 to 0', () => {
     const partition = new Partition();
     const last: Produced = { ...first, sequence: 2 ** 31 - 2 };
     expect(partition.produce(last)).toBe('new');
@@ -124,7 +124,7 @@ describe('a producer', () => {
     expect(partition.produce({ ...first, sequence: 3 })).toBe('new');
   });
 
-  test('is forgotten after its time, unless a transaction is open', () => {
+  test('is forgotten when it expires, unless it has an open transaction', () => {
     const partition = new Partition();
     partition.produce(first);
     partition.produce({ ...first, producerId: 8, transactional: true });
@@ -272,7 +272,7 @@ test('the producer state matches the log after any appends, retries, commits and
           const cut = items.at(-each.back)?.base;
           if (cut !== undefined) partition.truncate(cut);
         } else {
-          // What a snapshot at the high watermark holds is the state of a log that ends there.
+          // A snapshot at the high watermark must equal the state of a log that ends there.
           const committed = partition.state.committedEntries();
           const cut = new Partition();
           cut.model.items = model.items.filter((item) => item.end <= partition.highWatermark);
@@ -292,7 +292,7 @@ test('the producer state matches the log after any appends, retries, commits and
   );
 });
 
-test('made-up producer ids displace the producers that wrote longest ago, but no open transaction', () => {
+test('a flood of producer ids evicts the least recently active producers, but none with an open transaction', () => {
   const state = new ProducerState(0);
   const bytes = producedBatch({ producerId: 0, epoch: 0, sequence: 0, count: 1, transactional: true });
   state.apply(bytes, 0);

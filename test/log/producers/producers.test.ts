@@ -1,5 +1,5 @@
-// Producers and transactions of a real log against the plain model: random batches, duplicates, gaps, epochs, markers,
-// rolls, truncations, deletions, checkpoints, reopenings and crashes.
+// Compares a real log's producer and transaction state with the naive model, under random batches, duplicates, gaps,
+// epochs, markers, rolls, truncations, deletions, checkpoints, reopenings and crashes.
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { VarveError } from '../../../src/errors.js';
@@ -24,7 +24,7 @@ const command = fc.oneof(
       back: fc.integer({ min: 1, max: 7 }),
       count: fc.integer({ min: 1, max: 4 }),
       transactional: fc.boolean(),
-      // A third of a segment: rolls come often.
+      // The largest size is a third of a segment, so that segments roll often.
       bytes: fc.constantFrom(1, 10, 350_000),
     }),
   },

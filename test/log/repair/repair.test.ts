@@ -71,7 +71,7 @@ async function replicas(): Promise<[Replica, Replica]> {
 function logFiles(path: string): string[] {
   const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
   const names = readdirSync(directory).filter((name) => name.endsWith('.log'));
-  // After a close, a tagged file has a second name.
+  // A clean close links a tagged segment file under its untagged name too, so count each inode once.
   const inodes = names.sort().map((name) => statSync(join(directory, name)).ino);
   return names.filter((_, i) => inodes.indexOf(inodes[i]!) === i).map((name) => join(directory, name));
 }
@@ -136,7 +136,7 @@ test.each([
   const after = (replica: Log): Buffer => Buffer.concat(replica.viewsFrom(0, 64 * MIB, 'end').views);
   expect(after(log).equals(after(sound.log))).toBe(true);
 
-  // The log goes on, and is the same after any kind of stop.
+  // The repaired log accepts appends, and keeps its contents after a crash or a close.
   log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
   sound.log.appendControl(ControlKind.LeaderChange, Buffer.alloc(0), 3);
   await log.flush();
@@ -159,7 +159,7 @@ test.for(['as it was appended', 'by a walk'])(
     const [sound, written] = await replicas();
     let rotten = written;
     if (how === 'by a walk') {
-      // A segment that an earlier release began.
+      // Simulate a segment that an earlier release began.
       const bytes = batches();
       const cut = 50 * batchSizeAt(bytes, 0);
       await written.store.close();

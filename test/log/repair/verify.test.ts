@@ -43,7 +43,7 @@ function change(file: string, position: number, bit = 1): void {
   writeFileSync(file, bytes);
 }
 
-/** Offsets that can be read; every other one fails with CORRUPT_LOG. */
+/** Returns the offsets that can be read. Reading any other offset must fail with CORRUPT_LOG. */
 async function readable(log: Log): Promise<number[]> {
   const offsets: number[] = [];
   for (let offset = log.start; offset < log.end; offset++) {
@@ -139,7 +139,7 @@ test.each([
   }
 });
 
-test('damage in several places is found in one go', async () => {
+test('one verification finds damage in several places', async () => {
   const path = await closedStore();
   const logs = files(path, '.log');
   const size = batchSizeAt(readFileSync(logs[0]!), 0);
@@ -157,7 +157,7 @@ test('damage in several places is found in one go', async () => {
   await store.close();
 });
 
-test('bytes of another log in the place of a segment are found by its seal', async () => {
+test('the seal reveals a segment whose bytes were replaced by those of another log', async () => {
   const path = await closedStore();
   const store = await openStore(path, OPTIONS);
   const other = await store.openLog('u', 0, LOG_OPTIONS);
@@ -181,7 +181,7 @@ test('bytes of another log in the place of a segment are found by its seal', asy
   await store.close();
 });
 
-test('a seal is made of what was appended, not of what the file holds by the next checkpoint', async () => {
+test('a seal is computed from the appended bytes, not from what the file holds at the next checkpoint', async () => {
   const path = temporaryDirectory();
   const { store, log } = await open(path);
   await append(log, 300);
@@ -237,7 +237,7 @@ test('a truncated segment is sealed again', async () => {
   await store.close();
 });
 
-test('a file that is gone or cut short is damage from there on', async () => {
+test('a missing or shortened segment file is reported as damage from its first lost offset on', async () => {
   const path = await closedStore();
   const [first, second] = files(path, '.log');
   const size = batchSizeAt(readFileSync(first!), 0);
@@ -252,7 +252,7 @@ test('a file that is gone or cut short is damage from there on', async () => {
   await store.close();
 });
 
-test('segments deleted meanwhile are left out; a log closed meanwhile says so', async () => {
+test('verify skips segments deleted meanwhile, and fails with CLOSED if the log is closed meanwhile', async () => {
   const path = await closedStore();
   const { store, log } = await open(path);
   const verifying = log.verify();

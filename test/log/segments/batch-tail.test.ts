@@ -49,7 +49,7 @@ test('the ring of recent batches is correct after any appends and truncations', 
           assert.ok(tail.placeAt(tail.lastSlotUpTo(batch.place + 100, slot)) <= batch.place + 100);
         }
         const known = batches.filter((batch) => tail.slotOf(batch.offset) >= 0);
-        // Only the oldest may be missing.
+        // Only the oldest batches may be missing from the ring.
         assert.deepEqual(known, batches.slice(batches.length - known.length));
         if (steps.every((step) => 'push' in step)) expect(known.length).toBe(Math.min(4096, batches.length));
       },
@@ -58,7 +58,7 @@ test('the ring of recent batches is correct after any appends and truncations', 
   );
 });
 
-test('batches that compaction moved are found where they are now, those it rewrote are not known any more', () => {
+test('the ring tracks batches that compaction moved, and forgets those that it rewrote', () => {
   const tail = new BatchTail();
   for (let offset = 0; offset < 40; offset++) tail.push(offset, offset * 100);
   tail.moved(30, -2500);

@@ -4,7 +4,7 @@ import { Preallocation } from '../../../src/log/segments/preallocation.js';
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-/** A log with 100 MiB. The function appends, and returns the most that was prepared beyond an append. */
+/** Fakes a log of 100 MiB. @returns a function that appends, and returns the largest preallocation that this caused */
 function fullLog(mappedSegments = 1) {
   const preallocation = new Preallocation();
   const active = { length: 100 * MIB, lastAppend: 1e12, file: {} };

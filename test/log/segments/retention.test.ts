@@ -67,7 +67,7 @@ test('the oldest segments are deleted while the others hold at least retentionBy
   expect([at(0), at(100), at(101), at(450), at(900), at(901), at(10_000)]).toEqual([90, 90, 80, 50, 10, 0, 0]);
 });
 
-test('a segment is rolled at its age, minus a jitter that is always the same for it and differs between segments', () => {
+test('a segment is rolled at its maximum age minus a jitter, which is stable per segment and differs between segments', () => {
   const options = resolveLogOptions({ segmentMs: DAY, segmentJitterMs: 6 * HOUR });
   const ages = Array.from({ length: 200 }, (_, base) => rollAfterMs(options, 'events-0', base));
   expect(ages).toEqual(Array.from({ length: 200 }, (_, base) => rollAfterMs(options, 'events-0', base)));
@@ -82,7 +82,7 @@ test('a segment is rolled at its age, minus a jitter that is always the same for
   expect(isDueToRoll({ ...segment!, length: 0 }, DAY, 1000 + DAY)).toBe(false);
 });
 
-test('impossible limits are refused by name', () => {
+test('invalid retention limits are refused with the name of the option', () => {
   for (const [name, value] of [
     ['segmentMs', 0],
     ['retentionMs', -2],
@@ -147,7 +147,7 @@ test('a segment is rolled by age at the next append, and at a checkpoint when no
   expect((await log.read(0, { maxBytes: MIB })).records.map(({ offset }) => offset)).toEqual([0, 1, 2, 3]);
 });
 
-test.each(['closed', 'killed'])('the age of a segment counts on after the store was %s', async (how) => {
+test.each(['closed', 'killed'])('the age of a segment keeps counting after the store was %s', async (how) => {
   let path = temporaryDirectory();
   const clock = new Clock();
   let store = await openAt(path, clock);
@@ -179,7 +179,7 @@ test('an embedded log applies retention, also when it is idle', async () => {
   await expect(log.read(0)).rejects.toMatchObject({ code: 'OFFSET_OUT_OF_RANGE' });
   expect(views[0]!.equals(copy)).toBe(true);
   const before = logFiles(path).length;
-  // Everything is old now, the segment being written too: it is rolled first.
+  // Now the active segment has expired too, so it is rolled before it is deleted.
   clock.now += DAY;
   await store.checkpoint();
   expect([log.start, log.end]).toEqual([30, 30]);

@@ -1,4 +1,4 @@
-// Sealing gives the right seal without reading the segment back, which would stall writers.
+// Sealing computes the correct seal without reading the segment back, which would stall writers.
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -22,7 +22,7 @@ async function appendTo(log, end) {
   await log.flush();
 }
 
-/** 36 of the 39 batches that fit in the first segment; a checkpoint covers 20. */
+/** Writes 36 of the 39 batches that fit in the first segment. A checkpoint covers 20 of them. */
 async function nearlyFull() {
   const replica = await open(temporaryDirectory());
   await appendTo(replica.log, 20);
@@ -51,13 +51,13 @@ const HISTORIES = [
   ['a crash and a restart', (replica) => crash(replica).then(restart)],
 ];
 
-test.for(HISTORIES)('a roll after %s reads nothing', async ([, history]) => {
+test.for(HISTORIES)('sealing a segment that rolled after %s reads nothing', async ([, history]) => {
   const replica = await history(await nearlyFull());
   await appendTo(replica.log, 41);
   expect(await seal(replica)).toBe(0);
 });
 
-test.for(HISTORIES)('a truncation after %s reads from the last multiple of 4 MiB on', async ([, history]) => {
+test.for(HISTORIES)('sealing after %s and a truncation reads from the last 4 MiB boundary', async ([, history]) => {
   const replica = await history(await nearlyFull());
   replica.log.truncate(19);
   expect(await seal(replica)).toBe(3);
@@ -82,7 +82,7 @@ test("recovery continues the checkpoint's seal, so a file that was exchanged aft
   expect((await log.verify()).damaged).toMatchObject([{ reason: expect.stringContaining('do not match the seal') }]);
 });
 
-test('inspection does not take a seal from before a truncation for corruption', async () => {
+test('inspection does not report a seal from before a truncation as corruption', async () => {
   const { path, store, log } = await nearlyFull();
   await appendTo(log, 41);
   await store.checkpoint();

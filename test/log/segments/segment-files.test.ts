@@ -60,7 +60,7 @@ describe('saving a rebuilt index', () => {
   const MIB = 1024 * 1024;
   const OPTIONS = { create: true, journalFileBytes: MIB, checkpointIntervalMs: 3_600_000 };
 
-  test('an index that was rebuilt is written by the next checkpoint, which is the last one of an idle store', async () => {
+  test('a rebuilt index is written by the next checkpoint, after which an idle store stops checkpointing', async () => {
     const path = temporaryDirectory();
     const first = await openStore(path, OPTIONS);
     const filled = await first.openLog('t', 0, { segmentBytes: MIB });
@@ -89,7 +89,7 @@ describe('saving a rebuilt index', () => {
 // beyond it found nothing.
 describe('older time index', () => {
   const OPTIONS = { create: true, journalFileBytes: 1024 * 1024, journalMaxBytes: 4 * 1024 * 1024 };
-  // Shorter segments are closed without index files.
+  // A segment shorter than the index interval is closed without index files, so use a small interval.
   const LOG_OPTIONS = { indexIntervalBytes: 64 };
 
   test('a time index that lacks its last entries is rebuilt', async () => {
@@ -138,7 +138,7 @@ describe('old timestamps', () => {
  * Regression: the file of a log's first segment was missing at opening, so its name counted as free. A replica that restarted at
  * offset 0 reused the name, and the next checkpoint deleted that file with the new records in it.
  */
-test('a segment whose file is gone keeps its name until it is removed itself', async () => {
+test('the name of a segment whose file is missing is not reused until the segment is removed', async () => {
   const path = temporaryDirectory();
   const open = () => openStore(path, { create: true, checkpointIntervalMs: 3_600_000 });
   let store = await open();

@@ -1,5 +1,5 @@
-// Segments as a log uses them: nothing of a sealed one is touched before it is read, few of them are mapped, and neither
-// eviction nor deletion nor damage to an index ever changes what is read.
+// How a log uses its segments: a sealed segment is not touched until it is read, few segments are mapped, and eviction,
+// deletion or a damaged index never changes what is read.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -75,7 +75,7 @@ async function storeOfSealed(batches = 40): Promise<string> {
   return path;
 }
 
-/** Opens with a disk that counts what is asked of files whose names contain `text`. */
+/** Opens the store on a disk that records the calls on files whose names contain `text`. */
 async function openCounting(path: string, text: string): Promise<{ store: Store; calls: string[] }> {
   const calls: string[] = [];
   const real = await openDisk(path);
@@ -146,7 +146,7 @@ test('few segments are mapped, whatever is read, and views outlive their evictio
   for (const { view, copy } of held) expect(view.equals(copy)).toBe(true);
 });
 
-test('an evicted log goes on where it ended, and what was not synced is not evicted', async () => {
+test('a log with an evicted segment appends where it ended, and unsynced segments are not evicted', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, { ...OPTIONS, maxMappedSegments: 2 });
   const logs = await Promise.all(Array.from({ length: 6 }, (_, i) => store.openLog('t', i, LOG_OPTIONS)));
@@ -202,7 +202,7 @@ test.each(['.index', '.timeindex'])('a missing or corrupted %s file is never tru
   }
 });
 
-test('a sealed segment that is gone or too short fails at its reads, and nothing else does', async () => {
+test('a missing or shortened sealed segment fails only the reads of that segment', async () => {
   const path = await storeOfSealed();
   const [first, second] = filesEnding(path, '.log');
   rmSync(first!);
