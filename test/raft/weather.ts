@@ -1,7 +1,7 @@
 /** The fault profile ("weather") of the Raft simulation: which events occur, and how often. */
 import type { Prng } from '../../harness/prng.js';
 
-/** What a run does to the cluster; probabilities are per step and node unless said otherwise. */
+/** The fault probabilities of a run. They are per step and node unless stated otherwise. */
 export interface Weather {
   readonly loss: number;
   readonly duplication: number;
@@ -23,7 +23,7 @@ export interface Weather {
   /** Probability of a network partition per step. In a third of them, one node is cut off in one direction. */
   readonly partition: number;
   readonly heal: number;
-  /** Probability that a disk works on its queue. */
+  /** Probability that a disk makes pending changes durable. */
   readonly sync: number;
   /** Probability that the disk's progress is reported to the core. */
   readonly report: number;

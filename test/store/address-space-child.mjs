@@ -8,7 +8,7 @@ const store = await openStore(process.argv[2], { create: true, journalFileBytes:
 const logs = [];
 for (let i = 0; i < 8; i++) logs.push(await store.openLog('t', i, { segmentBytes: GIB }));
 const usedBytes = 1024 * Number(/VmSize:\s+(\d+)/.exec(readFileSync('/proc/self/status', 'latin1'))[1]);
-// Each log's first read needs another GiB. The rest is left to Node.js.
+// Limit the address space. Each log's first read needs another GiB; the rest is left to Node.js.
 execFileSync('prlimit', [`--pid=${process.pid}`, `--as=${usedBytes + 2.75 * GIB}`]);
 
 const refusals = new Map();

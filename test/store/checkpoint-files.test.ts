@@ -33,7 +33,7 @@ async function filesOf(logs: readonly LogState[]) {
   for (const file of FILES) await disk.replaceFile(file, snapshot);
   const files = new CheckpointFiles(disk, sequence, byKey(logs), [snapshot.length, snapshot.length]);
   const read = async (file: string = FILES[0]): Promise<Buffer> => (await disk.readFile(file))!;
-  /** Writes a checkpoint, and checks both files. @returns the length of the first */
+  /** Writes a checkpoint, and checks both copies. @returns the length of the first copy */
   const write = async (next: readonly LogState[]): Promise<number> => {
     await files.write({ ...HEAD, sequence: ++sequence }, byKey(next), new TimeSlice(systemEnvironment));
     for (const file of FILES) expect(byKey(decodeCheckpoint(await read(file), file).logs)).toEqual(byKey(next));
@@ -42,7 +42,7 @@ async function filesOf(logs: readonly LogState[]) {
   return { disk, read, write, snapshotBytes: snapshot.length };
 }
 
-test('both checkpoint files hold the latest rows after any changes', async () => {
+test('both checkpoint files hold the latest state of every log after any changes', async () => {
   const numbers = fc.subarray([1, 2, 3, 4, 5, 6, 7, 8]);
   const state = fc.tuple(fc.nat(2), numbers, numbers, fc.nat(3)).map(
     ([partition, bases, offsets, n]): LogState => ({
@@ -72,7 +72,7 @@ test('a checkpoint file is rewritten when its size has tripled, unless only the 
   for (let i = 120; i < 130; i++) await write([row(0, i, 20)]);
 });
 
-test('a checkpoint that reached only one file does not spoil the next', async () => {
+test('a checkpoint that was written to only one of its two files does not corrupt the next checkpoint', async () => {
   const { disk, write } = await filesOf([row(0, 0, 50)]);
   const writeFile = disk.writeFile.bind(disk);
   vi.spyOn(disk, 'writeFile').mockImplementationOnce(writeFile).mockRejectedValueOnce(FULL);
@@ -95,7 +95,7 @@ test('a torn last delta is ignored, and a corrupted earlier one is reported', as
   }
 });
 
-test('the second copy serves when the first has lost a delta, and a clean close returns to version 1', async () => {
+test('the second checkpoint file is used when the first has lost a delta, and a clean close writes format version 1 again', async () => {
   const options = { create: true, journalFileBytes: 64 * 1024, checkpointIntervalMs: 3_600_000 };
   const path = temporaryDirectory();
   const versionOf = (): number => readFileSync(join(path, FILES[0])).readUInt32LE(8);

@@ -34,7 +34,7 @@ test.each(['sync', 'none'] as const)(
     const { checkpoints, journal } = store.stats();
     expect(checkpoints).toBeGreaterThan(5);
     expect(journal.fileRolls).toBeGreaterThan(20);
-    // 4 MiB of uncovered bytes, what was under way when the limit was reached, and the files prepared ahead.
+    // The bound allows for 4 MiB not yet checkpointed, writes in flight at that limit, and preallocated files.
     expect(most).toBeLessThanOrEqual(12);
     const image = powerCutImage(path, () => false);
     await store.close();
@@ -68,7 +68,7 @@ test('a loop of appends from memory yields to the event loop', async () => {
   await store.close();
 });
 
-test('a checkpoint keeps the row of a log that was not opened in this run', async () => {
+test('a checkpoint keeps the state of a log that was not opened in this run', async () => {
   const path = temporaryDirectory();
   let store = await openStore(path, OPTIONS);
   await (await store.openLog('seldom', 0)).append([{ value: 'x' }]);
@@ -100,7 +100,7 @@ test('a log that was closed while the store stays open is whole after a crash', 
   await again.close();
 });
 
-test('appends wait while too many bytes are pending, and go on by themselves', async () => {
+test('appends wait while too many bytes are pending, and resume automatically', async () => {
   const store = await openStore(temporaryDirectory(), { ...OPTIONS, pendingMaxBytes: 200_000 });
   const log = await store.openLog('t', 0);
   const appends = Array.from({ length: 50 }, (_, i) => log.append([{ value: `${i}`.padEnd(50_000, '.') }]));
@@ -272,10 +272,10 @@ test('under pressure, checkpoints capture a subset of the logs, oldest rows firs
   expect(checkpoints).toBeGreaterThan(10);
   // Each checkpoint captures 32 logs, and sometimes another whose producer snapshot is due.
   expect(checkpointedLogs / checkpoints).toBeLessThan(40);
-  // A round is 240 KB: no row is older than what the journal may hold.
+  // Each round writes 240 KB, so no log's checkpointed state is older than the journal's size limit allows.
   expect(lag).toBeLessThan(40);
   expect(most).toBeLessThanOrEqual(12);
-  // A last record, so that everything before it is durable when it is.
+  // Append a final record to each log: once it is durable, so is everything before it.
   for (const log of logs) log.appendControl(1000, payload, rounds);
   await Promise.all(logs.map((log) => log.flush()));
   const image = powerCutImage(path, () => false);

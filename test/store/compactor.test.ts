@@ -1,4 +1,4 @@
-// What compaction costs follows the work that is due, not the number of logs or of producers that ever wrote.
+// The cost of compaction depends on the work that is due, not on the number of logs or of past producers.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ProducerBatches } from '../../src/log/compaction/producer-batches.js';
 import { LogCompaction } from '../../src/log/partition/log-compaction.js';
@@ -32,7 +32,7 @@ test('the compactor does not re-examine an idle log after each pass over another
   expect(looks.mock.contexts.filter((log) => log === idle.compaction)).toHaveLength(2);
 });
 
-test('a pass keeps track only of the producers that the log remembers', async () => {
+test('a compaction pass tracks only the producers that the log still has state for', async () => {
   const { store, openLog } = await open();
   store.producerMemory.memoryLimitBytes = () => 80_000;
   const log = await openLog(0);

@@ -1,4 +1,4 @@
-/** Whole logs that are deleted: they are gone at once and for good, however the process ends. */
+/** Deleting whole logs: a deletion takes effect at once and is permanent, however the process ends. */
 import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -105,7 +105,7 @@ test('a store closes cleanly with a log that could not be deleted', async () => 
   await again.close();
 });
 
-test('a log whose files cannot be removed is deleted all the same, and the next opening removes them', async () => {
+test('a log whose files cannot be removed is still deleted, and the next opening removes the files', async () => {
   const path = temporaryDirectory();
   const faults = new Faults();
   const store = await openFailing(path, faults, { create: true });

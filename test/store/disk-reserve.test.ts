@@ -6,7 +6,7 @@ import { DiskReserve } from '../../src/store/disk-reserve.js';
 
 const RESERVE_BYTES = 100;
 
-/** `free` can be set; `onAllocated` runs when the reserve has been allocated, before anybody is told. */
+/** A fake disk whose `free` can be set. `onAllocated` runs once the reserve is allocated, before that call returns. */
 function smallDisk(free: number, onAllocated: () => void = () => {}) {
   const disk = {
     free,

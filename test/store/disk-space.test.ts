@@ -23,18 +23,18 @@ import { openStore } from './small-store.js';
 describe('close on a full disk', () => {
   const KIB = 1024;
   const DISK_BYTES = 6144 * KIB;
-  /** With a reserve there would be space, and a direct flush would need none. */
+  /** No reserve, which would provide space, and no direct flush, which would not need journal space. */
   const JOURNAL = { journalFileBytes: 64 * KIB, reserveBytes: 0, directFlushBytes: 0 };
   const OPTIONS = { ...JOURNAL, create: true, checkpointIntervalMs: 3_600_000 };
   const VALUE = 'x'.repeat(20 * KIB);
   /** More appends than fit in the current journal file and the next two. */
   const COUNT = 16;
 
-  test.skipIf(noSmallDisk)('a store closes while its journal waits for space, and says what was lost', async () => {
+  test.skipIf(noSmallDisk)('a store closes while its journal waits for space, and reports what was lost', async () => {
     const path = await smallDisk(DISK_BYTES);
     const store = await openStore(path, OPTIONS);
     const log = await store.openLog('t', 0);
-    // The segment has grown by more than the appends below need.
+    // Grow the segment until its preallocated space covers the appends below.
     while (log.end < 50) await log.append([{ value: VALUE }]);
     await leave(path, 16 * KIB);
     const appends = Array.from({ length: COUNT }, () => log.append([{ value: VALUE }]));
@@ -97,7 +97,7 @@ describe('closing a log on a full disk', () => {
     mkdirSync(path);
     const faults = new Faults();
     const store = await openFailing(path, faults, { create: true, checkpointIntervalMs: 3_600_000 });
-    // Short segments are closed without index files.
+    // A segment shorter than the index interval is closed without index files, so use a small interval.
     const log = await store.openLog('t', 0, { indexIntervalBytes: 64 });
     const other = await store.openLog('other', 0);
     await log.append([{ value: 'a' }]);
@@ -115,7 +115,7 @@ describe('closing a log on a full disk', () => {
     await other.append([{ value: 'b' }]);
     await store.checkpoint();
 
-    // Records that the second attempt reported as durable are in the segment.
+    // The records that the retried close reported as durable must survive a power cut.
     const image = powerCutImage(path, () => false);
     const recovered = await openStore(image);
     expect((await recovered.openLog('t', 0)).end).toBe(1);
@@ -125,7 +125,7 @@ describe('closing a log on a full disk', () => {
     await store.close();
   });
 
-  test('a log that cannot be closed on a full disk stays with the running store, and reopens once there is space', async () => {
+  test('a log that cannot be closed on a full disk stays in the store, and can be reopened once there is space', async () => {
     const path = `${temporaryDirectory()}/store`;
     mkdirSync(path);
     const faults = new Faults();

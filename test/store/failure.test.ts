@@ -63,7 +63,7 @@ test('an append without space for a new segment is refused without effect, and s
   await store.close();
 });
 
-test('a checkpoint that finds no space is made later, and what it would have covered is safe meanwhile', async () => {
+test('a checkpoint that runs out of space is retried later, and no data is at risk meanwhile', async () => {
   const path = temporaryDirectory();
   const faults = new Faults();
   const store = await openFailing(path, faults, OPTIONS);

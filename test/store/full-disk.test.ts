@@ -1,5 +1,5 @@
-// A file system of 32 MiB, filled to the brim: producers get DISK_FULL, everything else goes on, space is freed, and
-// appends go on. Nothing that was acknowledged is lost, also if the process dies while the disk is full.
+// Fills a file system of 32 MiB completely. Producers get DISK_FULL, everything else keeps working, and appends resume
+// once space is freed. No acknowledged record is lost, even if the process dies while the disk is full.
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -13,11 +13,11 @@ import { crashImage } from '../log/crash-image.js';
 const MIB = 1024 * 1024;
 const DISK_BYTES = 32 * MIB;
 const OPTIONS = { create: true, journalFileBytes: MIB, journalMaxBytes: 4 * MIB };
-/** Every append needs space in the journal. */
+/** Without direct flush, every append needs space in the journal. */
 const JOURNALLED = { ...OPTIONS, directFlushBytes: 0, checkpointIntervalMs: 3_600_000 };
 const LOG_OPTIONS = { segmentBytes: MIB };
 const VALUE_BYTES = 16 * 1024;
-/** Thousands of syncs on a loop device, whose disk may be busy. */
+/** The tests make thousands of syncs on a loop device, whose disk may be busy. */
 const DEADLINE_MS = 600_000;
 
 function recordValue(offset: number): string {
@@ -40,14 +40,14 @@ async function fill(log: Log): Promise<number> {
   }
 }
 
-/** Reads everything and compares it. */
+/** Reads the whole log and checks each record. */
 async function check(log: Log, upTo: number): Promise<void> {
   let offset = log.start;
   while (offset < upTo) {
     const { records, nextOffset } = await log.read(offset);
     for (const record of records) {
       expect(record.offset).toBe(offset++);
-      // The values of a round that was refused in part were numbered one by one.
+      // Refused appends used up value numbers too, so a record's number may exceed its offset.
       expect(record.value!.length).toBe(VALUE_BYTES);
       expect(Number(String(record.value).split(':')[0])).toBeGreaterThanOrEqual(record.offset);
     }

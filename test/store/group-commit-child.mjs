@@ -1,5 +1,5 @@
-// 512 partitions with pending bytes, and one flush. Looking for a file that is not there marks the flush's begin and end
-// in a trace of system calls. Prints the journal's own count of syncs in between.
+// Flushes 512 partitions with pending bytes once, and prints the journal's count of syncs during the flush. A lookup of
+// a missing file marks the flush's start and end in a system call trace.
 import { accessSync } from 'node:fs';
 import { BatchBuilder, openStore } from '../../dist/src/main.js';
 

@@ -1,4 +1,4 @@
-// One sync serves everything that waits for one, whatever partition it belongs to.
+// Group commit: one sync covers all waiting appends, whatever their partitions.
 import { expect, test } from 'vitest';
 import { openStore, Store } from '../../src/store/store.js';
 import { BatchBuilder } from '../../src/record/batch-builder.js';
@@ -27,7 +27,7 @@ test('128 bytes or 4 KiB pending in each of 512 partitions are made durable by o
     await logs[0]!.flush();
     const { syncs, records } = store.stats().journal;
     expect(records - before.records).toBe(PARTITIONS);
-    // A MiB of pending bytes is written unasked, which adds a group but no sync.
+    // The journal writes on its own once a MiB is pending, which adds a group but no sync.
     expect(syncs - before.syncs).toBe(1);
     expect(logs.every((log) => log.durable === log.end)).toBe(true);
   }
@@ -39,13 +39,13 @@ test('128 bytes or 4 KiB pending in each of 512 partitions are made durable by o
   }
 }, 120_000);
 
-/** The batch as the log stamped it. Only the bytes after the checksum are the producer's. */
+/** Returns the batch with the header fields that the log stamped. Only the bytes from the CRC on are the producer's. */
 function stamped(batch: Buffer, payload: Buffer): Buffer {
   if (payload.length !== batch.length) return Buffer.alloc(0);
   return Buffer.concat([payload.subarray(0, 17), batch.subarray(17)]);
 }
 
-test('callers that append at the same time share a sync; a lone one has its own, at once', async () => {
+test('concurrent appends share a sync, and a lone append is synced at once', async () => {
   // The simulated journal runs only after all callers have appended, however fast its disk is.
   const disk = new TwinDisk(new TwinFileSystem(), { scheduler: new PromptScheduler() });
   const store = await Store.open({ disk, path: '/twin', bootId: 'boot 1' }, OPTIONS);

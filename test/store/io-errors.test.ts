@@ -144,7 +144,7 @@ describe('close of a failed store', () => {
     await store.close();
   });
 
-  test('a node whose store failed with a record that is not durable ends, and says why', async () => {
+  test('a node whose store failed with a record that is not durable stops, and reports the error', async () => {
     const trace = new Trace();
     const cluster = await TestCluster.start(1, { store: { trace } });
     const node = cluster.node(1);
@@ -180,13 +180,13 @@ describe('failed sync is never retried', () => {
     const log = await store.openLog('t', 0);
     await log.append([{ value: 'x' }]);
     trace.fail({ error: 'EIO', call: 1, kinds: ['sync-begin'], path: 'journal' });
-    // Past the quarter of the file at which the next one is prepared, and past its end.
+    // Write past the first quarter of the journal file, where the next file is prepared, and past its end.
     const appends = Array.from({ length: 12 }, () => log.append([{ value: Buffer.alloc(16 * KIB, 'x') }]));
     for (const outcome of await Promise.allSettled(appends)) {
       if (outcome.status === 'rejected') expect(outcome.reason).toMatchObject({ code: 'DISK_FAILED' });
     }
     await expect(log.append([{ value: 'y' }])).rejects.toMatchObject({ code: 'DISK_FAILED' });
-    // What was not durable by then is lost, and closing says so.
+    // Records that were not durable at the failure are lost, and closing reports that.
     const reason = log.durable < log.end ? store.failed : undefined;
     expect(await store.close().catch((error: unknown) => error)).toBe(reason);
     expect(trace.injected).toBe(1);
@@ -218,7 +218,7 @@ describe('write-back errors', () => {
     const trace = new Trace();
     const store = await openStore(directory, { ...OPTIONS, trace });
     const log = await store.openLog('events', 0);
-    // Too little for write-behind, and enough for the checkpoint to pace itself.
+    // Write too little to start write-behind, but enough for the checkpoint to wait for a write-back.
     for (let i = 0; i < 4; i++) await log.append([{ value: VALUE }]);
     trace.fail({ error: 'ENODATA', call: 1, kinds: ['write-back'] });
     await expect(store.close()).rejects.toMatchObject({ code: 'DISK_FAILED' });
@@ -239,13 +239,13 @@ describe('write-back errors', () => {
     const calm = await store.openLog('calm', 0);
     for (let i = 0; i < 6; i++) await behind.append([{ value: VALUE }]);
     for (let i = 0; i < 6; i++) await calm.append([{ value: VALUE }]);
-    // One thread serves both logs, in order.
+    // One thread writes back both logs in order, so the first write-back shows whether `behind` was skipped.
     const isOfSegment = ({ kind, path }: TraceEvent) => kind === 'write-back' && path.endsWith('.log');
     const first = await vi.waitUntil(() => trace.take().find(isOfSegment), 20_000);
     expect(first.path).toMatch(/^calm-0/);
   });
 
-  test('an error of write-behind fails the store too, though nobody waits for it', async () => {
+  test('a write-behind error also fails the store, although no caller waits for it', async () => {
     const directory = temporaryDirectory();
     const trace = new Trace();
     const store = await openStore(directory, { ...OPTIONS, trace });
@@ -308,7 +308,7 @@ describe('running out of file descriptors during an operation', () => {
     await store.close();
   });
 
-  test('a segment that cannot be opened for want of a file descriptor is not called corrupt', async () => {
+  test('a segment that cannot be opened for lack of a file descriptor is not reported as corrupt', async () => {
     const faults = new Faults();
     const store = await openFailing(temporaryDirectory(), faults, { create: true, journalFileBytes: 2 ** 20 });
     const written = await store.openLog('events', 0, { segmentBytes: 2 ** 20 });
@@ -322,7 +322,7 @@ describe('running out of file descriptors during an operation', () => {
     await store.close();
   });
 
-  test('a log that could not be deleted for want of a file descriptor is deleted by the next attempt', async () => {
+  test('a log that could not be deleted for lack of a file descriptor is deleted by the next attempt', async () => {
     const faults = new Faults();
     const store = await openFailing(temporaryDirectory(), faults, { create: true, journalFileBytes: 2 ** 20 });
     await (await store.openLog('events', 0)).close();
@@ -338,7 +338,7 @@ describe('running out of file descriptors during an operation', () => {
 
 // Regression: a brief lack of file descriptors during a roll or a checkpoint failed the store until it was reopened.
 describe('temporary lack of file descriptors', () => {
-  test('a store that finds no file descriptor goes on when there is one', async () => {
+  test('a store that runs out of file descriptors resumes when one is free', async () => {
     const trace = new Trace();
     const store = await openStore(temporaryDirectory(), {
       create: true,
@@ -398,7 +398,7 @@ test('a spare journal file that cannot be opened in advance is opened when it is
     spareFiles,
   });
   const log = journal.registerLog({ topicId: Buffer.alloc(16, 1), partition: 0 });
-  // The first group fills a quarter of the file, which is when the next one is asked for; the third does not fit any more.
+  // The first group fills a quarter of the file, which triggers preparing the next one. The third group does not fit.
   await durable(journal.append(log, 2, 0, 0, Buffer.alloc(3000), 'sync'));
   await expect.poll(() => trace.injected, { timeout: 60_000 }).toBe(1);
   for (let i = 1; i < 6; i++) await durable(journal.append(log, 2, 0, 0, Buffer.alloc(3000), 'sync'));
@@ -425,7 +425,7 @@ describe('journal file name that is not a regular file', () => {
     return join(path, 'journal', readdirSync(join(path, 'journal')).sort()[0]!);
   }
 
-  test('a link in place of a journal file is refused by name, and the store opens once the file is back', async () => {
+  test('a symbolic link in place of a journal file is refused with its name, and the store opens once the file is back', async () => {
     const path = join(temporaryDirectory(), 'store');
     await append(path);
     const file = firstJournalFile(path);

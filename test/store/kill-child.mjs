@@ -1,4 +1,4 @@
-// Appends until it is killed, and says on standard output up to which offset it was acknowledged. Runs the built package.
+// Appends until it is killed, and prints the acknowledged offset on standard output. Runs the built package.
 import { openStore } from '../../dist/src/main.js';
 
 const [path, flush] = process.argv.slice(2);
@@ -20,7 +20,7 @@ async function worker() {
   }
 }
 for (let i = 0; i < 16; i++) void worker();
-// Appends are acknowledged in order, so one number says it all.
+// Appends are acknowledged in order, so the highest acknowledged offset is enough.
 for (;;) {
   await new Promise((resolve) => setImmediate(resolve));
   process.stdout.write(`acknowledged ${acknowledged}\n`);

@@ -11,7 +11,10 @@ import { temporaryDirectory } from '../log/crash-image.js';
 
 const CHILD = fileURLToPath(new URL('./kill-child.mjs', import.meta.url));
 
-/** Runs the child until `enough` more records are acknowledged, then kills it. @returns the log's end when it began, and how far it acknowledged */
+/**
+ * Kills the child after `enough` more acknowledged records. @returns the log end at its start, and the acknowledged
+ * offset
+ */
 async function appendAndKill(
   path: string,
   flush: string,
@@ -69,7 +72,7 @@ test.each(['sync', 'async', 'none'] as const)(
       });
       expect(log.end).toBeGreaterThanOrEqual(acknowledged);
       await checkRecords(log);
-      // Every other round goes on after a clean stop, the others after the crash.
+      // Every second round continues after a clean stop, and the others after the crash.
       await store.close();
     }
   },

@@ -1,5 +1,5 @@
-// After the first failed sync, wherever it was (journal, its spare files, segments, checkpoint, indexes, directories), no other
-// sync is tried: the kernel marks pages clean after a failed one, and the next would report success for them. Each thread checks
+// After any failed sync (journal, spare files, segments, checkpoint, indexes, directories), no other sync is attempted.
+// The kernel marks pages clean after a failed sync, so the next one would falsely report success. Each thread checks
 // for a failure before each sync.
 import { expect, test } from 'vitest';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
@@ -18,7 +18,7 @@ const OPTIONS = {
   checkpointIntervalMs: 3_600_000,
 };
 
-/** Journal rolls, segment rolls, a truncation, checkpoints, a deletion, a log that is closed, a clean close. */
+/** The workload: journal and segment rolls, a truncation, checkpoints, a deletion, a log close and a clean close. */
 async function work(store: Store): Promise<void> {
   const log = await store.openLog('t', 0, { segmentBytes: MIB });
   for (let i = 0; i < 3; i++) {
@@ -87,7 +87,7 @@ test('no sync follows a failed one, whichever sync of a workload fails', { timeo
   expect([...failed]).toEqual(expect.arrayContaining([...KINDS]));
 });
 
-test('a sync that fails while the journal makes its next file ahead of need fails the store at once', async () => {
+test('a failed sync while the journal prepares its next file fails the store at once', async () => {
   const trace = new Trace();
   const store = await openStore(temporaryDirectory(), { ...OPTIONS, trace });
   const failure = new Promise<Error>((resolve) => {

@@ -118,7 +118,7 @@ describe('logs opened at once', () => {
     await store.close();
   });
 
-  test('of two attempts to open the same log at once one is refused, whether it is new or not', async () => {
+  test('of two concurrent attempts to open the same log, one is refused, whether or not the log is new', async () => {
     const store = await openStore(`${temporaryDirectory()}/store`, { create: true });
     for (let time = 0; time < 2; time++) {
       const attempts = [store.openLog('events', 0, { flush: 'none' }), store.openLog('events', 0, { flush: 'none' })];
@@ -274,7 +274,7 @@ describe('deletion under a checkpoint', () => {
     while (log.end < 60) await append();
     await store.checkpoint();
 
-    // One checkpoint is under way and the next one waits for it; the deletion comes, and its journal file is full.
+    // Delete records and fill that journal file while one checkpoint is running and the next one is queued.
     await append();
     gate = new Promise((resolve) => {
       open = resolve;
@@ -363,7 +363,7 @@ describe('open log again after a failure', () => {
     await store.close();
   });
 
-  test('a file with bytes that the store does not know is never removed', async () => {
+  test('opening a log never removes a non-empty segment file that the store does not know', async () => {
     const { path, store } = await storeWithFailedOpening();
     const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
     const stranger = join(directory, '00000000000000000007.log');

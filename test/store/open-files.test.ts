@@ -1,4 +1,4 @@
-// Descriptors do not grow with the number of logs.
+// The number of open file descriptors does not grow with the number of logs.
 import { readdirSync, readlinkSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { openStore } from '../../src/store/store.js';
@@ -17,7 +17,7 @@ const openSegmentFiles = (path: string): number =>
     }
   }).length;
 
-test('a store with maxOpenFiles takes that many descriptors for segments, and every log is appended to and read', async () => {
+test('a store uses at most maxOpenFiles descriptors for segments, and can still append to and read every log', async () => {
   const path = temporaryDirectory();
   const store = await openStore(path, {
     create: true,

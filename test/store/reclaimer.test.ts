@@ -5,7 +5,7 @@ import { Reclaimer } from '../../src/store/reclaimer.js';
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-/** The garbage collections that a pinned segment causes in a minute. @param freedBy the kind that frees it */
+/** Returns the garbage collections that a pinned segment causes in a minute. @param freedBy the kind that frees it */
 function collections(freedBy: string, isUrgent: boolean): string[] {
   const asked: string[] = [];
   let pinnedDeletedBytes = 1000;

@@ -7,7 +7,7 @@ import { resolveStoreOptions } from '../../src/log/resolved-options.js';
 import { formatStore, openStore, readOwner } from '../../src/store/store.js';
 import { temporaryDirectory } from '../log/crash-image.js';
 
-/** Allows the arguments that an untyped caller can pass. */
+/** `openStore` without its types, to pass the arguments that an untyped caller could. */
 const openAnyhow = openStore as (path?: unknown, options?: unknown) => Promise<unknown>;
 const formatAnyhow = formatStore as (path?: unknown, owner?: unknown) => Promise<unknown>;
 

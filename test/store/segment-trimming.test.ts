@@ -1,4 +1,4 @@
-// What Kafka's DumpLogSegments demands of a cleanly closed directory.
+// A cleanly closed directory meets the requirements of Kafka's DumpLogSegments.
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -16,7 +16,7 @@ async function withLog(path: string, use: (log: Log) => Promise<void>): Promise<
   }
 }
 
-/** 90 records in batches of three, which fill more than one segment. */
+/** Appends 90 records in batches of three, which fill more than one segment. */
 async function fill(log: Log): Promise<void> {
   const batch = Array(3).fill({ value: Buffer.alloc(15_000, 1) });
   await Promise.all(Array.from({ length: 30 }, () => log.append(batch)));
@@ -49,7 +49,7 @@ test('after a clean close, segments end with their last batch and index entries 
   expect(records).toBe(180);
 });
 
-test('an index of base offsets, as 0.1.0 wrote it, finds every record without being rebuilt', async () => {
+test('an index of base offsets, as release 0.1.0 wrote it, serves every lookup without a rebuild', async () => {
   const path = temporaryDirectory();
   await withLog(path, fill);
   const { index, indexPath } = segmentsIn(path)[0]!;

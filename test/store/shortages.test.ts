@@ -1,4 +1,4 @@
-// Each shortage is named correctly and ends by itself.
+// The store reports each kind of resource shortage correctly, and recovers from it automatically.
 import { execFile } from 'node:child_process';
 import { existsSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -55,7 +55,7 @@ test('a directory sync waits for a file descriptor however long it takes, but no
   expect((await stuck).message).toContain('ulimit -n');
 });
 
-test('a journal without a file descriptor says so, and keeps the reserve', async () => {
+test('a journal that lacks a file descriptor reports that shortage, and does not release the disk reserve', async () => {
   const trace = new Trace();
   const path = temporaryDirectory();
   const { store, log } = await openFilled(path, trace);
@@ -94,7 +94,7 @@ test.skipIf(noSmallDisk)(
   },
 );
 
-test('a process that is out of address space says so, and goes on', async () => {
+test('a process that is out of address space reports that shortage, and continues', async () => {
   const child = fileURLToPath(new URL('address-space-child.mjs', import.meta.url));
   const { stdout } = await promisify(execFile)(process.execPath, [child, temporaryDirectory()]);
   expect(JSON.parse(stdout)).toEqual({

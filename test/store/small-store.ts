@@ -1,4 +1,4 @@
-/** A store with the default options fills 64 MiB with zeros when it opens, which takes longer than most tests. */
+/** Opens stores with small journal files. The default fills 64 MiB with zeros, which takes longer than most tests. */
 import { openStore as open } from '../../src/store/store.js';
 
 export const SMALL_STORE = { journalFileBytes: 4 * 2 ** 20 };

@@ -32,7 +32,7 @@ test('what was appended is read back after closing and opening again', async () 
   await again.close();
 });
 
-test('a directory that was never formatted is refused, and says what to do', async () => {
+test('an unformatted directory is refused, with advice on what to do', async () => {
   const path = temporaryDirectory();
   await expect(openStore(path)).rejects.toMatchObject({
     code: 'DIRECTORY_MISSING',
@@ -94,7 +94,7 @@ test.each(['../up', 'a/b', '', '.', '..', 'ä', 'x'.repeat(250), 'a\0b'])(
   },
 );
 
-test('partitions of one topic share its topic id, and a log is open once', async () => {
+test('partitions of one topic share its topic id, and a log cannot be opened twice', async () => {
   const store = await openStore(temporaryDirectory(), { create: true });
   const first = await store.openLog('events', 0);
   const second = await store.openLog('events', 1);

@@ -1,4 +1,7 @@
-/** `varve torture` blames the engine only for the engine's faults, and every failure has its replay line and its counts. */
+/**
+ * `varve torture` blames the engine only for the engine's faults, and reports every failure with a replay command and
+ * counts.
+ */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -59,7 +62,7 @@ test('an error is attributed to the code that threw it', () => {
   expect(failureOf(thrownBy(() => readFileSync('/nothing/here'))).kind).toBe('tool');
 });
 
-test('a fault that cannot be applied is reported; one that throws is a tool error with its replay line and counts', async () => {
+test('a fault that cannot be applied is reported, and one that throws is a tool error with a replay command and counts', async () => {
   const strike = vi
     .spyOn(NEMESES.pause, 'strike')
     .mockImplementationOnce(async ({ notApplied }) => notApplied('the node was down'))

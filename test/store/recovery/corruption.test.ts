@@ -84,7 +84,9 @@ describe('checkpoint with an invalid body', () => {
 describe('corrupted epoch after the durable mark', () => {
   const TERM = 3;
 
-  /** A replicated log of term 3 as kill -9 leaves it: what is durable ends at 2, a batch of `epoch` follows. */
+  /**
+   * Returns the kill -9 image of a replicated log in term 3: durable up to offset 2, followed by a batch of `epoch`.
+   */
   async function killed(flush: 'sync' | 'async', epoch: number): Promise<string> {
     const path = temporaryDirectory();
     const store = await openStore(path, { create: true });
@@ -175,7 +177,7 @@ describe('wrong epoch at the log start', () => {
 describe('wrong epoch in the active segment', () => {
   const OPTIONS = { create: true, journalFileBytes: 1024 * 1024, journalMaxBytes: 4 * 1024 * 1024 };
 
-  /** Three batches, durable in the segment; not closed cleanly. */
+  /** Returns a store that was not closed cleanly, with three durable batches in a segment that `change` modifies. */
   async function damagedStore(change: (bytes: Buffer, second: number) => void): Promise<[path: string, size: number]> {
     const path = temporaryDirectory();
     const store = await openStore(path, OPTIONS);

@@ -32,7 +32,7 @@ describe('a batch that was durable', () => {
     expect(durable().contradiction(position, size, base, last, epoch)).toContain('position');
   });
 
-  test('has the epoch that the log had there', () => {
+  test('has the epoch that the log recorded for its offsets', () => {
     expect(durable().contradiction(0, 200, 0, 4, 3)).toContain('epoch');
     expect(durable().contradiction(500, 100, 10, 12, 1)).toContain('epoch');
   });

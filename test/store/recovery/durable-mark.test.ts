@@ -164,7 +164,7 @@ test('index files that do not match the mark are rebuilt, also during appends', 
   expect(subject.log.segments.list.active.indexes).toMatchObject({ maxTimestamp: 602, offsets: { count: 602 } });
 });
 
-test('entries that a crash has left after the saved ones are replaced', async () => {
+test('index entries that a crash left after the checkpointed ones are replaced', async () => {
   const subject = await filled();
   await subject.disk.writeFile(`${subject.stem}.index`, 499 * 8, Buffer.alloc(8000, 0xff));
   await subject.restart('process');

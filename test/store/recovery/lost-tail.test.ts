@@ -13,7 +13,7 @@ const TERM = 3;
 const VALUE_BYTES = 16 * 1024;
 const STORE = { create: true, journalFileBytes: 2 ** 20, checkpointIntervalMs: 3_600_000, directMarkMaxMs: 10_000 };
 
-/** A replica in a term, whose idle checks run only when the test says so. */
+/** Opens a replica with a saved term. Its idle checks run only when the test says so. */
 async function replica(flush = 'none', options = {}, path = temporaryDirectory()) {
   const checks = [];
   const after = (ms, task) => (ms === IDLE_CHECK_MS ? { unref: () => checks.push(task) } : setTimeout(task, ms));
@@ -69,7 +69,7 @@ describe('with four batches acknowledged, of which the first is synced', () => {
     return crashImage(path);
   }
 
-  test('a replica that was only killed votes', async () => {
+  test('a replica that was killed without a power cut may vote', async () => {
     expect(await recovered(await killed())).toEqual({ end: 4, abstains: false, damaged: false });
   });
 
@@ -160,11 +160,11 @@ describe('after a power cut', () => {
     return running;
   }
 
-  test('a replica that was idle and synced votes', async () => {
+  test('a replica that was idle and synced may vote', async () => {
     expect(await cut((await idle()).path)).toEqual({ end: 4, abstains: false, damaged: false });
   });
 
-  test('a replica that has only taken part in an election since its sync votes', async () => {
+  test('a replica that has only taken part in an election since its last sync may vote', async () => {
     const { path, log } = await idle();
     log.appendControl(1000, Buffer.alloc(0), TERM);
     expect(log.written).toBe(4);
@@ -189,7 +189,7 @@ describe('after a power cut', () => {
     expect(await cut(path)).toMatchObject({ abstains: true });
   });
 
-  test('a replica that was busy before a clean restart votes', async () => {
+  test('a replica that was busy before a clean restart may vote', async () => {
     const { path, store, acknowledge } = await replica();
     await acknowledge(4);
     await store.close();

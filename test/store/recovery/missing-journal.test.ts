@@ -15,13 +15,15 @@ describe('journal file gone', () => {
   const KIB = 1024;
   const OPTIONS = { create: true, journalFileBytes: 64 * KIB, checkpointIntervalMs: 3_600_000 };
 
-  /** Two logs: the records of the first lie in the first journal file that the checkpoint needs, and nowhere else. */
+  /**
+   * Returns a crash image of two logs. The first log's records are only in the first journal file that recovery needs.
+   */
   async function image(rolls: number): Promise<{ path: string; firstFile: string }> {
     const directory = `${temporaryDirectory()}/store`;
     const store = await openStore(directory, OPTIONS);
     const first = await store.openLog('first', 0);
     const second = await store.openLog('second', 0);
-    // 4 KiB each for the header and the end of the file, and four groups of 12 KiB.
+    // This fills one journal file: 4 KiB each for its header and end block, and four groups of 12 KiB.
     for (let i = 0; i < 4; i++) await first.append([{ value: 'x'.repeat(10_000) }]);
     expect(store.stats().journal.fileRolls).toBe(0);
     while (store.stats().journal.fileRolls < rolls) await second.append([{ value: 'x'.repeat(10_000) }]);
@@ -70,7 +72,7 @@ describe('lost journal file', () => {
     return decodeCheckpoint(readFileSync(file), file);
   }
 
-  /** The file that the checkpoint names: the last one in these tests. */
+  /** Returns the journal file that the checkpoint refers to, which is the last one in these tests. */
   function journalFile(path: string): string {
     return join(path, 'journal', journalFileName(checkpointOf(path).journalFile));
   }
@@ -115,7 +117,7 @@ describe('lost journal file', () => {
     expect(await endOf(await image())).toBe(6);
   });
 
-  test.each(LOSSES)('a journal file that is %s, and none follows, is refused and named', async (_, lose) => {
+  test.each(LOSSES)('a last journal file that is %s is refused, and named in the error', async (_, lose) => {
     const path = await image();
     const file = journalFile(path);
     lose(file);
@@ -133,7 +135,7 @@ describe('lost journal file', () => {
     await expect(openStore(path, OPTIONS)).rejects.toMatchObject({ code: 'CORRUPT_JOURNAL' });
   });
 
-  /** No checkpoint since the opening, and the journal has gone over to a second file, which holds the last records. */
+  /** Returns a crash image whose journal rolled after the last checkpoint. The second file holds the last records. */
   async function rolledImage(
     modes: readonly ('sync' | 'none')[] = ['sync'],
   ): Promise<{ path: string; last: string; end: number }> {
@@ -179,7 +181,7 @@ describe('lost journal file', () => {
     },
   );
 
-  test('the last journal file of which only the first group is gone is refused as well', async () => {
+  test('a last journal file that has lost only its first group is refused as well', async () => {
     const { path, last } = await rolledImage();
     const bytes = readFileSync(last);
     bytes.fill(0, 4 * KIB, 8 * KIB);

@@ -43,12 +43,12 @@ async function callsOfOpening(path: string): Promise<Record<string, number>[]> {
   return calls;
 }
 
-test('after a clean stop a log costs one listing and one read, and no write or sync', async () => {
+test('after a clean stop, opening a log takes one directory listing and one read, and no write or sync', async () => {
   const calls = await callsOfOpening(await directoryAfter('close'));
   expect(calls).toEqual(PARTITIONS.map(() => ({ readDirectory: 1, fileSize: 1, readFile: 1 })));
 });
 
-test('after a kill a log costs one listing too, one write and two syncs', async () => {
+test('after a kill, opening a log takes one directory listing, one write and two syncs', async () => {
   const calls = await callsOfOpening(await directoryAfter('kill'));
   const reads = { readDirectory: 1, fileSize: 2, readFile: 3, hasBytes: 1, openSegment: 1 };
   const writes = { writeFile: 1, truncateFile: 1, syncFile: 1, syncDirectory: 1 };
@@ -64,7 +64,7 @@ test('recovery syncs a segment once, also when there are more logs than files ma
   expect(synced).toHaveLength(PARTITIONS.length);
 });
 
-test('a directory in which recovery has changed a name is listed again', async () => {
+test('recovery lists a directory again after renaming a file in it', async () => {
   const path = await directoryAfter('kill');
   const directory = join(path, readdirSync(path).find((name) => name.startsWith('t-0.'))!);
   // A segment from a truncation that never reached the journal. Recovery renames it, and then removes it.

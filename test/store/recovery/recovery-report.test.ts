@@ -1,4 +1,4 @@
-// The report says everything that recovery did to the files, byte for byte.
+// The recovery report accounts for every byte that recovery changed in the files.
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

@@ -1,4 +1,5 @@
-// What opening does with what a crash, a power cut or bit rot left: "Crash recovery" in docs/reference/durability.md, fault by fault.
+// Recovery after a crash, a power cut or corruption. Follows "Crash recovery" in docs/reference/durability.md, fault by
+// fault.
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
@@ -15,7 +16,7 @@ const STORE_OPTIONS = {
   journalFileBytes: MIB,
   journalMaxBytes: 16 * MIB,
   checkpointIntervalMs: 3_600_000,
-  // These tests are about replaying the journal.
+  // Turn off direct flush, since these tests are about replaying the journal.
   directFlushBytes: 0,
 };
 const LOG_OPTIONS = { segmentBytes: MIB };
@@ -27,10 +28,10 @@ async function open(path: string): Promise<Store> {
   return store;
 }
 
-/** Appends `count` batches of one record each, with values that say which they are. */
+/** Appends `count` batches of one record each, whose values begin with their offsets. */
 async function append(log: Log, count: number, bytes = 100): Promise<void> {
   const all = [];
-  // An append may wait for room in a segment: the end of the log does not tell its offset.
+  // An append may wait for room in a segment, so `log.end` inside the loop would not give its offset.
   const first = log.end;
   for (let i = 0; i < count; i++) all.push(log.append([{ value: `${first + i}`.padEnd(bytes, '.') }]));
   await Promise.all(all);
@@ -106,14 +107,14 @@ test('everything acknowledged survives a power cut that loses every byte the seg
   await again.close();
 });
 
-test('recovery can be cut short and starts over', async () => {
+test('an interrupted recovery starts over at the next opening', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
   await append(log, 200, 10_000);
   const image = powerCutImage(path, NOTHING);
   await store.close();
-  // The first recovery writes the segments and checkpoint; then its checkpoint is lost again.
+  // Run a first recovery, then restore the old checkpoint and journal as if it had been interrupted.
   const checkpoint = readFileSync(join(image, CHECKPOINT_FILE));
   const journal = readdirSync(join(image, 'journal')).map(
     (name) => [name, readFileSync(join(image, 'journal', name))] as const,
@@ -251,7 +252,7 @@ test('a partition directory that is gone stops the store from opening', async ()
   });
 });
 
-test('indexes that are missing or do not fit are rebuilt from the log', async () => {
+test('indexes that are missing or do not match the log are rebuilt from it', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
@@ -272,7 +273,7 @@ test('indexes that are missing or do not fit are rebuilt from the log', async ()
   await again.close();
 });
 
-test('an unreadable checkpoint is replaced by the one before it while the journal reaches back to that', async () => {
+test('recovery falls back from an unreadable checkpoint to the previous one, if the journal reaches back that far', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);
@@ -446,7 +447,7 @@ test.each([
   300_000,
 );
 
-test('what was deleted stays deleted after a crash', async () => {
+test('deleted records stay deleted after a crash', async () => {
   const path = temporaryDirectory();
   const store = await open(path);
   const log = await store.openLog('t', 0, LOG_OPTIONS);

@@ -5,7 +5,7 @@ import { writeAgain } from '../../../src/store/recovery/unsure-pages.js';
 
 const MIB = 1024 * 1024;
 
-test.each([2 * MIB, 32 * MIB])('bytes that only the page cache has survive with folios of %i bytes', async (folio) => {
+test.each([2 * MIB, 32 * MIB])('rewriting page-cache-only bytes loses none with %i-byte folios', async (folio) => {
   const cached = Buffer.alloc(9 * MIB, 1);
   const stored = Buffer.alloc(cached.length).fill(1, 0, 100);
   const disk = {
@@ -21,7 +21,7 @@ test.each([2 * MIB, 32 * MIB])('bytes that only the page cache has survive with 
   expect(stored.indexOf(0)).toBe(-1);
 });
 
-test('the largest folio follows the page size of the machine', () => {
+test('the largest folio size is derived from the page size of the machine', () => {
   const pageKib = Number(execFileSync('getconf', ['PAGESIZE'])) / 1024;
   expect(maxFolioBytes() / MIB).toBe({ 4: 2, 16: 32, 64: 512 }[pageKib]);
 });

@@ -118,7 +118,7 @@ class CompactedCluster {
   }
 }
 
-/** One record in each batch, so that an offset is the place in this list. Values of 20 kB: 50 of them fill a segment. */
+/** Returns one batch per key, so that offsets equal indexes. Values are 20 kB, so 50 of them fill a segment. */
 function written(keys: readonly string[], isDeleted: (offset: number) => boolean): Buffer[] {
   return keys.map((key, offset) => {
     const builder = new BatchBuilder();
@@ -129,7 +129,7 @@ function written(keys: readonly string[], isDeleted: (offset: number) => boolean
   });
 }
 
-/** Key `a` is written at 0 and deleted at 60; all else has a key of its own. */
+/** Key `a` is written at offset 0 and deleted at offset 60. Every other record has a unique key. */
 const DELETED_LATER = written(
   Array.from({ length: 200 }, (_, i) => (i === 0 || i === 60 ? 'a' : `${i}`)),
   (offset) => offset === 60,

@@ -138,7 +138,7 @@ test('a marker is removed deleteRetentionMs after its records, unless it is the 
   expect(replica.log.producerState.describe()).toEqual(producers);
 });
 
-test('a recovery does not begin with a snapshot in which a transaction without a marker is open', async () => {
+test('recovery does not start from a producer snapshot with an open transaction whose marker was removed', async () => {
   const history = new History();
   history.write(1, 'key');
   const replica = await history.replica(1);

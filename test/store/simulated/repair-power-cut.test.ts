@@ -41,7 +41,10 @@ class DamagedMachine {
   #durable = 0;
   /** Offsets that may be unreadable. */
   readonly #rotten = new Set<number>();
-  /** Kept across crashes, which may come after a repair is durable but before it is counted. */
+  /**
+   * Whether damage awaits repair. Kept across crashes, which may come after a repair is durable but before it is
+   * counted.
+   */
   #wasDamaged = false;
   readonly counts = { repairs: 0, cutRepairs: 0 };
 

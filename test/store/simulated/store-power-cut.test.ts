@@ -31,7 +31,7 @@ class Machine {
   #fileSystem = new TwinFileSystem();
   #boots = 0;
   #now = 1_700_000_000_000;
-  /** Every value that was ever given to the log, in that order, and those that were acknowledged, by offset. */
+  /** Every value ever appended, in order. `#acknowledged` has the acknowledged ones by offset. */
   readonly #appended: string[] = [];
   readonly #acknowledged = new Map<number, string>();
   #durable = 0;
@@ -165,7 +165,7 @@ async function runSeeds(count: number): Promise<Machine['counts']> {
 
 afterEach(() => vi.restoreAllMocks());
 
-test('what a store acknowledged survives every power cut, and nothing is invented', async () => {
+test('acknowledged records survive every power cut, and no record appears that was not appended', async () => {
   const { acknowledged, recovered, cutRecoveries } = await runSeeds(seeds);
   if (seeds === 1) return;
   expect(acknowledged).toBeGreaterThan(seeds);

@@ -1,9 +1,8 @@
 /**
- * One random sequence of calls of a store and its logs, made on a store over the native disk and on one over the simulated disk
- * (the twin): each result, each error code, each cursor and recovery report, and in the end every byte of every file must be
- * equal.
+ * Runs one random sequence of store and log calls on the native disk and on the simulated disk (the twin). All results,
+ * error codes, cursors and recovery reports, and finally all bytes of all files, must be equal.
  *
- * One call at a time: what the journal's thread finds waiting is then the same on both sides.
+ * Calls run one at a time, so that the journal thread finds the same pending work on both sides.
  */
 import { cpSync } from 'node:fs';
 import type { Disk } from '../../../src/disk/disk.js';
@@ -61,7 +60,7 @@ export interface StoreCoverage {
   readonly truncations: number;
   readonly crashes: number;
   readonly rolls: number;
-  /** Records that compactions removed, of both sides. */
+  /** The number of records that compactions removed, summed over both sides. */
   readonly compactedRecords: number;
   readonly checkpoints: number;
 }
@@ -187,7 +186,7 @@ class StoreSequence {
     await this.#each('close', ({ store }) => store.close());
   }
 
-  /** kill -9: the native files are copied as they are, and the twin's process ends where it is. */
+  /** Simulates kill -9: copies the native files as they are, and ends the twin's process at once. */
   async #kill(): Promise<void> {
     this.calls.push('kill');
     this.coverage.crashes++;
@@ -309,7 +308,7 @@ class StoreSequence {
     }));
   }
 
-  /** One to three batches, sometimes large ones, so that segments are rolled. */
+  /** Returns one to three batches, sometimes large enough to roll a segment. */
   #run(): Buffer {
     const batches = Array.from({ length: 1 + this.#random.below(3) }, () => {
       const builder = new BatchBuilder();
@@ -386,7 +385,7 @@ function twinOf(disk: Disk): TwinDisk {
   return twins.get(disk)!;
 }
 
-/** The twin's events are microtasks. */
+/** Resolves once the simulated disk is idle. Its events are microtasks, so one event loop turn is enough. */
 function atRest(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
@@ -405,7 +404,7 @@ function stateOf({ store, logs, failure }: Side): string {
   const { journal, openLogs, pendingBytes, pendingRecords, checkpoints, compaction } = store.stats();
   const { syncLatencyBuckets: _, syncMsTotal: __, ...counts } = journal;
   const durable = [...logs.values()].map((log) => [log.durable, log.written, log.highWatermark]);
-  // A checkpoint begins a pass in the background, and a close would cut it short.
+  // Compare compaction passes too: a checkpoint starts one in the background, and a close would cut it short.
   const { passes } = compaction;
   return JSON.stringify({ counts, openLogs, pendingBytes, pendingRecords, checkpoints, passes, durable, failure });
 }

@@ -72,7 +72,7 @@ test('a client that waits for the frozen node fails the run', async () => {
   });
 });
 
-test('the frozen node is not resumed when a pause from before the healing runs out', async () => {
+test('the frozen node is not resumed by the end of a pause that began before the faults were healed', async () => {
   const simulation = new BrokerSimulation(1, { ...OPTIONS, faultEveryMs: 300, faults: ['long-pause'] }, (world) => ({
     ...echo((_, all) => all)(world),
     // The run ends at once, while the pauses are pending.

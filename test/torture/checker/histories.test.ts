@@ -13,14 +13,14 @@ const { anomalies, others } = JSON.parse(readFileSync(`${folder}expectations.jso
   readonly others: Readonly<Record<string, readonly string[]>>;
 };
 
-test('every anomaly has a history, and every history an expectation', () => {
+test('every anomaly has an example history, and every history has an expected result', () => {
   expect(Object.keys(anomalies).sort()).toEqual(Object.keys(ANOMALIES).sort());
   const expected = [...Object.keys(anomalies).flatMap((name) => [name, `${name}.near`]), ...Object.keys(others)];
   const files = readdirSync(folder).filter((file) => file.endsWith('.jsonl'));
   expect(files.map((file) => file.slice(0, -'.jsonl'.length)).sort()).toEqual(expected.sort());
 });
 
-test.each(Object.entries(anomalies))('%s is found, alone, with its lines', async (name, lines) => {
+test.each(Object.entries(anomalies))('the %s example gives just that anomaly and its lines', async (name, lines) => {
   const verdict = await checkHistoryFile(`${folder}${name}.jsonl`);
   expect(verdict.counts).toEqual({ [name]: 1 });
   expect(verdict.anomalies[0]!.lines).toEqual(lines);

@@ -103,7 +103,7 @@ test('lines may be cut anywhere between the chunks of a stream', async () => {
   }
 });
 
-test('as a library: operations are objects, and a verdict is given once', async () => {
+test('as a library, the checker takes operations as objects, and gives its verdict only once', async () => {
   const operations: Operation[] = [
     { op: 'history', version: 1 },
     { op: 'send', partition: 'p', producer: 1, value: 7, offset: 0, begin: 1, time: 2 },
@@ -122,7 +122,7 @@ test('as a library: operations are objects, and a verdict is given once', async 
   expect(() => checker.finish()).toThrow('has finished');
 });
 
-test('all anomalies are counted, and as many are kept as were asked for', async () => {
+test('all anomalies are counted, but only the requested number is kept', async () => {
   const operations: Operation[] = [{ op: 'history', version: 1 }];
   for (let i = 0; i < 5; i += 1) {
     operations.push({ op: 'poll', partition: 'p', consumer: 1, records: [[i, `x${i}`]], time: i });

@@ -1,6 +1,6 @@
 /**
- * Facts about a history, computed by brute force: who sent, read and was told what, which offsets polls skipped, and which losses
- * are permitted.
+ * Facts about a history, computed by brute force: what each client sent, read and was told, which offsets polls
+ * skipped, and which losses are permitted.
  */
 import type {
   Fault,
@@ -236,7 +236,7 @@ export class HistoryFacts {
     return this.isVisible(p, value, offset, poll.isolation === 'read_committed');
   }
 
-  /** Whether a reader would be given the value if it were at that offset. */
+  /** Whether the value would be visible to a consumer if it were at this offset. */
   isVisible(p: string, value: string, offset: number, isCommitted: boolean): boolean {
     if (this.sendsOf(p, value).length === 0) return true;
     const tries = this.triesOf(p, value);

@@ -1,10 +1,10 @@
-/** Anomalies of a log's ends, its retention, and what is looked up in it. */
+/** The oracle's checks of log ends, retention, and offset lookups. */
 import type { EndOffset, TimedOperation } from '../../../torture/checker/operation.js';
 import { beginOf, distinct, isOk, type Line, max, recordsOf, type Told, valuesOf } from './oracle-facts.js';
 import { RecordVerdicts } from './oracle-records.js';
 
 export class LogVerdicts extends RecordVerdicts {
-  /** High watermarks, log starts and end offsets. */
+  /** Checks high watermarks, log starts and end offsets. */
   judgeEnds(p: string): void {
     const replicas = this.settings.get(p)?.replicas;
     const reach = (one: Line<TimedOperation>, isStable: boolean): number => {
@@ -125,7 +125,9 @@ export class LogVerdicts extends RecordVerdicts {
     return (this.sightings(p, value)[0]?.offset ?? offset) === offset;
   }
 
-  /** Records that are certainly there: offset, leader epoch, timestamp, and since when that is known. */
+  /**
+   * Returns the records that are certainly in the log: offset, leader epoch, timestamp, and since when that is known.
+   */
   knownLog(p: string) {
     return this.valuesIn(p).flatMap((value) => {
       if (this.gone.has(`${p} ${value}`)) return [];
@@ -176,7 +178,7 @@ export class LogVerdicts extends RecordVerdicts {
     }
     for (const asked of this.of('epoch-end', p)) {
       const isAbove = (one: (typeof known)[number]) => one.epoch !== undefined && one.epoch > asked.epoch;
-      // While the epoch goes on, its end is that of the log at this moment.
+      // While the epoch is still current, its end is the current log end, so no later epoch bounds it.
       const isOver = known.some((one) => isAbove(one) && one.since < beginOf(asked));
       const isTooHigh = isOver && known.some((one) => isAbove(one) && one.offset < asked.offset);
       const isTooLow = known.some(

@@ -1,4 +1,4 @@
-/** Anomalies of nodes, memberships and consumer groups. */
+/** The oracle's checks of nodes, memberships and consumer groups. */
 import type { Config } from '../../../torture/checker/operation.js';
 import { beginOf, isOk, type Line, max, valuesOf } from './oracle-facts.js';
 import { LogVerdicts } from './oracle-log.js';

@@ -1,4 +1,4 @@
-/** Anomalies of single records: what became of each, and in which order. */
+/** The oracle's checks of single records: the fate of each record, and their order. */
 import type { Fault, Poll, Send } from '../../../torture/checker/operation.js';
 import { beginOf, distinct, isOk, type Line, max, recordsOf, valuesOf, HistoryFacts } from './oracle-facts.js';
 
