@@ -1,4 +1,4 @@
-/** `varve torture` as scripts run it: one seed again, its trace, JSON, and what it refuses. */
+/** `varve torture` as used from scripts: replaying a seed, traces, JSON output, and invalid arguments. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -66,7 +66,7 @@ test('a run reports what it did, and which of the requested faults never occurre
   expect(stdout).toContain('WARNING: requested but never injected: kill');
 });
 
-test.each(['1-5', '9..1'])('--seeds %s is answered with the form of a range', async (seeds) => {
+test.each(['1-5', '9..1'])('--seeds %s is refused with an example of a valid range', async (seeds) => {
   expect((await varve('torture', 'sim', '--seeds', seeds)).stderr).toContain('1..10000');
 });
 

@@ -27,14 +27,14 @@ test('the summary of all levels lists what each level skipped', () => {
   expect(text).toContain('\ndisk without slow-disk: there is no strace\n');
 });
 
-test('the summary fits a terminal of 120 characters, however much was done', () => {
+test('the summary fits a terminal of 120 columns, however long its entries are', () => {
   const did = 'kills at checkpoint 1, '.repeat(20);
   const text = allLevelsText({ seed: 1, tookMs: 1, levels: [{ level: 'kill', did, acknowledged: 1, tookMs: 61_000 }] });
   expect(text.split('\n').filter(({ length }) => length > 120)).toEqual([]);
   expect(text.match(/checkpoint/g)).toHaveLength(20);
 });
 
-test('a disk is not filled where allocated space is only a hint', () => {
+test('the full-disk fault is skipped on file systems where preallocation is only a hint', () => {
   const possible = ['rot', 'full', 'failed-syncs'] as const;
   expect(faultsOn({ fs: 'btrfs' }, possible)).toEqual(['rot']);
   expect(faultsOn({ fs: 'xfs' }, possible)).toEqual(['rot', 'full']);

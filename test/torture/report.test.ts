@@ -18,7 +18,7 @@ const played = (seeds: number): Played => ({
 });
 const usual = resolveSimulation(1, {});
 
-test('an event that never occurred is a warning in a hundred seeds, and a failure in many more', () => {
+test('an event that never occurred is a warning below 500 seeds, and a failure from then on', () => {
   expect(missing(played(499), usual)).toEqual([]);
   expect(coverageTable(played(499), usual)).toContain('WARNING: never happened: logs given up');
   expect(missing(played(500), usual)).toEqual(['logs given up']);

@@ -8,7 +8,7 @@ import type { FailedRun } from '../../torture/simulate.js';
 const FAULTS = Array.from({ length: 12 }, (_, i) => i + 1);
 const PLAN = { jobs: 2, budgetMs: 60_000, onSmaller: () => {} };
 
-/** Fails at second 20, if faults 4 and 9 have struck and there are two partitions. */
+/** A fake run that fails at second 20, if faults 4 and 9 were injected and there are at least two partitions. */
 function outcomeOf({ seed, options }: Run): Outcome {
   const { simulatedMs, onlyFaults = FAULTS, partitions = 3 } = options;
   const isWrong = simulatedMs >= 20_000 && partitions >= 2 && [4, 9].every((number) => onlyFaults.includes(number));

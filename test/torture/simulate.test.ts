@@ -9,13 +9,13 @@ const SHORT = { simulatedMs: 5000, nodes: 3, partitions: 1, clients: 1 };
 
 afterEach(() => vi.restoreAllMocks());
 
-test('equal seeds give equal runs; a fault that is left out leaves the others where they are', async () => {
+test('equal seeds give equal runs, and omitting a fault does not change the other faults', async () => {
   const options = { ...SHORT, faultEveryMs: 500 };
   const first = await simulate(3, options);
   expect(await simulate(3, options)).toEqual(first);
   expect(first).toMatchObject({ nodes: 3, partitions: 1 });
   expect(first.struck.length).toBeGreaterThan(3);
-  // Whether a fault of the files is possible depends on what came before it.
+  // Skip file faults, since whether they are possible depends on the faults before them.
   const kept = first.struck.filter(([, fault]) => !/lost|rot/.test(fault)).filter((_, i) => i === 0 || i === 2);
   expect(kept).toHaveLength(2);
   const { struck } = await simulate(3, { ...options, onlyFaults: kept.map(([number]) => number) });
@@ -51,7 +51,7 @@ test.each([
   });
 });
 
-test('only the requested kinds of faults strike, and the replay command names them', async () => {
+test('only the requested kinds of faults are injected, and the replay command names them', async () => {
   const options = {
     ...SHORT,
     faultEveryMs: 300,

@@ -17,12 +17,15 @@ const firstSeed = Number(process.env['CHECKER_SEED'] ?? 1);
 const FEW_RUNS = 1000;
 /** The minimum number of histories with each anomaly. More runs are added until it is reached. */
 const SEEN_LEAST = Math.min(5, runs / FEW_RUNS);
-/** These need dumps of replicas, single answers or long times, which random histories do not have: histories/ has five of each. */
+/**
+ * Anomalies that need replica dumps, single answers or long durations, which random histories lack. histories/ has five
+ * of each.
+ */
 const OTHERS = ['replica-divergence', 'silent-repair-by-truncation', 'stuck', 'unbounded-retry'];
 const EXPECTED = Object.keys(ANOMALIES).filter((kind) => !OTHERS.includes(kind));
 const EXTRA_RUNS_MAX = 20_000;
 
-/** Mulberry32. */
+/** The Mulberry32 pseudo-random number generator. */
 function randomFrom(seed: number): Random {
   let state = seed | 0;
   const next = (): number => {

@@ -1,7 +1,7 @@
 /**
- * A second, brute-force implementation of the rules of docs/reference/history.md, for small histories: no tables, no order of
- * claims, no binary search. Returns how often each anomaly is there, by `anomaly partition`. Times are compared as the page says:
- * one operation came before another if its time is below the other's begin.
+ * The oracle: a second, brute-force implementation of the rules of docs/reference/history.md, for small histories. It
+ * uses no tables, no ordering of claims and no binary search. It returns the count of each anomaly, keyed by `anomaly
+ * partition`. As in that document, one operation precedes another if its `time` is less than the other's `begin`.
  */
 import type { Operation } from '../../../torture/checker/operation.js';
 import { NodeVerdicts } from './oracle-nodes.js';

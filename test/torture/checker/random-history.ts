@@ -240,7 +240,7 @@ function plant(random: Random, lines: Loose[]): void {
   const records = line['records'] as unknown[][] | undefined;
   switch (random.below(9)) {
     case 8: {
-      // Two sends change places, and may have been called at one moment.
+      // Swap the offsets of two sends, and sometimes give them the same start time.
       const other = lines.find((one) => one !== line && one['op'] === 'send' && typeof one['offset'] === 'number');
       if (line['op'] !== 'send' || typeof line['offset'] !== 'number' || other === undefined) return;
       [line['offset'], other['offset']] = [other['offset'], line['offset']];

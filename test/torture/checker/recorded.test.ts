@@ -1,6 +1,6 @@
-// Histories of another broker: nats-server 2.9.10 with two producers, once killed and once with its power cut.
-// Each producer sent numbered records to one JetStream stream with default settings. The server was struck during the
-// load and restarted on its directory, the producers went on, and the whole stream was read back.
+// Histories recorded from another broker, nats-server 2.9.10: one with a kill, and one with a power cut. Two producers
+// sent numbered records to one JetStream stream with default settings. The server was hit by the fault under load and
+// restarted on its directory, the producers continued, and the whole stream was read back.
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';

@@ -1,5 +1,5 @@
-// Nth-call errors: every call with which a store changes its files fails once, or from then on. `npm run test:long -- calls` goes
-// through all of them; a run of all tests takes every CALLS_STRIDEth.
+// Fails each file-changing call of a store in turn, either once or from then on. `npm run test:long -- calls` covers
+// all calls; the default test run takes one in CALLS_STRIDE.
 import { afterAll, expect, test } from 'vitest';
 import { CALL_ERRORS, type CallError, type Outcome, runWithFault } from './calls.js';
 import { Scratch } from '../../../torture/images/scratch.js';

@@ -1,7 +1,7 @@
 /**
- * Runs a workload repeatedly, each time failing a different one of the store's file-changing calls, until a run has no Nth call.
- * Each run is then checked: typed errors, no sync after a failed one, nothing acknowledged is lost, and what a failed sync may
- * have lost is written again before it is trusted.
+ * Runs a workload repeatedly, failing the store's Nth file-changing call in run N, until the workload has no Nth call.
+ * Each run is checked: errors are typed, no sync follows a failed one, nothing acknowledged is lost, and data that a
+ * failed sync may have lost is rewritten before it is trusted.
  */
 import { Trace, type TraceEvent, type TraceFault } from '../../../src/disk/trace.js';
 import { VarveError } from '../../../src/errors.js';
@@ -30,7 +30,7 @@ export type Outcome = 'unharmed' | 'full' | 'latched' | 'not opened';
 
 export interface CallRun {
   readonly outcome: Outcome;
-  /** The call that failed first; undefined when there was none: the workload has no Nth call. */
+  /** The call that failed first, or undefined if the workload has no Nth call. */
   readonly failed: string | undefined;
   readonly problems: readonly string[];
 }

@@ -70,7 +70,7 @@ async function record(scratch: Scratch, random: Random): Promise<Recording> {
       say({ acked: log.end });
     }
     const { end, to } = await compacting;
-    // The store may have compacted already, as it does by itself after a checkpoint.
+    // The store may have compacted already, since it does so automatically after a checkpoint.
     if (end !== 'complete' && end !== 'nothing-to-do') throw new Error(`a compaction without any fault ends as ${end}`);
     say({ compacted: to });
     if (random.below(3) === 0) await store.checkpoint();
@@ -85,7 +85,7 @@ async function record(scratch: Scratch, random: Random): Promise<Recording> {
   return { events: trace.take(), given };
 }
 
-/** @returns what is wrong with what the log shows */
+/** @returns the problems found in the log's contents */
 async function judge(log: Log, given: readonly Given[], promises: Promises): Promise<string[]> {
   const problems: string[] = [];
   if (log.recovery.damaged.length > 0) problems.push(`damage: ${JSON.stringify(log.recovery.damaged)}`);

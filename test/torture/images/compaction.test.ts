@@ -1,5 +1,5 @@
-// Power cuts at every place of a compaction's trace: no record that is the last of its key is lost, nothing that was removed
-// comes back, and the log can be compacted again. COMPACTION_IMAGES takes more of them.
+// Cuts the power at every point of a compaction's trace. The last record of each key survives, no removed record
+// reappears, and the log can be compacted again. COMPACTION_IMAGES sets the number of crash images.
 import { afterAll, expect, test } from 'vitest';
 import { Tally } from '../../../torture/images/campaign.js';
 import { imageFailureText } from '../../../torture/images-report.js';
@@ -15,7 +15,7 @@ const PER_RECORDING = 125;
 const scratch = new Scratch(fastDirectory());
 afterAll(() => scratch.close());
 
-test('a power cut during compaction loses no last record and brings nothing back', async () => {
+test('a power cut during compaction keeps the last record of each key, and restores no removed record', async () => {
   const tally = new Tally();
   let compactions = 0;
   for (let seed = firstSeed; tally.total < images; seed++) {

@@ -32,9 +32,9 @@ export interface CorruptionOptions {
   readonly cases: number;
   readonly files?: readonly FileKind[];
   readonly damages?: readonly DamageKind[];
-  /** Only stores of this workload. */
+  /** Restricts the campaign to stores of this workload. */
   readonly workload?: string | undefined;
-  /** Only the case of this number. */
+  /** Restricts the campaign to the case with this number. */
   readonly number?: number | undefined;
   readonly lie?: Lie;
 }

@@ -1,16 +1,16 @@
 /**
- * Opens a damaged directory with the real store and says everything that is wrong with what it does. What is right is decided
- * by the recording, read with a reader of its own (true-batches.ts); nothing here is recovery's.
+ * Opens a damaged directory with the real store, and reports everything that it does wrong. The expected contents come
+ * from the recording, parsed by an independent reader (true-batches.ts), not by recovery. The checks:
  *
- *   what is read was appended, at its offset, byte for byte
- *   what was acknowledged is there, or its read (or the opening) fails with a typed error that names a file
- *   the log ends where it would without the damage; before that only where nothing knew of the damaged bytes but they
- *   themselves (a relaxed flush, a direct flush without its mark, the end of the journal)
+ *   every record read was appended, at that offset, byte for byte
+ *   every acknowledged record is there, or its read (or the opening) fails with a typed error that names a file
+ *   the log ends where it would without the damage, or earlier only if nothing else recorded the damaged bytes
+ *   (a relaxed flush, a direct flush without its mark, the end of the journal)
  *   term, vote and memberships are those that were acknowledged
- *   lookups by timestamp, dedupe and read_committed are right, or fail with a typed error
- *   verify finds what differs in segments that have ended, and nothing else
- *   no byte of a segment that was durable is changed or cut off
- *   an append lands at the end, and opening again shows the same
+ *   lookups by timestamp, dedupe and read_committed are correct, or fail with a typed error
+ *   verify reports the differences in rolled segments, and nothing else
+ *   no durable byte of a segment is changed or truncated
+ *   an append lands at the log end, and reopening shows the same contents
  */
 import { chmodSync, existsSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -182,7 +182,7 @@ class Check {
     this.#checkFiles();
     const store = await this.#open();
     if (store === undefined) return;
-    // Opening at the second attempt is a problem in itself. The store's contents are checked too.
+    // An opening that succeeds only at the second attempt is itself a problem. Check the store's contents anyway.
     this.problems.push('opening failed, and works the second time');
     await this.#use(store);
   }

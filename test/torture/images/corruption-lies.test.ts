@@ -15,7 +15,7 @@ const CASES = 12;
 const scratch = new Scratch(fastDirectory());
 afterAll(() => scratch.close());
 
-/** The log with some of its answers replaced. */
+/** Wraps the log, and replaces some of its methods or properties. */
 function lying(log: Log, answers: Partial<Log>): Log {
   return new Proxy(log, {
     get(target, key) {

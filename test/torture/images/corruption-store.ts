@@ -22,7 +22,7 @@ import type { LogSpec } from '../../../torture/images/workbench.js';
 const ALL = 64 * 1024 * 1024;
 const LOG_END_KINDS = ['none', 'none', 'pages', 'ext4'] as const satisfies readonly ImageKind[];
 
-/** How the store was left. 'killed' keeps all writes, and 'cut' keeps unsynced writes at random. */
+/** How the store ended. 'killed' keeps all writes, and 'cut' (a power cut) keeps unsynced writes at random. */
 export const LEFT = ['closed', 'killed', 'cut'] as const;
 export type Left = (typeof LEFT)[number];
 export type Files = ReadonlyMap<string, Buffer>;
@@ -54,7 +54,7 @@ export interface Recording {
   readonly workload: CorruptionWorkload;
   readonly logs: readonly TrueLog[];
   readonly left: Readonly<Record<Left, Files>>;
-  /** The directory at earlier moments, oldest first. */
+  /** Earlier copies of the directory, oldest first. */
   readonly older: readonly Files[];
   /** The clock of the workload when it ended. */
   readonly now: number;
@@ -75,7 +75,7 @@ export async function openAt(
   return Store.open({ disk, path: root, bootId, environment: wallClock(now) }, options);
 }
 
-/** Records of the batch that are still there. */
+/** Returns the batch's records that the log still holds. */
 export function recordsIn({ records, start }: TrueLog, { base, end }: BatchOnDisk): TrueRecord[] {
   return Array.from({ length: end - base }, (_, i) => base + i)
     .filter((offset) => offset >= start)

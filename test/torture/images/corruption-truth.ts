@@ -18,11 +18,11 @@ export function bytesOf({ front, batches }: TrueSegment, end: number): Buffer {
   return Buffer.concat([front, ...batches.filter((batch) => batch.end <= end).map(({ raw }) => raw)]);
 }
 
-/** The files that hold the log's batches in the undamaged directory; found by their bytes. */
+/** Returns the files that hold the log's batches in the undamaged directory, identified by their contents. */
 export function segmentsOf({ left: directories }: Recording, { left }: Damage, truth: TrueLog): TrueSegment[] {
   const found: TrueSegment[] = [];
   const prefix = `${truth.spec.name}-0.`;
-  // After a power cut bytes may be in the journal alone.
+  // After a power cut, some bytes may be only in the journal, so use the files that a kill leaves.
   const files = directories[left === 'cut' ? 'killed' : left];
   const named = [...files].filter(([path]) => path.startsWith(prefix) && path.endsWith('.log'));
   // A clean close gives a tagged file its plain name too, which is not a separate segment.
@@ -58,7 +58,9 @@ export function configurationText({ offset, value }: Configuration): string {
   return `${offset} ${value.toString('latin1')}`;
 }
 
-/** Consumers check the CRC; what it does not cover must be right all the same. */
+/**
+ * Returns what is wrong with a view. Consumers check the CRC, but the fields that it does not cover must be correct.
+ */
 export function viewProblem(view: Buffer, batch: BatchOnDisk, isVerified: boolean): string | undefined {
   if (view.equals(batch.raw)) return undefined;
   if (isVerified) return 'a view of other bytes, after verify';

@@ -1,6 +1,6 @@
 /**
- * The workloads of the stores that the corruption tests damage. Segments are rolled by a clock of the workload's own, so that
- * they are small; the last rounds are in no checkpoint, and make several journal files.
+ * The workloads of the stores that the corruption tests damage. A fake clock rolls the segments, to keep them small.
+ * No checkpoint covers the last rounds, which fill several journal files.
  *
  *   basic       sealed and active segments, epochs, a truncation, deleted records, producers, aborted transactions
  *   compacted   every codec, a compacted log with tombstones and empty batches, a membership history with votes
@@ -237,7 +237,7 @@ class CompactedWork extends Work {
       await this.append('k', this.#keys(6), codec);
     }
     if (round < 3) await this.roll();
-    // A first pass, a second one over what it left, and records that no pass has seen.
+    // Compact once, and sometimes a second time. The records of later rounds stay uncompacted.
     if (round === 1 || (round === 3 && this.chance(2))) await this.log('k').compact();
     if (round === 2) await this.log('z').deleteBefore(Math.floor(this.log('z').end / 4));
   }
@@ -260,7 +260,7 @@ class CompactedWork extends Work {
       if (this.chance(2)) await m.flush();
     }
     await this.commit('m');
-    // A configuration that never was committed gives way to the one before it.
+    // Truncate an uncommitted configuration, which restores the previous one.
     if (round % 2 === 1) {
       const to = m.end;
       control();

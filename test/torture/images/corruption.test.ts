@@ -1,6 +1,6 @@
-// Corruption: one file of a data directory is damaged, and the store opened. It must serve only correct data, report what it
-// cannot serve, and truncate nothing that was durable. `npm run test:long -- corruption` takes at least 50 cases of each kind of
-// file and damage; a run of all tests a few of each.
+// Damages one file of a data directory, and opens the store. It must serve only correct data, report what it cannot
+// serve, and truncate nothing that was durable. `npm run test:long -- corruption` runs at least 50 cases per kind of
+// file and damage; the default test run has only a few.
 import { afterAll, expect, test } from 'vitest';
 import { CorruptionCampaign, corruptionFailureText, corruptionTable } from './corruption-campaign.js';
 import { DAMAGES, type DamageKind } from './damage.js';
@@ -16,7 +16,7 @@ const onlyFiles = process.env['CORRUPTION_FILE']?.split(',') as FileKind[] | und
 const onlyDamages = process.env['CORRUPTION_DAMAGE']?.split(',') as DamageKind[] | undefined;
 const onlyWorkload = process.env['CORRUPTION_STORE'];
 const isRoot = process.getuid?.() === 0;
-/** All 14,000 cases of the long campaign take one core three quarters of an hour. */
+/** The long campaign's 14,000 cases take 45 minutes on one core. */
 const MINUTES = 120;
 const MEMORY_BYTES = 1024 * 1024 * 1024;
 

@@ -40,7 +40,7 @@ const ZEROS = Buffer.alloc(PAGE);
 const NOTHING = Buffer.alloc(0);
 const TRIES = 40;
 
-/** A link in place of a file or directory. */
+/** Where a symbolic link that replaces a file or directory points. */
 export type Link = 'elsewhere' | 'to nothing' | 'to itself';
 
 export interface Damage {

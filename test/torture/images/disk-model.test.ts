@@ -59,7 +59,7 @@ test('writes covered by a failed sync are lost, and no later sync restores them'
   expect(text(makeImage(play(events, BASE), 'none', seeded(1)))).toBe('.b..');
 });
 
-/** All different contents of the file that a kind of image makes. */
+/** Returns all distinct contents that the file has in crash images of this kind. */
 function contents(model: DiskModel, kind: ImageKind): Set<string | undefined> {
   return new Set(Array.from({ length: 300 }, (_, seed) => text(makeImage(model, kind, seeded(seed)))));
 }

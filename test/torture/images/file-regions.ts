@@ -1,6 +1,6 @@
 /**
- * The kinds of files in a data directory and the kinds of regions in each, written from docs/internals/format.md, so that damage
- * hits every kind, however few bytes it has.
+ * Classifies the files of a data directory and the regions in each, following docs/internals/format.md, so that damage
+ * hits every kind of region, however small.
  */
 import type { Files } from './corruption-store.js';
 import {
@@ -110,7 +110,7 @@ function orderOf(path: string): { readonly base: number; readonly tag: number } 
   return { base: Number(base), tag: tag === 'log' ? 0 : Number(tag) };
 }
 
-/** One region of each kind that the file has, chosen among those of that kind. */
+/** Picks one random region of each kind that the file has. */
 export function regionsOf(kind: FileKind, bytes: Buffer, random: Random): Region[] {
   const whole = { name: 'anywhere', from: 0, to: bytes.length };
   const regions = kind.startsWith('log')

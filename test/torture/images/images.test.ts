@@ -1,5 +1,6 @@
-// Crash images: states that a power cut could leave of a store, taken from the trace of its writes and syncs, opened and
-// checked. `npm run test:long -- images` takes at least 20,000; a run of all tests a bounded number.
+// Crash images are states that a power cut could leave, derived from a store's trace of writes and syncs. Each is
+// opened and checked. `npm run test:long -- images` checks at least 20,000; the default test run checks a bounded
+// number.
 import { afterAll, expect, test } from 'vitest';
 import { Tally } from '../../../torture/images/campaign.js';
 import { cutOperation, OPERATIONS, type Operation } from '../../../torture/images/operations.js';
@@ -11,7 +12,7 @@ import { cutTransactions } from './transaction-images.js';
 import { WORKLOADS } from '../../../torture/images/workloads.js';
 import { fastDirectory } from '../../temporary-directory.js';
 
-/** Images of each operation. */
+/** The number of crash images per operation. */
 const images = Number(process.env['IMAGES'] ?? 6);
 const seed = Number(process.env['IMAGES_SEED'] ?? 1);
 const only = process.env['IMAGES_OPERATION'];

@@ -1,4 +1,4 @@
-/** The groups of journal files and what they say of logs, read without any code of the store (docs/internals/format.md). */
+/** Parses the groups of journal files and their records, without any code of the store (docs/internals/format.md). */
 import type { Files } from './corruption-store.js';
 
 export const JOURNAL_BLOCK = 4096;
@@ -22,7 +22,7 @@ export interface GroupOnDisk {
 export interface JournalFileOnDisk {
   readonly path: string;
   readonly number: number;
-  /** Whether the file's header names it. Otherwise it is a spare. */
+  /** Whether the file's header matches its name. If not, the file is a spare. */
   readonly isUsed: boolean;
   readonly groups: readonly GroupOnDisk[];
 }
@@ -82,7 +82,7 @@ export function checkpointOf(files: Files): CheckpointOnDisk {
   return { journalFile, logs: [...logs.values()] };
 }
 
-/** The end of partition 0 of the topic, as checkpoint and journal say. */
+/** Returns the log end of the topic's partition 0, according to the checkpoint and the journal. */
 export function journalledEnds(files: Files, topic: string): number {
   const { journalFile, logs } = checkpointOf(files);
   const row = logs.find((each) => each.topic === topic);

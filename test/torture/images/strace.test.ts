@@ -105,7 +105,7 @@ test.skipIf(reason !== undefined).each(['fdatasync', 'fsync', 'msync'])(
   },
 );
 
-test.skipIf(reason !== undefined)('without an error the same process syncs often', () => {
+test.skipIf(reason !== undefined)('without an injected error, the same process makes many syncs', () => {
   const { syncs, outcome } = traced(scratch.directory(), 'fsync', 0);
   expect(outcome).toEqual({ acknowledged: 24, codes: [] });
   expect(syncs.length).toBeGreaterThan(40);

@@ -29,7 +29,7 @@ export function isControl({ raw }: BatchOnDisk): boolean {
   return (raw.readInt16BE(21) & CONTROL) !== 0;
 }
 
-/** Records of an uncompressed batch; none of a control batch, which no consumer sees. */
+/** Returns the records of an uncompressed batch. A control batch has none, since consumers do not see it. */
 export function recordsOf(batch: BatchOnDisk): TrueRecord[] {
   if (isControl(batch)) return [];
   const { raw } = batch;

@@ -1,4 +1,4 @@
-// Workloads do what their names say.
+// Checks that the crash image workloads exercise what their names say.
 import { afterAll, expect, test } from 'vitest';
 import { record } from '../../../torture/images/campaign.js';
 import { Scratch } from '../../../torture/images/scratch.js';
@@ -12,7 +12,7 @@ function named(workload: string): Workload {
   return WORKLOADS.find(({ name }) => name === workload)!;
 }
 
-test('checkpoints, truncations and journal files that find no space are made with the reserve', async () => {
+test('the reserve workload uses the disk reserve for checkpoints, truncations and journal files', async () => {
   const workload = named('reserve');
   const made: string[] = [];
   for (let seed = 1; seed <= 4; seed++) {

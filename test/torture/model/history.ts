@@ -1,4 +1,4 @@
-// Short histories for the reference model, told step by step.
+// Builds short histories for the reference model, step by step.
 import { expect } from 'vitest';
 import { ModelError, ReplicatedLogModel, type Step } from '../../../torture/model/replicated-log.js';
 

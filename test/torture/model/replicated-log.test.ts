@@ -1,4 +1,5 @@
-// The reference model permits what the protocol does, and nothing else: short histories, each with the step it must refuse.
+// The reference model permits exactly what the protocol does. Each test is a short history, most ending in a step to
+// refuse.
 import { describe, expect, it } from 'vitest';
 import { EMPTY, History } from './history.js';
 
@@ -8,7 +9,7 @@ describe('the model permits', () => {
     expect(model.committedEnd).toBe(1);
   });
 
-  it('a power cut that keeps any prefix of what was on its way to the disk', () => {
+  it('a power cut that keeps any prefix of the unsynced records', () => {
     for (const end of [1, 2, 3]) {
       const history = new History().committed().append(1, 1, 1).append(1, 2, 1);
       history.powerCut(1, { term: 1, vote: 1, end, lastEpoch: 1 });
@@ -53,14 +54,14 @@ describe('the model refuses', () => {
     history.refuses({ node: 1, did: 'lead', term: 1 }, /election safety/);
   });
 
-  it('records of an epoch from anybody but its leader, and other records in their place', () => {
+  it('records of an epoch that its leader did not write, or that differ from what it wrote', () => {
     const history = new History().elect(1, 1, 2).append(1, 0, 1);
     const other = { start: 0, end: 1, epoch: 1, value: 'other' };
     history.refuses({ node: 2, did: 'append', batch: other }, /log matching/);
     history.refuses({ node: 2, did: 'append', batch: { ...other, epoch: 2 } }, /only the leader of an epoch/);
   });
 
-  it('an acknowledgement of what is not on disk, or of another history', () => {
+  it('an acknowledgement of records that are not on disk, or that do not match the log of the leader', () => {
     const history = new History().elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     const ack = { did: 'acknowledge', leader: 1, written: 1, durable: 1 } as const;
     history.refuses({ node: 2, term: 1, ...ack }, /its disk has the log up to 0/);
@@ -71,14 +72,14 @@ describe('the model refuses', () => {
     history.refuses({ node: 1, ...ack, term: 2, leader: 3 }, /its log does not equal the leader's/);
   });
 
-  it('a commit that no majority acknowledged, and one of an older epoch by count', () => {
+  it('a commit that no majority acknowledged, and a commit of an older epoch by counting replicas', () => {
     const history = new History().elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     history.refuses({ node: 1, did: 'commit', end: 1 }, /no majority has acknowledged it/);
     history.elect(1, 2, 2).did({ node: 1, did: 'durable', end: 1 }).ack(2, 2, 1, 1);
     history.refuses({ node: 1, did: 'commit', end: 1 }, /epoch 1 is not its own/);
   });
 
-  it('an acknowledgement to count after the leader has met a later incarnation', () => {
+  it('counting an acknowledgement after the leader has met a later incarnation of its sender', () => {
     const history = new History('written').elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     history.did({ node: 2, did: 'acknowledge', term: 1, leader: 1, written: 1, durable: 0 });
     history.powerCut(2, { term: 1, vote: 1, abstaining: true }).did({ node: 1, did: 'meet', peer: 2 });
@@ -117,7 +118,7 @@ describe('a replica that may have lost unflushed data', () => {
     history.refuses({ node: 2, did: 'start', ...EMPTY, term: 1, vote: 1, end: 1, lastEpoch: 1 }, /the power failed/);
   });
 
-  it('is not one whose log was durable when the power failed', () => {
+  it('does not include a replica whose log was durable when the power failed', () => {
     const history = new History('written').elect(1, 1, 2).append(1, 0, 1).append(2, 0, 1);
     history.did({ node: 2, did: 'durable', end: 1 }).powerCut(2, { term: 1, vote: 1, end: 1, lastEpoch: 1 });
     history.did({ node: 2, did: 'decide', term: 2, vote: 2 });
@@ -148,7 +149,7 @@ describe('a replica that may have lost unflushed data', () => {
     history.state(1, 3, 1).vote(2, 3, 1).did({ node: 1, did: 'lead', term: 3 });
   });
 
-  it('counts for no commit', () => {
+  it('does not count towards a commit', () => {
     const history = abstaining().did({ node: 1, did: 'meet', peer: 2 }).elect(1, 2, 2);
     history.append(2, 0, 1).append(1, 1, 2).append(2, 1, 2);
     history.did({ node: 2, did: 'acknowledge', term: 2, leader: 1, written: 2, durable: 0 });

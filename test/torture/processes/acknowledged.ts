@@ -1,4 +1,4 @@
-/** Load on a real cluster: every record that was acknowledged, and where, to be compared with what can be read later. */
+/** Puts load on a real cluster, and records the offset of every acknowledged record for comparison with later reads. */
 import { type BenchCluster, topicOf } from '../../../bench/cluster/cluster.js';
 import { Producer } from '../../../src/client/producer/producer.js';
 import type { FlushMode } from '../../../src/disk/disk.js';
@@ -30,7 +30,7 @@ export class AcknowledgedLoad {
     await until(`${goal} records are acknowledged`, () => this.acknowledged.size >= goal);
   }
 
-  /** Sends nothing new. */
+  /** Stops sending new records. */
   pause(): void {
     this.#isRunning = false;
   }

@@ -14,7 +14,7 @@ import { temporaryDirectory } from '../../temporary-directory.js';
 const noDisks = await whyNoPowerCut();
 if (noDisks !== undefined) console.warn(`disks of their own skipped: ${noDisks}`);
 
-/** @param script what each node does in place of its work */
+/** @param script the program that runs in place of each node */
 async function attackNodes(folder: string, script: string, nemesis: NemesisName): Promise<AttackReport> {
   const cleanup = new Cleanup();
   onTestFinished(() => cleanup.finish());
@@ -24,7 +24,7 @@ async function attackNodes(folder: string, script: string, nemesis: NemesisName)
   return attack(plan, { folder, cleanup, program, onProgress: () => {} });
 }
 
-test.skipIf(noDisks)('the data of a failed run is left, also when each node had a disk of its own', async () => {
+test.skipIf(noDisks)('the data of a failed run is kept, even when each node had its own disk', async () => {
   const folder = temporaryDirectory();
   const script = `
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -33,7 +33,7 @@ mkdirSync(data);
 writeFileSync(data + '/journal', 'records');
 process.exit(3);`;
   const { failure } = await attackNodes(folder, script, 'power');
-  // The others may have been killed before they had written anything.
+  // Check only the node that crashed: the others may have been killed before they wrote anything.
   const [, crashed] = /node (\d) ended by itself/.exec(failure!.message)!;
   expect(readFileSync(join(folder, `node-${crashed}`, 'journal'), 'utf8')).toBe('records');
 });

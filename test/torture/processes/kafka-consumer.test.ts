@@ -32,7 +32,7 @@ test('a commit that a stopping kafkajs consumer drops does not count as acknowle
   expect(stored!.partitions[0]!.offset).toBe('1');
 });
 
-test('a consumer ends although it is to stop while kafkajs replaces its fetchers', async () => {
+test('a consumer stops even if asked to while kafkajs replaces its fetchers', async () => {
   const broker = await startKafka({ nodes: 3 });
   onTestFinished(broker.close);
   const logged: string[] = [];

@@ -1,4 +1,4 @@
-/** What nemeses report about their faults. The checker and the summary rely on it. */
+/** What the fault injectors (nemeses) report about their faults. The checker and the summary rely on it. */
 import { readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import type { Fault } from '../../../torture/checker/operation.js';
@@ -53,7 +53,7 @@ test('a dead node is not counted as paused', async () => {
   expect((await strike('pause', [1, 2], [], [1])).happened).toEqual({ pauses: 1, 'the node was down': 1 });
 });
 
-test('a clean restart is in the history: the leader is replaced', async () => {
+test('a clean restart is recorded in the history, since it replaces the leader', async () => {
   const { faults, happened } = await strike('rolling-restart', [3, 1], []);
   expect(faults.map(({ nodes }) => nodes)).toEqual([[3], [1]]);
   expect(happened).toEqual({ 'clean restarts': 2 });

@@ -1,4 +1,4 @@
-/** What a seed decides for a run on real processes, and what it leaves to the run. */
+/** Which parts of a run on real processes its seed determines. */
 import { expect, test } from 'vitest';
 import { LEVELS } from '../../../torture/processes/arena.js';
 import { NEMESES, nemesesOf } from '../../../torture/processes/nemeses.js';
@@ -16,7 +16,7 @@ test.each(LEVELS.filter((level) => nemesesOf(level).length > 0))('%s: the same s
   expect(new Set(strikes.map(({ nemesis }) => nemesis))).toEqual(new Set(nemesesOf(level)));
 });
 
-test('a minority fault strikes a minority, and only compatible faults strike together', () => {
+test('a minority fault hits only a minority of the nodes, and only compatible faults are combined', () => {
   for (const { nodes, steps } of seeds.map((seed) => planOf(seed, { level: 'kill', strikes: 10, records: 100 }))) {
     for (const { strikes } of steps) {
       for (const { nemesis, nodes: struck } of strikes) {
@@ -28,7 +28,7 @@ test('a minority fault strikes a minority, and only compatible faults strike tog
   }
 });
 
-test('a plan with fewer strikes is a prefix of one with more, so a partial run can be replayed', () => {
+test('a plan with fewer faults is a prefix of one with more, so a partial run can be replayed', () => {
   const options = { level: 'kill', strikes: 30, records: 100 } as const;
   for (const seed of seeds) {
     const { steps } = planOf(seed, options);

@@ -73,7 +73,7 @@ test.skipIf(notAsked)(
   async () => {
     const folder = temporaryDirectory();
     const program = join(folder, 'program.mjs');
-    // After its second crash, node 1 gets back the files of its first crash.
+    // After its second crash, node 1 is rolled back to the files that it had at its first crash.
     writeFileSync(
       program,
       `

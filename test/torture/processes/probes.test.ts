@@ -1,4 +1,4 @@
-/** The checks of a broker's run: each fails on a bad history, and accepts its near miss. */
+/** The checks of a broker torture run: each rejects a bad history, and accepts a similar valid one. */
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../../../torture/processes/kafka/ledger.js';
 import { QueueChecker } from '../../../torture/processes/load/queue-checker.js';
@@ -35,7 +35,7 @@ describe('waits', () => {
     expect(() => waits.check(5000)).toThrow(/node 2 waited 5001 ms.*freeze 3/);
   });
 
-  test('a wait counts although it never ends, or ends when its own node fails', async () => {
+  test('a client wait counts even if it never ends, and stops counting when its own node fails', async () => {
     const { clock, waits } = healthy();
     waits.asked(1, true);
     clock.ms += 6000;
@@ -152,7 +152,7 @@ describe("a broker's plan", () => {
     }
   });
 
-  test('has outages as long as was asked for, and no probes without those faults', () => {
+  test('has outages of the requested length, and no probes without those faults', () => {
     const asked = { strikes: 2, nemeses: ['freeze', 'full'], outageMs: 40_000, maxWaitMs: 3000, messages: 9 } as const;
     const plan = planOf(1, { ...options, ...asked });
     expect(plan.steps.map(({ strikes }) => strikes[0]!.forMs)).toEqual([40_000, 40_000]);

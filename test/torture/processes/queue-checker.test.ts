@@ -11,7 +11,7 @@ function scene() {
   return { anomalies, checker, deliver };
 }
 
-test('flagged repeats, late confirms, copies in other queues and interleaved producers are no anomaly', () => {
+test('flagged redeliveries, late confirms, copies in other queues and interleaved producers are not anomalies', () => {
   const { anomalies, checker, deliver } = scene();
   deliver('p-1', 'b', true);
   for (const identity of ['p-1', 'p-2', 'q-1']) deliver(identity);
@@ -31,7 +31,7 @@ test('a confirmed message is outstanding until it is acknowledged in its own que
   expect(checker.owed).toBe(0);
 });
 
-test('a repeat without the flag, and a change of order, are reported', () => {
+test('a redelivery without the redelivered flag, and a change of order, are reported', () => {
   const { anomalies, deliver } = scene();
   deliver('p-2');
   deliver('p-2', 'b');

@@ -1,4 +1,4 @@
-/** Three `varve node` processes, ended with the test, and the command as an operator runs it against them. */
+/** Starts three `varve node` processes for one test, and runs `varve` commands against them as an operator would. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { onTestFinished } from 'vitest';
@@ -22,7 +22,7 @@ export interface RealCluster {
   varve(...args: string[]): Promise<Ended>;
 }
 
-/** @param prepare makes what the nodes run on, in a folder that is removed at the end */
+/** @param prepare creates what the nodes run on, in a folder that is removed when the test ends */
 export async function startRealCluster(
   prepare: (folder: string) => Promise<Pick<LaunchOptions, 'disks' | 'flags'>>,
 ): Promise<RealCluster> {

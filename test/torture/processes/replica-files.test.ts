@@ -40,7 +40,7 @@ async function recorded(topic: string, nodeIds: readonly number[], dataFolder: (
   await recordReplicas(cluster as unknown as ProcessCluster, { add: () => {} } as unknown as HistoryRecorder);
 }
 
-/** Node 1 is not compacted. */
+/** Compares an uncompacted node 1 with compacted nodes that hold the given keys. */
 async function judge(...others: readonly string[]): Promise<void> {
   const folder = temporaryDirectory();
   const dataFolder = (id: number): string => join(folder, `node-${id}`);

@@ -1,4 +1,4 @@
-// Attacks on nodes whose disks are small or full.
+// Torture runs on nodes whose disks are small or full.
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';

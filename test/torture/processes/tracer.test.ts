@@ -66,7 +66,7 @@ test.skipIf(reason !== undefined)(
   },
 );
 
-test.skipIf(reason !== undefined)('syncs take longer for a while, and the process goes on', async () => {
+test.skipIf(reason !== undefined)('injected sync delays slow the process down without stopping it', async () => {
   const node = nodeProcess();
   const longest = (): number => {
     return Math.max(

@@ -1,4 +1,4 @@
-/** Traps stop a process at the requested point, and a real node reaches every named point. */
+/** Crash traps stop a process at the requested crash point, and a real node reaches every named crash point. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -66,7 +66,7 @@ test.skipIf(notAsked)(
   'nodes under load are killed at every named point, and the checker is told what each kill left',
   async () => {
     const folder = temporaryDirectory();
-    // Twice each: a node may miss its point once.
+    // Try each crash point twice, since a node may miss it once.
     const names = [...Object.keys(POINT_NEMESES), 'kill-opening'].flatMap((name) => [name, name]) as NemesisName[];
     const options = { level: 'kill', strikes: 1, records: 500, nodes: 3, partitions: 2 } as const;
     const steps = names.flatMap((name, seed) => planOf(seed, { ...options, nemeses: [name] }).steps);

@@ -1,4 +1,4 @@
-/** The clients of an attacked cluster, when nobody answers them. */
+/** The clients of a torture run, when no node answers them. */
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';

@@ -1,4 +1,4 @@
-/** Whole clusters from one seed each. `varve torture sim` runs many more. */
+/** Simulates whole clusters, each from one seed. `varve torture sim` runs many more seeds. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ClusterSimulation } from '../../../torture/sim/cluster-simulation.js';
 import { TwinFile } from '../../../torture/twin/twin-file.js';
@@ -6,7 +6,7 @@ import { TwinFile } from '../../../torture/twin/twin-file.js';
 const play = (seed: number) =>
   new ClusterSimulation(seed, { simulatedMs: 20_000, faultEveryMs: 2000, appendsPerSecond: 20 }).run();
 
-test('clusters under faults of every kind keep every promise and recover, and one seed gives one run', async () => {
+test('clusters keep every guarantee and recover under all kinds of faults, and a seed determines the run', async () => {
   const first = await play(1);
   expect(await play(1)).toEqual(first);
   expect((await play(2)).trace).not.toBe(first.trace);

@@ -20,7 +20,8 @@ import { sender, votersOf } from '../../raft/members.js';
 import { EMPTY } from '../model/history.js';
 import { batchAt, newReferee, stagedLog } from './staged-log.js';
 
-// Correct replicas that the referee once blamed. The seeds that found these cases produce different runs today.
+// Correct replica behaviour that the referee once reported. The seeds that found these cases produce different runs
+// today.
 describe('false alarms of the referee', () => {
   const replica = (role: Replica['role'], highWatermark: number, batches: readonly Buffer[]): Replica =>
     ({ role, term: 1, highWatermark, log: stagedLog(batches) }) as Replica;
@@ -165,7 +166,7 @@ describe('false alarms of the watched core', () => {
     }
   }
 
-  test('the referee hears of a commit at once, for the leader may be gone after the event (sim 4287)', () => {
+  test('the referee is told of a commit at once, since the leader may be gone after the event (sim 4287)', () => {
     const stage = new Stage(1, 2, 3);
     const commits = vi.spyOn(stage.referee, 'commits');
     stage.othersCommit(RECORD);
@@ -213,7 +214,10 @@ describe('false alarms of the watched core', () => {
     const unclean = { end: 0, lastEpoch: -1, highWatermark: 0, isAlone: false };
     const SILENT = 'leads without committed records, and does not say so';
 
-    /** The others commit a record in the term before, lose it with the power, and vote for node 1 by their logs. */
+    /**
+     * The other nodes commit a record in the previous term, lose it in a power cut, and elect node 1 by unclean
+     * recovery.
+     */
     function electAfterLoss(stage: Stage, term: number): void {
       stage.othersCommit({ ...RECORD, epoch: term - 1 });
       const found = { ...EMPTY, term: term - 1, vote: 2, abstaining: true, byLogs: true };

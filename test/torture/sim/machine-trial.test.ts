@@ -1,4 +1,4 @@
-/** `simulateMachine` of varve/torture: an author's state machine under faults, and the mistakes that it finds in one. */
+/** `simulateMachine` of varve/torture: it runs a user's state machine under faults, and detects mistakes in it. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';

@@ -16,7 +16,8 @@ export function batchAt(offset: number): Buffer {
 }
 
 /**
- * The log of a node that voted for node 1 in term 1. @param batches one for each offset, all durable; the log follows the array
+ * Fakes the log of a node that voted for node 1 in term 1.
+ * @param batches one durable batch per offset; the log reflects later changes to the array
  */
 export function stagedLog(batches: readonly Buffer[]): Log {
   return {

@@ -31,7 +31,7 @@ test('Redis loses entries in a power cut with everysec, and none with always', {
 
   const passed = await varve(...passing!, ...short, '--only', 'power-all');
   expect(passed).toMatchObject({ code: 0, stdout: expect.stringContaining(', 0 lost') });
-  // A cut right after an fsync loses nothing, so the cuts go on until one does.
+  // A power cut right after an fsync loses nothing, so repeat until one loses entries.
   expect(await varve(...failing!, ...short, '--repeat', '1000')).toMatchObject({
     code: 10,
     stdout: expect.stringMatching(/, [1-9].* lost/),

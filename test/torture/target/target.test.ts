@@ -19,7 +19,7 @@ const out = mkdtempSync(join(tmpdir(), 'varve-target-'));
 const SHORT = { seed: 1, only: ['kill'], outageMs: 1, records: 100, out } as const;
 afterAll(() => rmSync(out, { recursive: true, force: true }));
 
-/** The toy's target with some properties replaced. */
+/** Writes a variant of the toy broker's target, with some properties replaced. */
 function variant(properties: string): string {
   const file = join(mkdtempSync(join(out, 'module-')), 'target.mjs');
   writeFileSync(file, `import toy from '${TOY}';\nexport default { ...toy, ${properties} };\n`);
@@ -45,7 +45,7 @@ test('a loss is saved with its timeline, and the replay command fails again', as
   expect(await varve(...report.replay.split(' ').slice(2), '--out', out)).toMatchObject({ code: 10 });
 });
 
-test('without root, the function skips faults with the reason, and the command refuses those of --only', async () => {
+test('without root, tortureTarget skips faults with the reason, and the command refuses them in --only', async () => {
   const uid = vi.spyOn(process, 'getuid').mockReturnValue(1000);
   onTestFinished(() => uid.mockRestore());
   const file = variant('nodes: 2');

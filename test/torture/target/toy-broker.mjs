@@ -1,4 +1,5 @@
-// A log in one file, which all nodes share. A request is a line: a value to append, or "?offset" to read. The setting names its bug.
+// A toy broker whose log is one file shared by all nodes. A request is one line: a value to append, or "?offset" to
+// read. The setting selects a planted bug.
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
@@ -12,7 +13,7 @@ createServer((socket) => {
   let first;
   let sends = 0;
   const append = (value) => {
-    // The leading line feed ends a write that a kill has torn.
+    // The leading line feed terminates any earlier write that a kill has torn.
     appendFileSync(file, `\n${value}$\n`.repeat(bug.startsWith('doubles') ? 2 : 1));
     socket.write('null\n');
   };

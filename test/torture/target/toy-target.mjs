@@ -1,4 +1,4 @@
-// The target of toy-broker.mjs.
+// The torture target for toy-broker.mjs.
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';

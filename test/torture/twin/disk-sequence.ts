@@ -1,9 +1,9 @@
 /**
- * One random sequence of calls of the disk interface, made on the native disk and on the simulated disk (the twin): each result,
- * each error code, the journal's statistics, and in the end every byte of every file must be equal.
+ * Runs one random sequence of disk calls on the native disk and on the simulated disk (the twin). All results, error
+ * codes and journal statistics, and finally all bytes of all files, must be equal.
  *
- * Grouping in the journal depends on when its thread looks, so calls that make it write are waited for before the next call;
- * records that ask for no sync gather until then, as they would under load.
+ * Journal grouping depends on thread timing, so each call that causes a write is awaited before the next call. Records
+ * that request no sync accumulate until then, as they would under load.
  */
 import type { Disk, FlushMode, Journal, JournalStats, SegmentFile } from '../../../src/disk/disk.js';
 import { parseJournalFileName } from '../../../src/disk/journal-format.js';
@@ -438,7 +438,10 @@ class DiskSequence {
     await this.#settleJournal(this.#journal);
   }
 
-  /** The same chain is read from both, by the decoder that knows nothing of the twin's encoder. */
+  /**
+   * Checks that the real journal decoder, which is independent of the twin's encoder, reads the same chain from both
+   * disks.
+   */
   async #compareChains(): Promise<{ lsn: number; checksum: number } | undefined> {
     const read = (disk: Disk) => new JournalReader(disk, 'journal', DIRECTORY_ID).end();
     const native = await outcome(() => read(this.#native));
@@ -466,7 +469,7 @@ class DiskSequence {
 
   async #compare(what: string, run: (disk: Disk) => unknown): Promise<void> {
     this.calls.push(what);
-    // Side by side, so that the two run at the same time.
+    // Run both sides concurrently.
     const [native, twin] = await Promise.all([outcome(() => run(this.#native)), outcome(() => run(this.#twin))]);
     this.#check(native, twin);
   }

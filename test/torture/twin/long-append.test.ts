@@ -8,7 +8,7 @@ import { PromptScheduler } from '../../../torture/twin/twin-schedulers.js';
 /** Resolves when the simulated machine has finished all immediate work. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('a simulated journal waits for the space that a long append needs, and says so', async () => {
+test('a simulated journal waits for the space that a long append needs, and reports the wait', async () => {
   const fileSystem = new TwinFileSystem();
   const scheduler = new PromptScheduler();
   const disk = new TwinDisk(fileSystem, { scheduler });

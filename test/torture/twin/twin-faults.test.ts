@@ -1,6 +1,6 @@
 /**
- * One call fails, on the native disk through its trace and on the twin through `faults`: what every later call answers,
- * whether the failure latches, and what is in the files afterwards must be the same.
+ * Fails one call on the native disk (through its trace) and on the simulated disk (through `faults`). The results of
+ * all later calls, whether the failure is permanent, and the final file contents must be the same.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -165,7 +165,7 @@ test.each(faults)(
         // A full disk is retried every 100 ms.
         scheduler.advance(100);
         if (native.said !== twin.said) return `${answers.join('\n')}\n'${native.said}' (native), '${twin.said}' (twin)`;
-        // A file that is not there may be one that failed to be made, or one whose turn is still to come.
+        // A missing file may have failed to be created or may still be pending, so check that the fault was hit.
         if (trace.injected !== (isArmed ? 0 : 1)) return `the fault was met ${trace.injected} times on the native disk`;
         return (isArmed ? watch.making() : undefined) ?? difference(sizesOf(root), fileSystem.sizes(), isMadeAhead);
       });

@@ -1,4 +1,4 @@
-// The page model by itself: what a power cut may leave of files and directories, and what it may not.
+// The simulated file system's page model: which states of files and directories a power cut may leave.
 import { expect, test } from 'vitest';
 import { Prng } from '../../../harness/prng.js';
 import { type Choose, PAGE_BYTES, TwinFile } from '../../../torture/twin/twin-file.js';

@@ -1,7 +1,7 @@
 /**
- * A native disk and a twin that are given the same calls, for the differential tests. After each call the native side's
- * threads are waited for, until both have the same files: whatever runs in the background has then had its turn, and what
- * comes next finds the same state on both sides.
+ * A native disk and a simulated disk (the twin) that get the same calls, for the differential tests. After each call,
+ * the test waits for the native threads until both sides have the same files, so that the next call finds the same
+ * state on both.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -112,7 +112,10 @@ function isBegun({ kind, path, text }: TraceEvent): boolean {
   return (kind === 'create' || kind === 'open') && path.endsWith('.wal');
 }
 
-/** A file is done once its directory is synced or it is removed. A file without a new name may be synced alone. */
+/**
+ * Whether this event completes the file's creation: its directory is synced, or it is removed. A file that keeps its
+ * name may be synced alone.
+ */
 function isDone({ kind, path }: TraceEvent, begun: TraceEvent): boolean {
   const name = begun.text || begun.path;
   if (kind === 'unlink' || begun.kind === 'open') return path === name || path === dirname(name);
@@ -133,7 +136,7 @@ function look(differs: () => string | undefined): string | undefined {
 interface Sequence<Coverage> {
   run(): Promise<void>;
   dispose(): Promise<void>;
-  /** What was called, one line a call. */
+  /** The calls made so far, one per line. */
   readonly calls: readonly string[];
   readonly coverage: Coverage;
 }
