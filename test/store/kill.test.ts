@@ -72,7 +72,6 @@ test.each(['sync', 'async', 'none'] as const)(
       });
       expect(log.end).toBeGreaterThanOrEqual(acknowledged);
       await checkRecords(log);
-      // Every second round continues after a clean stop, and the others after the crash.
       await store.close();
     }
   },
