@@ -11,7 +11,7 @@ export function newSeed(): number {
   return Math.floor(Math.random() * 2 ** 31);
 }
 
-/** A whole number, decimal or 0x…, for one of commander's options. */
+/** A Commander option parser for a decimal or hexadecimal (0x…) integer. */
 export const number = integerArgument;
 
 export const listOf = argument(parseList);

@@ -60,7 +60,7 @@ async function images({ images, only = OPERATIONS, kind, json = false, ...flags 
   if (failure !== undefined) process.exitCode = exitCodeOf([failure]);
 }
 
-/** Runs in memory, where syncs are free. Images do not depend on real syncs. */
+/** Runs in a memory-backed folder, where syncs are fast. Crash images do not depend on real syncs. */
 export async function playInMemory(plan: Omit<ImagesPlan, 'folder'>): Promise<ImagesPlayed> {
   const cleanup = new Cleanup();
   try {

@@ -10,9 +10,9 @@ import { type FailureKind, headline } from './outcome/outcome.js';
 
 const PROBLEMS_MAX = 5;
 
-/** Threads interleave, so two recordings differ a little: a replay needs many images of the same kind. */
+/** The replay command. It asks for many images of the failed kind, since thread timing varies between recordings. */
 function imageReplayLine({ operation, seed, kind }: ImageFailure): string {
-  // Some operations are there for the tests alone.
+  // Test-only operations are not available on the command line, so replay them with vitest.
   if (!OPERATIONS.some(({ name }) => name === operation.split(':')[0]))
     return `IMAGES=2000 IMAGES_OPERATION=${operation} IMAGES_SEED=${seed} IMAGES_KIND=${kind} npx vitest run test/torture/images/images.test.ts`;
   return `npx varve torture images --seed ${seed} --only ${operation} --kind ${kind} --images 2000`;

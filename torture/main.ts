@@ -1,5 +1,5 @@
 /**
- * What a broker's author needs to torture a log of their own: everything exported here, as `varve/torture`, is public.
+ * The public API of `varve/torture`, with which broker authors run fault injection on their own logs.
  * @module varve/torture
  */
 

@@ -21,7 +21,7 @@ export type Outcome =
   | { readonly report: SimulationReport; readonly cpuMs: number; readonly failure?: undefined }
   | { readonly failure: FailedRun; readonly report?: undefined };
 
-/** No event of the simulation may take this long; a whole run takes seconds. */
+/** The timeout of one seed, to detect hangs. A normal run takes seconds. */
 const RUN_MAX_MS = 10 * 60_000;
 const ERROR_TEXT_MAX = 8000;
 

@@ -1,8 +1,9 @@
 /**
- * Records a workload, builds the disk images that a power cut could leave at each point of its trace, and checks each. Does the
- * same for recovery from such an image, and for recovery after kill -9, when unsynced data is only in the page cache.
+ * Records a workload, builds the disk images that a power cut could leave at each point of its trace, and checks each.
+ * Does the same for recovery from such an image, and for recovery after kill -9, when unsynced data is only in the page
+ * cache.
  *
- * Threads interleave, so two recordings of a workload differ a little: a replay takes the same images of a new recording.
+ * Thread timing varies, so a replay builds the same kinds of image from a new, slightly different recording.
  */
 import { createHash } from 'node:crypto';
 import { Trace, type TraceEvent } from '../../src/disk/trace.js';
@@ -73,7 +74,7 @@ export async function cutWorkload(
   await run.cut(new DiskModel(new Map()), events, new History(), FIRST_BOOT);
 }
 
-/** Images of the recovery after a power cut in the workload. */
+/** Cuts power during the recovery from an earlier power cut in the workload. */
 export async function cutRecovery(workload: Workload, options: CampaignOptions, tally: Tally): Promise<void> {
   const { scratch, seed } = options;
   const random = seeded(seed, workload.name, 'recovery');
@@ -126,7 +127,7 @@ function step(model: DiskModel, history: History, event: TraceEvent): void {
   else model.apply(event);
 }
 
-/** What every process sees of the files: all writes, synced or not. */
+/** The page cache's view of the files: all writes, synced or not. */
 export function cacheOf(model: DiskModel): Image {
   return makeImage(model, 'all', { below: () => 0 })!;
 }
@@ -161,7 +162,7 @@ class Run {
     return trace.take();
   }
 
-  /** Takes images all along the events, and checks each. */
+  /** Builds crash images at points spread over the events, and checks each. */
   async cut(model: DiskModel, events: readonly TraceEvent[], history: History, bootId: string): Promise<void> {
     const { images, seed, kinds = IMAGE_KINDS } = this.#options;
     // Each power cut is followed by a new boot id.

@@ -1,10 +1,10 @@
 /**
  * Tracks the durable and the pending state of a disk along a trace, without knowledge of the store.
  *
- * Fault model (that of src/disk/disk.ts). Every write, store, allocation and truncation of a file may be lost or kept, each by
- * itself and page by page, until a sync of the file that began after it has returned. Every creation, rename and deletion may be
- * lost until its directory was synced; of one directory they happen in order, so an ordered prefix of them is kept. After a sync
- * that failed, what it should have covered may be lost for ever: the kernel calls those pages clean.
+ * The fault model is that of src/disk/disk.ts. Each write, store, allocation and truncation of a file may be lost or
+ * kept independently, page by page, until a sync of the file that began after it has returned. A creation, rename or
+ * deletion may be lost until its directory is synced; an ordered prefix of each directory's changes survives. After a
+ * failed sync, the changes that it covered may be lost permanently, since the kernel marks those pages clean.
  *
  * The model can continue with the trace of a later open of the same files; unsynced changes stay pending.
  */
@@ -44,8 +44,8 @@ export class ModelFile {
 }
 
 /**
- * How many pending changes a sync of a file's first `length` bytes covers: none from the first write beyond that length on. Length 0
- * means the whole file.
+ * The number of pending changes that a sync of a file's first `length` bytes covers: those before the first write
+ * beyond that length. Length 0 means the whole file.
  */
 function coveredChanges(node: ModelNode, length: number): number {
   if (length === 0 || !(node instanceof ModelFile)) return node.changes.length;
@@ -102,7 +102,7 @@ function applyName(entries: Map<string, ModelNode>, change: NameChange): void {
   if (change.do === 'rename' && node !== undefined) entries.set(change.to, node);
 }
 
-/** A sync in flight. It makes the first `covers` changes since creation durable. */
+/** A sync in flight. It makes the file's or directory's first `covers` changes durable, counted from its creation. */
 interface Sync {
   readonly node: ModelNode;
   readonly covers: number;
@@ -188,7 +188,7 @@ export class DiskModel {
     }
   }
 
-  /** Files with their paths, directories among them, as of the last event: what every process sees. */
+  /** Yields every file and directory with its path, as running processes see them after the last event. */
   *walk(): Generator<{ readonly path: string; readonly node: ModelNode }> {
     yield* walkDirectory(this.root, '', (directory) => directory.changes.length);
   }
@@ -211,7 +211,7 @@ export class DiskModel {
     // An interrupted sync has no effect.
     if (found === undefined || error === 'EINTR') return;
     const { node, covers } = found;
-    // Another sync of the same file may have been faster.
+    // A concurrent sync of the same file may already have covered some of these changes.
     const due = Math.max(0, covers - node.settled);
     if (node instanceof ModelDirectory) {
       if (error !== undefined) return;
@@ -262,7 +262,7 @@ export class DiskModel {
   }
 }
 
-/** @param kept how many of a directory's changes happened */
+/** @param kept returns how many of a directory's pending changes survive */
 export function* walkDirectory(
   directory: ModelDirectory,
   prefix: string,

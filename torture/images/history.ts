@@ -212,7 +212,7 @@ function batchDifference(expected: BatchMark, found: BatchMark): string | undefi
   return undefined;
 }
 
-/** Term and vote are those of the last acknowledged vote or of a later one; a term may also come from batches of it. */
+/** Term and vote must match the last acknowledged vote or a later one. The term may also be the last batch's epoch. */
 function judgeHardState(found: Shown, acked: readonly Submitted[], open: readonly Submitted[]): string[] {
   const votes = (from: readonly Submitted[]) =>
     from.flatMap(({ action }) => (action.do === 'vote' ? [{ term: action.term, vote: action.vote }] : []));

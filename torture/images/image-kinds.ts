@@ -99,7 +99,7 @@ function torn(writes: readonly Write[], unit: number, random: Random): Content {
   };
 }
 
-/** Each page at one of the versions it has had since the last sync; the size is one that the file has had. */
+/** Builds a file in which each page has a random one of its versions since the last sync, with a random past size. */
 function mixedPages(file: ModelFile, random: Random): Buffer {
   if (file.changes.length === 0) return file.durable;
   const pages = new Map<number, number[]>();

@@ -1,4 +1,4 @@
-/** The operations of a store during which the power is cut. */
+/** The store operations that are tested with power cuts. */
 import { type CampaignOptions, cutRecovery, cutRestart, cutWorkload, type Tally } from './campaign.js';
 import { WORKLOADS, type Workload } from './workloads.js';
 

@@ -26,7 +26,7 @@ export interface ImagesPlayed {
   /** The number of completed seeds. */
   readonly seeds: number;
   readonly tookMs: number;
-  /** What ended the run, if it was neither its limits nor an image that the engine recovered wrongly. */
+  /** The failure that ended the run early, other than a wrongly recovered image. */
   readonly aborted?: Failure & { readonly operation: string; readonly seed: number };
 }
 

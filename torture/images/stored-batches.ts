@@ -84,7 +84,7 @@ function readBatch(bytes: Buffer, at: number): BatchMark {
   return { base, end: base + deltas + 1, epoch: bytes.readInt32BE(at + 12), bytes: length, crc };
 }
 
-/** Records join end to end, their offset deltas rise, and the last one ends where the batch does. */
+/** Checks that records are contiguous, their offset deltas increase, and the last one ends with the batch. */
 function walkRecords(
   bytes: Buffer,
   from: number,

@@ -1,12 +1,12 @@
 /**
- * Opens a crash image with the real store and checks it. Expectations come from the workload's notes (history.ts), and files are
- * parsed independently of the engine (stored-batches.ts). The checks:
+ * Opens a crash image with the real store and checks it. Expectations come from the workload's notes (history.ts), and
+ * files are parsed independently of the engine (stored-batches.ts). The checks:
  *
  *   opening succeeds, and reports no damage
- *   every log shows what the history allows
- *   an append lands at the end of it
- *   the files after close say the same
- *   and so does a second opening
+ *   every log's state is one that the history allows
+ *   a new append lands at the log's end
+ *   the files after close hold the same state
+ *   a second open shows the same state
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -106,7 +106,7 @@ function appended(log: Log, before: Shown, replicated: boolean): Shown {
   const { baseOffset } = log.appendProduced(batch, 0, batch.length, epoch);
   if (baseOffset !== before.end) throw new Error(`${log.topic}: the append landed at ${baseOffset}, not ${before.end}`);
   const mark: BatchMark = { ...readBatches(batch)[0]!, base: baseOffset, end: baseOffset + 1, epoch };
-  // One replica alone is its own majority.
+  // An unreplicated log commits its appends by itself.
   const highWatermark = replicated ? before.highWatermark : mark.end;
   return { ...before, end: mark.end, highWatermark, batches: [...before.batches, mark] };
 }

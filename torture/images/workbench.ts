@@ -1,6 +1,6 @@
 /**
- * A traced store to work with: every action is noted in the trace before it happens, every acknowledgement when it comes
- * (history.ts). Calls that fail do not throw: errors are kept, so that a workload goes on under injected faults.
+ * A store wrapper for workloads. It notes each action in the trace before it happens, and each acknowledgement when it
+ * arrives (history.ts). Errors are collected instead of thrown, so that a workload continues under injected faults.
  */
 import { openDisk } from '../../src/disk/native-disk.js';
 import { Trace } from '../../src/disk/trace.js';
@@ -40,7 +40,7 @@ export function logSpec(name: string, options: OpenLogOptions = {}): LogSpec {
   return { name, options: { topicId, replicated: true, segmentBytes: MIB, ...options } };
 }
 
-/** Opens a store as the machine's boot `bootId` would. */
+/** Opens a store with `bootId` as the machine's boot id. */
 export async function openStoreAt(
   root: string,
   bootId: string,
@@ -161,7 +161,7 @@ export class Workbench {
     }
   }
 
-  /** A unique value. */
+  /** Returns a unique record value of the given size. */
   value(bytes: number): Buffer {
     return Buffer.alloc(Math.max(bytes, 1), `payload ${++this.#payload} `);
   }
@@ -202,7 +202,7 @@ export class BenchLog {
     return this.#log?.highWatermark ?? 0;
   }
 
-  /** Appends one run of batches with values of these sizes. */
+  /** Appends one batch for each value size, in a single call. */
   append(...sizes: readonly number[]): void {
     const log = this.#log;
     if (log === undefined) return;
@@ -308,7 +308,7 @@ export class BenchLog {
     });
   }
 
-  /** Asks for no flush, and waits until the journal has made everything durable by itself. */
+  /** Waits until the journal has made everything durable, without requesting a flush. */
   async settle(): Promise<void> {
     const log = this.#log;
     while (log !== undefined && log.durable < log.end && !this.#bench.hasFailed) {

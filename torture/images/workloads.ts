@@ -188,7 +188,7 @@ export const WORKLOADS: readonly Workload[] = [
     logs: [a, relaxed[1]],
     options: { directFlushBytes: 2000, directMarkMaxMs: 10_000 },
     async run(bench, random) {
-      // Direct-flush marks are written at once, or else only with the next journal group.
+      // Test both cases: journal marks of direct flushes are written at once, or only with the next journal group.
       const directMarkMaxMs = random.below(3) === 0 ? 1 : 10_000;
       await bench.open({ directFlushBytes: 2000, directMarkMaxMs, journalFileBytes: 512 * KIB });
       const log = await bench.log(a);
@@ -219,7 +219,7 @@ export const WORKLOADS: readonly Workload[] = [
     logs: [a, b, c, embedded],
     options: { directFlushBytes: 16 * KIB, directMarkMaxMs: 10_000 },
     async run(bench, random) {
-      // Groups are small, so the journalled part of a run may need several.
+      // Use small journal groups, so that the journalled part of one append may span several.
       await bench.open({ directFlushBytes: 16 * KIB, directMarkMaxMs: 10_000, journalGroupMaxBytes: 4 * KIB });
       const replicas = await Promise.all([a, b, c].map((spec) => bench.log(spec)));
       const single = await bench.log(embedded);
@@ -343,7 +343,7 @@ export const WORKLOADS: readonly Workload[] = [
         const log = logs[random.below(2)]!;
         const base = log.end;
         log.append(...sizes(random, 2, 3000));
-        // The first attempt finds no space and releases the reserve; the second succeeds.
+        // Pick the operation that hits ENOSPC. Its first attempt fails and releases the reserve; the second succeeds.
         const lacking = (['truncate', 'checkpoint', 'journal', 'append'] as const)[random.below(4)]!;
         if (lacking === 'truncate') {
           bench.trace.fail({ error: 'ENOSPC', call: 1, kinds: ['create', 'allocate'], path: '.log' });

@@ -1,19 +1,19 @@
 /**
- * What the reference model knows of one replica: the log as accepted, the changes on their way to its disk, and the disk.
+ * The reference model's state of one replica: its accepted log, its pending writes, and its disk.
  *
- *   accepted    `image`, `term`, `vote`: everything issued
- *   on its way  images and hard states issued and not known to be on disk; a crash leaves one of each, or the disk's
- *   on disk     what is known to be durable
+ *   accepted  `image`, `term`, `vote`: everything issued
+ *   pending   log images and hard states issued but not known to be on disk; a crash leaves one of each, or the disk's
+ *   on disk   what is known to be durable
  *
- * Each batch links to its predecessor, so a log is represented by its last batch. Logs with the same last batch are equal, and an
- * older image of a log costs nothing.
+ * Each batch links to its predecessor, so a log is represented by its last batch. Logs with the same last batch are
+ * equal, and keeping an older image of a log costs nothing.
  */
 /** Identifies a node and its disk: a new disk means a new id. Starts with the node number used in votes. */
 export type NodeId = number | string;
 
 export interface Configuration {
   readonly voters: readonly NodeId[];
-  /** Not empty in the joint phase of a change: a majority of these is needed as well. */
+  /** The old voters during joint consensus, a majority of which is needed as well. Otherwise empty. */
   readonly outgoing: readonly NodeId[];
 }
 
@@ -21,7 +21,7 @@ export interface Batch {
   readonly start: number;
   readonly end: number;
   readonly epoch: number;
-  /** A value that stands for the batch's records. */
+  /** An opaque value that represents the batch's records. */
   readonly value: unknown;
   readonly configuration?: Configuration;
   /** The batch covers its offsets but has no records: they were corrupted, and deleted before the repair. */
@@ -61,7 +61,7 @@ export interface Found {
   readonly lastEpoch: number;
   readonly highWatermark: number;
   readonly abstaining?: boolean;
-  /** Unclean recovery: the replica votes by comparing logs even if it is abstaining. */
+  /** Set by unclean recovery: the replica votes by comparing logs, even if it may have lost data. */
   readonly byLogs?: boolean;
 }
 
@@ -96,22 +96,31 @@ export class Replica {
   readonly met = new Map<NodeId, number>();
   /** For each peer, this replica's log end when it learned of the peer's latest incarnation. */
   readonly metEnd = new Map<NodeId, number>();
-  /** The durable term since which the replica abstains; undefined if it does not. */
+  /**
+   * The durable term since which the replica abstains from quorums after a possible data loss; undefined if it does
+   * not.
+   */
   forgot: number | undefined;
   /**
-   * Set while the abstention that follows discarding the log may not be durable. After a crash the old log may return, ending
-   * here or later.
+   * Set after the replica discarded its log, until its abstention from quorums is durable. A crash may bring the old
+   * log
+   * back, ending at this offset or later.
    */
   givenUpEnd: number | undefined;
-  /** The replica abstains only because of `lacksEpoch`, which is not yet persisted. After a crash the recovered log decides. */
+  /**
+   * The replica abstains only because of `lacksEpoch`, and has not persisted that. After a crash, the recovered log
+   * decides.
+   */
   isMarkPending = false;
   isLost = false;
   byLogs = false;
   /** The replica may lead despite possible data loss, as the only voter or by unclean recovery. */
   goesOn = false;
-  /** Power failed while the replica had acknowledged unflushed data, so it must abstain. */
+  /** Power failed while the replica had acknowledged unflushed data, so it must abstain from quorums. */
   mustForget = false;
-  /** The highest offset possibly acknowledged before the crash. The replica must recover up to it, or abstain. */
+  /**
+   * The highest offset possibly acknowledged before the crash. The replica must recover it, or abstain from quorums.
+   */
   acknowledged = 0;
   /** While the replica abstains: the log end that the leader of `term` reported to this incarnation. */
   told: { readonly term: number; readonly end: number } | undefined;
@@ -271,7 +280,7 @@ export class Replica {
     const { term, vote, start, end, lastEpoch } = found;
     const images = [this.#disk, ...this.#issued].slice(this.#kept);
     let image = images.find((each) => endOf(each) === end && epochOf(each) === lastEpoch);
-    // The lost records were below the log start anyway.
+    // A log may restart empty at its start offset, since the records that it lost were already deleted.
     if (start === end && start <= this.start && images.some((each) => endOf(each) <= start)) {
       image ??= { last: before, reset: { to: start, lastEpoch }, isCut: false };
     }

@@ -1,9 +1,10 @@
 /**
- * The reference model of a replicated log with epochs, asynchronous flush and abstention. A run reports each step of each node.
- * The model keeps its own state, shares no code with the engine, and throws at the first step that the protocol
- * (docs/internals/raft.md) forbids.
+ * The reference model of a replicated log with epochs, asynchronous flush and abstention (a replica that may have lost
+ * data does not count in quorums). A run reports each step of each node. The model keeps its own state, shares no code
+ * with the engine, and throws at the first step that the protocol (docs/internals/raft.md) forbids.
  *
- * Report steps in the node's order: `lead` before the epoch's first batch, `decide` before its `vote`, and `durable` and
+ * Report steps in the node's order: `lead` before the epoch's first batch, `decide` before its `vote`, and `durable`
+ * and
  * `decided` when the write reaches the disk, before the core is notified. Lost messages need not be reported.
  */
 import {
@@ -19,8 +20,9 @@ import {
 export type Step = { readonly node: NodeId } & (
   | ({ readonly did: 'start' } & Found)
   /**
-   * The node crashes. `written`: how much of the log the page cache has, if less than all; kill -9 leaves that much. `acknowledged`: how
-   * much the node may have acknowledged, if that differs.
+   * The node crashes. `written`: the log end in the page cache, which survives kill -9, if it is short of the whole
+   * log.
+   * `acknowledged`: the highest offset that the node may have acknowledged, if that differs.
    */
   | { readonly did: 'crash'; readonly power: boolean; readonly written?: number; readonly acknowledged?: number }
   /** While the node is down, it loses unsynced data and, with `from`, its last file's content from that offset on. */
@@ -31,7 +33,7 @@ export type Step = { readonly node: NodeId } & (
   | { readonly did: 'truncate' | 'delete'; readonly to: number }
   /** The log is emptied and restarts at an offset, because the missing records are deleted everywhere. */
   | ({ readonly did: 'reset' } & Reset)
-  /** The log is on disk up to here. */
+  /** The log is durable up to `end`. */
   | { readonly did: 'durable'; readonly end: number }
   /** A granted vote is sent. */
   | { readonly did: 'vote'; readonly term: number; readonly candidate: NodeId }
@@ -55,7 +57,7 @@ export type Step = { readonly node: NodeId } & (
   | { readonly did: 'forget' | 'recover' | 'lose' }
 );
 
-/** A follower's statement that its log matches that of the term's leader up to these cursors. */
+/** A follower's acknowledgement that its log matches the log of this term's leader up to these offsets. */
 interface Acknowledgement {
   readonly term: number;
   readonly leader: NodeId;
@@ -84,7 +86,7 @@ export class ReplicatedLogModel {
   readonly #candidates = new Map<string, Candidate>();
   /** The votes, by term and voter. */
   readonly #votes = new Map<string, NodeId>();
-  /** Log matching: what was stored at (epoch, start). */
+  /** The batch stored at each (epoch, start), for checking Raft's log matching property. */
   readonly #stored = new Map<string, Stored>();
   /** The highest log start of any replica. */
   #deletedTo = 0;
@@ -340,8 +342,9 @@ export class ReplicatedLogModel {
   }
 
   /**
-   * The candidate's log must be as up to date as the voter's. An abstaining voter cannot compare, so it needs a candidate that
-   * led the term of its loss or a later one.
+   * Checks a granted vote. The candidate's log must be as up to date as the voter's. A voter that lost data cannot
+   * compare
+   * logs, so the candidate must have led the term of that loss or a later one.
    */
   #judge(term: number, { lastEpoch, end, forgot, byLogs }: Replica, candidate: Candidate, permit: Permit): void {
     if (forgot !== undefined) {
@@ -405,8 +408,9 @@ export class ReplicatedLogModel {
     const counted = this.#countBy === 'durable' ? durable : written;
     const agrees = this.#agreesWithLeader(replica, counted);
     permit(agrees, `its log does not equal the leader's up to ${counted}`);
-    // An abstaining replica counts for no commit of later terms. In the term of its data loss, the leader may hear of that late;
-    // no harm is done (docs/internals/spec.md, forgot-now), since it votes for nobody but that leader and later ones.
+    // A replica that lost data counts for no commit in later terms. In the term of the loss it may still be counted,
+    // which
+    // is safe (docs/internals/spec.md, forgot-now), since it votes only for that term's leader and later ones.
     if (replica.forgot !== undefined && replica.forgot < term) return;
     const key = `${term}:${node}:${replica.incarnation}`;
     this.#acknowledged.set(key, Math.max(this.#acknowledged.get(key) ?? 0, counted));
@@ -450,7 +454,10 @@ export class ReplicatedLogModel {
     replica.highWatermark = end;
   }
 
-  /** The most that a voter acknowledged to this leader, except in incarnations that the leader knows to be over. */
+  /**
+   * The highest offset that a voter acknowledged to this leader, ignoring incarnations that the leader knows have
+   * ended.
+   */
   #heardOf(leader: Replica, voter: NodeId): number {
     let end = 0;
     for (let i = leader.met.get(voter) ?? 0; i <= this.#replica(voter).incarnation; i++) {
@@ -488,7 +495,7 @@ export class ReplicatedLogModel {
     return entry?.batch.start === start ? entry : undefined;
   }
 
-  /** Includes batches lost by unclean recovery. */
+  /** Whether the batch was ever committed, even if an unclean recovery lost it later. */
   #wasCommitted(batch: Stored): boolean {
     return this.#committedAt(batch.start)?.batch === batch || this.#lost.has(batch);
   }

@@ -27,7 +27,9 @@ export function isSimulatorBug(error: unknown): boolean {
   return isBug && isThrownIn(error, 'torture', 'harness');
 }
 
-/** Blames the machine instead of the engine, and keeps what was observed. */
+/**
+ * If `reason` is given, attributes the failure to the machine instead of the engine, and keeps the original message.
+ */
 export function causedBy(reason: string | undefined, failure: Failure): Failure {
   return reason === undefined ? failure : { kind: 'tool', message: `${reason}\nObserved: ${failure.message}` };
 }

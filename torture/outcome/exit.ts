@@ -19,7 +19,7 @@ Exit code:
   13  coverage: an event that "sim" counts never occurred in 500 seeds or more
  130  interrupted by Ctrl-C: "sim" finishes its running seeds first; other levels give no verdict`;
 
-/** The engine's failures come first: they must not hide behind a failure of the tool. */
+/** The exit code for these failures. An engine failure takes precedence over a failure of the tool. */
 export function exitCodeOf(failures: readonly { readonly kind: FailureKind }[]): number {
   const failure = failures.find(({ kind }) => kind !== 'tool') ?? failures[0];
   return failure === undefined ? 0 : EXIT_CODES[failure.kind];

@@ -8,7 +8,7 @@ import type { Operation } from '../checker/operation.js';
 
 /** Time covered by one entry of `acknowledged`. */
 export const BUCKET_MS = 250;
-/** A gap between a node's answers counts as silence beyond this, which is longer than the polling interval of a healthy node. */
+/** A node counts as unresponsive after this long without an answer. It exceeds the status polling interval. */
 const ANSWER_GAP_MS = 1000;
 
 export type ReplicaSample = Pick<PartitionStatus, 'topic' | 'partition' | 'role' | 'term' | 'logEnd' | 'highWatermark'>;
@@ -46,7 +46,7 @@ export interface TimelineData {
   readonly logs: Readonly<Record<string, Readonly<Record<string, readonly Reach[]>>>>;
   /** Records acknowledged in each quarter of a second. */
   readonly acknowledged: readonly number[];
-  /** The kinds of anomaly, by the quarter of a second in which their evidence begins. */
+  /** The kinds of anomaly, keyed by the 250 ms bucket in which their evidence begins. */
   readonly anomalies?: Readonly<Record<number, readonly string[]>>;
 }
 
@@ -71,7 +71,7 @@ export class Timeline {
   take(operation: Operation): void {
     if (operation.op === 'fault') {
       const { fault, nodes = [], begin = operation.time, time } = operation;
-      // A note names faults for which the checker has no kind.
+      // Prefer the note, which names faults that the checker has no specific kind for.
       this.#faults.push({
         fault: typeof operation.note === 'string' ? operation.note : fault,
         nodes: nodes.map(Number),

@@ -12,7 +12,7 @@ import type { Prober } from './load/prober.js';
 import type { Strike } from './plan.js';
 
 export const LEVELS = ['kill', 'net', 'power', 'disk'] as const;
-/** A broker runs its clients through some faults of the other levels, and through those that all brokers share. So does 'tier'. */
+/** A torture level. 'tier' and the broker levels reuse some faults of the basic levels, and add their own. */
 export type Level = (typeof LEVELS)[number] | 'tier' | BrokerName;
 
 /** Time allowed to reach a crash point. Retention runs every 10 s. */
@@ -22,7 +22,7 @@ export interface Arena {
   readonly cluster: ProcessCluster;
   readonly history: HistoryRecorder;
   readonly workload: Load;
-  /** The prober. Set only in broker runs that include a fault in PROBED. */
+  /** Measures client waits. Set only in broker runs that include a fault in PROBED. */
   readonly prober?: Prober | undefined;
   /** Counts what happened, for the report: `kills`, say. */
   readonly count: (what: string, times?: number) => void;
@@ -30,7 +30,7 @@ export interface Arena {
   readonly notApplied: (reason: string) => void;
 }
 
-/** What a nemesis may use if it is to strike any broker, not only Varve. */
+/** The part of `Arena` that a fault injector may use if it must work on any broker, not only Varve. */
 export interface BasicArena extends Pick<Arena, 'history' | 'count' | 'notApplied'> {
   readonly cluster: Pick<ProcessCluster, 'nodeIds' | 'network' | 'node' | 'disk' | 'stop' | 'answers'>;
 }

@@ -57,7 +57,7 @@ export interface AttackContext {
   readonly keep?: boolean;
   /** The program that the nodes run. Default: this package's. */
   readonly program?: string;
-  /** No fault but the first starts after this much time under load. Default: no limit. */
+  /** No further fault starts after this much time under load; the first one always runs. Default: no limit. */
   readonly strikesMs?: number;
   readonly onProgress: (text: string) => void;
 }
@@ -144,7 +144,9 @@ class Attack {
     return report;
   }
 
-  /** Nothing excuses a correctness failure: a full disk or a stalled machine must not lose data. */
+  /**
+   * Why the machine, not the engine, caused a failure. Never applies to correctness: a full disk must not lose data.
+   */
   #whyMachineFailed({ kind }: Failure, longestStallMs: number): string | undefined {
     if (kind === 'correctness') return undefined;
     const { patienceMs = PATIENCE_MS } = this.#plan.options;
@@ -192,10 +194,10 @@ class Attack {
       await this.#judge();
       this.#waits?.check(options.maxWaitMs ?? BROKER_DEFAULTS.maxWaitMs);
     } catch (error) {
-      // When a node exits, whatever was using it may fail first.
+      // Prefer a node's exit as the cause, since the code that was using the node may fail first.
       const cause = failureOf(error).kind === 'tool' ? (cluster.nodeFailure ?? error) : error;
       this.#outOfSpace = whyOutOfSpace(folder);
-      // A fault in progress would otherwise leak nodes and mounts.
+      // Abort any fault in progress, which would otherwise leak nodes and mounts.
       cluster.isGivenUp = true;
       await attacked.catch(() => {});
       await observer.stop();

@@ -1,4 +1,4 @@
-/** Faults that need a broker's probes (load/probes.ts) to show what they did. */
+/** Faults whose effects are checked by a broker's probe clients (load/probes.ts). */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -15,7 +15,7 @@ import { SESSION_TIMEOUT_MS } from './load/waits.js';
 /** How long an outage lasts: long enough for sessions to expire, and for a client that waits for the node to exceed its limit. */
 export const OUTAGE_MS = 12_000;
 const HOUR_S = 3600;
-/** After this long, a restored node has released what the original's sessions held. */
+/** After this long, a node restored from a backup has released the messages held by the original cluster's sessions. */
 const QUIET_MS = SESSION_TIMEOUT_MS + 2000;
 
 export const BROKER_NEMESES = {
@@ -42,7 +42,7 @@ export const BROKER_NEMESES = {
         await paused;
         await probes.disconnect(frozen);
         const ms = await afterMs;
-        // After a shorter freeze, it may be the disconnection that has released the message.
+        // Count the redelivery only if the freeze outlasted the session timeout, or the disconnect may have caused it.
         if (ms !== undefined && strike.forMs > SESSION_TIMEOUT_MS) waits.redelivered(ms);
       });
       count('frozen nodes');

@@ -14,7 +14,7 @@ export interface CampaignPlan {
   /** No run starts after this much time. */
   readonly budgetMs: number;
   readonly options: PlanOptions;
-  /** No fault but a run's first starts after this much time under load. Default: no limit. */
+  /** No further fault starts after this much time under load; a run's first one always runs. Default: no limit. */
   readonly strikesMs?: number;
   /** Directory for the files of failed runs. */
   readonly out: string;

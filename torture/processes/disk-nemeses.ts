@@ -20,7 +20,7 @@ const RECORDS_BETWEEN = 100;
 /** The most free space that a filled disk is left with: less than the node keeps in reserve. */
 const FREE_BYTES_MAX = 1024 * 1024;
 const FILL_ATTEMPTS = 5;
-/** An outage longer than this also fills the space that the node has freed to carry on. */
+/** The disk is refilled at this interval, to use up the space that the node has freed meanwhile. */
 const REFILL_MS = 4000;
 
 export const DISK_NEMESES = {
@@ -119,7 +119,7 @@ export const DISK_NEMESES = {
         const hasFailed = Boolean((await cluster.status(id))?.diskFailure);
         count(hasFailed ? 'disks whose syncs failed' : 'devices that were full unnoticed');
         if (!hasFailed) notApplied('no fsync failed while the device was out of space');
-        // The data of the failed writes is still in the page cache: the node finds it there, and may rely on it.
+        // Kill without a power cut: the failed writes' data stays in the page cache, where recovery may rely on it.
         await kill(arena, nodes);
         cluster.keptEnds(id).crashed(false);
         start(arena, nodes);
@@ -143,7 +143,7 @@ async function fill(disk: string, file: string): Promise<boolean> {
   let end = 0;
   for (let attempt = 0; attempt < FILL_ATTEMPTS; attempt++) {
     const { blocks, bsize } = await statfs(disk);
-    // A request that does not fit is refused: ext4 allocates as much as fits, other file systems nothing.
+    // If an allocation does not fit, ext4 allocates as much as it can, but other file systems allocate nothing.
     for (let length = blocks * bsize; length >= bsize; ) {
       try {
         await run('fallocate', ['--offset', `${end}`, '--length', `${length}`, file], {

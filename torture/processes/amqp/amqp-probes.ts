@@ -1,4 +1,7 @@
-/** The probes of `varve torture amqp`. They have no heartbeats, so a frozen node keeps what they hold. */
+/**
+ * The probe clients of `varve torture amqp`. They disable heartbeats, so a frozen node keeps their unacknowledged
+ * messages.
+ */
 import { EventEmitter, once } from 'node:events';
 import type { ConfirmChannel } from 'amqplib';
 import { identityOf } from '../../../harness/identified-value.js';

@@ -58,7 +58,7 @@ const CONNECT_MS = 3000;
 const TICK_MS = 20;
 const UNCONFIRMED_MAX = 500;
 const PREFETCH = 50;
-/** The only reply code that a fault explains. */
+/** The only AMQP reply code that is expected under faults. */
 const CONNECTION_FORCED = 320;
 
 export class Client {
@@ -144,7 +144,7 @@ export function publishing(perSecond: number): Work {
       unconfirmed++;
       channel.publish(exchange, key, identifiedValue(name, sequence), options, (error: unknown) => {
         unconfirmed--;
-        // After a nack, too, the queue may have the message.
+        // A nack leaves the outcome unknown: the queue may still have the message.
         tally[error ? 'unknown' : 'acknowledged']++;
         if (error) return;
         checker.confirmed(endsIn, identity);
@@ -182,7 +182,7 @@ export function consuming(queue: QueueName): Work {
 }
 
 /**
- * Moves messages from `input` to `output` in transactions, some after a rollback. The checker then finds an input that was
+ * Moves messages from `input` to `output` in transactions, some after a rollback. The checker reports an input that was
  * acknowledged without its output as lost, and one that was moved twice as an unflagged repeat.
  */
 export const transacting: Work = async (session) => {

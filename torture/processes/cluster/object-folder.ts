@@ -32,7 +32,7 @@ export class ObjectFolder {
     return paths.map((path) => ({ ...parseKey(path)!, path })).filter(({ level }) => level === 0);
   }
 
-  /** Recorded objects never overlap, so one of two that do is an orphan. */
+  /** Finds an object that overlaps its predecessor. Recorded objects never overlap, so one of the two is an orphan. */
   overlapping(partition: number): string | undefined {
     return this.segments(partition).find(({ base }, i, all) => base < (all[i - 1]?.end ?? 0))?.path;
   }

@@ -1,6 +1,6 @@
 /**
- * Where each log of a node ended when it was opened after a crash, before any peer gave it more: read from the `recovered` lines that the
- * node logs. With these the checker finds an acknowledgement that was not durable even where one lucky replica has saved the record.
+ * Reads each log's end offset after crash recovery, before replication resumes, from the node's `recovered` log lines.
+ * This lets the checker detect a non-durable acknowledgement even if another replica happened to save the record.
  */
 import { readFileSync } from 'node:fs';
 

@@ -1,8 +1,8 @@
 /**
- * A cluster to be attacked: `varve node` processes on this machine, connected by a network that can fail, each with a data
- * directory of its own or, as root, with a disk that can lose power.
+ * The cluster under test: local `varve node` processes, connected by a network that can fail. Each has its own data
+ * directory or, as root, a disk that can lose power.
  *
- * Files and intervals are small, so that journals roll, segments end and checkpoints are written all the time.
+ * Files and intervals are small, so that journals and segments roll and checkpoints are written constantly.
  */
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -105,7 +105,7 @@ export class ProcessCluster {
   readonly shape: ClusterShape;
   readonly place: Required<Pick<ClusterPlace, 'folder' | 'program' | 'cleanup'>>;
   readonly patienceMs: number;
-  /** Unclean recoveries that the history knows of. */
+  /** The unclean recoveries that are already recorded in the history. */
   readonly recoveries = new Set<string>();
   /** Each node's direct flushes since its start, as of its last status. */
   readonly directFlushes = new Map<number, number>();
@@ -148,7 +148,7 @@ export class ProcessCluster {
     }
   }
 
-  /** Starts the nodes; `ready` says when they serve. */
+  /** Starts the nodes. Use `serves` to wait until they can serve clients. */
   static async start(shape: ClusterShape, place: ClusterPlace): Promise<ProcessCluster> {
     const { folder, program, diskBytes, fileSystem, dropsPackets, random, cleanup } = place;
     const { nodes, partitions, broker } = shape;
@@ -261,7 +261,7 @@ export class ProcessCluster {
     return this.partitions.filter(({ topic, partition }) => !led.has(`${topic}-${partition}`));
   }
 
-  /** If several nodes claim to lead, the highest term wins. */
+  /** The partition's leader. If several nodes claim to lead, the one with the highest term is returned. */
   async leaderOf(topic: string, partition: number): Promise<number | undefined> {
     const leaders = (await this.replicas()).filter(
       (one) => one.topic === topic && one.partition === partition && one.role === 'leader',

@@ -47,7 +47,7 @@ export function topicFlag(name: TopicName, partitions: number): string {
 }
 
 export function partitionOf(name: TopicName, partition: number, replicas: readonly number[]): PartitionSettings {
-  // Do not declare the partition `dense` to the checker, which is stricter: transaction markers take offsets.
+  // Omit `dense`, which to the checker means that every offset holds a record. Here transaction markers take offsets.
   const { hasDenseOffsets: _, isTiered: __, ...settings } = TOPICS[name];
   return { op: 'partition', partition: `${name}-${partition}`, replicas, ...settings };
 }

@@ -1,8 +1,8 @@
-/** kill -9 at a moment that chance seldom finds: as a process enters its nth system call of a kind. */
+/** Kills a process (kill -9) as it enters its nth system call of a kind, a moment that random timing rarely hits. */
 import type { ServerProcess } from '../../../harness/server-process.js';
 import { SYNCS, trace } from './tracer.js';
 
-/** System calls that change files. strace counts per thread, so for rare calls use the first. */
+/** System calls that change files. strace counts per thread, so rare calls are only hit on their first occurrence. */
 export const MOMENTS = [
   { what: 'a sync', calls: SYNCS, most: 40 },
   { what: 'a write to the journal', calls: ['pwritev', 'pwritev2', 'pwrite64'], most: 60 },
@@ -20,7 +20,7 @@ export async function killAtCall(
   ms: number,
 ): Promise<boolean> {
   const tracer = trace(node.pid as number, calls, `signal=SIGKILL:when=${nth}`);
-  // Without strace, the wait below times out.
+  // Ignore a failure to start strace: the wait below then times out.
   tracer.on('error', () => {});
   const isMet = await node.endsWithin(ms);
   tracer.kill('SIGKILL');

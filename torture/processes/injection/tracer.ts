@@ -11,7 +11,7 @@ export async function slowSyncs(node: ServerProcess, extraMs: number, ms: number
   const tracer = trace(node.pid as number, SYNCS, `delay_enter=${extraMs * 1000}`);
   const ended = once(tracer, 'exit').catch(() => {});
   const isSlowed = await Promise.race([delay(ms).then(() => true), ended.then(() => false)]);
-  // strace detaches and the node continues.
+  // On SIGTERM, strace detaches and the node continues.
   tracer.kill('SIGTERM');
   await ended;
   return isSlowed;

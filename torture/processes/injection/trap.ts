@@ -1,11 +1,11 @@
 /**
- * Stops a node at a named point of the engine (src/crash-points.ts), so that it can be killed there, or lose its power.
+ * Stops a node at a named crash point (src/crash-points.ts), so that it can be killed or lose power there.
  *
  *   the attacker                      the node (trap-preload.ts)
  *   writes node-1.trap         ──▶    reads it at each point; at the one that it names: takes the file away,
  *   sees that the file is gone ◀──    and stops all of its threads by SIGSTOP
  *
- * A file, because it can be there before the process is: recovery has points, too.
+ * The trap is a file so that it can be set before the process starts, since recovery has crash points too.
  */
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
@@ -22,7 +22,9 @@ export interface Moment {
 }
 
 const AFTER_MS = [0, 0, 1, 2, 5, 10] as const;
-/** Points that one operation passes several times. Removing a voter takes two configurations, and adding it back three. */
+/**
+ * How often one operation passes a crash point. Removing a voter takes two configurations, and adding it back three.
+ */
 const PASSINGS: Partial<Record<CrashPoint, number>> = { recovery: RECOVERY_POINTS, membership: 5 };
 
 export function momentAt(point: CrashPoint, random: Prng): Moment {

@@ -1,4 +1,4 @@
-/** What the kafkajs clients of a run share: their settings, the history, and the errors that no fault explains. */
+/** Shared code of a run's kafkajs clients: their settings, the history, and the detection of unexpected errors. */
 import type { Consumer, ConsumerRunConfig, Kafka, RetryOptions } from 'kafkajs';
 import { RunError } from '../../outcome/outcome.js';
 import type { ProcessCluster } from '../cluster/process-cluster.js';
@@ -14,7 +14,7 @@ export const RETRY = { retries: 8, initialRetryTime: 100, maxRetryTime: 500 } sa
 /** kafkajs waits at least this long before it repeats a request. */
 export const SHORTEST_BACKOFF_MS = RETRY.initialRetryTime * 0.75;
 
-/** kafkajs's names of the error codes that no fault explains. */
+/** Error codes, by their kafkajs names, that are not expected under any fault. */
 const UNEXPLAINED: ReadonlySet<unknown> = new Set([
   'UNKNOWN',
   'CORRUPT_MESSAGE',

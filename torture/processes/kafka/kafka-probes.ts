@@ -31,7 +31,7 @@ export class KafkaProbes implements Probes {
     this.#transactionalIds = transactionalIds;
   }
 
-  /** A transaction with an offset needs both coordinators, and the markers of the previous transaction. */
+  /** Commits a transaction with an offset, which needs both coordinators and the previous transaction's markers. */
   async roundTrip(listener: string): Promise<void> {
     const id = `probe-${listener.split(':')[1]}`;
     let producer = this.#producers.get(listener);
