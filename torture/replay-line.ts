@@ -1,4 +1,4 @@
-/** The command that plays a simulated run again. */
+/** Builds the command that replays a simulated run. */
 import type { SimulationOptions } from './sim/cluster-simulation.js';
 
 const FLAGS: readonly (readonly [flag: string, of: (options: SimulationOptions) => string | number | undefined])[] = [

@@ -1,4 +1,4 @@
-/** Plays one seed after the other until there are none, the time is up, or enough of them have failed. */
+/** Runs seeds until none are left, the time is up, or enough of them have failed. */
 import type { Players } from './players.js';
 import type { SimulationOptions, SimulationReport } from './sim/cluster-simulation.js';
 import type { FailedRun } from './simulate.js';
@@ -22,7 +22,7 @@ export interface SeedsPlan {
 
 export interface Played {
   readonly seeds: number;
-  /** Seeds that were played twice, and had the same trace. */
+  /** The number of seeds that ran twice and had the same trace. */
   readonly twice: number;
   readonly simulatedMs: number;
   readonly tookMs: number;

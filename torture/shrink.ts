@@ -1,6 +1,7 @@
 /**
- * Shrinks a failing run to a smaller one that fails in the same way: less time, fewer faults, clients, partitions, nodes and
- * appends. Every step is a run of the same seed that really failed; what is left is what the failure needs, or nearly so.
+ * Shrinks a failing run to a smaller one that fails in the same way: less time, fewer faults, clients, partitions,
+ * nodes
+ * and appends. Each step is verified by rerunning the seed, so the result is a nearly minimal reproduction.
  */
 import type { Players } from './players.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';

@@ -17,7 +17,7 @@ const STALLED_CONSUMERS = 8;
 const FETCHES = 500;
 const [TOPIC, PARTITION] = ['sync', 0] as const;
 
-/** Makes a flood worse until the returned function is called. */
+/** Adds a further stress to an overload, until the returned function is called. */
 type Burden = (arena: Arena, leader: number) => Promise<() => void>;
 
 const BURDENS: readonly Burden[] = [async () => () => {}, pauseFollower, stallConsumers];
@@ -56,7 +56,7 @@ async function pauseFollower({ cluster }: Arena, leader: number): Promise<() => 
   return () => follower.resume();
 }
 
-/** These consumers bypass the proxy, whose buffers would take the responses. */
+/** Starts consumers that never read their responses. They bypass the proxy, whose buffers would absorb those. */
 async function stallConsumers({ cluster }: Arena, leader: number): Promise<() => void> {
   const place = cluster.network.places[leader - 1]!;
   const connections = await Promise.all(

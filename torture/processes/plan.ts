@@ -24,7 +24,7 @@ export interface PlanOptions {
   readonly nemeses?: readonly NemesisName[];
   /** The file system of the nodes' disks. Default: ext4. */
   readonly fileSystem?: FileSystem;
-  /** Cut links by dropping packets instead of in a proxy. Allows only faults that do nothing else. */
+  /** Cut links by dropping packets instead of in a proxy. Only faults that merely cut links are then allowed. */
   readonly dropsPackets?: boolean;
   /** Timeout for any recovery. Default PATIENCE_MS. */
   readonly patienceMs?: number;

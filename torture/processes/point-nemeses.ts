@@ -15,12 +15,12 @@ import type { TopicName } from './cluster/topics.js';
 type Cause = (arena: Arena, node: number) => Promise<void>;
 
 interface Occasion {
-  /** One partition of this topic gets the whole load. */
+  /** The topic that gets the whole load on one partition, so that its segments fill quickly. */
   readonly fills?: TopicName;
   readonly cause?: Cause;
 }
 
-/** This partition exists in every cluster. */
+/** The target partition, which exists in every cluster. */
 const [TOPIC, PARTITION] = ['sync', 0] as const;
 
 export const POINT_NEMESES = {

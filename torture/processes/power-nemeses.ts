@@ -79,8 +79,8 @@ async function cutPower(arena: Arena, nodes: readonly number[]): Promise<void> {
 }
 
 /**
- * Restarts nodes after a power cut. A replica that lost records abstains until it has caught up, and the next cut must not make such
- * replicas a majority.
+ * Restarts nodes after a power cut. A replica that lost records counts in no quorum until it has caught up, so the next
+ * cut must not make such replicas a majority.
  */
 export async function restart(arena: Arena, nodes: readonly number[]): Promise<void> {
   const { cluster, history } = arena;

@@ -30,7 +30,7 @@ export async function recordReplicas(cluster: ProcessCluster, history: HistoryRe
         const end = ends.get(name)!;
         // Open as replicated: a standalone log would treat everything as committed, and might append.
         const { flush, compacted = false, retentionBytes = 0, isTiered } = TOPICS[topic];
-        // Its records have left the disks, and the last reader has checked them.
+        // Skip tiered topics: their records have left the disks, and the final reader has already checked them.
         if (isTiered) continue;
         const cleanup = compacted ? 'compact' : 'delete';
         const log = await store.openLog(topic, partition, { flush, cleanup, replicated: true });

@@ -43,7 +43,7 @@ export const ROT_NEMESES = {
         id,
         times(new Prng(seed), (random) => ofRunning(() => damageSealedFile(folder, random))),
       );
-      // Two passes: the current one may already be past the corruption.
+      // Wait for two scrub passes: the current one may already be past the corruption.
       await cluster.scrubbed(id, 2);
     },
   },
@@ -67,7 +67,7 @@ function times(random: Prng, act: (random: Prng) => Damage | undefined): Damagin
   return () => Array.from({ length: count }, () => attempt(PICKS_MAX));
 }
 
-/** Retries, since retention or compaction may remove the chosen file before it is opened. */
+/** Runs `act` with retries, since retention or compaction may remove the chosen file before it is opened. */
 function ofRunning<T>(act: () => T, tries = 5): T {
   try {
     return act();

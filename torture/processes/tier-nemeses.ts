@@ -1,4 +1,4 @@
-/** Faults of a tiered topic: its leader stops between an upload and the record of it, and its object store fails. */
+/** Tiered storage faults: the leader stops after an upload but before recording it, or the object store fails. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../harness/prng.js';
@@ -92,7 +92,7 @@ export function untilOrphansAreGone(cluster: ProcessCluster): Promise<void> {
   );
 }
 
-/** @returns 1 if the node has stopped there */
+/** Makes the node the leader and traps it at the upload crash point. @returns 1 if it stopped there, else 0 */
 async function stopAtUpload(arena: Arena, node: number, seed: number): Promise<number> {
   const { cluster, history } = arena;
   await cluster.answers(node);

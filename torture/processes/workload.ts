@@ -45,7 +45,7 @@ export class Workload implements Load {
   focus: Place | undefined;
   /** While it is set, producers are limited only by their windows. */
   isFlooding = false;
-  /** Called when a client meets an error that no fault explains. */
+  /** Called when a client gets an error that is not expected under faults. */
   onBroken: (error: Error) => void = () => {};
 
   /** @param recordsPerSecond the rate of all producers together, while the cluster keeps up */
@@ -231,7 +231,7 @@ class LoadProducer {
   }
 }
 
-/** Reads all partitions of a topic, and writes down what it is given. */
+/** Reads all partitions of a topic, and records the results in the history. */
 class Reader {
   /** Commits the reader's offsets. Set only if the topic never loses records that were read. */
   readonly positions: PositionKeeper | undefined;

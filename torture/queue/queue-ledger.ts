@@ -1,4 +1,4 @@
-/** What the clients of a queue simulation saw, and what must hold of it. A message is known by its queue and its text. */
+/** Records and checks what the clients of a queue simulation observe. A message is identified by its queue and text. */
 import assert from 'node:assert/strict';
 
 /** Whether a half message, whose text is a number, is to be committed. */
@@ -24,7 +24,7 @@ export class QueueLedger {
     this.#count = count;
   }
 
-  /** A confirmed message must be acknowledged in the end, here or as a dead letter. */
+  /** Records a confirmed message, which must eventually be acknowledged, from this queue or as a dead letter. */
   confirmed(queue: string, text: string): void {
     if (!this.#confirmed.has(`${queue} ${text}`)) this.#count('acknowledged');
     this.#confirmed.add(`${queue} ${text}`);

@@ -1,7 +1,8 @@
 /**
- * What the queues of a shard should do, written as plainly as possible: each queue is one array, and every question is a scan.
- * It has no blocks, heaps, cached bounds or snapshots. It does not model the bounds on the work of one entry, so keep queues with
- * groups below 1,000 messages, and others below 10,000, with fewer than 1,024 groups and producers.
+ * A naive reference model of a shard's queues: each queue is one array, and every query is a scan. It has no blocks,
+ * heaps, cached bounds or snapshots. It does not model the per-entry work limits, so keep queues with groups below
+ * 1,000
+ * messages, and others below 10,000, with fewer than 1,024 groups and producers.
  */
 import {
   CREDIT_BYTES,
@@ -27,7 +28,7 @@ export interface ModelMessage {
   holder: string | undefined;
   deadline: number;
   isPinned: boolean;
-  /** Each filtering consumer's verdict. 'again': the message was requeued since. */
+  /** Whether each consumer's filter matches the message. 'again': the message was requeued since the filter ran. */
   readonly verdicts: Map<string, boolean | 'again'>;
 }
 
@@ -69,11 +70,11 @@ export class ModelQueue {
   readonly ownerSession: number | undefined;
   usedAt: number;
   readonly #ids = new Map<string, number>();
-  /** What each producer has sent, other than repeats. A refusal is a run without sequences. */
+  /** Each producer's sends, without duplicates, as runs of sequence numbers. A refused send is an empty run. */
   readonly #runs = new Map<string, ModelRun[]>();
   /** Dead letters without a target. */
   waiting: ModelLetter[] = [];
-  /** The last consumer of each group. */
+  /** For sticky message groups: the consumer that last received from each group. */
   readonly sticky = new Map<number, string>();
   seq = 0;
 
@@ -145,7 +146,7 @@ export class ModelQueue {
     this.#runs.set(producer, [...runs, { from: Infinity, to: sequence, at: now, session }]);
   }
 
-  /** Gives the holder the next message that it may have. */
+  /** Delivers the next eligible message to the consumer `holder`. */
   take(holder: string, now: number, place?: Place): ModelMessage | undefined {
     const busy = this.messages.filter(
       (each) => (each.holder ?? holder) !== holder || (each.due > 0 && each.failures > 0),

@@ -1,6 +1,6 @@
 /**
- * A shard's commands, applied to model queues. Delivery numbers are the engine's own, so the model asks it which message a number
- * stands for; everything else it decides by itself.
+ * Applies a shard's commands to the model queues. The model asks the engine only which message a delivery number
+ * refers to, and decides everything else itself.
  */
 import type { Entry } from '../../src/main.js';
 import {

@@ -46,9 +46,12 @@ export const FAULTS = Object.freeze([
   'left-behind',
   /** A node loses its page cache without a reboot, and sometimes its shared memory. */
   'remount',
-  /** A node is killed, and its last segment shortened or removed. After this and `remount`, the opening may be killed too. */
+  /** A node is killed, and its last segment shortened or removed. Here and in `remount`, recovery may be killed too. */
   'tail-lost',
-  /** Ends a run with relaxed flush: all nodes lose power after an idle period, and no replica may abstain. */
+  /**
+   * The last fault of a run with relaxed flush: all nodes lose power after an idle period, and none may report data
+   * loss.
+   */
   'idle-power-cut',
   /** A record, a header or a file's length is corrupted on the leader. The consumer reads it again, and must not notice. */
   'rot-under-reader',
@@ -62,9 +65,9 @@ export type FaultCounts = Record<Fault, number>;
 const TOGETHER = 0.2;
 /** Probability that a fault waits for the clients' next burst, and strikes while it is in flight. */
 const AIMED = 0.5;
-/** Time from a client to the disks of all nodes and back. */
+/** The approximate round trip of a write, from a client to the disks of all nodes and back. */
 const UNDER_WAY_MS = 4;
-/** Among the clusters that may lose records, the fraction in which a node stays away for longer than the operator waits. */
+/** The fraction of clusters that may lose records in which one node stays away until after an unclean recovery. */
 const LEFT_BEHIND = 0.25;
 const LEFT_BEHIND_MS = 35_000;
 /** About as long as a node takes to open its store. */
@@ -118,9 +121,9 @@ export interface ClusterFaultsParts {
   readonly kinds: readonly Fault[];
   /** The numbers of the faults to inject, from 1; undefined: all. */
   readonly only: readonly number[] | undefined;
-  /** Length of the safety phase. */
+  /** The duration of the phase in which faults are injected. */
   readonly simulatedMs: number;
-  /** Decides whether a node is left behind; undefined: power cuts lose nothing that was acknowledged. */
+  /** The PRNG for the `left-behind` fault; undefined if power cuts lose no acknowledged records in this run. */
   readonly leftBehind: Prng | undefined;
   /** Whether the node has committed records that are on no other disk. */
   readonly knowsAlone: (node: SimNode) => boolean;
@@ -136,7 +139,7 @@ export class ClusterFaults {
   /** Faults that wait for clients to send something. */
   #aimed: (() => void)[] = [];
   #isOver = false;
-  /** Nodes whose next opening is killed. */
+  /** Nodes that will be killed during their next recovery. */
   readonly #interrupted = new Set<SimNode>();
   /** The schedule has its own PRNG, so that omitting one fault does not change the others. */
   readonly #schedule: Prng;
@@ -392,7 +395,7 @@ export class ClusterFaults {
     return true;
   }
 
-  /** Restarts a node that may have lost data. Sometimes the opening that finds the loss is killed too. */
+  /** Restarts a node that may have lost data. Sometimes the node is killed again during recovery. */
   #crashed(node: SimNode): void {
     if (this.#parts.random.chance(0.3)) this.#interrupted.add(node);
     this.#startSoon(node);
@@ -418,7 +421,10 @@ export class ClusterFaults {
     });
   }
 
-  /** The history needs the length of the stall: it affects what relaxed flush may lose in a power cut. */
+  /**
+   * Stalls a node, and records the stall's length in the history: it affects what relaxed flush may lose in a power
+   * cut.
+   */
   #standsStill(node: SimNode, ms: number, end: () => void): void {
     const { history } = this.#parts;
     const begin = history.now;

@@ -1,10 +1,11 @@
 /**
- * The referee of the cluster simulation: it inspects every replica after each event. It checks the logs' bytes, the
- * acknowledgements to clients, and that restarts keep durable data. Raft's rules are checked by the reference model
- * (watched-core.ts).
+ * The invariant checker ("referee") of the cluster simulation. It inspects every replica after each event, and checks
+ * the
+ * logs' bytes, the acknowledgements to clients, and that restarts keep durable data. Raft's rules are checked by the
+ * reference model (watched-core.ts).
  *
- * Each batch gets an identity from its own content (CRC) and the identity of the batch before: "the logs are equal up to here" is
- * one comparison. The referee and the history use raw offsets; what clients are told is translated back.
+ * A batch's identity chains its CRC with the previous batch's identity, so one comparison shows that two log prefixes
+ * are equal. The referee and the history use raw offsets. Clients see dense offsets, which skip hidden batches.
  */
 import type { Replica } from '../../src/cluster/replica/replica.js';
 import { VarveError } from '../../src/errors.js';
@@ -37,7 +38,7 @@ interface SeenReplica {
   /** Set after a restart while corruption keeps the log from being read. */
   isHidden: boolean;
   batches: SeenBatch[];
-  /** When the log grew, and from which offset. */
+  /** The time and first offset of each recent append. */
   appends: { readonly time: number; readonly from: number }[];
   end: number;
   durable: number;
@@ -89,7 +90,7 @@ export class PartitionReferee {
   readonly #history: SimHistory;
   /** Deletion was requested below this raw offset. */
   #deletableTo = 0;
-  /** `deletableTo` as the dense offset of the request. */
+  /** The same deletion bound as a dense (client-visible) offset. */
   #deletableToDense = 0;
   /** Some replicas may lack the producer state below this offset. */
   #forgottenBelow = 0;
@@ -167,7 +168,7 @@ export class PartitionReferee {
     return this.#replicas[node - 1]!;
   }
 
-  /** Batches from this offset on were appended on the node so recently that reads do not verify them. */
+  /** The first offset that the node appended so recently that its reads skip verification. */
   freshFrom(node: number): number {
     const seen = this.#replicas[node - 1]!;
     // Allow a margin, since the node's clock may run slow.
@@ -192,7 +193,7 @@ export class PartitionReferee {
     this.#replicas[node - 1] = unseen(this.#replicas[node - 1]!.who);
   }
 
-  /** The partition was moved to other nodes, and this one deleted what it held: all but its terms and votes. */
+  /** Records that the partition moved off this node, which deleted everything but its term and vote. */
   movedAway(node: number): void {
     const seen = this.#replicas[node - 1]!;
     const { who, ledTerm, role, saidCommitted } = seen;
@@ -305,7 +306,8 @@ export class PartitionReferee {
     seen.term = term;
     if (highWatermark > seen.highWatermark) this.#committedTo(who, seen, highWatermark, isNew);
     seen.highWatermark = highWatermark;
-    // After a loss, the referee no longer has the past of a replica that holds the lost history.
+    // After a data loss, check only the leader: followers may still hold lost batches that the referee no longer
+    // tracks.
     if (this.losses > 0 && !this.leads(node)) return;
     for (const raw of [start, highWatermark, end]) {
       const [found, expected] = [log.hidden.toDense(raw), toDense(seen.batches, raw)];
@@ -475,13 +477,13 @@ export class PartitionReferee {
       // A corrupted length makes a batch end at the wrong offset.
       return copy.batches.every(({ end }, i) => end === (copy.batches[i + 1]?.start ?? log.end));
     } catch (error) {
-      // A checksum that is corrupted looks like another batch.
+      // In a corrupted log, tolerate any error: a corrupted checksum looks like a different batch.
       if (!isRotten && (!(error instanceof VarveError) || error.code !== 'CORRUPT_LOG')) throw error;
       return false;
     }
   }
 
-  /** Unrepaired corruption cannot be read. Those batches were committed, as the log's epochs confirm. */
+  /** Rereads a whole log. If corruption prevents that, assumes the committed batches whose epochs the log confirms. */
   #readAll(who: string, seen: SeenReplica, log: Log): void {
     try {
       seen.batches = this.#committedBefore(log.start);
@@ -501,7 +503,7 @@ export class PartitionReferee {
     return this.committed.slice(0, indexOf(this.committed, start));
   }
 
-  /** Forgets what the log no longer holds. */
+  /** Drops the observed batches that the log has truncated. */
   #cut(seen: SeenReplica, log: Log): void {
     for (let last = seen.batches.at(-1); last !== undefined; last = seen.batches.at(-1)) {
       if (last.end <= log.start) break;
@@ -514,7 +516,10 @@ export class PartitionReferee {
     seen.batches = this.#committedBefore(log.start);
   }
 
-  /** Log matching: a batch of one (epoch, start) has one content and one past, on whichever node. */
+  /**
+   * Reads the log's new batches and checks log matching: an (epoch, start) has the same content and prefix on every
+   * node.
+   */
   #extend(who: string, seen: SeenReplica, log: Log): void {
     let next = Math.max(seen.batches.at(-1)?.end ?? 0, log.start);
     while (next < log.end) {

@@ -1,13 +1,14 @@
 /**
- * A whole cluster from one seed: real nodes (src/cluster with the real Raft core and the real log) on simulated machines,
- * a workload, faults, and the referee, which looks at every replica after each event.
+ * Simulates a whole cluster from one seed: real nodes (src/cluster with the real Raft core and log) on simulated
+ * machines, a workload, faults, and the referee, which checks every replica after each event.
  *
  *   safety      faults come and go; nothing that the referee asserts may ever break
- *   liveness    everything is healed; every batch must be acknowledged, every replica become equal, every consumer arrive
+ *   liveness    everything is healed; every batch must be acknowledged, every replica become equal, every consumer
+ * arrive
  *   idle        under a relaxed flush mode: nothing is produced for a while, and then all nodes lose power
  *   restart     no replica may abstain, and the cluster must become quiet again without an operator
  *
- * Equal seeds give equal runs, event by event: `trace` is the hash of all of them.
+ * The same seed gives the same run, event by event. `trace` is the hash of all events.
  */
 
 import { Prng } from '../../harness/prng.js';
@@ -384,7 +385,7 @@ export class ClusterSimulation {
     return this.#nodes.every(({ node }) => partitions.every((each) => !node!.replica(TOPIC, each).isAwake));
   }
 
-  /** Every node names the true leader and epoch, and all replicas as in sync. */
+  /** Whether every node reports the actual leader and epoch, and all replicas as in sync. */
   get #areInSync(): boolean {
     return this.#nodes.every(({ node }) =>
       node!.cluster.view.topic(TOPIC)!.partitions.every(({ leader, epoch, inSyncReplicas }, partition) => {
@@ -491,7 +492,7 @@ export class ClusterSimulation {
     if (event === 'log-given-up') node.uncleanRecovery = 'never';
     if (event === 'disk-failed') this.#faults.onDiskFailed(node);
     const [topic, index] = String(details['partition']).split('-');
-    // The cluster's own log has no referee.
+    // Ignore other topics, such as the cluster's internal log, which no referee checks.
     if (topic !== TOPIC && topic !== KEYED_TOPIC) return;
     const partition = topic === TOPIC ? Number(index) : this.#referees.length;
     if (event === 'damaged' && level === 'warn' && !this.#rot.isExpected(node, partition)) {

@@ -1,6 +1,6 @@
 /**
- * A read-committed consumer of a simulated cluster. The referee's log says exactly what it may be given: no batch of an open
- * transaction, and of the others it must skip those, and only those, that their producer's next marker aborts.
+ * A read-committed consumer of a simulated cluster, checked against the referee's log. It must get no batch of an open
+ * transaction, and must skip exactly the batches of aborted transactions.
  */
 import assert from 'node:assert/strict';
 import { checkFetched, type FetchedBatches } from '../../src/client/consumer/fetched-batches.js';
@@ -19,7 +19,7 @@ interface Cursor {
   readonly place: Place;
   /** The consumer's position, as a dense offset. */
   offset: number;
-  /** The referee's count of losses when the cursor last moved. */
+  /** The referee's count of data losses at the time that the cursor last moved. */
   losses: number;
 }
 
@@ -68,7 +68,7 @@ export class CommittedReader {
       const request: FetchManyHeader = ['read_committed', maxBytes, 1, WAIT_MS, reads];
       const { header, body } = await this.#client.request(node, FrameType.FetchMany, request);
       const [answers] = header as FetchManyReplyHeader;
-      // The connection that had the reads has ended.
+      // Nothing is pending, so the connection that carried the reads has closed.
       if (answers.length === 0 && reads.length === 0) return;
       let position = 0;
       for (const [id, code, lengthOrMessage, read] of answers) {

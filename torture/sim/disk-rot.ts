@@ -47,7 +47,9 @@ const YOUNG_OFFSETS = 60;
 const HEADER_BYTES = 61;
 /** The header bytes before the CRC: base offset, length, leader epoch and magic. */
 const BYTES_BEFORE_CRC = 17;
-/** Directory and base offset: what a repaired or compacted file has in common with the one that it replaces. */
+/**
+ * Identifies a segment by directory and base offset, which stay the same when repair or compaction replaces its file.
+ */
 const segmentOf = (path: string): string => /^(.*\/\d{20})[^/]*\.log$/.exec(path)?.[1] ?? '';
 
 export class DiskRot {
@@ -65,7 +67,9 @@ export class DiskRot {
     this.#history = history;
   }
 
-  /** Damage needs no repair if it was deleted, compacted away or overwritten by journal replay before detection. */
+  /**
+   * Whether all damage is repaired, or was deleted, compacted away or overwritten by journal replay before detection.
+   */
   get isRepaired(): boolean {
     return this.#ranges.every(({ node, partition, path, to, was }) => {
       const file = path === undefined ? undefined : node.machine.fileSystem.find(path, 'stat');
@@ -94,7 +98,7 @@ export class DiskRot {
     });
   }
 
-  /** @returns false when no batch may be damaged now */
+  /** Flips a bit in a stored batch. @returns false if no batch can safely be damaged now */
   flipBit(node: SimNode, random: Prng): boolean {
     const partition = random.below(this.#places.length);
     const batches = this.#batchesOf(node, partition).filter((batch) => this.#mayRot(node, partition, batch));
@@ -152,7 +156,7 @@ export class DiskRot {
     return true;
   }
 
-  /** Called when the node runs and knows of no corruption in the partition. */
+  /** Clears the record of lost tails. Called when the node is running and reports no corruption in the partition. */
   sound(node: SimNode, partition: number): void {
     const isOver = (range: Range): boolean =>
       range.isTail === true && range.node === node && range.partition === partition;

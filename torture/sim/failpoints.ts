@@ -1,4 +1,4 @@
-/** Which failpoints (src/buggify.ts) happen in a run: decided by its seed, and counted. */
+/** Decides from a run's seed which failpoints (src/buggify.ts) fire, and counts them. */
 import { Prng } from '../../harness/prng.js';
 
 const FAILPOINT_DICE = 0x66_61_69_6c;

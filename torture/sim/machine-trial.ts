@@ -200,7 +200,7 @@ export class MachineUnderTrial {
       : `machine clients that have not returned: ${[...this.#busy].join(' ')}`;
   }
 
-  /** @throws when nothing was tried, replicas differ, or the author's check fails */
+  /** @throws if nothing was tried, replicas differ, or the user's `checkEnd` fails */
   checkEnd(): void {
     if (this.happened['commands answered'] === 0)
       throw new Error('no command was answered: the clients have sent none, or catch an error that every one gets');

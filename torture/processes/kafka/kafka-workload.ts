@@ -49,7 +49,7 @@ export class KafkaWorkload extends BrokerLoad implements Load {
     this.probes = new KafkaProbes(run, clientOf, transactionalIds);
   }
 
-  /** The first call also waits until every kind of client works, so that no fault comes before there is something to break. */
+  /** The first call also waits until every kind of client works, so that the first fault hits a live workload. */
   override async more(records: number): Promise<void> {
     if (this.tally.read === 0) {
       await this.until('a first commit of every producer, and a first read', () => {

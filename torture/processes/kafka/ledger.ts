@@ -25,7 +25,10 @@ export class Ledger {
     this.confirmed(this.#transactions.get(transaction)!);
   }
 
-  /** Notes the start of a backup. A transaction's name stands for its committed offset. @returns what to call when the backup is complete */
+  /**
+   * Notes the start of a backup. Each transaction's name represents its offset commit.
+   * @returns a function to call when the backup is complete
+   */
   beginBackup(): () => BackupContents {
     const confirmed = [...this.#confirmed];
     return () => {

@@ -10,8 +10,8 @@ const FETCH_OFFSETS_MS = 200;
 const MEMBERSHIP_MS = 10_000;
 
 /**
- * A consumer group that commits after every batch. The history knows it as one consumer: after a rebalance it may read records
- * again, but its members together must not skip any.
+ * A consumer group that commits after every batch. The history records it as one consumer: after a rebalance it may
+ * read records again, but its members together must not skip any.
  */
 export class ReadingGroup {
   readonly id: string;
@@ -84,7 +84,8 @@ export class ReadingGroup {
       isAcknowledged = await commit(consumer, { topic: batch.topic, partition: batch.partition, offset: `${next}` });
     } finally {
       if (isAcknowledged) history.add(line);
-      // A slow commit may have been sent twice, and the first attempt may still be on its way.
+      // Also record an unknown outcome for a slow commit: it may have been retried, with the first attempt still in
+      // flight.
       if (!isAcknowledged || history.now - line.begin >= SHORTEST_BACKOFF_MS)
         history.add({ ...line, outcome: 'unknown' });
     }

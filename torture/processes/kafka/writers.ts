@@ -1,6 +1,6 @@
 /**
- * The producers. Each sends one batch to one partition at a time: kafkajs keeps its sequence numbers right only then. After a
- * failure it would reuse them for other records, so the producer is replaced.
+ * The kafkajs producers. Each sends one batch to one partition at a time, since kafkajs otherwise gets its sequence
+ * numbers wrong. It also reuses them after a failure, so a failed producer is replaced.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Transaction } from 'kafkajs';
@@ -110,7 +110,9 @@ export class TransactionalWriter extends Writer {
     this.#hasPassed = hasPassed;
   }
 
-  /** Ends with a transaction that only its timeout can abort. `sessions.isStopping` says when that has begun. */
+  /**
+   * Makes the writer end with a transaction that is left to time out. `sessions.isStopping` is set once that has begun.
+   */
   finish(): void {
     this.#isFinishing = true;
   }
@@ -137,13 +139,14 @@ export class TransactionalWriter extends Writer {
           const [offset] = await Promise.all([this.send(transaction, name, place, id), delay(TURN_MS)]);
           written.set(nameOf(place), offset);
         }
-        // A committed offset may be invisible until the markers are written, which they are once the next transaction has begun.
+        // Record the previous offset commit only now: its markers are surely written once the next transaction has
+        // begun.
         if (committed !== undefined) history.add({ ...commitLine, ...committed });
         committed = undefined;
 
         const isAbandoned = timesOut || this.#isFinishing || this.sessions.isStopping || random.chance(ABANDONED_SHARE);
         const commits = !isAbandoned && !random.chance(ABORTED_SHARE);
-        // If the offset of an aborted transaction became visible, the group would go back to 0.
+        // Aborted transactions use offset 0, so that one that wrongly takes effect shows up as an offset regression.
         const offsets = [{ topic, partitions: [{ partition, offset: `${commits ? number : 0}` }] }];
         await transaction.sendOffsets({ consumerGroupId: this.id, topics: offsets });
         if (isAbandoned) return this.#abandon(written, timesOut);
@@ -166,7 +169,7 @@ export class TransactionalWriter extends Writer {
     });
   }
 
-  /** Either the next session fences the transaction, or this one waits until it has timed out. */
+  /** Abandons a transaction: either the next session fences it, or this session waits until it times out. */
   async #abandon(written: ReadonlyMap<string, number>, timesOut: boolean): Promise<void> {
     this.run.count(timesOut ? 'transactions left to time out' : 'transactions fenced');
     if (!timesOut) {

@@ -1,6 +1,6 @@
 /**
- * Writes down what clients, nodes and nemeses of a run see, as a history that `varve check` judges (docs/reference/history.md). Times are
- * milliseconds of this process, since it began.
+ * Records what a run's clients, nodes and fault injectors observe, as a history for `varve check`
+ * (docs/reference/history.md). Times are milliseconds since this process started.
  */
 import { closeSync, openSync, writeFileSync } from 'node:fs';
 import type { Operation, TimedOperation } from '../../checker/operation.js';

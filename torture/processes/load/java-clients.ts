@@ -29,7 +29,7 @@ class JavaClients {
   #lastCall = 0;
   #isClosed = false;
 
-  /** @param onEvent is given the words of a line */
+  /** @param onEvent called with the words of each output line */
   constructor(
     file: string,
     args: readonly string[],

@@ -30,7 +30,7 @@ export class Tally {
 
 export interface Load {
   readonly tally: Tally;
-  /** Called when a client meets an error that no fault explains. */
+  /** Called when a client gets an error that is not expected under faults. */
   onBroken: (error: Error) => void;
   /** The probes, which only a broker's load has. */
   readonly probes?: Probes;
@@ -67,7 +67,7 @@ export abstract class BrokerLoad {
     this.run = { ...options, tally: this.tally, onBroken: (error) => this.onBroken(error) };
   }
 
-  /** The first call also waits for deliveries, so that no fault comes before there is something to break. */
+  /** The first call also waits for deliveries, so that the first fault hits a live workload. */
   async more(records: number): Promise<void> {
     await this.until('a first delivery', () => this.tally.read > 0);
     await acknowledged(this.run.cluster, this.tally, records);
@@ -83,7 +83,9 @@ export abstract class BrokerLoad {
     );
   }
 
-  /** At the timeout, undelivered messages are lost if the queues report being empty, and stuck otherwise. */
+  /**
+   * Waits for all deliveries. On timeout, missing messages count as lost if the queues are empty, and stuck otherwise.
+   */
   protected async untilDelivered(checker: QueueChecker, depth: () => Promise<number | undefined>): Promise<void> {
     try {
       await this.until('every confirmed message to be delivered', () => checker.owed === 0);

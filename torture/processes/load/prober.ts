@@ -55,7 +55,7 @@ export class Prober {
     }
   }
 
-  /** Whether the node's logs have what was committed a moment ago. Until then it does not help a majority. */
+  /** Whether the node's logs reach the cluster's recent high watermarks. Until then it cannot help form a majority. */
   async #isCaughtUp(id: number): Promise<boolean> {
     const earlier = await this.#cluster.replicas();
     const own = (await this.#cluster.status(id))?.partitions;

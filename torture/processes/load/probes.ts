@@ -1,6 +1,6 @@
 /**
- * Probes are a broker's clients that each stay with one listener and never fail over, so what they wait for is the cluster and
- * not their own timeouts. A call rejects when its connection or request fails, and may then be repeated.
+ * Probes are broker clients that each stay on one listener and never fail over, so their waits measure the cluster and
+ * not client timeouts. A call rejects when its connection or request fails, and may then be repeated.
  */
 import { hashOf } from '../../../src/queue/shard/shard-commands.js';
 import { RunError } from '../../outcome/outcome.js';
@@ -16,11 +16,12 @@ export interface Probes {
   /** For brokers whose nodes hold deliveries: `hold` receives a message and never acknowledges it, and `take` waits for that message. */
   readonly holding?: { hold(listener: string): Promise<void>; take(listener: string): Promise<void> };
   /**
-   * Stores messages that only a wrong clock can affect within LONG_MS. Absent if the workload has such messages anyway.
-   * @returns a function that lists their changes
+   * Stores messages that only a wrong clock can expire or deliver within LONG_MS. Absent if the workload already has
+   * some.
+   * @returns a function that lists any such early expiry or delivery
    */
   plant?(listener: string, name: string): Promise<() => Promise<string[]>>;
-  /** Notes that a backup begins. @returns what to call when it is complete */
+  /** Notes that a backup begins. @returns a function to call when it is complete */
   beginBackup(): Promise<() => Promise<BackupContents>>;
   /** Reports every message of the workload that a restored cluster has, until `disconnect`. */
   read(listener: string, onFound: (identity: string) => void): Promise<void>;

@@ -1,10 +1,11 @@
 /**
- * What must hold of queues, judged from what their clients see, for any protocol. A message is known by its queue and its identity,
+ * Checks queue guarantees from what clients observe, for any protocol. A message is identified by its queue and
  * `producer-sequence` (identified-value.ts). A producer is one channel, and sends each identity once.
  *
- * - lost: a confirmed message never reaches the queue where it must end, or is not offered until a consumer acknowledges it.
- * - phantom: a message is delivered that nobody sent, that is damaged, or that was refused.
- * - unflagged-repeat: two deliveries of a message both claim to be the first. Which came first cannot be told across connections.
+ * - lost: a confirmed message never reaches its final queue, or stops being offered before a consumer acknowledges it.
+ * - phantom: a delivered message was never sent, is damaged, or was refused.
+ * - unflagged-repeat: two deliveries of a message both claim to be the first. Their order across connections is
+ * unknown.
  * - reordered: a consumer gets a producer's messages in another order than they were sent.
  * - resurrected: a message is delivered after the broker confirmed its acknowledgement.
  */
@@ -18,7 +19,7 @@ export interface QueueDelivery {
   /** Names one subscription. The name must change when the client reconnects. */
   readonly consumer: string;
   readonly isRedelivered: boolean;
-  /** The queue promises this consumer order: nobody competes with it, and it requeues nothing. */
+  /** Whether this consumer must get messages in order: it has no competitors, and requeues nothing. */
   readonly isOrdered?: boolean;
 }
 
@@ -29,7 +30,7 @@ interface Tracked {
   isDelivered: boolean;
   isSettled: boolean;
   isRefused: boolean;
-  /** The number of subscriptions begun when the acknowledgement was confirmed. */
+  /** The subscription count when the acknowledgement was confirmed. Later subscriptions must not get the message. */
   goneAfter: number;
 }
 
@@ -115,9 +116,10 @@ export class QueueChecker {
   }
 
   /**
-   * A backup must have every message that is confirmed and unsettled both at its beginning and at its end, in whichever queue.
-   * @param pause stops or resumes the consumers at the ends of the routes, and resolves when all that they did is known here
-   * @returns what to call when the backup is complete
+   * Notes the start of a backup, which must contain every message that is confirmed and unsettled at both its start and
+   * its end, in any queue.
+   * @param pause stops or resumes the final consumers, and resolves when all their actions are recorded here
+   * @returns a function to call when the backup is complete
    */
   async beginBackup(
     pause: (isPaused: boolean) => Promise<void>,
@@ -135,7 +137,7 @@ export class QueueChecker {
     };
   }
 
-  /** The failure to throw if messages are still owed although the queues are empty. */
+  /** The failure to throw if confirmed messages are still undelivered although the queues are empty. */
   losses(): RunError {
     const lines = [...this.#owed].slice(0, SHOWN).map((key) => `lost: ${key} (${this.#trailOf(key)})`);
     return new RunError('correctness', [`confirmed messages are lost: ${this.owed}`, ...lines].join('\n'));

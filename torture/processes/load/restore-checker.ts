@@ -1,9 +1,10 @@
 /**
- * What must hold of a cluster that was restored from a backup taken under load. Messages are known by their identities.
+ * Checks a cluster that was restored from a backup taken under load. Messages are compared by identity.
  *
  * - lost: a message is missing that was confirmed before the backup began, and not consumed before it ended.
  * - phantom: a message that was rolled back is visible.
- * - duplicated: a message that was stored once is there twice, for example in both queues of a transaction that moved it.
+ * - duplicated: a message that was stored once is there twice, for example in both queues of a transaction that moved
+ * it.
  * - torn: only a part of a transaction is visible.
  */
 import { RunError } from '../../outcome/outcome.js';

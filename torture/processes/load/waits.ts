@@ -26,7 +26,7 @@ export class Waits {
   fault = 'none';
   readonly #nodes: ReadonlyMap<number, Probed>;
   readonly #now: () => number;
-  /** Since when there is a healthy majority. */
+  /** The time since which a majority of the nodes has been healthy. */
   #majorityMs: number | undefined;
   #longest = { ms: 0, node: 0, fault: '' };
   #redeliveryMs: number | undefined;

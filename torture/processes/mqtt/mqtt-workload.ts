@@ -103,7 +103,7 @@ export class MqttWorkload extends BrokerLoad implements Load {
       for (const name of SUBSCRIBERS) {
         const link = this.#link(listener).on('publish', (message: IPublishPacket) => {
           const identity = identityOf(message.payload as Buffer);
-          // Each session has its own copy, so only a repeat within one is a duplicate.
+          // Each session has its own copy of a message, so only a repeat within one session is a duplicate.
           if (!seen.has(identity) || seen.has(`${name} ${identity}`)) onFound(identity);
           seen.add(identity).add(`${name} ${identity}`);
           link.acknowledge(message);

@@ -1,5 +1,5 @@
 /**
- * What must hold of RocketMQ's messages, judged from the events that RocketmqTorture.java prints. An identity is `producer-sequence`.
+ * Checks RocketMQ's guarantees from the events that RocketmqTorture.java prints. An identity is `producer-sequence`.
  *
  * - lost: an acknowledged or committed message is not in its topic at the end.
  * - phantom: a message that nobody sent, or that was rolled back, is delivered or stored.
