@@ -61,8 +61,9 @@ export interface FailedRun {
 /** Simulation options, and where to record the run. */
 export interface RunOptions extends Partial<SimulationOptions> {
   /**
-   * A folder, made if need be, in which the run leaves `timeline.html`, `timeline.json` and `history.jsonl`, however it ends. The run is the
-   * same with it and without. Default: nothing is written.
+   * A folder, created if needed, that receives `timeline.html`, `timeline.json` and `history.jsonl` whether the run
+   * passes
+   * or fails. Recording does not affect the run. Default: nothing is written.
    */
   readonly keepIn?: string;
 }
@@ -142,12 +143,14 @@ const MACHINE_DEFAULTS = {
 } satisfies Partial<SimulationOptions>;
 
 /**
- * Runs a state machine of yours in a simulated cluster, as `simulate` does: every node applies its log to a machine, and clients of yours
- * ask whichever node leads, under all faults that the simulator has but the loss of a whole disk. Equal seeds give equal runs, as long as
- * nothing but the seed decides what your code does. docs/reference/machines.md has an example.
+ * Runs your state machine in a simulated cluster, as `simulate` does. Every node applies its log to a machine, and your
+ * clients send to the current leader, under all of the simulator's faults except the loss of a whole disk. The same
+ * seed
+ * gives the same run, provided that your code is deterministic. docs/reference/machines.md has an example.
  *
- * @param options default: 20 simulated seconds; one partition and one client process of the ordinary topic, with 4 batches a second
- * @throws SimulationError also when the trial's own functions throw, or replicas come to different states
+ * @param options default: 20 simulated seconds; one partition and one client process of the ordinary topic, with 4
+ *   batches a second
+ * @throws SimulationError also when the trial's own functions throw, or replicas diverge
  * @throws VarveError INVALID_ARGUMENT
  */
 export async function simulateMachine<Machine extends StateMachine>(

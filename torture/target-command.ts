@@ -1,4 +1,4 @@
-/** `varve torture --target`: its flags, and runs until one fails. */
+/** `varve torture --target`: parses its flags, and repeats runs until one fails. */
 import { type Command, Option } from 'commander';
 import { ProgressLine } from '../src/cli/reports/progress-line.js';
 import { VarveError } from '../src/errors.js';

@@ -1,10 +1,10 @@
 /**
- * How a simulation is driven: events run one after the other in slices, and after each of them all promise callbacks that
- * are due, at once, so that no event begins while the one before is half done.
+ * Drives a simulation. Events run in slices, and the microtask queue is drained after each event, so that no event
+ * begins while the previous one is half done.
  *
- * The event loop of the process is left out between two events (a turn of it costs as much as an event does); it gets its
- * turn between slices. What a simulated process waits for must therefore be events of the simulation: a promise that the
- * real event loop settles makes a run depend on the machine.
+ * The real event loop runs only between slices, since one turn of it costs as much as an event. A simulated process
+ * must
+ * therefore wait only for simulated events: a promise that the real event loop settles makes a run nondeterministic.
  */
 import { setFlagsFromString } from 'node:v8';
 

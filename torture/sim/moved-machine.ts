@@ -1,11 +1,11 @@
 /**
- * A state machine that the controller owns, in a simulated cluster. Its replicas are moved from node to node, while every node
+ * A controller-owned state machine in a simulated cluster. Its replicas are moved from node to node, while every node
  * submits commands, with and without a session, and runs queries.
  *
- * What must hold. All replicas apply the same commands in the same order, whichever snapshot they began with. No command is
- * applied twice. A session's commands are applied in order and without gaps. An answer names the position of its own command, and
- * a query sees all that were answered before. In the end every voter has everything, other nodes have nothing, and no session is
- * open.
+ * Invariants: All replicas apply the same commands in the same order, whichever snapshot they began with. No command is
+ * applied twice. A session's commands are applied in order and without gaps. A reply has the position of its own
+ * command, and a query sees all commands answered before it. In the end every voter has everything, other nodes have
+ * nothing, and no session is open.
  */
 import assert from 'node:assert/strict';
 import type { Prng } from '../../harness/prng.js';
@@ -37,7 +37,7 @@ type Part = readonly [ids: number[], sessions: [number, number][]];
 
 class Sequence implements PartedStateMachine<Command, number, Part> {
   ids: number[] = [];
-  /** The next number of each session that has submitted and not ended. */
+  /** The next command number of each open session that has submitted a command. */
   sessions = new Map<number, number>();
   readonly #check: (position: number, command: Command, expected: number | undefined) => void;
 
@@ -96,7 +96,7 @@ export class MovedMachine {
   readonly #order: number[] = [];
   readonly #busy = new WeakSet<Node>();
   #lastId = 0;
-  /** Positions below this one were answered. */
+  /** One past the highest position of an answered command. A later query must see at least this many commands. */
   #answered = 0;
   /** The ids of the nodes that should hold the replicas; empty until the topic has a leader. */
   #wanted: readonly number[] = [];

@@ -1,4 +1,4 @@
-/** Commands and snapshots of a state machine are plain data: they come out of the log as they went in. */
+/** Checks that a state machine's commands and snapshots are plain data, which survives encoding unchanged. */
 import assert from 'node:assert/strict';
 import { pack, unpack } from '../../src/machine/values.js';
 

@@ -1,6 +1,7 @@
 /**
- * The batches that the referee has seen, and the offsets and transactions that follow from them. Dense offsets are found by
- * counting batches from the beginning, independently of the nodes' map.
+ * The batches that the referee has observed, with their offsets and transaction outcomes. Dense (client-visible)
+ * offsets
+ * are computed by counting batches from the beginning, independently of the nodes' offset map.
  */
 import type { TransactionResult } from '../../src/record/transaction-marker.js';
 
@@ -10,7 +11,7 @@ export interface SeenBatch {
   readonly epoch: number;
   readonly crc: number;
   readonly isControl: boolean;
-  /** A hidden batch has no dense offset. */
+  /** Whether the batch is hidden from clients, and so takes no dense offset. */
   readonly isHidden: boolean;
   readonly hiddenBelow: number;
   /** The batch's producer id; −1 if the producer is not idempotent. */
@@ -38,7 +39,7 @@ export function toDense(batches: readonly SeenBatch[], raw: number): number {
   return raw - hiddenThrough(batches[indexOf(batches, raw) - 1]);
 }
 
-/** The lowest raw offset that maps to a dense one: hidden batches may follow it. */
+/** The lowest raw offset that maps to the given dense offset. Hidden batches may follow it. */
 export function lowestRaw(batches: readonly SeenBatch[], dense: number): number {
   const batch = batches[firstWhere(batches, (each) => each.end - hiddenThrough(each) >= dense)];
   return dense + (batch?.hiddenBelow ?? hiddenThrough(batches.at(-1)));

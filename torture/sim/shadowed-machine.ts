@@ -5,7 +5,7 @@
 import type { Entry, SessionInfo, StateMachine } from '../../src/machine/state-machine.js';
 import { differenceOf, isPlain, throughLog } from './plain-data.js';
 
-/** Entries until the first shadow is made. Each lasts twice as long as the one before, so that a large state is seldom copied. */
+/** Entries before the first shadow copy is made. The interval then doubles, so that a large state is seldom copied. */
 const FIRST_SPAN = 4;
 
 const withoutEffects = ({ offset, time, version, body, session }: Entry): Entry => ({

@@ -86,8 +86,8 @@ export class SimClient {
   }
 
   /**
-   * As a broker would: a call in the process of a node, which forwards it to the leader. A process that dies or is paused gives no
-   * answer.
+   * Calls a partition inside a node's process, as a broker would; the node forwards the call to the leader. A dead or
+   * paused process never answers.
    */
   call<T>(id: number, { topic, partition }: Place, call: (partition: Partition) => Promise<T>): Promise<T> {
     const { environment, simNodes } = this.context;
@@ -194,7 +194,7 @@ interface Sending {
   /** The preceding batch, which may still be in flight. */
   readonly previous: Sending | undefined;
   attempts: number;
-  /** The node last sent to. */
+  /** The node that the batch was last sent to. */
   leader: number;
   outcome: Promise<void> | undefined;
   isOver: boolean;
@@ -208,7 +208,7 @@ export class SimProducer {
   /** The number of records so far, which also determines the next value. */
   #sequence = 0;
   #epoch = 0;
-  /** The first record of this epoch. */
+  /** The sequence number of the first record in the current producer epoch. */
   #epochStart = 0;
   #leader = 0;
   #isStopped = false;
@@ -375,7 +375,7 @@ export class SimProducer {
       offset !== undefined || dense === undefined || referee.isHiddenOn(leader),
       `${referee.name}: acknowledged at offset ${dense}, and not stored there`,
     );
-    // A duplicate is answered in a later epoch than the one it was stored in.
+    // Record the epoch only for acks=1 sends: a duplicate may be answered in a later epoch than it was stored in.
     const isStoredNow = offset !== undefined && kind === 'plain-1';
     const epoch = isStoredNow ? referee.epochOf(leader, offset, crcAt(batch, 0)) : undefined;
     if (offset !== undefined) this.acknowledged++;

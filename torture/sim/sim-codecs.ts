@@ -1,4 +1,4 @@
-/** Codecs that take simulated time instead of a thread, whose timing no seed controls. */
+/** Compression codecs that run on simulated time, since the timing of real threads is nondeterministic. */
 import { type Environment, sleep } from '../../src/environment.js';
 import { type Codec, codecFor } from '../../src/record/codecs.js';
 import type { Compression } from '../../src/record/types.js';

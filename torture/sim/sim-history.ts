@@ -1,6 +1,6 @@
 /**
- * What the clients, nodes and faults of a simulation saw, as a history that the checker judges at the end
- * (docs/reference/history.md). The clock is simulated time: nothing is uncertain about what came first.
+ * Records what a simulation's clients, nodes and faults observe, as a history that the checker judges at the end
+ * (docs/reference/history.md). The clock is simulated time, so the order of events is exact.
  *
  * The high watermark and log start of replies are omitted, since a stale leader may report lower ones.
  */
@@ -23,7 +23,7 @@ type Untimed<T> = T extends { readonly time: number } ? Omit<T, 'time'> : never;
 export class SimHistory {
   readonly #checker = new HistoryChecker({ name: 'the history of the simulation', keep: 1000 });
   #lines = 0;
-  /** Sends with acks 1: the next leader need not have them. */
+  /** The history lines of acks=1 sends, which a new leader is allowed to lose. */
   readonly #leadersWord = new Set<number>();
   /** Partitions with a permitted loss of committed records. */
   readonly #lossy = new Set<string | number>();

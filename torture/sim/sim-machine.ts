@@ -55,7 +55,7 @@ export class SimMachine {
     return this.#process;
   }
 
-  /** Ends the process at once; the kernel tells the other ends of its connections. */
+  /** Kills the process. The kernel closes its connections, so its peers are notified. */
   killProcess(): void {
     const process = this.#process;
     this.#process = undefined;

@@ -1,14 +1,14 @@
 /**
- * The simulated network: TCP between machines, as its users see it. What was sent over one connection arrives in order,
- * once, or not at all; between connections nothing is ordered. Each direction of each pair of machines has its own delay
- * and can be cut by itself: what is under way then waits, as TCP sends it again, until the cut is healed or the connection
- * has ended.
+ * The simulated network: TCP between machines, as applications see it. Data on one connection arrives in order, at most
+ * once; different connections are unordered. Each direction between two machines has its own delay and can be cut
+ * separately. Data in flight then waits, as with TCP retransmission, until the cut heals or the connection ends.
  *
- * A killed process's kernel ends its connections; a machine without power says nothing, and its peers learn it when they
- * send to it after it came back. A connection attempt to a machine that does not answer waits, one to a port where nobody
- * listens is refused.
+ * The kernel closes a killed process's connections. A machine without power sends nothing, so its peers notice only
+ * when
+ * they send to it after it is back. Connecting to an unresponsive machine hangs; connecting to a closed port is
+ * refused.
  *
- * Not simulated: the kernel's own timeouts, which are longer than those of the users.
+ * Not simulated: the kernel's own timeouts, which are longer than the application's.
  */
 import type { ListenOptions, StreamServer, Transport } from '../../src/rpc/transport.js';
 import type { Prng } from '../../harness/prng.js';
@@ -58,7 +58,7 @@ export class Link {
     for (const arrive of this.#held.splice(0)) this.carry(0, arrive);
   }
 
-  /** `arrive` happens at the other end, when it can be reached. */
+  /** Transmits `bytes`, and calls `arrive` at the other end once that is reachable. */
   carry(bytes: number, arrive: () => void): void {
     const { minMs, spreadMs, bytesPerMs } = this.speed;
     const delayMs = minMs + this.#random.next() * spreadMs + bytes / bytesPerMs;

@@ -49,7 +49,7 @@ export class SimNode {
   #isStopping = false;
   /** No write or sync of this process has failed. */
   #hasDisk = false;
-  /** The last process was killed: what it had written is in the page cache still. */
+  /** Whether the last process was killed, so that its writes are still in the page cache. */
   wasKilled = false;
   /** The faults to inject, consulted before each disk call. */
   faults: TwinFaults | undefined;
@@ -156,7 +156,7 @@ export class SimNode {
   /** kill -9: the page cache stays. */
   kill(): void {
     if (!this.isRunning) return;
-    // A process that never served inherits the state left by its predecessor.
+    // If this process never served, `wasKilled` keeps its value from the previous process.
     this.wasKilled = this.#hasDisk && (this.#node !== undefined || this.wasKilled);
     this.machine.killProcess();
     this.#leave({ kind: 'process' });

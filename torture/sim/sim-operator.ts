@@ -157,7 +157,7 @@ export class SimOperator {
     this.#ask(place, `transfer to node ${id}`, 'transfers', () => leader.transferLeadership(id));
   }
 
-  /** @returns true when there is nothing to do */
+  /** Proposes the next step towards full membership, if any. @returns true if the membership is complete */
   #isWhole(place: Place): boolean {
     const leader = this.#leaderOf(place);
     if (leader === undefined) return false;

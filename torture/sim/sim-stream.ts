@@ -1,6 +1,6 @@
 /**
- * One end of a simulated connection: what node:net's Socket is to src/rpc. Its kernel takes WINDOW_BYTES that the other
- * side has not read yet; more waits in the process (`writableLength`).
+ * One end of a simulated connection, which replaces node:net's Socket for src/rpc. The simulated kernel buffers up to
+ * WINDOW_BYTES that the peer has not read; further data waits in the process (`writableLength`).
  */
 import { crc32c } from '../../src/disk/addon.js';
 import type { ByteStream } from '../../src/rpc/transport.js';
@@ -79,7 +79,7 @@ export class SimStream implements ByteStream {
     accepted.#random = random;
   }
 
-  /** The other end has answered. */
+  /** Called when the peer has accepted the connection. */
   connected(): void {
     if (this.#isDestroyed || this.#isForgotten) this.#sendNow('reset');
     else this.#later(() => this.#emit('connect'));
@@ -192,7 +192,7 @@ export class SimStream implements ByteStream {
 
   destroy(): void {
     if (this.#isDestroyed) return;
-    // Bytes that nobody read make the kernel reset the connection.
+    // Closing with unread data makes the kernel reset the connection.
     this.#sendNow(this.#arrived.length > 0 ? 'reset' : 'end');
     this.#later(() => this.#emit('close'));
     this.#drop();

@@ -1,14 +1,18 @@
 /**
- * Topics that come and go in a simulated cluster: an administrator creates, alters and deletes them under the same few names,
- * again and again, and writes to them. Each value names the topic that it was written to, by id.
+ * Topic churn in a simulated cluster: an administrator repeatedly creates, alters, deletes and writes to topics with
+ * the
+ * same few names. Each value contains the id of the topic that it was written to.
  *
- * What must hold. A topic holds everything that was acknowledged in it and nothing that was written to another one, whichever
- * nodes missed its creation, deletion or re-creation. In the end all nodes know the same topics and have replicas of no others.
+ * Invariants: A topic holds everything that was acknowledged in it and nothing that was written to another one,
+ * whichever
+ * nodes missed its creation, deletion or re-creation. In the end all nodes know the same topics and have no other
+ * replicas.
  *
- * Some begin with one replica and a target, and must gain their other voters by themselves, whatever fails meanwhile.
+ * Some topics start with one replica and a higher target, and must gain their other voters automatically despite
+ * faults.
  *
- * The administrator also repairs the Raft groups of these topics and of the controller: a node with a new disk is re-added before
- * another disk may be lost.
+ * The administrator also repairs the Raft groups of these topics and of the controller: a node with a new disk is
+ * re-added before another disk may be lost.
  */
 import assert from 'node:assert/strict';
 import { INTERNAL_LOGS } from '../../src/cluster/node-options.js';
@@ -79,7 +83,7 @@ export class SimTopics {
   #made = 0;
   #values = 0;
   #isSettling = false;
-  /** A topic with one replica is being made. */
+  /** Whether a topic with a single replica is being created. */
   #isMakingSingle = false;
   isIdle = false;
   /** What the check is waiting for after healing, for error messages. */
@@ -266,7 +270,7 @@ export class SimTopics {
     }
   }
 
-  /** Whether all nodes know these topics, and have replicas of no others. */
+  /** Whether all nodes know exactly the current topics, and have no replicas of deleted ones. */
   async #agree(): Promise<boolean> {
     const { client, nodes, others } = this.#options;
     const ids = new Set(Array.from(this.#topics.values(), ({ topicId }) => topicId));

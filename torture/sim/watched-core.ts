@@ -131,7 +131,7 @@ export class ReplicaWatch {
     if (this.#isUp) {
       // The core was replaced within the same process, losing its volatile state.
       if (this.#leads) this.#observe({ did: 'resign' });
-      // The discarded log may have been empty or uncommitted, so check the hard state too.
+      // Detect a discarded log. It may have been empty or uncommitted, so check the hard state as well as the log end.
       const isNewlyAbstaining = hardState.forgot !== undefined && !this.#isAbstaining;
       if (isNewlyAbstaining || log.end < this.#end) this.#gaveUp();
       this.#follow();
@@ -236,7 +236,7 @@ export class ReplicaWatch {
     const reports = messages.some((message) => 'recovery' in message && message.recovery !== undefined);
     if (leadership?.role === 'leader' && !led) this.#observe({ did: 'lead', term: leadership.term });
     else if (resigns && !reports) this.#observe({ did: 'resign' });
-    // A sole voter reports the loss when it becomes a candidate, just before it leads.
+    // A leader without some committed records must have reported the loss. A sole voter does so as a candidate.
     if (losses !== this.#partition.happened.losses && !this.#hasSaidWhatIsLost) {
       throw new Error(`node ${this.#node} leads without committed records, and does not say so`);
     }

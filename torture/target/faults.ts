@@ -69,7 +69,8 @@ async function killForAWhile(arena: TargetArena, { nodes, forMs }: Strike): Prom
 }
 
 async function cutPower({ target, history, count }: TargetArena, { nodes, forMs }: Strike): Promise<void> {
-  // Preparing the cut takes time, which must not extend what `flushMs` permits.
+  // Start the fault's interval at the actual cut, so that preparation time does not widen the loss that `flushMs`
+  // permits.
   let begin = history.now;
   await target.cutPower(nodes, () => {
     begin = history.now;
@@ -86,7 +87,7 @@ export interface TargetStrike extends Strike {
   readonly restMs: number;
 }
 
-/** Every fault comes once before any comes again. A smaller count gives the beginning of the same plan. */
+/** Plans the faults. Each occurs once before any repeats, and a smaller `count` gives a prefix of the same plan. */
 export function strikesOf(seed: number, faults: readonly TargetFault[], nodes: number, count: number): TargetStrike[] {
   const random = new Prng(seed);
   const due: TargetFault[] = [];

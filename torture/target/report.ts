@@ -1,4 +1,4 @@
-/** What is printed about a run on a target. */
+/** The printed report of a run on a target. */
 import { duration, whole } from '../../harness/report/format.js';
 import { printableLines } from '../../src/input/terminal-text.js';
 import { headline, PASSED } from '../outcome/outcome.js';

@@ -22,7 +22,7 @@ import { needsOf, replayLineOf, type TargetPlan } from './plan.js';
 import { targetText } from './report.js';
 
 const partition = 'log';
-/** The copies of a record that `once: false` permits. */
+/** The number of copies of a record that the checker allows under `once: false`. */
 const ATTEMPTS = 1000;
 /** The most timeline marks per kind of anomaly. */
 const MARKS_MAX = 10_000;
@@ -108,7 +108,9 @@ class TargetRun {
     return { ...report, failure: { kind, message: `${message}\n${problem}`.trim() } };
   }
 
-  /** Drops `node` from a send: here it is the node that the client was connected to, while the checker takes it for the leader. */
+  /**
+   * Records a send without its `node`, which is the client's contact node; the checker would take it for the leader.
+   */
   #record({ node, note, ...send }: Sent): void {
     const { acks = 'all', ordered = true, once = true } = this.#plan.promises;
     if (send.outcome === 'ok') this.#timeline.sample(node, { partitions: [] });
@@ -143,7 +145,7 @@ class TargetRun {
     this.#lost = await this.#load.finish();
   }
 
-  /** Sends in flight are not in the history yet, so a record that nobody seems to have sent does not count. */
+  /** Checks the history so far. Ignores `stuck`, and reads of unknown records, whose sends may still be in flight. */
   async #hasAnomaly(): Promise<boolean> {
     this.#history.flush();
     const { anomalies } = await checkHistoryStream(Readable.from([readFileSync(this.#history.path)]));
@@ -176,14 +178,14 @@ class TargetRun {
     return causedBy(whyOutOfSpace(this.#folder), { kind, message: error.message });
   }
 
-  /** Gives the first example of each kind of anomaly. */
+  /** Runs the checker. A failure lists the first example of each kind of anomaly. */
   async #judge(): Promise<Failure | undefined> {
     if (this.#history.writeError !== undefined) return failureOf(this.#history.writeError);
     const verdict = await checkHistoryFile(this.#history.path, { keep: MARKS_MAX });
     this.#permitted = verdict.permitted;
     const examples = new Map<string, string>();
     for (const { anomaly, lines, message } of verdict.anomalies) {
-      // The run's own waits judge liveness, and name the node.
+      // Skip `stuck`: the run's own timeouts check liveness, and report which node is stuck.
       if (anomaly === 'stuck') continue;
       const ms = this.#lineTimes[lines[0]! - 1]!;
       this.#timeline.mark(anomaly, ms);
@@ -218,7 +220,7 @@ class TargetRun {
     return join(this.#plan.out, `target-${this.#plan.setting}-${this.#seed}`);
   }
 
-  /** Saves everything but the disks' images. @returns why that failed; the verdict stands without its files */
+  /** Saves the run's files, except disk images. @returns why saving failed, which does not change the verdict */
   #save(prepare?: () => void): string | undefined {
     try {
       prepare?.();

@@ -1,9 +1,10 @@
 /**
- * The twin of the native disk: the same interface, the same bytes, in memory and deterministic. docs/internals/testing.md says
- * how it is tested.
+ * The simulated disk ("twin"): the native disk's interface and file contents, in memory and deterministic.
+ * docs/internals/testing.md describes how it is tested.
  *
- * Each cold call is the same chain of system calls as in src/disk/native-disk.ts, and each of these is one event of the
- * scheduler: a crash or a fault can come between any two of them.
+ * Each cold-path call makes the same system calls as in src/disk/native-disk.ts. Each system call is one scheduler
+ * event,
+ * so a crash or a fault can occur between any two.
  *
  * Errors and their codes are those of the native disk.
  */
@@ -73,8 +74,8 @@ export class TwinDisk implements Disk {
   /**
    * Kills the process, or the whole machine.
    *
-   * @returns what is left: the same file system after the end of a process (the page cache has survived), another one
-   *   after a power cut. A new disk can be opened on it.
+   * @returns the surviving file system, on which a new disk can be opened: the same one after a kill (the page cache
+   *   survives), a new one after a power cut
    */
   crash(
     how: { readonly kind: 'process' } | { readonly kind: 'power'; readonly choose: Choose; readonly torn?: boolean },
@@ -403,7 +404,7 @@ export class TwinDisk implements Disk {
     });
   }
 
-  /** Writes a temporary file, which is abandoned on a full disk. */
+  /** Writes a temporary file, and deletes it if the disk is full. */
   async #writeTemporary(path: string, file: TwinFile, bytes: Uint8Array): Promise<void> {
     try {
       await this.#writeUnreferenced(path, file, 0, bytes);
@@ -413,7 +414,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** Nothing depends on these bytes yet, so a full disk is not a fatal write failure. */
+  /** Writes bytes that nothing references yet, so that a full disk is not a fatal write failure. */
   async #writeUnreferenced(path: string, file: TwinFile, position: number, bytes: Uint8Array): Promise<void> {
     try {
       await this.#write(path, file, position, bytes);
@@ -423,7 +424,7 @@ export class TwinDisk implements Disk {
     }
   }
 
-  /** Runs a write or sync whose failure is fatal: after one fails, none is attempted. */
+  /** Runs a write or sync. A failure, other than a full disk or a failed open, is fatal and blocks all later ones. */
   async #finally<T>(path: string, run: () => Promise<T>): Promise<T> {
     this.#process.health.check();
     try {

@@ -1,9 +1,9 @@
 /**
- * The twin's file system: directories and files in memory, shared by one simulated machine's processes one after the
- * other. It outlives a process (`kill -9` leaves it as it is); a power cut leaves another one in its place.
+ * The simulated file system: directories and files in memory, used by one simulated machine's successive processes. It
+ * survives `kill -9` unchanged; a power cut replaces it with a new one.
  *
- * Each change of a directory (creation, rename, removal) is pending until a sync of one of its directories has returned.
- * A power cut keeps or loses each pending change by itself; what is kept happens in order, and a rename is never half done.
+ * Each directory change (creation, rename, removal) is pending until a sync of one of its directories has returned. A
+ * power cut keeps or loses each pending change independently. Kept changes apply in order, and a rename is atomic.
  *
  * Errors are those of the system calls: `code` and `syscall`, as node:fs throws them.
  */
@@ -29,7 +29,7 @@ interface EntryChange {
   readonly node: TwinNode | undefined;
 }
 
-/** One system call's changes: all or none. */
+/** The directory changes of one system call, which survive a power cut together or not at all. */
 interface PendingChange {
   readonly sequence: number;
   readonly changes: readonly EntryChange[];
@@ -78,8 +78,9 @@ class TwinVolatileFile implements VolatileFile {
 
 export class TwinFileSystem {
   /**
-   * Whether a segment reserves addresses for its whole size, which takes two of the 65,530 mappings of a Linux process. If false, it is
-   * copied as it grows, so older views miss damage that is done to it later.
+   * Whether a segment reserves address space for its full size, which takes two of a Linux process's 65,530 mappings.
+   * If
+   * false, the segment is copied as it grows, so older views do not see later corruption.
    */
   reservesAddresses = true;
   readonly #root: TwinDirectory;
@@ -273,7 +274,7 @@ export class TwinFileSystem {
     if (position < file.size) file.rot(position, Uint8Array.of(file.bytes[position]! ^ mask));
   }
 
-  /** A file is durably cut short, even if it is mapped. */
+  /** Durably truncates a file, even if it is mapped. */
   shorten(path: string, size: number): void {
     this.file(path, 'shorten').shorten(size);
   }

@@ -1,16 +1,17 @@
 /**
- * One file of the twin's file system: what every process sees of it, and what a power cut could leave.
+ * A simulated file: its content as processes see it, and the versions that a power cut could leave.
  *
  *   bytes      the page cache: the newest content
  *   writes     every write since the sync that covers it, each with the bytes it replaced
  *   sizes      every size since then; the size is metadata and is lost or kept by itself
  *
- * Page model. A page (4 KiB) that was written k times since its last sync has k + 1 versions, from the durable one to the
- * newest. A power cut leaves each page at any one of them, whatever becomes of other pages; with `torn`, each sector (512
- * bytes) of a page by itself. Bytes that were never written are zeros, so an append costs no copy here.
+ * Page model. A page (4 KiB) that was written k times since its last sync has k + 1 versions, from the durable one to
+ * the
+ * newest. A power cut leaves each page at any of them, independently of other pages; with `torn`, each sector (512
+ * bytes) is independent too. Bytes that were never written are zeros, so an append needs no copy.
  *
- * A sync covers what was written before it began. After a sync that failed, what it covered is *lost*: the kernel has
- * marked the pages clean, so that no later sync writes them, unless the page is written to again.
+ * A sync covers what was written before it began. After a failed sync, what it covered is *lost*: the kernel has marked
+ * the pages clean, so no later sync writes them unless they are modified again.
  */
 import { invariant } from '../../src/errors.js';
 
@@ -66,7 +67,7 @@ export class TwinFile {
   #sequence = 0;
   #writes: Write[] = [];
   #sizes: Size[] = [{ sequence: 0, size: 0 }];
-  /** Some write was covered by a sync that failed. */
+  /** Whether a failed sync has left any write non-durable. */
   #hasLost = false;
 
   static durable(content: Uint8Array): TwinFile {
@@ -98,7 +99,7 @@ export class TwinFile {
     return this.#writes.length > 0 || this.#sizes.length > 1;
   }
 
-  /** Some byte of [from, to) is not zero. */
+  /** Whether any byte in [from, to) is non-zero. */
   hasBytes(from: number, to: number): boolean {
     const end = Math.min(to, this.#zeroFrom);
     for (let at = from; at < end; at++) if (this.bytes[at] !== 0) return true;
@@ -138,7 +139,7 @@ export class TwinFile {
     if (to > this.#size) this.#resize(to);
   }
 
-  /** fallocate: the file becomes that long, with zeros. */
+  /** Extends the file with zeros to `to` bytes, like fallocate. */
   allocate(to: number): void {
     if (to <= this.#size) return;
     this.#provide(to);
@@ -250,7 +251,9 @@ export class TwinFile {
     return pages;
   }
 
-  /** A lost write becomes durable only with a page that was written to again: whole pages reach the disk. */
+  /**
+   * Completes a sync after an earlier one failed. A lost write becomes durable only in pages that were rewritten since.
+   */
   #finishSyncBesideLost(mark: number): void {
     const rewritten = new Set<number>();
     for (const write of this.#writes) {

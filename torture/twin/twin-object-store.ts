@@ -50,7 +50,7 @@ export class TwinObjectStore implements ObjectStore {
     return this.#hanging.length;
   }
 
-  /** Lets the calls that hang go on. */
+  /** Resumes all hanging calls. */
   release(): void {
     for (const resume of this.#hanging.splice(0)) resume();
   }

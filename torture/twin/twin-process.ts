@@ -1,10 +1,9 @@
 /**
- * State shared by the twin's disk, segments and journal: one simulated process with a data directory open.
+ * State shared by the simulated disk, its segments and its journal: one simulated process with a data directory open.
  *
- * Nothing here has a clock, a timer or randomness of its own. Whatever takes time is handed to the scheduler with a description
- * of the call; the simulator decides when it completes, and the effect happens at that moment, all at once. Whatever can fail is
- * shown to `faults` first. Once the process is dead, what is still under way has no effect any more and its promises stay
- * unsettled, as those of a killed process do.
+ * This file has no clock, timers or randomness. Each slow call goes to the scheduler, which decides when it completes;
+ * its effect then applies atomically. `faults` is consulted before every call that can fail. Once the process is dead,
+ * pending calls have no effect and their promises never settle.
  */
 import { StoreHealth } from '../../src/disk/store-health.js';
 import { VarveError } from '../../src/errors.js';

@@ -1,7 +1,7 @@
 /** Schedulers for tests. The simulator of a cluster has its own. */
 import type { TwinCall, TwinScheduler } from './twin-process.js';
 
-/** Completes each call as soon as the running code is done, in order. Its clock moves only by `advance`. */
+/** Completes each call, in order, as soon as the running code yields. Its clock moves only by `advance`. */
 export class PromptScheduler implements TwinScheduler {
   #now = 0;
   #timers: { readonly at: number; readonly task: () => void }[] = [];
@@ -54,7 +54,7 @@ export class SteppedScheduler implements TwinScheduler {
     return this.#pending.map(({ call }) => call);
   }
 
-  /** Completes one call; when there is none, the clock moves on to the next timer. @returns false when there is nothing at all */
+  /** Completes one call, or else advances the clock to the next timer. @returns false if neither is pending */
   step(): boolean {
     if (this.#pending.length > 0) {
       const [next] = this.#pending.splice(this.#pick(this.#pending.length), 1);

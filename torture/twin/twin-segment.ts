@@ -1,6 +1,7 @@
 /**
- * A segment file of the simulated disk. It grows by the chunks of native/src/segment/mapped_segment.cc, so that files are equally long,
- * and all its views share the ArrayBuffer of the file's page cache.
+ * A segment file of the simulated disk. It grows in the same steps as native/src/segment/mapped_segment.cc, so that
+ * file
+ * sizes match. All its views share the ArrayBuffer of the file's page cache.
  */
 import type { SegmentFile } from '../../src/disk/disk.js';
 import { noteMapped } from '../../src/disk/mapped-buffers.js';
@@ -163,11 +164,11 @@ export class TwinSegment implements SegmentFile {
       this.#process.health.fail(failure);
       throw failure;
     }
-    // A failure of any other write or sync fails this one too.
+    // Fail this sync too if any other write or sync has failed meanwhile.
     this.#process.health.check();
   }
 
-  /** Makes the file's name durable, once. False when its directory cannot be opened. */
+  /** Syncs the file's directory entry, once. Returns false if the directory cannot be opened. */
   async syncEntry(): Promise<boolean> {
     if (this.#entryIsDurable) return true;
     const path = this.path.slice(0, Math.max(0, this.path.lastIndexOf('/')));
