@@ -24,9 +24,7 @@ export function run(command, args) {
   return status === 0;
 }
 
-/**
- * Whether CMake must configure `folder`. Also deletes the cache of a failed attempt, which would repeat the failure.
- */
+/** Whether CMake must configure `folder`. Deletes the cache of a failed attempt, which would repeat the failure. */
 function needsConfiguring(folder) {
   if (['build.ninja', 'Makefile'].some((name) => existsSync(join(folder, name)))) return false;
   rmSync(join(folder, 'CMakeCache.txt'), { force: true });

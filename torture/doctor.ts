@@ -128,9 +128,7 @@ export function faultsOn(
   throw new VarveError('INVALID_CONFIG', `"${other}" is not available with ${whyNot(other)}`);
 }
 
-/**
- * The faults that `--packets` supports. @throws VarveError UNSUPPORTED_PLATFORM; INVALID_CONFIG if another is requested
- */
+/** The faults that `--packets` supports. @throws VarveError UNSUPPORTED_PLATFORM; INVALID_CONFIG for any other */
 export function cutsByPackets({ packets }: Findings, names?: readonly NemesisName[]): readonly NemesisName[] {
   if (packets !== undefined)
     throw new VarveError('UNSUPPORTED_PLATFORM', `--packets: ${packets.reason}. To fix: ${packets.remedy}`);

@@ -1,7 +1,6 @@
 /**
  * Shrinks a failing run to a smaller one that fails in the same way: less time, fewer faults, clients, partitions,
- * nodes
- * and appends. Each step is verified by rerunning the seed, so the result is a nearly minimal reproduction.
+ * nodes and appends. Each step is verified by rerunning the seed, so the result is a nearly minimal reproduction.
  */
 import type { Players } from './players.js';
 import type { SimulationOptions } from './sim/cluster-simulation.js';

@@ -62,8 +62,7 @@ export interface FailedRun {
 export interface RunOptions extends Partial<SimulationOptions> {
   /**
    * A folder, created if needed, that receives `timeline.html`, `timeline.json` and `history.jsonl` whether the run
-   * passes
-   * or fails. Recording does not affect the run. Default: nothing is written.
+   * passes or fails. Recording does not affect the run. Default: nothing is written.
    */
   readonly keepIn?: string;
 }
@@ -145,8 +144,7 @@ const MACHINE_DEFAULTS = {
 /**
  * Runs your state machine in a simulated cluster, as `simulate` does. Every node applies its log to a machine, and your
  * clients send to the current leader, under all of the simulator's faults except the loss of a whole disk. The same
- * seed
- * gives the same run, provided that your code is deterministic. docs/reference/machines.md has an example.
+ * seed gives the same run, provided that your code is deterministic. docs/reference/machines.md has an example.
  *
  * @param options default: 20 simulated seconds; one partition and one client process of the ordinary topic, with 4
  *   batches a second

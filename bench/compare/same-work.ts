@@ -13,10 +13,7 @@ const MACHINE: Readonly<Partial<Record<keyof Environment, string>>> = {
   fileSystem: 'file system',
   disk: 'disk',
 };
-/**
- * Run durations affect the comparison: a shorter run gets less JIT optimization, which slows Varve more than the
- * baseline.
- */
+/** Durations matter: a shorter run gets less JIT optimization, which slows Varve more than the baseline. */
 const TIMES: Readonly<Partial<Record<keyof BenchPlan, string>>> = {
   warmUpSeconds: 'seconds of warm-up',
   seconds: 'seconds of a measurement',

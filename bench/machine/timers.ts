@@ -3,9 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { quantile } from '../../harness/statistics.js';
 
 const TIMERS = 41;
-/**
- * The largest tolerated timer delay. Late timers cause bursts, which up to here add about a tenth to a typical latency.
- */
+/** The tolerated timer delay. Late timers cause bursts, which up to here add about a tenth to the latency. */
 const LATE_MS = 2;
 
 /** How late a 1 ms timer fires. */

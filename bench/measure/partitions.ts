@@ -1,6 +1,4 @@
-/**
- * `npm run measure -- partitions <idle|cost|pauses|restart>`: measures the overhead of many partitions on three nodes.
- */
+/** `npm run measure -- partitions <idle|cost|pauses|restart>`: the overhead of many partitions on three nodes. */
 import { readdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Argument } from 'commander';

@@ -1,7 +1,4 @@
-/**
- * `npm run measure -- size [part…]`: checks that a node's resource usage depends on its traffic, not on its stored
- * data.
- */
+/** `npm run measure -- size [part…]`: checks that a node's costs depend on its traffic, not on its stored data. */
 import { Argument } from 'commander';
 import { Cleanup } from '../../harness/cleanup.js';
 import { existingFolder } from '../../harness/data-folder.js';

@@ -59,9 +59,7 @@ export interface Work {
   readonly rate?: number | 'half';
   /** The measurement that a ratio compares. */
   readonly figure: 'recordsPerSecond' | 'p50Ms' | 'p99Ms' | 'endToEndP99Ms';
-  /**
-   * Makes the load sustained: one topic with retention for all rounds, a tailing consumer, and the Java client only.
-   */
+  /** Makes the load sustained: one topic with retention across rounds, a tailing consumer, and the Java client only. */
   readonly sustained?: { readonly rounds: number; readonly seconds: number };
 }
 

@@ -1,6 +1,4 @@
-/**
- * Runs Varve through load drivers: each protocol listener with that protocol's usual client, and Varve's own client.
- */
+/** Runs Varve through load drivers: each protocol listener with its usual client, and Varve's own client. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type LaunchOptions, launchCluster } from '../../harness/cluster/launcher.js';

@@ -1,6 +1,4 @@
-/**
- * Data for the overview chart in the HTML and terminal reports: each change to the reference setting, per environment.
- */
+/** Data for the overview chart of the reports: each change to the reference setting, per environment. */
 import { limitsText } from '../../harness/emulation/limits.js';
 import { bytes, count, milliseconds, ratio } from '../../harness/report/format.js';
 import { environmentLabel } from '../plan/environments.js';

@@ -133,9 +133,7 @@ function latencyDecision(
   return values && references && decided('latency', compareRounds(values, references, samples));
 }
 
-/**
- * Compares two settings by bytes. Uncompressed sizes do not vary, so only rounds with a codec estimate the variance.
- */
+/** Compares two settings by bytes. Uncompressed sizes do not vary, so only compressed rounds estimate the variance. */
 function bytesDecision(cells: readonly MeasuredSetting[], ...pair: [CellSettings, CellSettings]): Decision {
   const sizes = ({ rounds }: MeasuredSetting): number[] =>
     rounds.map(({ compressionRatio = 1 }) => 1 / compressionRatio);

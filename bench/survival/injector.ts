@@ -38,8 +38,7 @@ export interface Blow {
 export async function inject(target: FaultTarget, fault: Fault, load: StruckLoad): Promise<Blow> {
   const { servers, power } = target;
   const kind = faultKind(fault);
-  // Preparing a real power cut is slow, so a fault on all nodes, which needs no leader lookup, prepares during the
-  // load.
+  // Preparing a power cut is slow, so a fault on all nodes, which needs no leader lookup, prepares during the load.
   const indexes = kind.nodes === 'all' ? [...servers.keys()] : [await load.loaded.then(load.leader)];
   const struck = indexes.map((i) => servers[i]!);
   const isolation = kind.cutOffMs === undefined ? undefined : target.isolate(indexes[0]!);

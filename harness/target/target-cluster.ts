@@ -119,9 +119,7 @@ export class TargetCluster {
     return action().finally(() => this.#mayExit.delete(id));
   }
 
-  /**
-   * Waits until `isDone`. @throws VarveError TIMEOUT; CLOSED if a node exits; INVALID_CONFIG for a bug in the module
-   */
+  /** Waits until `isDone`. @throws VarveError TIMEOUT; CLOSED if a node exits; INVALID_CONFIG for a module bug */
   async until(what: () => string, isDone: () => boolean): Promise<void> {
     const { patienceMs, onWait } = this.#options;
     const beganMs = performance.now();

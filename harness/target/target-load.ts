@@ -187,10 +187,7 @@ export class TargetLoad {
     return { consumer: `${name}-${node.id}`, begin, from, next, records };
   }
 
-  /**
-   * Reads a node's whole log. It may lag, so an empty read ends the log only after every producer's last acknowledged
-   * record.
-   */
+  /** Reads a node's whole log. It may lag, so reading continues up to every producer's last acknowledged record. */
   async #readAll(node: NodeState): Promise<Set<string>> {
     const reads: Read[] = [];
     const found = new Set<string>();

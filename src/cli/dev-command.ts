@@ -128,9 +128,7 @@ async function dev(words: readonly string[], flags: DevFlags): Promise<void> {
   }
 }
 
-/**
- * The client URLs by listener. Users from RabbitMQ definitions have only AMQP permissions, so only that URL uses them.
- */
+/** The client URLs by listener. Users from RabbitMQ definitions have only AMQP rights, so only that URL uses them. */
 function urlsOf({ addresses }: DevCluster, { plan }: DevSettings): Record<string, string> {
   const urls = clientUrls(addresses, loginOf(plan));
   const hasDefinedUsers = plan.access.some(({ change }) => change.type === 'set-user');

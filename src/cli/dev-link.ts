@@ -1,7 +1,6 @@
 /**
  * A node's end of its IPC channel to `varve dev`. The channel replaces signals, which Windows lacks. The node stops
- * when
- * the channel closes, even if `varve dev` was killed, and freezes on a message.
+ * when the channel closes, even if `varve dev` was killed, and freezes on a message.
  */
 import { readSync, writeSync } from 'node:fs';
 import { whenInView, whenLeadersKnown } from '../brokers/shared/view-waits.js';

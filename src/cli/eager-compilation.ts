@@ -1,7 +1,6 @@
 /**
  * Lowers V8's optimization threshold. With batches of a megabyte, a busy node runs its request path only a hundred
- * times
- * a second, and the V8 of Node.js 20, which has no middle tier, would take minutes to optimize it. With the lower
+ * times a second, and the V8 of Node.js 20, which has no middle tier, would take minutes to optimize it. With the lower
  * threshold, three nodes needed 0.88 of the CPU time for each 1 KiB record of Kafka's Java client (median of 10 paired
  * rounds; quartiles 0.74 and 1.05). Only `varve node` sets it, never the library.
  *

@@ -1,7 +1,4 @@
-/**
- * `varve topic`: creates, alters and deletes topics on a running cluster. Exit code: 0 success, 1 failure, 2 usage
- * error.
- */
+/** `varve topic`: manages the topics of a running cluster. Exit code: 0 success, 1 failure, 2 usage error. */
 import { Command } from 'commander';
 import type { TopicChanges, TopicDescription } from '../client/admin/topics.js';
 import { MAX_PARTITIONS, type TopicOptions } from '../cluster/node-options.js';

@@ -106,8 +106,7 @@ class LineSplitter {
     let chunk = this.#carry.length === 0 ? data : Buffer.concat([this.#carry, data]);
     if (this.#encoding === undefined) {
       this.#carry = chunk;
-      // Detect the encoding early if the chunk has a line feed, so that a short first line at a terminal is not
-      // delayed.
+      // Detect the encoding at the first line feed, so that a short line typed at a terminal is not delayed.
       if (!isLast && chunk.length < (chunk.includes(0x0a) ? 2 : DETECTION_BYTES)) return;
       const { encoding, bomBytes } = detectEncoding(chunk, this.#options.mayBeBinary);
       this.#encoding = encoding;

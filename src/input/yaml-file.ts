@@ -61,8 +61,7 @@ export function parseYaml(text: string, path: string, { isSecret = false } = {})
     const line = position === undefined ? '' : `:${lines.linePos(position).line}`;
     return new VarveError(code, `${path}${line}: ${message}`);
   };
-  // Hide the parser's messages for secret files, since they can quote the text, such as an unquoted "!word" read as a
-  // tag.
+  // Hide the parser's messages for secret files, since they can quote text, such as an unquoted "!word" read as a tag.
   const shown = (message: string, code: string): string =>
     isSecret
       ? `invalid YAML; ${CAUSES.find(([report]) => report.test(`${code} ${message}`))?.[1] ?? OTHER_CAUSE}`

@@ -60,8 +60,7 @@ export class BrokerThread {
   }
 
   async call<T>(broker: number, method: Request['method'], args: readonly unknown[]): Promise<T> {
-    // Let clients flush their pending writes, so that those arrive before this call. No library fakes
-    // `scheduler.yield`.
+    // Let clients flush their pending writes, so those arrive before this call. No library fakes `scheduler.yield`.
     await scheduler.yield();
     await scheduler.yield();
     if (this.#failure !== undefined) throw new VarveError('INVARIANT_BROKEN', this.#failure);

@@ -87,10 +87,7 @@ export class Contents {
     });
   }
 
-  /**
-   * Finds a queue, and rejects streams: a stream's queue is always empty, so assertions would pass for the wrong
-   * reason.
-   */
+  /** Finds a queue. Rejects a stream, whose queue is always empty, so assertions would pass for the wrong reason. */
   async #plainQueue(node: Node, name: string, options: VhostOption): ReturnType<typeof findQueue> {
     const found = await findQueue(this.#cluster, node, name, options);
     if (!isStream(found.queue)) return found;

@@ -103,10 +103,7 @@ export class TestCluster {
     await this.#startNodes(this.nodes.filter(({ host }) => host.isDown));
   }
 
-  /**
-   * Waits until received requests have taken effect. A client that publishes without confirms cannot wait for that
-   * itself.
-   */
+  /** Waits until received requests have taken effect. Clients that publish without confirms cannot wait for that. */
   async whenIdle(): Promise<void> {
     const isBusy = ({ node }: TestNode): boolean => node.replicas.some(({ log }) => log.highWatermark < log.end);
     const deadline = realTime.monotonic() + IDLE_WAIT_MS;

@@ -129,9 +129,7 @@ export interface QueueCounts {
   readonly consumers: number;
 }
 
-/**
- * Identifies a topic's partition (default 0) or a queue. A queue shares its leader with a quarter of the other queues.
- */
+/** Identifies a partition (default 0) or a queue. A queue shares its leader with a quarter of the other queues. */
 export type Replicated =
   | { readonly topic: string; readonly partition?: number }
   | ({ readonly queue: string } & VhostOption);

@@ -35,9 +35,7 @@ class ClientsWorkload implements Workload {
   readonly nodeOptions = {};
   readonly #world: World;
   readonly #sends: Send[] = [];
-  /**
-   * Per partition: the records delivered to the group, its last acknowledged commit, and its highest attempted commit.
-   */
+  /** Per partition: records delivered to the group, its last acknowledged commit, and its highest attempted commit. */
   readonly #group = PARTITIONS.map(() => ({ given: [] as Seen[], committed: 0, attempted: 0 }));
   #waitsFor = 'the topic';
   #probes = 0;

@@ -187,9 +187,7 @@ export class JmsWorkload implements Workload {
     }
   }
 
-  /**
-   * Consumes `input` and sends its output in one transaction. After a rollback the consumer still holds the message.
-   */
+  /** Consumes `input` and sends its output in one transaction. After a rollback the consumer still holds `input`. */
   async #transform(session: JmsSession, input: Incoming, rollsBack: boolean): Promise<void> {
     const id = ++this.#lastId;
     const output = `${input.text}>${id}`;
@@ -210,8 +208,7 @@ export class JmsWorkload implements Workload {
       await session.request(session.transact('Commit', id)).sync();
     } catch (error) {
       if (!(error instanceof ErrorResponse)) throw error;
-      // Check that the connection is still open: STOMP also reports an unknown outcome as an error, but then
-      // disconnects.
+      // Check that the connection is open: STOMP also reports an unknown outcome as an error, but then disconnects.
       await session.request(session.transact('Begin', id)).sync();
       refuse('aborts');
       throw error;

@@ -183,10 +183,7 @@ class MqttWorkload implements Workload {
     });
   }
 
-  /**
-   * Publishes retained messages, each to a new topic, since one with an unknown outcome may be stored after a later
-   * one.
-   */
+  /** Publishes retained messages, each to a new topic, since an unconfirmed one may be stored after a later one. */
   #retain(): Promise<void> {
     let next = 0;
     return this.#write('retainer', async (client) => {

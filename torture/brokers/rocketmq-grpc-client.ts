@@ -21,9 +21,7 @@ const NAMES = [...METHODS.keys()];
 const END = 255;
 const HEAD_BYTES = 9;
 const TELEMETRY_CALL = 0;
-/**
- * The real listener's idle timeout. It stops invisibility renewals for a client that vanished without disconnecting.
- */
+/** The real listener's idle timeout. It stops invisibility renewals for a client that silently vanished. */
 const IDLE_MS = 120_000;
 /** The default request timeout of the real clients. */
 const TIMEOUT_MS = 3000;

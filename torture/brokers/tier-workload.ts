@@ -298,9 +298,7 @@ class TierWorkload implements Workload {
     return all.filter(({ log }) => log.topic === TOPIC);
   }
 
-  /**
-   * Describes the remaining tiering work; undefined once the object store holds all rolled records and nothing else.
-   */
+  /** The remaining tiering work; undefined once the object store holds all rolled records and nothing else. */
   #unsettled(): string | undefined {
     const { objects } = this.#store;
     const recorded = new Set<string>();

@@ -218,10 +218,7 @@ export class Claims {
     return this.#isTombstone(record) || this.#isAborted(record);
   }
 
-  /**
-   * Whether compaction explains a missing record. It does not for a tombstone whose key had a value at or after
-   * `begin`.
-   */
+  /** Whether compaction explains a missing record. Not for a tombstone whose key had a value at or after `begin`. */
   #isCompactedBefore(record: number, offset: number, begin: number): boolean {
     return this.#isCompactedAway(record, offset) && !this.#isLostTombstone(record, offset, begin);
   }

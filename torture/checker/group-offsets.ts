@@ -29,10 +29,7 @@ class Commits {
     this.#newest.push(newest === undefined || commit.begin > newest.begin ? commit : newest);
   }
 
-  /**
-   * Of the commits completed before `begin`, the one that started last. It supersedes all that completed before it
-   * started.
-   */
+  /** The last-started commit among those completed before `begin`. It supersedes all completed before its start. */
   newestBefore(begin: number): Commit | undefined {
     return this.#newest[this.#firstFrom(begin) - 1];
   }

@@ -43,8 +43,7 @@ export class Lookups {
   }
 
   #judgeEpochs({ length, epochs, offsets, lines, partition }: KnownLog): void {
-    // Indexes of the highest epoch: `highest` over lower offsets only, `reached` including this one. Ties are
-    // unordered.
+    // Indexes of the highest epoch: `highest` over lower offsets, `reached` including this one. Ties have no order.
     let highest = -1;
     let reached = -1;
     for (let i = 0; i < length; i += 1) {

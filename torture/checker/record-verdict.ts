@@ -365,9 +365,7 @@ export class RecordVerdict {
     this.#isSettled[record] = 1;
   }
 
-  /**
-   * Reports two sends of one idempotent producer acknowledged at one offset: the second was mistaken for a duplicate.
-   */
+  /** Reports two sends of one idempotent producer acknowledged at one offset: the second was taken for a duplicate. */
   #judgeDedupeConflicts(partition: Partition): void {
     const { sends, records } = this.#state;
     for (const { offset, earlier, later } of partition.acknowledgedConflicts) {

@@ -96,21 +96,14 @@ export class Replica {
   readonly met = new Map<NodeId, number>();
   /** For each peer, this replica's log end when it learned of the peer's latest incarnation. */
   readonly metEnd = new Map<NodeId, number>();
-  /**
-   * The durable term since which the replica abstains from quorums after a possible data loss; undefined if it does
-   * not.
-   */
+  /** The durable term since which the replica abstains from quorums after a possible data loss, if it does. */
   forgot: number | undefined;
   /**
    * Set after the replica discarded its log, until its abstention from quorums is durable. A crash may bring the old
-   * log
-   * back, ending at this offset or later.
+   * log back, ending at this offset or later.
    */
   givenUpEnd: number | undefined;
-  /**
-   * The replica abstains only because of `lacksEpoch`, and has not persisted that. After a crash, the recovered log
-   * decides.
-   */
+  /** The replica abstains only because of `lacksEpoch`, which is not persisted yet. After a crash, the log decides. */
   isMarkPending = false;
   isLost = false;
   byLogs = false;
@@ -118,9 +111,7 @@ export class Replica {
   goesOn = false;
   /** Power failed while the replica had acknowledged unflushed data, so it must abstain from quorums. */
   mustForget = false;
-  /**
-   * The highest offset possibly acknowledged before the crash. The replica must recover it, or abstain from quorums.
-   */
+  /** The highest offset possibly acknowledged before a crash. The replica must recover it, or abstain from quorums. */
   acknowledged = 0;
   /** While the replica abstains: the log end that the leader of `term` reported to this incarnation. */
   told: { readonly term: number; readonly end: number } | undefined;

@@ -4,8 +4,7 @@
  * with the engine, and throws at the first step that the protocol (docs/internals/raft.md) forbids.
  *
  * Report steps in the node's order: `lead` before the epoch's first batch, `decide` before its `vote`, and `durable`
- * and
- * `decided` when the write reaches the disk, before the core is notified. Lost messages need not be reported.
+ * and `decided` when the write reaches the disk, before the core is notified. Lost messages need not be reported.
  */
 import {
   type Batch,
@@ -21,8 +20,7 @@ export type Step = { readonly node: NodeId } & (
   | ({ readonly did: 'start' } & Found)
   /**
    * The node crashes. `written`: the log end in the page cache, which survives kill -9, if it is short of the whole
-   * log.
-   * `acknowledged`: the highest offset that the node may have acknowledged, if that differs.
+   * log. `acknowledged`: the highest offset that the node may have acknowledged, if that differs.
    */
   | { readonly did: 'crash'; readonly power: boolean; readonly written?: number; readonly acknowledged?: number }
   /** While the node is down, it loses unsynced data and, with `from`, its last file's content from that offset on. */
@@ -343,8 +341,7 @@ export class ReplicatedLogModel {
 
   /**
    * Checks a granted vote. The candidate's log must be as up to date as the voter's. A voter that lost data cannot
-   * compare
-   * logs, so the candidate must have led the term of that loss or a later one.
+   * compare logs, so the candidate must have led the term of that loss or a later one.
    */
   #judge(term: number, { lastEpoch, end, forgot, byLogs }: Replica, candidate: Candidate, permit: Permit): void {
     if (forgot !== undefined) {
@@ -409,8 +406,7 @@ export class ReplicatedLogModel {
     const agrees = this.#agreesWithLeader(replica, counted);
     permit(agrees, `its log does not equal the leader's up to ${counted}`);
     // A replica that lost data counts for no commit in later terms. In the term of the loss it may still be counted,
-    // which
-    // is safe (docs/internals/spec.md, forgot-now), since it votes only for that term's leader and later ones.
+    // which is safe (docs/internals/spec.md, forgot-now), since it votes only for that term's leader and later ones.
     if (replica.forgot !== undefined && replica.forgot < term) return;
     const key = `${term}:${node}:${replica.incarnation}`;
     this.#acknowledged.set(key, Math.max(this.#acknowledged.get(key) ?? 0, counted));
@@ -454,10 +450,7 @@ export class ReplicatedLogModel {
     replica.highWatermark = end;
   }
 
-  /**
-   * The highest offset that a voter acknowledged to this leader, ignoring incarnations that the leader knows have
-   * ended.
-   */
+  /** The highest offset that a voter acknowledged to this leader, ignoring incarnations known to have ended. */
   #heardOf(leader: Replica, voter: NodeId): number {
     let end = 0;
     for (let i = leader.met.get(voter) ?? 0; i <= this.#replica(voter).incarnation; i++) {

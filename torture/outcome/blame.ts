@@ -27,9 +27,7 @@ export function isSimulatorBug(error: unknown): boolean {
   return isBug && isThrownIn(error, 'torture', 'harness');
 }
 
-/**
- * If `reason` is given, attributes the failure to the machine instead of the engine, and keeps the original message.
- */
+/** If `reason` is given, attributes the failure to the machine instead of the engine, keeping the message. */
 export function causedBy(reason: string | undefined, failure: Failure): Failure {
   return reason === undefined ? failure : { kind: 'tool', message: `${reason}\nObserved: ${failure.message}` };
 }

@@ -144,9 +144,7 @@ class Attack {
     return report;
   }
 
-  /**
-   * Why the machine, not the engine, caused a failure. Never applies to correctness: a full disk must not lose data.
-   */
+  /** Why the machine, not the engine, caused a failure. Never for correctness: a full disk must not lose data. */
   #whyMachineFailed({ kind }: Failure, longestStallMs: number): string | undefined {
     if (kind === 'correctness') return undefined;
     const { patienceMs = PATIENCE_MS } = this.#plan.options;

@@ -1,8 +1,7 @@
 /**
  * Compares a queue shard's real state machine with the model. The first replica to apply an entry also applies it to
- * the
- * model, and both must agree on every message. Every later replica must match the first, whichever snapshot it began
- * with.
+ * the model, and both must agree on every message. Every later replica must match the first, whichever snapshot it
+ * began with.
  */
 import assert from 'node:assert/strict';
 import type { Entry, SessionInfo } from '../../src/main.js';

@@ -1,8 +1,7 @@
 /**
  * A naive reference model of a shard's queues: each queue is one array, and every query is a scan. It has no blocks,
  * heaps, cached bounds or snapshots. It does not model the per-entry work limits, so keep queues with groups below
- * 1,000
- * messages, and others below 10,000, with fewer than 1,024 groups and producers.
+ * 1,000 messages, and others below 10,000, with fewer than 1,024 groups and producers.
  */
 import {
   CREDIT_BYTES,

@@ -48,10 +48,7 @@ export const FAULTS = Object.freeze([
   'remount',
   /** A node is killed, and its last segment shortened or removed. Here and in `remount`, recovery may be killed too. */
   'tail-lost',
-  /**
-   * The last fault of a run with relaxed flush: all nodes lose power after an idle period, and none may report data
-   * loss.
-   */
+  /** The last fault of a run with relaxed flush: all nodes lose power when idle, and none may report data loss. */
   'idle-power-cut',
   /** A record, a header or a file's length is corrupted on the leader. The consumer reads it again, and must not notice. */
   'rot-under-reader',
@@ -421,10 +418,7 @@ export class ClusterFaults {
     });
   }
 
-  /**
-   * Stalls a node, and records the stall's length in the history: it affects what relaxed flush may lose in a power
-   * cut.
-   */
+  /** Stalls a node, and records the duration in the history: it affects what relaxed flush may lose in a power cut. */
   #standsStill(node: SimNode, ms: number, end: () => void): void {
     const { history } = this.#parts;
     const begin = history.now;

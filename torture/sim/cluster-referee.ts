@@ -1,8 +1,7 @@
 /**
  * The invariant checker ("referee") of the cluster simulation. It inspects every replica after each event, and checks
- * the
- * logs' bytes, the acknowledgements to clients, and that restarts keep durable data. Raft's rules are checked by the
- * reference model (watched-core.ts).
+ * the logs' bytes, the acknowledgements to clients, and that restarts keep durable data. Raft's rules are checked by
+ * the reference model (watched-core.ts).
  *
  * A batch's identity chains its CRC with the previous batch's identity, so one comparison shows that two log prefixes
  * are equal. The referee and the history use raw offsets. Clients see dense offsets, which skip hidden batches.
@@ -306,8 +305,7 @@ export class PartitionReferee {
     seen.term = term;
     if (highWatermark > seen.highWatermark) this.#committedTo(who, seen, highWatermark, isNew);
     seen.highWatermark = highWatermark;
-    // After a data loss, check only the leader: followers may still hold lost batches that the referee no longer
-    // tracks.
+    // After a data loss, check only the leader: followers may still hold lost batches that are no longer tracked.
     if (this.losses > 0 && !this.leads(node)) return;
     for (const raw of [start, highWatermark, end]) {
       const [found, expected] = [log.hidden.toDense(raw), toDense(seen.batches, raw)];
@@ -516,10 +514,7 @@ export class PartitionReferee {
     seen.batches = this.#committedBefore(log.start);
   }
 
-  /**
-   * Reads the log's new batches and checks log matching: an (epoch, start) has the same content and prefix on every
-   * node.
-   */
+  /** Reads new batches and checks log matching: an (epoch, start) has the same content and prefix on every node. */
   #extend(who: string, seen: SeenReplica, log: Log): void {
     let next = Math.max(seen.batches.at(-1)?.end ?? 0, log.start);
     while (next < log.end) {

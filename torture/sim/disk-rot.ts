@@ -47,9 +47,7 @@ const YOUNG_OFFSETS = 60;
 const HEADER_BYTES = 61;
 /** The header bytes before the CRC: base offset, length, leader epoch and magic. */
 const BYTES_BEFORE_CRC = 17;
-/**
- * Identifies a segment by directory and base offset, which stay the same when repair or compaction replaces its file.
- */
+/** Identifies a segment by directory and base offset, which repair and compaction leave unchanged. */
 const segmentOf = (path: string): string => /^(.*\/\d{20})[^/]*\.log$/.exec(path)?.[1] ?? '';
 
 export class DiskRot {
@@ -67,9 +65,7 @@ export class DiskRot {
     this.#history = history;
   }
 
-  /**
-   * Whether all damage is repaired, or was deleted, compacted away or overwritten by journal replay before detection.
-   */
+  /** Whether all damage was repaired, or deleted, compacted away or overwritten by journal replay before detection. */
   get isRepaired(): boolean {
     return this.#ranges.every(({ node, partition, path, to, was }) => {
       const file = path === undefined ? undefined : node.machine.fileSystem.find(path, 'stat');

@@ -3,8 +3,8 @@
  * begins while the previous one is half done.
  *
  * The real event loop runs only between slices, since one turn of it costs as much as an event. A simulated process
- * must
- * therefore wait only for simulated events: a promise that the real event loop settles makes a run nondeterministic.
+ * must therefore wait only for simulated events: a promise that the real event loop settles makes a run
+ * nondeterministic.
  */
 import { setFlagsFromString } from 'node:v8';
 

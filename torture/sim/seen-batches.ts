@@ -1,7 +1,6 @@
 /**
  * The batches that the referee has observed, with their offsets and transaction outcomes. Dense (client-visible)
- * offsets
- * are computed by counting batches from the beginning, independently of the nodes' offset map.
+ * offsets are computed by counting batches from the beginning, independently of the nodes' offset map.
  */
 import type { TransactionResult } from '../../src/record/transaction-marker.js';
 

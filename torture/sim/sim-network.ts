@@ -4,8 +4,7 @@
  * separately. Data in flight then waits, as with TCP retransmission, until the cut heals or the connection ends.
  *
  * The kernel closes a killed process's connections. A machine without power sends nothing, so its peers notice only
- * when
- * they send to it after it is back. Connecting to an unresponsive machine hangs; connecting to a closed port is
+ * when they send to it after it is back. Connecting to an unresponsive machine hangs; connecting to a closed port is
  * refused.
  *
  * Not simulated: the kernel's own timeouts, which are longer than the application's.

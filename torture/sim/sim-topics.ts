@@ -1,12 +1,10 @@
 /**
  * Topic churn in a simulated cluster: an administrator repeatedly creates, alters, deletes and writes to topics with
- * the
- * same few names. Each value contains the id of the topic that it was written to.
+ * the same few names. Each value contains the id of the topic that it was written to.
  *
  * Invariants: A topic holds everything that was acknowledged in it and nothing that was written to another one,
- * whichever
- * nodes missed its creation, deletion or re-creation. In the end all nodes know the same topics and have no other
- * replicas.
+ * whichever nodes missed its creation, deletion or re-creation. In the end all nodes know the same topics and have no
+ * other replicas.
  *
  * Some topics start with one replica and a higher target, and must gain their other voters automatically despite
  * faults.

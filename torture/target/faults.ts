@@ -69,8 +69,7 @@ async function killForAWhile(arena: TargetArena, { nodes, forMs }: Strike): Prom
 }
 
 async function cutPower({ target, history, count }: TargetArena, { nodes, forMs }: Strike): Promise<void> {
-  // Start the fault's interval at the actual cut, so that preparation time does not widen the loss that `flushMs`
-  // permits.
+  // Start the fault's interval at the actual cut, so that preparation does not widen the loss that `flushMs` permits.
   let begin = history.now;
   await target.cutPower(nodes, () => {
     begin = history.now;

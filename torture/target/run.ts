@@ -108,9 +108,7 @@ class TargetRun {
     return { ...report, failure: { kind, message: `${message}\n${problem}`.trim() } };
   }
 
-  /**
-   * Records a send without its `node`, which is the client's contact node; the checker would take it for the leader.
-   */
+  /** Records a send without its `node`, the client's contact node; the checker would take it for the leader. */
   #record({ node, note, ...send }: Sent): void {
     const { acks = 'all', ordered = true, once = true } = this.#plan.promises;
     if (send.outcome === 'ok') this.#timeline.sample(node, { partitions: [] });

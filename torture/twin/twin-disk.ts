@@ -3,8 +3,7 @@
  * docs/internals/testing.md describes how it is tested.
  *
  * Each cold-path call makes the same system calls as in src/disk/native-disk.ts. Each system call is one scheduler
- * event,
- * so a crash or a fault can occur between any two.
+ * event, so a crash or a fault can occur between any two.
  *
  * Errors and their codes are those of the native disk.
  */

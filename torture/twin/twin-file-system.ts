@@ -79,8 +79,7 @@ class TwinVolatileFile implements VolatileFile {
 export class TwinFileSystem {
   /**
    * Whether a segment reserves address space for its full size, which takes two of a Linux process's 65,530 mappings.
-   * If
-   * false, the segment is copied as it grows, so older views do not see later corruption.
+   * If false, the segment is copied as it grows, so older views do not see later corruption.
    */
   reservesAddresses = true;
   readonly #root: TwinDirectory;

@@ -6,8 +6,7 @@
  *   sizes      every size since then; the size is metadata and is lost or kept by itself
  *
  * Page model. A page (4 KiB) that was written k times since its last sync has k + 1 versions, from the durable one to
- * the
- * newest. A power cut leaves each page at any of them, independently of other pages; with `torn`, each sector (512
+ * the newest. A power cut leaves each page at any of them, independently of other pages; with `torn`, each sector (512
  * bytes) is independent too. Bytes that were never written are zeros, so an append needs no copy.
  *
  * A sync covers what was written before it began. After a failed sync, what it covered is *lost*: the kernel has marked
@@ -251,9 +250,7 @@ export class TwinFile {
     return pages;
   }
 
-  /**
-   * Completes a sync after an earlier one failed. A lost write becomes durable only in pages that were rewritten since.
-   */
+  /** Completes a sync after an earlier one failed. A lost write becomes durable only in pages rewritten since. */
   #finishSyncBesideLost(mark: number): void {
     const rewritten = new Set<number>();
     for (const write of this.#writes) {

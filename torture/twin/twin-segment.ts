@@ -1,7 +1,6 @@
 /**
  * A segment file of the simulated disk. It grows in the same steps as native/src/segment/mapped_segment.cc, so that
- * file
- * sizes match. All its views share the ArrayBuffer of the file's page cache.
+ * file sizes match. All its views share the ArrayBuffer of the file's page cache.
  */
 import type { SegmentFile } from '../../src/disk/disk.js';
 import { noteMapped } from '../../src/disk/mapped-buffers.js';

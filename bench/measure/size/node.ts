@@ -86,9 +86,7 @@ export async function measureNode(sizes: Sizes, { folder, cleanup }: Workspace):
   console.log(`  after kill -9 with ${Math.round(freeBytes / MIB)} MiB free: ${outcome}`);
 }
 
-/**
- * Reflinks a partition's files, except its seal files, which contain the partition id and only matter to the scrubber.
- */
+/** Reflinks a partition's files, except its seal files, which hold the partition id and only matter to the scrubber. */
 function clone(cluster: SizedCluster, source: LogState, partition: number): LogState {
   const row = { ...source, partition };
   const [from, to] = [cluster.directoryOf(source), cluster.directoryOf(row)];

@@ -1,7 +1,4 @@
-/**
- * The cluster layout: the nodes of each host, with their ports and directories. Adding hosts never changes existing
- * nodes.
- */
+/** The cluster layout: each host's nodes, ports and directories. Adding hosts never changes existing nodes. */
 import { posix } from 'node:path';
 import { isLoopback } from '../../brokers/shared/options.js';
 import { checkClusterId } from '../../cluster/node-options.js';

@@ -1,7 +1,4 @@
-/**
- * The probe clients of `varve torture amqp`. They disable heartbeats, so a frozen node keeps their unacknowledged
- * messages.
- */
+/** The probe clients of `varve torture amqp`. Without heartbeats, a frozen node keeps the messages that they hold. */
 import { EventEmitter, once } from 'node:events';
 import type { ConfirmChannel } from 'amqplib';
 import { identityOf } from '../../../harness/identified-value.js';

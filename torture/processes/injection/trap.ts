@@ -22,9 +22,7 @@ export interface Moment {
 }
 
 const AFTER_MS = [0, 0, 1, 2, 5, 10] as const;
-/**
- * How often one operation passes a crash point. Removing a voter takes two configurations, and adding it back three.
- */
+/** How often one operation passes a crash point. Removing a voter takes two configurations, re-adding it three. */
 const PASSINGS: Partial<Record<CrashPoint, number>> = { recovery: RECOVERY_POINTS, membership: 5 };
 
 export function momentAt(point: CrashPoint, random: Prng): Moment {

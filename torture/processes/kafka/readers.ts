@@ -84,8 +84,7 @@ export class ReadingGroup {
       isAcknowledged = await commit(consumer, { topic: batch.topic, partition: batch.partition, offset: `${next}` });
     } finally {
       if (isAcknowledged) history.add(line);
-      // Also record an unknown outcome for a slow commit: it may have been retried, with the first attempt still in
-      // flight.
+      // Also record an unknown outcome for a slow commit: it may have been retried, with one attempt still in flight.
       if (!isAcknowledged || history.now - line.begin >= SHORTEST_BACKOFF_MS)
         history.add({ ...line, outcome: 'unknown' });
     }

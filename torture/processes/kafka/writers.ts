@@ -110,9 +110,7 @@ export class TransactionalWriter extends Writer {
     this.#hasPassed = hasPassed;
   }
 
-  /**
-   * Makes the writer end with a transaction that is left to time out. `sessions.isStopping` is set once that has begun.
-   */
+  /** Makes the writer end with a transaction left to time out. `sessions.isStopping` is set once that has begun. */
   finish(): void {
     this.#isFinishing = true;
   }
@@ -139,8 +137,7 @@ export class TransactionalWriter extends Writer {
           const [offset] = await Promise.all([this.send(transaction, name, place, id), delay(TURN_MS)]);
           written.set(nameOf(place), offset);
         }
-        // Record the previous offset commit only now: its markers are surely written once the next transaction has
-        // begun.
+        // Record the previous offset commit only now: its markers are surely written once the next transaction begins.
         if (committed !== undefined) history.add({ ...commitLine, ...committed });
         committed = undefined;
 

@@ -83,9 +83,7 @@ export abstract class BrokerLoad {
     );
   }
 
-  /**
-   * Waits for all deliveries. On timeout, missing messages count as lost if the queues are empty, and stuck otherwise.
-   */
+  /** Waits for all deliveries. On timeout, missing messages are lost if the queues are empty, and stuck otherwise. */
   protected async untilDelivered(checker: QueueChecker, depth: () => Promise<number | undefined>): Promise<void> {
     try {
       await this.until('every confirmed message to be delivered', () => checker.owed === 0);

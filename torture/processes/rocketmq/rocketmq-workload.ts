@@ -9,10 +9,7 @@ import { RocketmqChecker } from './rocketmq-checker.js';
 /** The number of producer threads, each with one send in flight. */
 const PRODUCERS = 24;
 
-/**
- * The broker's flags. Transaction checks are unlimited, since a half message rolled back at the limit would count as
- * lost.
- */
+/** The broker's flags. Transaction checks are unlimited, since a rollback at the limit would count as a loss. */
 export const ROCKETMQ_FLAGS = [
   '--rocketmq-transaction-timeout-ms=500ms',
   '--rocketmq-transaction-check-interval-ms=1s',
