@@ -4,7 +4,7 @@ import { withQuery } from './location.js';
 
 export type * from '../src/http/api/contract.js';
 
-/** Longer than the node waits for a leader, or a tail for a record. */
+/** The request timeout, which is longer than the node's wait for a leader or for a tail's next record. */
 const TIMEOUT_MS = 30_000;
 
 /** 'changed': figures on the page are out of date. 'session': a login session has begun or ended. */
@@ -25,9 +25,9 @@ export async function call<Name extends RouteName>(
   return (await send(method, urlOf(route, isRead ? request : {}), isRead ? undefined : request, signal)).json();
 }
 
-/** Calls RabbitMQ's API. @param path its parts under /api @throws Error with a message for a person */
+/** Calls RabbitMQ's API. @param path the path segments under /api @throws Error with a message for a person */
 export async function manage(method: string, path: string[], body?: object): Promise<Response> {
-  // A browser resolves dots, even escaped ones, so the request would go to another route.
+  // Browsers resolve "." and ".." segments, even escaped ones, so the request would go to another route.
   const lost = path.find((part) => /^\.{0,2}$/.test(part));
   if (lost !== undefined) throw new Error(`the console cannot use the name "${lost}"`);
   return send(method, `/api/${path.map(encodeURIComponent).join('/')}`, body);

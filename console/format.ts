@@ -34,7 +34,7 @@ export const duration = known((ms) => {
 
 export const since = (then: Figure, now: number): string => (then ? duration(now - then) : UNKNOWN);
 
-/** In the browser's time zone. A producer may set a time outside the range of Date. */
+/** Formats a time in the browser's time zone. A producer may set a time outside the range of Date. */
 export const time = known((ms) => {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace('T', ' ').slice(0, -5);
@@ -44,12 +44,12 @@ export const plural = (n: number, noun: string): string => `${count(n)} ${noun}$
 
 const escaped = (char: string): string => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
-/** Spells out control characters and those that reorder text, with which one name could pass for another. */
+/** Escapes control and text-reordering characters, with which one name could pass for another. */
 export const visible = (text: string): string => text.replace(/[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, escaped);
 
-/** As `visible`, but keeps lines and tabs. */
+/** Like `visible`, but keeps line breaks and tabs. */
 export const visibleLines = (text: string): string => text.replace(/[^\t\r\n]+/g, visible);
 
-/** The node's messages begin in lower case and have no full stop. */
+/** Formats a message from the node as a sentence: those begin in lower case and have no full stop. */
 export const sentence = (text: string): string =>
   visible(text.charAt(0).toUpperCase() + text.slice(1)) + (/[.?!]$/.test(text) ? '' : '.');

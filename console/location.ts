@@ -1,7 +1,7 @@
 /** The URL holds the view and its filters. Names are in the query, since a path would lose "." and "..". */
 import { useEffect, useState } from 'preact/hooks';
 
-/** Leaves out undefined fields. */
+/** Appends the defined fields to a path as query parameters. */
 export function withQuery(path: string, fields: object): string {
   const given = Object.entries(fields).filter(([, value]) => value !== undefined);
   return given.length === 0 ? path : `${path}?${new URLSearchParams(given)}`;

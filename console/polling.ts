@@ -1,10 +1,10 @@
-/** Keeps figures fresh. Nothing is requested while the tab is hidden. */
+/** Polls the API to keep displayed data fresh. Nothing is requested while the tab is hidden. */
 import { useEffect, useState } from 'preact/hooks';
 import { call, events, type RequestOf, type ResponseOf, type RouteName } from './api.js';
 
 export const POLL_MS = 2000;
 
-/** After a failure, `data` is the last answer. */
+/** The result of polling. After a failure, `data` is the last successful response. */
 export interface Polled<Data> {
   data?: Data;
   error?: string;

@@ -1,4 +1,4 @@
-/** Browses, searches or tails by asking the node for one short step after another. To cancel is to stop asking. */
+/** Browses, searches or tails through a series of short requests. A scan is cancelled by sending no more. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ScanProgress } from './api.js';
 import { sleep, whenVisible } from './polling.js';
@@ -23,9 +23,9 @@ export interface Scan<Item> extends State<Item> {
 }
 
 export interface ScanSource<Item> {
-  /** The scan begins again when this changes. */
+  /** The scan restarts when this key changes. */
   key: string;
-  /** Never ends, and keeps only the last items. */
+  /** Whether the scan is a tail, which never ends and keeps only the latest items. */
   isTail?: boolean;
   idOf(item: Item): string;
   step(cursor: string | undefined, signal: AbortSignal): Promise<Step<Item>>;

@@ -1,4 +1,4 @@
-/** Settings as people write them. What is shown can be typed back, and is read by the parsers of the command line. */
+/** Formats and parses settings. The displayed form is valid input, and the command line's parsers read it. */
 import { parseDuration, parseInteger, parseNumber, parseSize } from '../src/input/quantities.js';
 
 export type Quantity = 'duration' | 'size' | 'rate' | 'count' | 'ratio';
@@ -8,12 +8,12 @@ const ANY = [Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER] as const;
 const DURATIONS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1000 };
 const SIZES = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 };
 
-/** By Varve's convention, the unit ends the name. */
+/** The kind of quantity that a setting holds. By Varve's convention, a setting's name ends with its unit. */
 export function quantityOf(name: string): Quantity | undefined {
   return name.endsWith('Ms') ? 'duration' : name.endsWith('Bytes') ? 'size' : undefined;
 }
 
-/** Uses the largest unit that loses nothing. */
+/** Formats a setting's value in the largest unit that loses no precision. */
 export function written(value: unknown, quantity?: Quantity): string {
   if (Array.isArray(value)) return value.map((each) => written(each, quantity)).join(', ');
   if (typeof value !== 'number') return typeof value === 'string' ? value : (JSON.stringify(value) ?? '');
@@ -26,7 +26,7 @@ export function written(value: unknown, quantity?: Quantity): string {
   return `${value / size} ${unit}${ending}`;
 }
 
-/** The node checks the range. @throws Error with the form that is expected */
+/** Parses a quantity; the node checks its range. @throws Error that describes the expected format */
 export function parseQuantity(text: string, quantity: Quantity): number {
   if (quantity === 'count') return parseInteger(text, ANY);
   if (quantity === 'ratio') return parseNumber(text, [0, 1]);

@@ -27,7 +27,7 @@ const KAFKA_RIGHTS = [
 const RESOURCES = ['topic', 'group', 'transactionalId', 'queue', 'exchange', 'cluster', 'all'];
 const POLICY_TARGETS = ['queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges', 'all'];
 
-/** The keys that the form offers. A policy keeps any others that it has. */
+/** The policy keys that the form offers. A policy keeps any other keys that it has. */
 export const POLICY_KEYS: Input[] = [
   { name: 'message-ttl', label: 'Message lifetime', kind: 'duration' },
   { name: 'expires', label: 'Delete when unused for', kind: 'duration' },
@@ -47,7 +47,7 @@ export const POLICY_KEYS: Input[] = [
   { name: 'alternate-exchange', label: 'Unrouted messages to' },
 ];
 
-/** As Kafka's tools print it. */
+/** The name of a default quota entity, as Kafka's tools print it. */
 const DEFAULT_ENTITY = '<default>';
 export const QUOTA_LIMITS: Input[] = [
   { name: 'produceBytesPerSecond', label: 'Produce', alias: 'producer_byte_rate', kind: 'rate' },
@@ -84,7 +84,7 @@ export function editUser({ users }: Access, session: Session, user?: UserRow): v
         throw new Error('type the password to change how it is stored');
       const secret = password === undefined ? {} : { password, rocketmq };
       await call('POST /v1/user/set', { user: name, tags: tags.split(/[\s,]+/).filter(Boolean), ...secret });
-      // The first user brings the login form, and a change of one's own user may end the session.
+      // Creating the first user makes login necessary, and changing one's own user may end the session.
       events.dispatchEvent(new Event('session'));
       return `Saved user ${name}.`;
     },
@@ -206,7 +206,7 @@ export function editPolicy({ vhosts, policies }: Access, policy?: PolicyRow): vo
       const definition = { ...policy?.definition };
       for (const { name: key } of POLICY_KEYS) {
         const value = changes[key];
-        // An empty text, which names the default exchange, cannot be typed but is kept.
+        // An empty value names the default exchange. It cannot be typed into the form, so it is kept.
         if (value === null && definition[key] !== '') delete definition[key];
         else if (value !== null && value !== undefined) definition[key] = value;
       }

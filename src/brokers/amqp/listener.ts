@@ -39,7 +39,7 @@ export async function listenAmqp(node: Node, options: AmqpOptions = {}): Promise
   const { listener } = await startListener(node, listenerOptionsOf(options), {
     protocol: {
       name: 'amqp',
-      // As in RabbitMQ, clients may leave the frame overhead out of `frameMax`.
+      // As in RabbitMQ, a frame may exceed `frameMax` by the framing overhead, which some clients do not count.
       maxFrameBytes: TUNE.frameMax + OVERHEAD_BYTES,
       memoryFactor: memoryFactorOf(settings),
       idleMs: 0,

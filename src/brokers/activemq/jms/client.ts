@@ -51,7 +51,7 @@ import { Transaction } from './transaction.js';
 
 /** The per-connection limit on each of consumers, open transactions and temporary destinations. */
 const MAX_OBJECTS = 10_000;
-/** The memory of a consumer, and of each of its destinations. A pattern costs more, since every send to a topic looks at it. */
+/** Estimated memory of a consumer and of each destination. A pattern costs more: every topic send checks it. */
 const BYTES = { consumer: 2048, part: 256, pattern: 2048 };
 const ATTACHED_AT_ONCE = 500;
 const MAX_ID_LENGTH = 255;
@@ -128,7 +128,7 @@ export class Client {
     this.#unwatch.push(unwatch, () => environment.cancel(timer));
   }
 
-  /** The broker is not reading, so the client's silence means nothing. */
+  /** Whether the broker has stopped reading, in which case the client's silence is not a timeout. */
   get isPaused(): boolean {
     return this.#pauses > 0 || this.#transport.isThrottled;
   }
@@ -147,7 +147,7 @@ export class Client {
     return this.#router.now();
   }
 
-  /** Like `paused`, for work that needs a current topology. */
+  /** Like `paused`, but first waits until this node's copy of the queue topology is current. */
   inOrder<T>(work: () => Promise<T>): Promise<T> {
     return this.paused(async () => {
       if (!this.#engine.topology.isCurrent) {
@@ -158,7 +158,7 @@ export class Client {
     });
   }
 
-  /** Reads no further frame until the work is done, and its caller has continued. */
+  /** Runs `work`, and reads no further frame until it is done and its caller has continued. */
   async paused<T>(work: () => Promise<T>): Promise<T> {
     this.#pauses++;
     this.#transport.pause();
@@ -189,7 +189,7 @@ export class Client {
   }
 
   /**
-   * Resolves when the message is stored, or is part of the transaction. A failure also fails the transaction.
+   * Sends a message, and resolves when it is stored or added to the transaction. A failure also fails the transaction.
    * @param origin given if the client may send the message again; a queue drops the repeat
    */
   send(message: JmsMessage, budget: RequestBudget, transaction?: Transaction, origin?: Origin): Promise<void> {
@@ -257,7 +257,7 @@ export class Client {
     }
   }
 
-  /** The queues and subscriptions that a message for these destinations may reach. */
+  /** Counts the queues and subscriptions that a message for these destinations may reach. */
   #fanOut(parts: readonly Destination[], budget: RequestBudget): number {
     return parts.reduce((sum, part) => {
       if (!isTopic(part)) return sum + 1;
@@ -291,7 +291,7 @@ export class Client {
       try {
         for (const part of parts) {
           if (isTopic(part)) continue;
-          // As in ActiveMQ, a pattern for the consumers of virtual topics is also the name of a queue.
+          // As in ActiveMQ, a wildcard name for virtual topic consumers also names a queue of its own.
           const name = queueNameOf(part);
           const isVirtual = virtualTopicOf(name) !== undefined && (!isBrowser || this.#engine.topology.queue(name));
           if (!isPattern(part) || isVirtual) queues.push(await this.#queue(name));
@@ -366,7 +366,7 @@ export class Client {
     return matched;
   }
 
-  /** The queue of another pattern for virtual topics does not match: it has copies of the same messages. */
+  /** Whether a queue matches a pattern. Wildcard virtual topic queues never do: they hold duplicate messages. */
   #isMatch(patterns: readonly Destination[], queue: Queue): boolean {
     const destination = queue.owner === undefined ? destinationOf(queue.name) : undefined;
     if (destination === undefined || !patterns.some(({ name }) => matches(name, destination.name))) return false;
@@ -423,7 +423,10 @@ export class Client {
     });
   }
 
-  /** Reports the temporary destinations of the whole cluster: those that exist now, and each change, before its call resolves. */
+  /**
+   * Reports the cluster's temporary destinations: first the existing ones, then each creation or deletion, before the
+   * call that causes it resolves.
+   */
   watchTemporary(onChange: (destination: Destination, exists: boolean) => void): () => void {
     const report = (queue: Queue, exists: boolean): void => {
       const destination = queue.owner === undefined ? undefined : destinationOf(queue.name);
@@ -489,7 +492,10 @@ export class Client {
     transaction.undoAcks();
   }
 
-  /** Rolls back, closes the consumers and deletes what is temporary. Never rejects. @param lastSeen as for `Consumer.close` */
+  /**
+   * Rolls back transactions, closes consumers and deletes temporary resources. Never rejects.
+   * @param lastSeen as for `Consumer.close`
+   */
   close(lastSeen?: number): Promise<void> {
     if (this.#closing !== undefined) return this.#closing;
     for (const unwatch of this.#unwatch) unwatch();
@@ -514,7 +520,7 @@ export class Client {
     return true;
   }
 
-  /** @returns the name of a queue that must be created first */
+  /** Validates a send to the destination. @returns the name of a queue that must be created first, if any */
   #checkSend(destination: Destination, isDelayed: boolean): string | undefined {
     this.#authorize('produce', destination);
     if (isPattern(destination)) {
@@ -575,7 +581,7 @@ export class Client {
     throw new JmsError('Security', `User ${user} is not authorized to ${what}: ${uriOf(destination)}`);
   }
 
-  /** A right on a stream gives none on a topic that others have created. */
+  /** Checks the right to write to a stream's pre-existing topic, which a right on the stream does not imply. */
   #authorizeTopic(name: string): void {
     const { access, user = 'anonymous' } = this.#transport;
     if (access.allows('produce', { type: 'topic', name })) return;
@@ -612,7 +618,7 @@ export class Client {
     }
   }
 
-  /** The queue of a subscription. A durable one starts anew if its topics or selector have changed. */
+  /** Finds or creates a subscription's queue. A durable one starts anew if its topics or selector have changed. */
   async #subscription(info: SubscriptionInfo, durableName: string | undefined): Promise<Queue> {
     const name =
       durableName === undefined ? internalName('subscription', this.ids.unique()) : this.#durableQueueName(durableName);
@@ -637,7 +643,7 @@ export class Client {
     await this.#engine.delete(queue).catch(unlessDeleted);
   }
 
-  /** The client id is this connection's alone, so no other can be using the subscription. */
+  /** Only this connection needs checking: it owns the client id, so no other can be using the subscription. */
   #checkInactive(queueName: string): void {
     if (this.#activeDurables.has(queueName)) throw new JmsError('General', 'Durable consumer is in use');
   }

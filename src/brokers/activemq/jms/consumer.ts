@@ -19,7 +19,7 @@ import { type MessageFilter, SELECTOR_STEPS } from './selector.js';
 /** Names the resource in the error when a connection retains too much. */
 export const RETAINED = 'the consumers and open transactions of this connection';
 const MAX_TIMER_MS = 2 ** 31 - 1;
-/** The memory for consuming from one queue, and for a page of messages that a browser or a pull looks through. */
+/** Estimated memory of consuming from one queue, and of a page of messages that a browser or a pull scans. */
 const BYTES = { source: 1024, filteredSource: 16 * 1024, page: 2 ** 20 };
 /** Memory that moving a dead letter takes besides the message's bytes. */
 const LETTER_BYTES = 4096;
@@ -63,7 +63,7 @@ export interface ConsumerSetup extends ConsumerEvents {
   readonly prefetch: number;
   /** The consumer's message selector. */
   readonly filter: MessageFilter | undefined;
-  /** Messages whose ids begin with this are left in their queues. */
+  /** The consumer skips messages whose ids begin with this prefix, leaving them in their queues. */
   readonly except: string | undefined;
   /**
    * Whether the client may read a subscription's message; if not, the message is dropped.
@@ -81,7 +81,7 @@ export interface ConsumerSetup extends ConsumerEvents {
 
 interface Source {
   readonly queue: Queue;
-  /** The queue matched a wildcard, and may be deleted. */
+  /** Whether the queue was matched by a wildcard, so that its deletion is not an error. */
   readonly isOptional: boolean;
   /** Bytes charged to the connection. */
   readonly bytes: number;
@@ -100,7 +100,7 @@ export class Consumer {
   #enginePrefetch = 0;
   #isPaused = false;
   #isReady: boolean;
-  /** Deliveries that wait for the dispatcher. The engine is paused meanwhile. */
+  /** Deliveries that wait for the dispatcher. The engine delivers no more meanwhile. */
   readonly #parked: Delivery[] = [];
   #pull: { isWaiting: boolean; timer?: Timer } | undefined;
   #isBrowser = false;
@@ -170,13 +170,13 @@ export class Consumer {
     return all(this.take(dispatches).map((delivery) => this.#deadLetter(delivery, sizes.get(delivery)!, reason, why)));
   }
 
-  /** Forgets dispatches. The caller must settle the deliveries that it gets. */
+  /** Stops tracking these dispatches, and returns their deliveries, which the caller must settle. */
   take(dispatches: readonly Dispatch[]): Delivery[] {
     const deliveries: Delivery[] = [];
     for (const { sequence, delivery } of dispatches) {
       if ((this.#unseen.delete(sequence) || this.#seen.delete(sequence)) && delivery) deliveries.push(delivery);
     }
-    // The engine's prefetch shrinks before the settlements make room.
+    // Shrink the engine's prefetch now, before settling these deliveries makes room for more.
     this.#update();
     return deliveries;
   }
@@ -203,8 +203,8 @@ export class Consumer {
     if (this.#closing !== undefined) return this.#closing;
     this.#endPull();
     const detach = (): Promise<void>[] => Array.from(this.#sources.values(), (source) => this.#detach(source));
-    // Detach first, or the consumer would be assigned some of what it gives back. But an exclusive consumer leaves last, or its
-    // successor would get later messages before those.
+    // Detach first, or the consumer would be reassigned messages that it returns. An exclusive consumer detaches last,
+    // or its successor would get later messages before the returned ones.
     const work: Promise<unknown>[] = this.#setup.options.single ? [] : detach();
     for (const { sequence, delivery, isEnlisted } of this.pending()) {
       invariant(!isEnlisted || this.#seen.has(sequence), 'a dispatch that a transaction has acknowledged is unseen');
@@ -225,7 +225,7 @@ export class Consumer {
   /** Starts consuming from one more queue. Called by `Client`. */
   async add(queue: Queue, isOptional: boolean): Promise<void> {
     if (this.isClosed || this.#sources.has(queue.id) || (isOptional && isStream(queue))) return;
-    // A consumer would take away the messages that are on their way to the topic.
+    // A consumer on a stream's queue would take messages that are on their way to the stream's topic.
     if (isStream(queue))
       throw new JmsError('InvalidDestination', 'a stream can be read only by AMQP and Kafka clients');
     const bytes = this.#filterFor(queue) === undefined ? BYTES.source : BYTES.filteredSource;
@@ -292,7 +292,7 @@ export class Consumer {
     try {
       link.consumer = await this.#setup.router.engine.consume(queue, {
         ...this.#setup.options,
-        // Pulls are never exclusive: an earlier pull's messages belong to another consumer of the engine, which this one would wait for.
+        // Pulls are never exclusive: each is a new engine consumer, and would wait for an earlier pull's messages.
         ...(this.#prefetch === 0 && { single: false }),
         prefetch,
         filter: this.#filterFor(queue),
@@ -437,7 +437,8 @@ export class Consumer {
     try {
       return await within(dispatcher.deadLetterBudget, bytes, () => within(router.deadLetterBudget, bytes, move));
     } catch (error) {
-      // The engine's own dead-lettering accepts larger annotations, waits for disk space, and sets aside what it cannot store.
+      // If refused, fall back on the engine's dead-lettering, which accepts larger annotations, waits for disk space,
+      // and sets aside what it cannot store.
       const isRefused = hasCode(error, 'BATCH_TOO_LARGE', 'INVALID_ARGUMENT', 'DISK_FULL', 'OVERLOADED');
       if (isRefused && delivery.queue.settings.deadLetter) return delivery.reject();
       await delivery.release(RETRY_MS);

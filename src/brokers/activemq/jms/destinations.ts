@@ -78,7 +78,7 @@ export function partsOf(destination: Destination): Destination[] {
   });
 }
 
-/** `*` stands for one segment, and `>` for all that follow, or none. */
+/** Whether a name matches a wildcard pattern: `*` matches one segment, and `>` all remaining ones, or none. */
 export function matches(pattern: string, name: string): boolean {
   let at = 0;
   for (let from = 0; from <= pattern.length; ) {
@@ -94,7 +94,7 @@ export function matches(pattern: string, name: string): boolean {
   return at > name.length;
 }
 
-/** The topic, or the pattern of topics, whose messages the queue of this name gets. */
+/** The virtual topic, or pattern of topics, whose messages the named queue receives. */
 export function virtualTopicOf(queueName: string): string | undefined {
   const match = VIRTUAL_CONSUMER.exec(queueName);
   return match === null ? undefined : `VirtualTopic.${match[1] ?? '>'}`;

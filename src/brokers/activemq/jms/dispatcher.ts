@@ -1,6 +1,6 @@
 /**
- * Schedules all messages to one connection. Its consumers take turns while the socket is full or the connection has used its
- * quota or its slice of the event loop, so that ten thousand of them cost no more at once than one.
+ * Schedules message dispatch on one connection. Its consumers take turns while the socket is full or the connection has
+ * used up its quota or event-loop time, so ten thousand consumers cause no larger burst than one.
  */
 import { Budget } from '../../shared/budget.js';
 import type { BrokerConnection } from '../../shared/connection.js';
@@ -29,7 +29,7 @@ export class Dispatcher {
     this.#nextSlice ??= this.#transport.pace(steps)?.then(() => (this.#nextSlice = undefined));
   }
 
-  /** @param task handles one message in its turn, also if the socket has closed; must not throw */
+  /** Queues a task. @param task handles one message, even if the socket has closed; must not throw */
   wait(task: () => void): void {
     if (this.#waiting.add(task).size === 1) void this.#serve();
   }
@@ -45,7 +45,7 @@ export class Dispatcher {
   }
 }
 
-/** Does the work once the budget has room for it. */
+/** Runs `work` once `bytes` can be reserved from the budget. */
 export async function within<T>(budget: Budget, bytes: number, work: () => Promise<T>): Promise<T> {
   await new Promise<void>((resolve) => budget.take(bytes, resolve) && resolve());
   try {

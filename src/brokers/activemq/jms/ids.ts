@@ -2,7 +2,7 @@
 import type { Environment } from '../../../main.js';
 
 export class Ids {
-  /** Stands in as the producer of the broker's own messages, and of those whose id is not in Java's form. */
+  /** The producer id used for the broker's own messages, and for messages whose id is not in Java's format. */
   readonly producer: string;
   readonly firstSequence: number;
   readonly #environment: Environment;

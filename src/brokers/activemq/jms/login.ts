@@ -4,7 +4,7 @@ import type { BrokerConnection } from '../../shared/connection.js';
 import { hasCode, JmsError } from './errors.js';
 import { type Router, routerOf } from './router.js';
 
-/** How long a connection waits for a node that is cut off, before its client is made to try another. */
+/** How long a connection waits for a node without a quorum, before its client is made to try another node. */
 export const QUORUM_WAIT_MS = 10_000;
 
 export function noQuorum(): VarveError {

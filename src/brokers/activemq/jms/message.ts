@@ -69,7 +69,7 @@ type Extras = Pick<
   'correlationId' | 'replyTo' | 'type' | 'groupSequence' | 'originalDestination' | 'encodings' | 'sender'
 >;
 
-/** The producer of a message that may be sent twice, and its number there. As in ActiveMQ, the pair is never used again. */
+/** The producer id and sequence number that identify a resent message. As in ActiveMQ, a pair is never reused. */
 export interface Origin {
   readonly producer: string;
   readonly sequence: number;
@@ -98,8 +98,9 @@ export function toStored(message: JmsMessage, now = message.timestamp, delayMs?:
 }
 
 /**
- * A message of another protocol becomes a text message if its content type is `text/*` and it is UTF-8, and else a bytes message.
- * @param queue the queue that it is in; undefined in a subscription, where it keeps its topic
+ * Decodes a stored message. One from another protocol becomes a text message if its content type is `text/*` and it is
+ * UTF-8, and otherwise a bytes message.
+ * @param queue the message's queue; undefined for a subscription, whose messages keep their topic as destination
  */
 export function fromStored(stored: Message, queue: Destination | undefined, storedAt = 0): JmsMessage {
   if (!isJms(stored)) return fromForeign(stored, queue, storedAt);
@@ -189,12 +190,12 @@ export function isJms({ protocol, header }: Message): boolean {
   return protocol === PROTOCOL && header !== undefined;
 }
 
-/** A time as a Java long. The largest one, which clients use for "never", was rounded up to 2^63 when it became a number. */
+/** Converts a time to a Java long. Long.MAX_VALUE, which clients use for "never", is 2^63 as a number. */
 export function longOf(ms: number): bigint {
   return ms < 2 ** 63 ? BigInt(Math.trunc(Math.max(ms, -(2 ** 63)))) : MAX_LONG;
 }
 
-/** About what a message takes in memory. */
+/** The approximate memory size of a message. */
 export function sizeOf(message: JmsMessage): number {
   const { body, destination, id, replyTo, correlationId, type, group, originalDestination } = message;
   const names = destination.name.length + (replyTo?.name.length ?? 0) + (originalDestination?.name.length ?? 0);

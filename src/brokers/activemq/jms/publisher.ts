@@ -1,8 +1,10 @@
 /**
- * Hands the messages of one connection to the queue engine, in order, and no faster than the node can take their copies.
+ * Hands the messages of one connection to the queue engine, in order, and no faster than the node can store their
+ * copies.
  *
- * While disks or memory lack room, sends and commits are *held*, as ActiveMQ blocks them. The connection is still read, since its consumers
- * may be the ones to make room. Beyond a limit of held bytes it is no longer read, or if it has consumers, its sends are refused.
+ * While disks or memory lack room, sends and commits are *held*, as ActiveMQ blocks them. The connection is still read,
+ * since its consumers may be the ones to make room. Beyond a limit of held bytes it is no longer read, or if it has
+ * consumers, its sends are refused.
  */
 import { invariant } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -14,7 +16,7 @@ import type { Publication, Router, Send } from './router.js';
 const MAX_HELD_BYTES = { connection: 2 * 2 ** 20, node: 32 * 2 ** 20 };
 /** The overhead of a held send, as for an unanswered frame. */
 const HELD_OVERHEAD_BYTES = 4096;
-/** After this many more copies of messages for subscriptions, the publisher waits until they are stored. */
+/** After storing this many message copies for subscriptions, the publisher waits until they are confirmed. */
 const UNCONFIRMED_COPIES = 20_000;
 /** The limit on message copies in a transaction, since a shard applies its part of one in a single step. */
 const MAX_TRANSACTION_COPIES = 250_000;
@@ -39,7 +41,7 @@ export class Publisher {
     return this.#heldBytes > 0 || this.#router.engine.blocked !== undefined;
   }
 
-  /** @param sends the copies of one message @returns false if a queue was full */
+  /** Publishes one message. @param sends the message's copies @returns false if a queue was full */
   publish(sends: readonly Send[], origin: Origin | undefined, budget: RequestBudget): Promise<boolean> {
     if (!this.isBlocked) return this.#publish(sends, origin, budget);
     return this.#hold(sends[0]!.bytes, () => this.#publish(sends, origin, budget));
@@ -79,11 +81,11 @@ export class Publisher {
   #publish(sends: readonly Send[], origin: Origin | undefined, budget: RequestBudget): Promise<boolean> {
     const { engine } = this.#router;
     const writes: Promise<boolean>[] = [];
-    /** @returns what the next copy, or the next frame, has to wait for */
+    /** Hands copies to the engine. @returns a promise if the next copy or frame has to wait */
     const handOn = (): Promise<unknown> | undefined => {
       if (writes.length < sends.length && !engine.topology.isCurrent) return engine.topology.whenCurrent();
       for (let i = writes.length; i < sends.length; i++) {
-        // The copies of a message may meet in one queue, so each counts as a producer of its own.
+        // Copies of a message may reach the same queue, so each gets its own producer id to escape deduplication.
         const own = i === 0 ? origin : origin && { ...origin, producer: `${origin.producer}/${i}` };
         const { queues, message, steps } = this.#router.route(sends[i]!, this.#client.clientId, own);
         const write = engine.publish(queues, message);

@@ -110,7 +110,7 @@ export function subscriptionInfoOf({ settings }: Queue): SubscriptionInfo | unde
   return (settings.metadata as { subscription?: SubscriptionInfo } | null | undefined)?.subscription;
 }
 
-/** Earlier releases stored the options of a STOMP destination as part of its name. */
+/** A subscription's topics, without the STOMP options that earlier releases stored as part of their names. */
 export function topicsOf({ topics }: SubscriptionInfo): Destination[] {
   return topics.map(({ type, name }) => ({ type, name: name.split('?', 1)[0]! }));
 }
@@ -211,7 +211,7 @@ export class Router {
     return { subscriptions, steps };
   }
 
-  /** Whether a subscription names this very topic. */
+  /** Whether a subscription names exactly this topic, without wildcards. */
   isSubscribed(topic: Destination): boolean {
     return [...(this.#exact.get(uriOf(topic)) ?? [])].some(({ queue }) => subscriptionInfoOf(queue) !== undefined);
   }
@@ -221,7 +221,7 @@ export class Router {
     return deadLetter === undefined || ('router' in deadLetter && deadLetter.router === DEAD_LETTER_ROUTER);
   }
 
-  /** As in ActiveMQ, non-persistent messages are dropped, and so are those of subscriptions that are not durable. */
+  /** Routes a dead letter. As in ActiveMQ, it is dropped if it is non-persistent or from a non-durable subscription. */
   async deadLetter(from: Queue, stored: Message, reason: DeadLetterReason, why?: string): Promise<Publication> {
     const dead = fromStored(stored, undefined);
     const isNonDurable = from.owner !== undefined && subscriptionInfoOf(from) !== undefined;
@@ -247,7 +247,7 @@ export class Router {
 
   /** @returns undefined if the consumer must evaluate the selector */
   #selects(subscription: Subscription, message: JmsMessage, allowance: { steps: number }): boolean | undefined {
-    // Nodes of earlier releases would deliver an unfiltered message.
+    // Below this feature level, always evaluate here: older nodes would deliver an unfiltered message.
     if (this.#node.cluster.view.featureLevel < BROKER_SAFETY_LEVEL)
       return this.#filterOf(subscription, allowance)(message);
     const isKept =

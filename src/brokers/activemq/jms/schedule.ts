@@ -45,7 +45,7 @@ export function scheduleOf(
     const waitMs = delayMs + i * periodMs;
     const copy: JmsMessage = {
       ...message,
-      // Clients drop a message whose id they have seen, or which is far behind its producer's latest.
+      // Each copy needs a new id: clients drop an id that they have seen, or that is far behind its producer's latest.
       id: `${job}:1:1:${i + 1}`,
       timestamp: message.timestamp && message.timestamp + waitMs,
       expiration: message.expiration && message.expiration + waitMs,

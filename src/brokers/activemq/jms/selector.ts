@@ -4,7 +4,7 @@ import { isWellFormed, uriOf } from './destinations.js';
 import { hasCode, JmsError, unsupported } from './errors.js';
 import { type JmsMessage, longOf } from './message.js';
 
-/** This many steps of a selector are one step of a request's budget. */
+/** The number of selector evaluation steps that count as one step of a request's budget. */
 export const SELECTOR_STEPS = 200;
 export const CONVERT_STRINGS = 'convert_string_expressions:';
 const STRINGS = /'[^']*'/g;
@@ -39,7 +39,7 @@ export function filterOf(selector: string): MessageFilter {
   }
 }
 
-/** About the memory of a parsed selector. Parsing takes a microsecond for each 64 bytes of it. */
+/** The approximate memory of a parsed selector. Parsing takes a microsecond for each 64 bytes of that. */
 export function selectorBytes(selector: string): number {
   return 12 * selector.length + 128 * selector.replace(STRINGS, ' ').length;
 }

@@ -1,8 +1,9 @@
 /**
- * `MessageAck`. It names a range of a consumer's dispatches by its first and last message, and says how many that are.
+ * `MessageAck`. It names a range of a consumer's dispatches by its first and last message, and gives their count.
  *
- * After a failover, a client may name messages that it got from another node, and that have not been dispatched here, or in
- * another order. A range is applied only if its count agrees, since it would otherwise cover messages that nobody has seen.
+ * After a failover, a client may name messages that it got from another node, and that have not been dispatched here,
+ * or in another order. A range is applied only if its count agrees, since it would otherwise cover messages that nobody
+ * has seen.
  */
 import type { Consumer, Dispatch } from '../jms/consumer.js';
 import { unsupported } from '../jms/errors.js';
@@ -16,7 +17,7 @@ const MAX_CAUSE_LENGTH = 4096;
 
 type Ack = Structure<'MessageAck'>;
 
-/** @returns whether a settlement is committed, if there is one */
+/** Applies an acknowledgement. @returns whether the resulting settlement was committed, if there is one */
 export function applyAck(
   ack: Ack,
   consumer: Consumer,

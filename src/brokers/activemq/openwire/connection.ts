@@ -58,7 +58,7 @@ export class OpenWireConnection implements FrameHandler {
     if (head.length <= LENGTH_BYTES) return 0;
     if (this.#version === 0 && head[LENGTH_BYTES] !== HANDSHAKE) throw malformed('the client speaks another protocol');
     const length = head.readInt32BE(0);
-    // A frame that is arriving slowly is a sign of life, and has a deadline of its own.
+    // Suspend the inactivity check during a partial frame, which has a deadline of its own.
     this.#silentTicks = LENGTH_BYTES + length > head.length ? -Infinity : 0;
     return length > 0 ? LENGTH_BYTES + length : -1;
   }
@@ -151,7 +151,7 @@ export class OpenWireConnection implements FrameHandler {
     this.#environment.cancel(this.#timer);
     if (!(asked > 0)) return;
     const tickMs = Math.max(Math.min(asked, MAX_INACTIVITY_MS) / TICKS, MIN_TICK_MS);
-    // After a blocked event loop, what the client has sent meanwhile is read first.
+    // Defer the tick, so that input that arrived while the event loop was blocked is read first.
     this.#timer = this.#environment.every(tickMs, () => this.#environment.nextTurn(() => this.#tick()));
     this.#timer.unref();
   }
@@ -175,7 +175,7 @@ export class OpenWireConnection implements FrameHandler {
     let client: Client | undefined;
     try {
       const router = await logIn(this.#node, transport, info.userName, info.password);
-      // The client of a closed socket may have reconnected elsewhere, and must not be displaced.
+      // If the socket has closed, the client may have reconnected elsewhere; do not replace that connection.
       if (transport.closed) return;
       const { connectionId, clientId, faultTolerant } = info;
       client = new Client(router, transport, {
@@ -183,7 +183,7 @@ export class OpenWireConnection implements FrameHandler {
         clientId,
         onLost: (error) => this.#close(error),
       });
-      // A generated id is unique, but a failover client must displace what its last socket has left.
+      // Generated client ids are unique and need no claim, but a failover client must replace its previous claim.
       if (faultTolerant || clientId?.startsWith('ID:') === false) await client.claimId();
       if (transport.closed) return await client.close();
       this.#session = new Session(
@@ -194,7 +194,7 @@ export class OpenWireConnection implements FrameHandler {
       );
     } catch (error) {
       await client?.close();
-      // Nobody waits for the answer to a reconnection, so the client would never learn of the failure.
+      // A reconnecting client does not wait for the response, so closing is the only way to report the failure.
       if (info.failoverReconnect) this.#close(error);
       else if (!transport.isAuthenticated || ['Security', 'ResourceAllocation'].includes((error as JmsError).kind))
         this.#environment.nextTurn(() => this.#close());
@@ -249,7 +249,7 @@ export class OpenWireConnection implements FrameHandler {
 function exceptionOf({ kind, message }: JmsError): JavaException {
   if (kind === 'Security') return { className: 'java.lang.SecurityException', message };
   if (kind === 'DestinationDoesNotExist') {
-    // The Java constructor takes only the destination, and builds the message.
+    // The Java exception's constructor takes only the destination, and builds the message from it.
     const destination = message.replace(/^The destination | does not exist\.$/g, '');
     return { className: 'org.apache.activemq.DestinationDoesNotExistException', message: destination };
   }

@@ -53,7 +53,7 @@ export class DataWriter extends ByteWriter {
     return this;
   }
 
-  /** Text of other protocols may be longer than the 65,535 bytes that fit; it is cut at a character. */
+  /** Writes a string. Text from other protocols may exceed the limit of 65,535 bytes, and is cut between characters. */
   utf(text: string): this {
     const { length } = text;
     if (length <= SHORT_LENGTH) {
@@ -76,7 +76,7 @@ export class DataWriter extends ByteWriter {
     return this.int16(end).bytes(bytes.subarray(0, end));
   }
 
-  /** Writes what `content` writes, after its length. */
+  /** Writes the output of `content`, prefixed with its length. */
   sized(content: () => void): this {
     const mark = this.beginSize();
     content();
@@ -84,7 +84,10 @@ export class DataWriter extends ByteWriter {
   }
 }
 
-/** Text with a lone surrogate has no UTF-8 form, and stays as it is. @throws VarveError PROTOCOL_ERROR */
+/**
+ * Converts modified UTF-8 to UTF-8. Text with a lone surrogate is returned unchanged.
+ * @throws VarveError PROTOCOL_ERROR
+ */
 export function modifiedToUtf8(bytes: Buffer): Buffer {
   if (isUtf8(bytes)) return bytes;
   const units = unitsOf(bytes);

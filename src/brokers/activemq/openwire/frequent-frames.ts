@@ -1,7 +1,7 @@
 /**
- * The frames that each message takes, read and written field by field. The table of commands.ts remains their definition, and a
- * test compares the two. With the table alone, a node takes about 20 % more CPU per message (paired runs with the Java client,
- * persistent messages of 1 KiB).
+ * Hand-written codecs for the frames that are exchanged for every message. The table of commands.ts remains their
+ * definition, and a test compares the two. With the table alone, a node takes about 20 % more CPU per message (paired
+ * runs with the Java client, persistent messages of 1 KiB).
  */
 import {
   type Draft,
@@ -58,7 +58,7 @@ export function encodeDispatch(
     writer.int8(1).int8(layoutOf(message.type).code).zeros(5);
     writeProducer(writer, message.producerId);
     writeDestination(writer, destination);
-    // The transaction fields are absent, here and after the message id.
+    // Write the transaction field as absent, both here and after the message id.
     writer.zeros(1);
     writeDestination(writer, message.originalDestination);
     if (begin(writer, messageId, Code.MessageId)) {

@@ -30,13 +30,13 @@ const KINDS = new Map<string, MessageKind>(Object.entries(NAMES).map(([kind, nam
 /** A message id in Java's form: connection, session, producer and sequence. */
 const JAVA_ID = /^(.+):(0|-?[1-9]\d{0,14}):(0|-?[1-9]\d{0,14}):(0|[1-9]\d{0,14})$/s;
 
-/** A name that the Java client may read as options or a list, or refuse as blank. */
+/** Matches destination names that the Java client may read as options or a list, or refuse as blank. */
 const ODD_NAME = /[?,]|^[\0- ]*$/;
 const UNREADABLE_NAME = /\?|^[\0- ]*$|:\/\/[\0- ]*(?:,|$)/;
 
-/** From this size, the consumers of a text share its encoding. */
+/** From this size on, consumers of the same text message share one encoded copy. */
 const SHARED_TEXT_BYTES = 256 * 1024;
-/** The text that was last encoded from each block of memory, while a connection is sending it. */
+/** The last encoded text for each source buffer, kept while a connection is sending it. */
 const encodedTexts = new WeakMap<ArrayBufferLike, { readonly range: string; readonly content: WeakRef<Buffer> }>();
 
 type Outgoing = Pick<Dispatch, 'sequence' | 'redeliveries'> & { readonly message: JmsMessage };
@@ -116,14 +116,14 @@ export function destinationIn(wire: Structure<Destination['type']> | undefined):
   return wire.name.includes('?') ? { type: wire.type, name: splitOptions(wire.name)[0] } : (wire as Destination);
 }
 
-/** Validates a destination that is only stored. */
+/** Validates a destination that is stored with a message but not used for routing. */
 function checkedIn(wire: Structure<Destination['type']>): Destination {
   const destination = destinationIn(wire);
   partsOf(destination);
   return destination;
 }
 
-/** Other protocols and earlier releases have stored names at which the Java client would drop its connection. */
+/** Escapes names, stored by other protocols or earlier releases, that would make the Java client disconnect. */
 function readable(destination: Destination): Destination {
   const { type, name } = destination;
   if (!ODD_NAME.test(name) || !UNREADABLE_NAME.test(name)) return destination;
@@ -174,7 +174,7 @@ function checkedLength(length: number, limit: number): number {
   throw new JmsError('MessageFormat', `the body of a message has ${length} bytes; the limit is ${MAX_BODY_BYTES}`);
 }
 
-/** The Java client deflates its whole buffer, which may be twice as long as the body. */
+/** Inflates a body. The limit is doubled because the Java client deflates its whole buffer, up to twice the body. */
 function inflate(bytes: Buffer): Buffer {
   try {
     return inflateSync(bytes, { maxOutputLength: 2 * MAX_BODY_BYTES });

@@ -1,6 +1,7 @@
 /**
- * The commands of a connection that has logged in, translated into calls of its JMS client. JMS sessions and producers need no
- * state here, but for a producer's window. A command that returns a promise is answered when that settles.
+ * The commands of a connection that has logged in, translated into calls of its JMS client. JMS sessions and producers
+ * need no state here, except for a producer's window. If handling a command returns a promise, the response is sent
+ * when it settles.
  */
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -31,7 +32,7 @@ const MAX_KEY_LENGTH = 512;
 const MAX_ADVISORY_CONSUMERS = 16;
 /** Bytes that the Java client adds to the size of each message. */
 const MESSAGE_OVERHEAD_BYTES = 1024;
-/** In `RemoveInfo`: the client does not know what the application has seen. */
+/** The sequence id in `RemoveInfo` when the client does not know which messages the application has seen. */
 const UNKNOWN_SEQUENCE = -2;
 
 type ConsumerId = Structure<'ConsumerId'> | undefined;
@@ -48,7 +49,7 @@ export class Session {
   readonly #advisories = new Map<string, () => void>();
   readonly #windows = new Set<string>();
   readonly #transactions = new Map<number, Transaction>();
-  /** Sends that are not stored yet. Closing waits for them, also where the client does not. */
+  /** Sends that are not stored yet. Closing waits for them, even for asynchronous ones. */
   readonly #writes = new SequenceMap<Promise<unknown>>();
   #lastWrite = 0;
   /** The consumer of the last acknowledgement. Making and hashing its key costs more than the rest of an acknowledgement. */
@@ -66,7 +67,7 @@ export class Session {
     this.#isReconnection = isReconnection;
   }
 
-  /** Sends are waiting for the cluster, and the socket may not be read meanwhile. */
+  /** Whether sends are waiting for the cluster, in which case the socket may go unread. */
   get isBusy(): boolean {
     return this.#writes.size > 0;
   }
@@ -130,7 +131,7 @@ export class Session {
         if (messageId.producerSequenceId > 0) origin = { producer, sequence: messageId.producerSequenceId };
       }
       const message = toJms(wire);
-      // A body may be a view that keeps the whole inflated buffer alive.
+      // Reserve memory for the whole inflated buffer, since the body may be a view that keeps it alive.
       const room =
         wire.compressed && !message.isCompressed
           ? budget.reserve(inflatedBytes(message), 'the inflated body')
@@ -226,7 +227,7 @@ export class Session {
       }
       this.#windows.add(checkedKey(producerId));
     }
-    // A failover client restores producers whose temporary destinations may come back a moment later.
+    // Skip temporary destinations: a failover client may restore a producer before its destination.
     if (destination === undefined || destination.type.startsWith('temp-')) return undefined;
     return this.client.prepare(destinationIn(destination));
   }

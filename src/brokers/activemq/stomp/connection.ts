@@ -26,7 +26,7 @@ import { type AfterReceipt, Session } from './session.js';
 const CONNECT_MS = 30_000;
 /** Heart-beats that a client asks for are kept within this range. */
 const BEAT_MS = { min: 100, max: 2 ** 30 };
-/** The client's silence is measured in halves of its interval. It is closed after more than two intervals. */
+/** Silence is measured in half heart-beat intervals. The connection is closed after more than two intervals. */
 const SILENT_TICKS = 4;
 
 export class StompConnection implements FrameHandler {
@@ -56,7 +56,7 @@ export class StompConnection implements FrameHandler {
   frameBytes(head: Buffer): number {
     try {
       const bytes = this.#decoder.frameBytes(head);
-      // A frame that is arriving slowly is a sign of life, and has a deadline of its own.
+      // Suspend the heart-beat check during a partial frame, which has a deadline of its own.
       this.#silentTicks = bytes > head.length ? -Infinity : 0;
       return bytes;
     } catch (error) {
@@ -98,7 +98,7 @@ export class StompConnection implements FrameHandler {
     const { command, headers } = frame;
     if (command === 'DISCONNECT') {
       this.#stopReading();
-      // Acknowledgements come first, and so do the temporary destinations that earlier frames are sent to.
+      // Finish earlier frames first: acknowledgements, and sends that need this connection's temporary destinations.
       await Promise.all([this.#answered, this.#held]);
       await this.#session?.disconnect();
       return () => this.#transport.close();
@@ -119,7 +119,7 @@ export class StompConnection implements FrameHandler {
     const held = this.#held;
     const isSend = command === 'SEND' && !headers.has('transaction');
     const mayWait = (isBlocked && (isSend || command === 'COMMIT')) || (isSend && held !== undefined);
-    // The receipt for a SEND still comes after those of earlier ones.
+    // The receipt for a SEND must still follow the receipts of earlier SENDs that are held back.
     const answered: Promise<unknown> = this.#answered
       .then(() => (isSend && held !== undefined ? work.then((after) => held.then(() => after)) : work))
       .then((after) => {
@@ -170,7 +170,7 @@ export class StompConnection implements FrameHandler {
     this.#session = new Session(client, transport, version);
     for (const timer of this.#timers.splice(0)) this.#node.environment.cancel(timer);
     if (sendMs > 0) this.#every(sendMs / 2, () => transport.writable && transport.write(HEART_BEAT));
-    // After a blocked event loop, what the client has sent meanwhile is read first.
+    // Defer the check, so that input that arrived while the event loop was blocked is read first.
     if (receiveMs > 0) this.#every(receiveMs / 2, () => transport.environment.nextTurn(() => this.#checkSilence()));
     transport.environment.nextTurn(() => transport.resume());
     return undefined;
@@ -186,7 +186,7 @@ export class StompConnection implements FrameHandler {
     this.#timers.at(-1)!.unref();
   }
 
-  /** While the broker has frames to answer or too much to send, it may not be reading. */
+  /** Checks for a heart-beat timeout. The broker may not be reading while it has unanswered frames or unsent output. */
   #checkSilence(): void {
     if (this.#unanswered > 0 || this.#session!.client.isPaused || !this.#transport.writable) {
       this.#silentTicks = Math.min(this.#silentTicks, 0);

@@ -25,7 +25,7 @@ const MAX_LINE_BYTES = 10 * 1024;
 const [NUL, LF, CR] = [0, 10, 13];
 /** From this size, a body is sent without being copied. */
 const COPY_BYTES = 8 * 1024;
-/** Like ActiveMQ, a frame is followed by an empty line, which clients that read lines rely on. */
+/** The end of a frame. As in ActiveMQ, a line feed follows the NUL, since clients that read lines rely on it. */
 const END = Buffer.of(NUL, LF);
 export const HEART_BEAT = Buffer.of(LF);
 const NO_BODY = Buffer.alloc(0);
@@ -37,7 +37,7 @@ const ESCAPED: Readonly<Record<string, string>> = {
   '\\': '\\\\',
   '\0': '\ufffd',
 };
-/** 1.0 has no escapes, but a line break or a NUL from another protocol must not begin a header or a frame. */
+/** The characters to escape. STOMP 1.0 has no escapes, but another protocol's LF or NUL must not break the framing. */
 const SPECIAL: Readonly<Record<Version, RegExp>> = { '1.0': /[\n\0]/g, '1.1': /[\n:\\\0]/g, '1.2': /[\n\r:\\\0]/g };
 
 /**
@@ -124,7 +124,7 @@ export class FrameDecoder {
     }
   }
 
-  /** As in ActiveMQ, a backslash before any other character stands for itself. */
+  /** Unescapes header text. As in ActiveMQ, the backslash of an unknown escape sequence is kept. */
   #unescape(text: string): string {
     if ((this.version ?? '1.0') === '1.0' || !text.includes('\\')) return text;
     return text.replace(/\\[nrc\\]/g, (pair) => UNESCAPED[pair]!);

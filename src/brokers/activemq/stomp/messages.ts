@@ -7,7 +7,7 @@ import { JmsError, unsupported } from '../jms/errors.js';
 import { type JmsMessage, longOf, MAX_PRIORITY } from '../jms/message.js';
 import type { Frame, Headers } from './frames.js';
 
-/** Headers that never become properties, and that no property may stand in for. */
+/** Header names that are never converted to message properties, or from them. */
 const RESERVED: ReadonlySet<string> = new Set([
   ...['destination', 'correlation-id', 'expires', 'timestamp', 'priority', 'type', 'persistent', 'content-length'],
   ...[
@@ -29,7 +29,7 @@ const MAX_PARTS = 101;
 /** The limit for a header that names destinations. A connection keeps the names of its temporary ones. */
 const MAX_NAMES_LENGTH = 4096;
 
-/** A connection's names for destinations. Its own temporary ones are created when it first names them. */
+/** Maps a connection's STOMP names to destinations. Temporary destinations are created when first named. */
 export class DestinationNames {
   readonly #connectionId: string;
   readonly #own = new Map<string, Destination>();
@@ -42,7 +42,7 @@ export class DestinationNames {
     this.#connectionId = connectionId;
   }
 
-  /** A name without a prefix is a queue. Options are checked, and left out. */
+  /** Parses a destination header. A name without a prefix is a queue. `?` options are validated, then dropped. */
   destinationOf(text: string): Destination {
     if (text.length > MAX_NAMES_LENGTH) {
       throw new JmsError('InvalidDestination', `a destination header may have ${MAX_NAMES_LENGTH} characters`);
@@ -110,7 +110,7 @@ export function messageOf({ headers, body }: Frame, id: string, names: Destinati
   const replyDestination = isReplyable ? names.destinationOf(replyTo) : undefined;
   if (replyDestination !== undefined) partsOf(replyDestination);
   return {
-    // Other protocols would change bytes that are not text.
+    // A body that is not UTF-8 becomes a bytes message, since other protocols would corrupt it as text.
     kind: kind === 'text' && isUtf8(body) ? 'text' : 'bytes',
     body,
     id,
@@ -129,7 +129,7 @@ export function messageOf({ headers, body }: Frame, id: string, names: Destinati
   };
 }
 
-/** As in ActiveMQ, map, stream and object messages have no body. */
+/** The content of a MESSAGE frame. As in ActiveMQ, map, stream and object messages have no body. */
 export function contentOf(
   dispatch: Dispatch,
   message: JmsMessage,

@@ -146,7 +146,7 @@ export class Session {
     this.#transport.write(encodeFrame('MESSAGE', Object.entries(headers), this.#version));
   }
 
-  /** As in ActiveMQ, naming a durable subscription deletes it, and that fails while it has a consumer. */
+  /** As in ActiveMQ, an UNSUBSCRIBE that names a durable subscription deletes it, or fails if it has a consumer. */
   #unsubscribe(headers: Headers): Promise<void> {
     const durableName = headers.get(DURABLE_NAME);
     if (durableName !== undefined) return this.client.unsubscribe(durableName);

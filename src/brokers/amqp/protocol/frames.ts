@@ -17,7 +17,7 @@ export const FrameType = { METHOD: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8 } as cons
 
 const PREFIX_BYTES = 7;
 export const OVERHEAD_BYTES = PREFIX_BYTES + 1;
-/** The size limit of frames that are handled as one. It is the smallest `frameMax`, so joined frames never exceed a connection's limit. */
+/** The size limit of frames that are joined and handled as one: the smallest `frameMax`, so it always fits. */
 const JOINED_BYTES = 4096;
 const FRAME_END = 0xce;
 const BASIC_CLASS = 60;
@@ -64,7 +64,7 @@ export function decodeFrame(bytes: Buffer, start = 0): Frame {
   };
 }
 
-/** @throws AmqpError FRAME_ERROR, or UNEXPECTED_FRAME for another class than basic */
+/** @throws AmqpError FRAME_ERROR, or UNEXPECTED_FRAME for a class other than `basic` */
 export function decodeContentHeader(payload: Buffer): { bodySize: number; properties: Buffer } {
   const reader = new Reader(payload);
   const classId = reader.uint16();
@@ -75,7 +75,7 @@ export function decodeContentHeader(payload: Buffer): { bodySize: number; proper
   return { bodySize: reader.uint64(), properties: payload.subarray(reader.offset) };
 }
 
-/** The frames of a body that is not empty, without a copy of it. */
+/** Splits a non-empty body into frames without copying it. */
 export function framedBody(channel: number, body: Buffer, frameMax: number): FramedBody {
   const step = frameMax - OVERHEAD_BYTES;
   const endAndPrefix = (size: number): Buffer =>

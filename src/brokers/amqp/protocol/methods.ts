@@ -141,7 +141,7 @@ const BY_ID = new Map(LAYOUTS.map((layout) => [layout.id, layout]));
 const BY_NAME = new Map(LAYOUTS.map((layout) => [layout.name, layout]));
 const PUBLISH_ID = BY_NAME.get('basic.publish')!.id;
 
-/** The class and method ids by which a close names its cause. */
+/** The class and method ids that a close method carries to identify the method that caused it. */
 export function idsOf(name: MethodName | undefined): { classId: number; methodId: number } {
   const [classId, methodId] = name === undefined ? [0, 0] : METHODS[name];
   return { classId, methodId };

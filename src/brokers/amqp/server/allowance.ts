@@ -9,13 +9,13 @@ import type { Link } from './link.js';
 const HELD = 'incomplete messages and uncommitted transactions';
 /** Smaller amounts of work are covered by the listener's charge per frame. */
 const COUNTED_STEPS = 32;
-/** Reading stops while the connection's unconfirmed messages go to more queues than this. */
+/** Reading stops while the connection's unconfirmed messages have more than this many copies in queues. */
 const UNCONFIRMED_COPIES_MAX = 50_000;
-/** While publishers are blocked, reading goes on until so many frames wait, so that the client's other channels can consume. */
+/** While publishing is blocked, reading continues until this many frames wait, so other channels can consume. */
 const BLOCKED_FRAMES_MAX = 100;
 const CONSUMERS_MAX = 20_000;
 
-/** How long a client may be silent in the middle of a large message, and how long while others wait for its memory. */
+/** How long a client may be silent in the middle of a large message: normally, and while others wait for memory. */
 const SILENCE_MS_MAX = { usual: 60_000, inShortage: 4000 };
 
 export interface MemoryShortage {
@@ -23,7 +23,7 @@ export interface MemoryShortage {
 }
 
 export class Allowance {
-  /** Set while the connection has used up its turn. Commands that have waited, and so run outside a frame, wait for it too. */
+  /** Set once the connection has used up its time slice. Deferred commands, outside any frame, wait for it too. */
   yielding: Promise<void> | undefined;
   readonly #transport: BrokerConnection;
   readonly #link: Link;
@@ -92,7 +92,7 @@ export class Allowance {
     this.#consumers += change;
   }
 
-  /** The engine's backpressure counts a message once for each shard, however many queues it goes to. */
+  /** Limits unconfirmed copies, since the engine's backpressure counts a message per shard and not per queue. */
   countCopies(copies: number, stored: Promise<unknown>): void {
     if (copies < COUNTED_STEPS) return;
     void this.pace(copies);
@@ -127,7 +127,7 @@ export class Allowance {
     if (++this.#blockedFrames >= BLOCKED_FRAMES_MAX) void this.#link.pauseUntil(done);
   }
 
-  /** Messages that wait for disk space are dropped, unconfirmed, so that the connection can give back its deliveries. */
+  /** Drops, unconfirmed, the messages that wait for disk space, so that the connection can requeue its deliveries. */
   end(): void {
     this.#ended ??= new VarveError('CLOSED', 'the connection has ended');
     this.#abandon?.(this.#ended);

@@ -27,7 +27,7 @@ import type { VirtualHost } from '../../../exchange/virtual-host.js';
 
 type Step = () => void | Promise<void>;
 
-/** A longer method has a table worth counting, which takes many times its size once it is decoded. */
+/** A longer method is charged for its argument table, which takes many times its size once decoded. */
 const PLAIN_METHOD_BYTES = 512;
 /** The rest of a message larger than this is read only while the queues can take it. */
 const LARGE_MESSAGE_BYTES = 2 ** 20;
@@ -40,12 +40,12 @@ export class Channel {
   /** A channel is in confirm mode or transactional, never both. */
   confirms: Confirms | undefined;
   transaction: Transaction | undefined;
-  /** 'failed': the broker has sent `channel.close`, and ignores all but the answer. */
+  /** 'failed' means that the broker has sent `channel.close`, and ignores everything but the reply. */
   #state: 'open' | 'failed' | 'closed' = 'open';
   #content: IncomingContent | undefined;
   /** Bytes charged to the allowance for the incomplete message. */
   #contentBytes = 0;
-  /** The last of the commands that are running or waiting. */
+  /** The promise of the last command that is running or queued. */
   #tail: Promise<void> | undefined;
   /** Publishes, settlements and cancellations that are not yet committed. */
   #pendingCount = 0;
@@ -105,7 +105,7 @@ export class Channel {
     if (this.canDeliver) this.connection.link.send(this.id, name, values, content);
   }
 
-  /** Closes the channel for a soft error, and the connection for any other. */
+  /** Closes the channel for an AMQP soft error, and the connection for any other error. */
   fail(error: unknown, cause?: MethodName): void {
     if (!(error instanceof AmqpError) || error.isHard) {
       this.connection.fail(error, cause);
@@ -216,14 +216,14 @@ export class Channel {
     const waiting = this.#inOrder('basic.publish', step);
     if (waiting === undefined) return void release();
     if (heldBytes > 0) void waiting.then(release);
-    // The listener's memory limit counts only the last frame.
+    // Stop reading while a large message waits, since the listener's memory limit counts only its last frame.
     return content.heldBytes + content.properties!.length > 4096 ? link.pauseUntil(waiting) : waiting;
   }
 
   #holdContent(content: IncomingContent): void {
     const { allowance } = this.connection;
     const { heldBytes } = content;
-    // Release first, since only a connection that holds nothing can wait.
+    // Release first, since a connection may wait for memory only while it holds none.
     allowance.release(this.#contentBytes);
     this.#contentBytes = 0;
     const onHeld = (): void => {
@@ -368,7 +368,7 @@ export class Channel {
     }
   }
 
-  /** Outstanding confirms are sent before the answer. */
+  /** Closes the channel. Outstanding confirms are sent before `channel.close-ok`. */
   async #close(): Promise<void> {
     await this.#release();
     this.confirms?.flush();
