@@ -1,4 +1,4 @@
-/** Publisher confirms. They are sent in the order of publishing, and a run of equal answers is one frame. */
+/** Publisher confirms. They are sent in publishing order, and consecutive equal results share one frame. */
 import { invariant } from '../../../main.js';
 
 type Send = (name: 'basic.ack' | 'basic.nack', deliveryTag: number, multiple: boolean) => void;
@@ -16,7 +16,7 @@ export class Confirms {
     this.#afterPromises = afterPromises;
   }
 
-  /** Numbers the next message. */
+  /** Assigns the delivery tag of the next published message. */
   next(): number {
     return this.#confirmed + this.#results.push(undefined);
   }
@@ -27,7 +27,7 @@ export class Confirms {
     this.#results[index] = isStored;
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    // Flush after all the promises that one commit resolves.
+    // Defer the flush, so that it covers all messages that the same commit confirms.
     this.#afterPromises(() => this.flush());
   }
 

@@ -69,7 +69,7 @@ export class AmqpConnection implements FrameHandler {
   readonly settings: ResolvedAmqpSettings;
   /** The connection's clock. It advances with the timer, so that a stall of this process is not blamed on the client. */
   nowMs = 0;
-  /** The broker has closed the connection: commands that still wait are dropped. */
+  /** Whether the broker has closed the connection, in which case queued commands are dropped. */
   hasFailed = false;
   /**
    * py-amqp (Celery) expects a broker that is not named RabbitMQ to follow the specification, where a prefetch that is not global
@@ -89,7 +89,7 @@ export class AmqpConnection implements FrameHandler {
   #heardAtMs = 0;
   #sentAtMs = 0;
   #finished: Promise<void> | undefined;
-  /** When `connection.close-ok` was sent. The client closes the socket: the Go client reports an error if the broker is first. */
+  /** When `connection.close-ok` was sent. The client must close the socket first, or the Go client reports an error. */
   #closedAtMs: number | undefined;
   /** Why the broker is closing the connection, for the log. */
   #failure: unknown;

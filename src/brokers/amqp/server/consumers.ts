@@ -1,9 +1,10 @@
 /**
  * A channel's consumers, and the deliveries that its client has not settled.
  *
- * The engine enforces each consumer's prefetch. A limit for the whole channel and a full socket are enforced here, by pausing.
- * A consumer that the channel's limit keeps paused yields its messages to other clients. When the channel has room again, the one
- * that yielded first is served first: the others have messages at hand, and would always be faster.
+ * The engine enforces each consumer's prefetch. A limit for the whole channel and a full socket are enforced here, by
+ * pausing. A consumer that stays paused by the channel's limit yields its assigned messages to other clients. When the
+ * channel has room again, the consumer that yielded first is served first; otherwise consumers that still have messages
+ * would starve it.
  */
 import { SequenceMap } from '../../../queue/contract/sequence-map.js';
 import type { ConsumeOptions, Delivery, Queue, QueueConsumer } from '../../../queue/main.js';
@@ -20,7 +21,7 @@ import type { Channel } from './channel.js';
 import { ReplyConsumer } from './reply-consumer.js';
 import { hasCode } from '../../../exchange/virtual-host.js';
 
-/** On a full node, a channel with this many unacknowledged deliveries may not ask for more. */
+/** When the node's memory is full, a channel with this many unacknowledged deliveries may not ask for more. */
 const HELD_WHEN_FULL = 100;
 
 export type Outcome = 'ack' | 'release' | 'postpone' | 'reject';
@@ -60,9 +61,9 @@ export class Consumers {
   #pushedCount = 0;
   #lastSettlement: Promise<unknown> | undefined;
   #reply: ReplyConsumer | undefined;
-  /** The consumers that have given up their messages to other clients, in that order, each with a function that resumes it. */
+  /** The consumers that have yielded their messages to other clients, oldest first, each with its resume function. */
   readonly #yielded = new Map<Consumer, () => Promise<void>>();
-  /** A consumer that gave up its messages earlier. The channel's other consumers wait until it has been served. */
+  /** A consumer that yielded its messages earlier. The channel's other consumers wait until it has been served. */
   #preferred: Consumer | undefined;
 
   constructor(channel: Channel) {
@@ -125,7 +126,7 @@ export class Consumers {
     this.updateFlow();
   }
 
-  /** The consumer's deliveries stay unacknowledged. */
+  /** Cancels a consumer. Its deliveries stay unacknowledged. */
   async cancel(tag: string): Promise<void> {
     await this.#remove(tag)?.subscription.cancel();
   }
@@ -157,7 +158,7 @@ export class Consumers {
     );
   }
 
-  /** `basic.ack`, `basic.nack` and `basic.reject`. With `multiple`, tag 0 means all. */
+  /** Handles `basic.ack`, `basic.nack` and `basic.reject`. With `multiple`, tag 0 means all deliveries. */
   settle(tag: number, multiple: boolean, outcome: Outcome): void {
     const entries = this.#take(tag, multiple);
     const { transaction } = this.#channel;
@@ -178,7 +179,7 @@ export class Consumers {
     if (this.#channelPrefetch > 0) this.updateFlow();
   }
 
-  /** Undoes settlements that a transaction had taken. */
+  /** Makes deliveries that were settled in a transaction unacknowledged again. */
   restore(entries: readonly Unacknowledged[]): void {
     if (entries.length === 0) return;
     const all = [...entries, ...this.#unacknowledged.values()].sort((a, b) => a.tag - b.tag);
@@ -213,7 +214,7 @@ export class Consumers {
     }
     const seen = new Set<Queue>();
     for (const { delivery, sentAtMs } of this.#unacknowledged.values()) {
-      // The first delivery of a queue is its oldest.
+      // Check only the first delivery of each queue, which is its oldest.
       if (seen.size === seen.add(delivery.queue).size) continue;
       const args = argumentsInForce(delivery.queue, host.router.access);
       const timeoutMs = args.get('x-consumer-timeout')?.integer ?? defaultTimeoutMs;
@@ -234,7 +235,7 @@ export class Consumers {
     return this.#channelPrefetch > 0 && this.#pushedCount >= this.#channelPrefetch;
   }
 
-  /** Prefers the consumer that yielded first. If it leaves room, all the others resume together. */
+  /** Resumes the consumer that yielded first. If the channel still has room afterwards, all the others resume. */
   #preferNext(): void {
     const [consumer, reclaim] = this.#yielded.entries().next().value!;
     this.#yielded.delete(consumer);
@@ -249,9 +250,7 @@ export class Consumers {
     });
   }
 
-  /**
-   * A quorum queue without a delivery limit puts requeued messages at its back, so that one that always fails does not block it.
-   */
+  /** A quorum queue without a delivery limit requeues at the back, so that a poison message does not block it. */
   #requeue(entries: readonly Unacknowledged[], settle: (some: readonly Unacknowledged[], how: Outcome) => void): void {
     const { access } = this.#channel.host.router;
     const hasNoLimit = (queue: Queue): boolean =>
@@ -266,7 +265,7 @@ export class Consumers {
   }
 
   /**
-   * The engine bounds what each consumer holds, but not what `basic.get` and cancelled consumers leave.
+   * Limits the deliveries left by `basic.get` and cancelled consumers, which the engine does not bound.
    * @param lastTag later deliveries do not count
    */
   #checkMemory(lastTag: number): void {

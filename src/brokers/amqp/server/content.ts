@@ -4,7 +4,7 @@ import { AmqpError } from '../../../exchange/format/errors.js';
 import { decodeContentHeader, type Frame, FrameType } from '../protocol/frames.js';
 import type { Method } from '../protocol/methods.js';
 
-/** Beyond this size, a body gets all its memory at once. Connections that each waited for a further part could deadlock. */
+/** A larger body is allocated in full. With gradual growth, connections waiting for memory could deadlock. */
 const GRADUAL_BYTES = 64 * 1024;
 
 export class IncomingContent {
@@ -12,7 +12,7 @@ export class IncomingContent {
   /** Undefined until the header has arrived. */
   properties: Buffer | undefined;
   bodySize = 0;
-  /** Bytes allocated for this message. An announced size costs nothing until a good part of it has arrived. */
+  /** Bytes allocated for this message. The announced body size is allocated only once part of it has arrived. */
   heldBytes = 0;
   /** Time since the last frame, counted only while the broker was reading. */
   silentMs = 0;
@@ -36,7 +36,7 @@ export class IncomingContent {
     return this.#body;
   }
 
-  /** Copies what is a view of the socket's bytes, so that keeping a small message does not keep everything that came with it. */
+  /** Copies any views of the socket's buffer, so that a small message does not keep that buffer alive. */
   detach(): void {
     if (this.#isBodyView) this.#body = Buffer.from(this.#body);
     this.#isBodyView = false;

@@ -1,9 +1,10 @@
 /**
- * Direct reply-to. A reply goes from memory to memory: to the node of the requester's channel, and into its socket.
+ * Direct reply-to. A reply is not stored: it is sent to the node of the requester's channel, and written to its socket.
  *
- * The requester's address is also the name of an exclusive queue. That tells every node where the channel is and whether it still
- * exists, and it takes the replies that cannot go directly: those of other protocols, older nodes, transactions and dead-lettering,
- * large ones, and those to a full socket. In the last two cases later replies follow them, so that the order is kept.
+ * The requester's address is also the name of an exclusive queue. That tells every node where the channel is and
+ * whether it still exists, and it takes the replies that cannot go directly: those of other protocols, older nodes,
+ * transactions and dead-lettering, large ones, and those to a full socket. In the last two cases later replies follow
+ * them, so that the order is kept.
  */
 import type { Channel, Environment, Node } from '../../../main.js';
 import type { Queue, QueueSettings } from '../../../queue/main.js';
@@ -12,12 +13,12 @@ import type { Envelope } from '../../../exchange/routing/envelope.js';
 
 /** The size limit of a direct reply, and of a batch before its last reply. A request between nodes may have 4 MiB. */
 const DIRECT_BYTES = 2 ** 20;
-/** Responders are not read while more than this is on its way to their requester's node. */
+/** Reading from responders stops while more than this many reply bytes are in flight to their requester's node. */
 const IN_FLIGHT_BYTES = 8 * 2 ** 20;
 /** Memory that a reply takes besides its properties and body. */
 const REPLY_BYTES = 512;
 
-/** @returns a promise if the reply has to be stored: whether it was. Never rejects. */
+/** Receives a reply. @returns a promise, which never rejects, if the reply has to be stored: true once it is */
 export type ReplyReceiver = (envelope: Envelope) => Promise<boolean> | undefined;
 
 type Reply = readonly [queue: number, exchange: string, routingKey: string, properties: Buffer, body: Buffer];
@@ -71,8 +72,9 @@ export class DirectReplies {
   }
 
   /**
-   * @returns whether the requester's node has taken the reply; never rejects. Undefined if it cannot go directly: store it in the queue
-   *   after `whenSent`.
+   * Sends a reply directly.
+   * @returns whether the requester's node has accepted it; never rejects. Undefined if the reply cannot go directly, in
+   * which case the caller stores it in the queue after `whenSent`.
    */
   send(queue: Queue, envelope: Envelope): Promise<boolean> | undefined {
     const { exchange, routingKey, properties, body } = envelope;

@@ -1,4 +1,4 @@
-/** What the broker says about itself, and how it checks a client's login and limits. */
+/** The AMQP handshake: the broker's server properties, and the checks of a client's login and limits. */
 import { type Node, VarveError } from '../../../main.js';
 import type { BrokerConnection } from '../../shared/connection.js';
 import { Reader, Writer } from '../../../exchange/format/bytes.js';
@@ -67,7 +67,7 @@ export async function logIn(
   }
 }
 
-/** Only a login by token takes a new secret. One by password stays as it is, as in RabbitMQ. @throws AmqpError NOT_ALLOWED */
+/** Renews a token login. A password login is left unchanged, as in RabbitMQ. @throws AmqpError NOT_ALLOWED */
 export async function updateSecret(transport: BrokerConnection, secret: Buffer): Promise<void> {
   if (!Number.isFinite(transport.loginMsLeft)) return;
   await transport.loginWithToken(secret.toString())?.catch((cause: unknown) => {

@@ -41,12 +41,12 @@ export class Link {
     return this.#isFull || this.#transport.closed;
   }
 
-  /** The broker is not reading, so the client's silence means nothing. */
+  /** Whether the broker has stopped reading, in which case the client's silence is not a timeout. */
   get isPaused(): boolean {
     return this.#pauses > 0 || this.#transport.isThrottled;
   }
 
-  /** Resolves when the socket and the client's quota take another delivery, or the socket closes. */
+  /** Resolves when the socket and the client's quota allow another delivery, or the socket closes. */
   whenWritable(): Promise<void> {
     return this.#transport.whenMayDeliver();
   }
@@ -84,7 +84,7 @@ export class Link {
       return await done;
     } finally {
       this.#pauses--;
-      // The caller continues first, since it may change how the next frame is handled.
+      // Resume in the next turn, so that the caller runs first: it may change how the next frame is handled.
       this.#transport.environment.nextTurn(() => this.#transport.resume());
     }
   }

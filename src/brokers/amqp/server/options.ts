@@ -51,12 +51,12 @@ export function resolveAmqpSettings(options: AmqpOptions): ResolvedAmqpSettings 
   return { vhosts: [...vhosts], maxMessageBytes, consumerTimeoutMs, guest };
 }
 
-/** The memory limits of listeners are made for bodies of the default size. */
+/** The factor by which to scale the listener's memory limits, which assume the default maximum body size. */
 export function memoryFactorOf({ maxMessageBytes = MAX_BODY_BYTES }: AmqpSettings): number {
   return Math.ceil(maxMessageBytes / MAX_BODY_BYTES);
 }
 
-/** The options that all listeners have. AMQP clients always send a password, so none is ignored unless that is asked for. */
+/** Extracts the shared listener options. AMQP clients always send a password, so `allowAnonymous` defaults to false. */
 export function listenerOptionsOf(options: AmqpOptions): ListenerOptions {
   const { vhosts, maxMessageBytes, consumerTimeoutMs, guest, allowAnonymous = false, ...rest } = options;
   const factor = memoryFactorOf(options);

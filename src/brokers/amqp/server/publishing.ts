@@ -45,8 +45,8 @@ function dispose(
 }
 
 /**
- * Sends a direct reply. One that the requester's node has not accepted gets a nack. Without confirms it is lost, like the requester's
- * connection.
+ * Sends a direct reply. If the requester's node does not accept it, the publisher gets a nack; without confirms the
+ * reply is lost, as the requester's connection is.
  */
 function reply(
   channel: Channel,
@@ -99,7 +99,7 @@ function store(channel: Channel, publications: readonly Publication[]): void {
       channel.end();
     },
     (error: unknown) => {
-      // Without confirms, closing is the only way to tell the publisher.
+      // Without confirms, closing the channel is the only way to report the failure to the publisher.
       if (confirms === undefined) channel.fail(error, 'basic.publish');
       else confirms.record(tag, false);
       channel.end();

@@ -77,7 +77,7 @@ async function alterConfigs({ resources, validateOnly }: Request, context: Reque
   const alter = async (alteration: Alteration): Promise<void> => {
     if (duplicates.has(keyOf(alteration)))
       throw new KafkaError('INVALID_REQUEST', 'Each resource must appear at most once.');
-    // List values are parsed item by item, which the request's budget pays for.
+    // Charge the request's budget for the values' length, since lists are parsed item by item.
     await context.budget.pace(
       alteration.configs.reduce((steps, { value }) => steps + (value?.length ?? 0) / 8, RESOURCE_STEPS),
     );
@@ -128,7 +128,7 @@ function plan(alteration: Alteration, context: RequestContext): readonly [topic:
   return [resourceName, topicChangesFor(topic, checkTopicConfigs(wanted), view.maxBatchBytes, defaults)];
 }
 
-/** Validates the changes of the defaults for new topics, among those of all brokers' configs. */
+/** Picks the defaults for new topics out of the changes to cluster-wide broker configs, and validates them. */
 function planDefaults(changes: readonly Change[], context: RequestContext): TopicChanges {
   const { view } = context.node.cluster;
   const renamed = changes.flatMap((change) => {
@@ -167,7 +167,7 @@ function unalterable(kind: StoredKind, name: string): KafkaError {
   return new KafkaError('INVALID_REQUEST', `Cannot update ${name} dynamically: ${advice}.`);
 }
 
-/** The configs after the changes, not validated yet. @param inherited the lists to append to where `current` has none */
+/** Applies changes to configs, without validation. @param inherited the lists to append to if `current` has none */
 function changed(
   current: ConfigValues,
   changes: readonly Change[],

@@ -1,4 +1,4 @@
-/** DescribeClientQuotas and AlterClientQuotas (KIP-546). Kafka's keys that nothing here enforces are refused. */
+/** DescribeClientQuotas and AlterClientQuotas (KIP-546). Quota keys that Varve does not enforce are refused. */
 import type { Quota, QuotaChange, QuotaLimits } from '../../../main.js';
 import { AlterClientQuotas, DescribeClientQuotas } from '../protocol/apis/security.js';
 import { KafkaError } from '../protocol/errors.js';
@@ -117,7 +117,7 @@ function changeOf({ entity, ops }: Entry): QuotaChange {
     const least = limit === 'maxConnections' ? 0 : 1;
     if (!remove && !(Number.isInteger(value) && value >= least))
       throw invalid(`The quota ${key} is ${value}: it must be an integer of at least ${least}.`);
-    // Long.MAX_VALUE is how Kafka's users exempt somebody from a default.
+    // Cap the value: Kafka's users set Long.MAX_VALUE to exempt a client from a default quota.
     change[limit] = remove ? null : Math.min(value, Number.MAX_SAFE_INTEGER);
   }
   return change;

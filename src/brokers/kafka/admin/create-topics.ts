@@ -110,7 +110,7 @@ function checkNewName(name: string, similar: string | undefined, context: Reques
   throw new KafkaError('INVALID_TOPIC_EXCEPTION', `Topic '${name}' collides with existing topic${other}`);
 }
 
-/** Frameworks match the text of the "topic exists" error, as well as its code. */
+/** The "topic exists" error. Frameworks match its text as well as its code. */
 function exists(name: string): KafkaError {
   return new KafkaError('TOPIC_ALREADY_EXISTS', `Topic '${name}' already exists.`);
 }

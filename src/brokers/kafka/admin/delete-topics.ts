@@ -61,7 +61,7 @@ async function deleteTopics(request: Request, context: RequestContext): Promise<
   };
 }
 
-/** A client with the describe right may learn that the topic does not exist. */
+/** Finds a topic to delete. The describe right is enough to learn that the topic does not exist. */
 function deletable({ name, topicId }: Target, context: RequestContext): TopicView {
   if (name === null) return topicWithId(context, 'delete', topicId);
   topicNamed(context, 'describe', name);

@@ -100,7 +100,7 @@ async function describeTopicPartitions(
   return { topics };
 }
 
-/** @returns the topic, or an error code. Without the controller, a topic that this node does not know may exist */
+/** @returns the topic, or an error code: LEADER_NOT_AVAILABLE for an unknown topic if the view may be stale */
 function lookUp(name: string, isCurrent: boolean, context: RequestContext): TopicView | number {
   try {
     if (context.holds('describe', 'topic', name)) checkTopicName(name);

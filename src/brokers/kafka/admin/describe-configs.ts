@@ -67,7 +67,7 @@ function entriesOf(resource: ConfigResource, context: RequestContext): Entry[] {
     const own = storedConfigs(view, 'group', resourceName);
     const fixed = context.broker.service(groupDefaults);
     return Array.from(GROUP_CONFIGS, ([name, { type, default: value }]) => {
-      // Members of share groups have the timeouts of KIP-848 members.
+      // Share groups default to the timeouts of KIP-848 consumer groups.
       const byDefault = fixed.get(`group.${name.replace(/^share/, 'consumer')}`) ?? value;
       return entry(type, [name, own.get(name), SOURCES.group], [`group.${name}`, byDefault, SOURCES.default]);
     });

@@ -1,4 +1,4 @@
-/** DescribeQuorum, versions 0 to 2, and `metadata.version`: by these, tools tell a KRaft cluster from one with ZooKeeper. */
+/** DescribeQuorum, versions 0 to 2, and `metadata.version`, which tools use to tell KRaft from ZooKeeper mode. */
 import { METADATA_TOPIC } from '../data/topics.js';
 import { DescribeQuorum } from '../protocol/apis/cluster.js';
 import { Errors, KafkaError } from '../protocol/errors.js';

@@ -1,6 +1,6 @@
 /**
- * Configs for what Varve does not have. Tools copy them from Kafka and released programs set them, so they cannot be refused.
- * Setting one is logged. It reads back as it was set, or tools that compare would never converge.
+ * Configs for features that Varve lacks. Tools copy them from Kafka and existing programs set them, so they cannot be
+ * refused. Setting one is logged. It reads back as it was set, or tools that reconcile configs would never converge.
  */
 import { BROKER_CONFIGS } from '../configs/broker-configs.js';
 import { TOPIC_CONFIGS } from '../configs/topic-configs.js';

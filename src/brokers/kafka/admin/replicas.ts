@@ -24,10 +24,7 @@ type ListResponse = ResponseOf<typeof ListPartitionReassignments>;
 
 const PREFERRED = 0;
 const UNCLEAN = 1;
-/**
- * How long a response waits for a reassignment that copies nothing, since in Kafka such a reassignment has ended by the time of the
- * response.
- */
+/** How long a response waits for a reassignment that copies no data, which Kafka completes before it responds. */
 const SHORT_MOVE_MS = 3000;
 
 export function serveReplicas(broker: Broker): void {

@@ -46,7 +46,10 @@ export function requireOnCluster(context: RequestContext, operation: AclOperatio
     throw new KafkaError('CLUSTER_AUTHORIZATION_FAILED', 'Cluster authorization failed.');
 }
 
-/** A coordinator's state depends on its topic's records, settings and partition count. @throws KafkaError INVALID_TOPIC_EXCEPTION */
+/**
+ * Refuses changes to internal topics, on which a coordinator's state depends.
+ * @throws KafkaError INVALID_TOPIC_EXCEPTION
+ */
 export function refuseInternal(topic: TopicView): void {
   if (isInternal(topic))
     throw new KafkaError('INVALID_TOPIC_EXCEPTION', `Topic '${topic.name}' is internal: clients cannot change it.`);

@@ -1,9 +1,10 @@
 /**
  * Kafka 4.4's topic configs, and the topic settings that they map to. docs/reference/kafka.md has the table for users.
  *
- * A config that a client has set is stored as the topic property `kafka.<name>`, so it is reported as it was set even where the
- * engine's range is narrower. The settings are what takes effect. If one differs from what the stored configs give, because the
- * topic was created or altered natively, the setting wins and is reported as a config of the topic.
+ * A config that a client has set is stored as the topic property `kafka.<name>`, so it is reported as it was set even
+ * where the engine's range is narrower. The settings are what takes effect. If a setting disagrees with the stored
+ * configs, because the topic was created or altered through Varve's own API, the setting wins and is reported as a
+ * config of the topic.
  */
 import type { ClusterView, TopicChanges, TopicSettings, TopicView } from '../../../main.js';
 import { KafkaError } from '../protocol/errors.js';
@@ -156,13 +157,16 @@ function settingsFor(configs: ConfigValues, maxBatchBytes: number): Record<strin
   return { ...settings, maxBatchBytes: Math.min(Number(settings['maxBatchBytes']), maxBatchBytes) };
 }
 
-/** The local retention config of each setting that makes a topic tiered, the config that bounds it, and its largest value. */
+/** Each row: a tiering setting, its local retention config, the config that bounds that, and its maximum. */
 const LOCAL_RETENTION = [
   ['localRetentionMs', 'local.retention.ms', 'retention.ms', CENTURY_MS],
   ['localRetentionBytes', 'local.retention.bytes', 'retention.bytes', Number.MAX_SAFE_INTEGER],
 ] as const;
 
-/** As in Kafka, the local retention takes effect only while segments are copied. −2, the whole retention, needs no limit of its own. */
+/**
+ * Converts local retention configs to settings. As in Kafka, they apply only while segments are copied to remote
+ * storage. The value −2 means the total retention, and needs no local limit.
+ */
 function tierSettingsFor(configs: ConfigValues): Record<string, number> {
   const config = lookUp(configs);
   if (config('remote.storage.enable') !== 'true' || config('remote.log.copy.disable') === 'true') return {};
@@ -174,7 +178,7 @@ function tierSettingsFor(configs: ConfigValues): Record<string, number> {
   );
 }
 
-/** Corrects the configs of a topic whose tiering was changed natively. */
+/** Adjusts the reported configs of a topic whose tiering was changed through Varve's own API. */
 function showTier(configs: Map<string, string>, settings: TopicView['settings']): void {
   if (LOCAL_RETENTION.every(([setting]) => settings[setting] === undefined)) {
     if (configs.get('remote.storage.enable') === 'true') configs.set('remote.log.copy.disable', 'true');
@@ -193,7 +197,7 @@ function showTier(configs: Map<string, string>, settings: TopicView['settings'])
 export function configsOf({ properties, settings }: Pick<TopicView, 'properties' | 'settings'>): ConfigValues {
   const configs = new Map<string, string>();
   for (const [name, definition] of TOPIC_CONFIGS) {
-    // Native clients can write any text into a property.
+    // Varve's own clients can write any text into a property, so the value may be invalid.
     const stored = properties[PROPERTY_PREFIX + name];
     const value = stored === undefined ? undefined : definition.parse(stored);
     if (value !== undefined) configs.set(name, value);
@@ -203,7 +207,7 @@ export function configsOf({ properties, settings }: Pick<TopicView, 'properties'
     if (mapping === undefined) continue;
     const config = lookUp(configs);
     const actual = settings[mapping.setting]!;
-    // Below feature level 6, the property is stored alone.
+    // Below feature level 6, only the compression property is stored, not the setting derived from it.
     if (mapping === compression && (actual ?? 'producer') === 'producer') continue;
     const wanted = mapping.toSetting(config(name), config);
     const isCapped = name === 'max.message.bytes' && wanted > actual && BATCH_LIMITS.includes(Number(actual));
@@ -227,7 +231,7 @@ export function defaultConfigsOf({ topicDefaults }: ClusterView): ConfigValues {
   return configs;
 }
 
-/** The configs that are set on a topic, without those that it has from the cluster's defaults. */
+/** The configs that are set on a topic, without those inherited from the cluster's defaults. */
 export function ownConfigsOf(topic: TopicView, defaults: ConfigValues): ConfigValues {
   const isOwn = ([name, value]: [string, string]): boolean =>
     PROPERTY_PREFIX + name in topic.properties || defaults.get(name) !== value;
@@ -272,7 +276,7 @@ export function checkTopicConfigs(given: ConfigValues): ConfigValues {
   if (config('cleanup.policy').includes('compact'))
     throw invalid('remote.storage.enable must be false for a compacted topic');
   for (const [, local, whole] of LOCAL_RETENTION) {
-    // The limit of the whole log may come from the cluster's defaults, which are not known here.
+    // Compare only with an explicit total retention: an unset one comes from cluster defaults not known here.
     if (configs.has(whole) && Number(config(whole)) >= 0 && Number(config(local)) > Number(config(whole)))
       throw invalid(`${local} must not be greater than ${whole}`);
   }
@@ -324,7 +328,7 @@ export function topicChangesFor(
   const tier = tierSettingsFor(configs);
   const tierChanges = LOCAL_RETENTION.filter(([setting]) => topic.settings[setting] !== tier[setting]);
   Object.assign(changes, Object.fromEntries(tierChanges.map(([setting]) => [setting, tier[setting] ?? null])));
-  // The engine checks the jitter against the segmentMs of the same change.
+  // Send segmentMs too, since the engine validates the jitter against the segmentMs in the same change.
   if ('segmentJitterMs' in changes) changes['segmentMs'] = wanted['segmentMs']!;
   const properties: Record<string, string | null> = {};
   for (const name of TOPIC_CONFIGS.keys()) {

@@ -1,7 +1,8 @@
 /**
- * Limits what clients store in a coordinator. Its state is in the memory of every replica and comes back with each restart, so too
- * much of it would end the nodes for good. The leader decides before it submits a command, and a machine applies whatever is in its
- * log. Room runs out for unusual additions first and for existing groups and producers last, so those outlast a flood.
+ * Limits what clients store in a coordinator. Its state is in the memory of every replica and is reloaded at each
+ * restart, so too much of it would crash the nodes permanently. The leader checks the limit before it submits a
+ * command; the state machine applies whatever is in its log. Unusually large additions are refused first and those of
+ * existing groups and producers last, so that these survive a flood.
  */
 import type { Node } from '../../../main.js';
 import { type ErrorName, KafkaError } from '../protocol/errors.js';

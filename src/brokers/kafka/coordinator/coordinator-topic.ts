@@ -45,7 +45,7 @@ function indexOf(key: string | number): number {
   return typeof key === 'string' ? partitionOf(key) : key;
 }
 
-/** What a client is told when a machine's `submit` or `query` has failed. Anything but a `VarveError` is returned as it is. */
+/** Maps a failed `submit` or `query` to a Kafka error. Errors other than `VarveError` are returned unchanged. */
 export function coordinatorError(error: unknown): unknown {
   if (!(error instanceof VarveError)) return error;
   if (error.code === 'BATCH_TOO_LARGE') return new KafkaError('MESSAGE_TOO_LARGE', error.message);

@@ -6,11 +6,11 @@ import type { RequestBudget } from '../../shared/request-budget.js';
 import { KafkaError } from '../protocol/errors.js';
 
 const PATTERN_MAX = 8192;
-/** Bounds the compiled program, in which `x{n}` is n copies of x, and the time that compiling takes. */
+/** The limit on a pattern's cost, which bounds compile time and program size (`x{n}` compiles to n copies of x). */
 export const PATTERN_COST_MAX = 10_000;
 /** Extra costs of compiling a pattern: a Unicode class is copied, and case-insensitive matching visits every character of a range. */
 const COSTS = { unicodeClass: 50, foldedRange: 1000 };
-/** Bounds one match, which takes the length of the name times the size of the program. The rest of a longer name is not looked at. */
+/** The limit on one match's cost: name length times program size. Longer names are truncated for matching. */
 const MATCH_COST_MAX = 128 * PATTERN_COST_MAX;
 const MATCH_COST_PER_STEP = 32;
 /** Memory for the automaton that is built while names are matched. */
@@ -32,7 +32,7 @@ export async function matchNames(pattern: string, names: readonly string[], budg
   return results;
 }
 
-/** Matches names for a while, appending to `results`. Then it releases its memory, since other requests may be waiting for it. */
+/** Matches some names, appending to `results`, and then releases its memory for other requests that may be waiting. */
 async function matchSome(
   pattern: string,
   cost: number,

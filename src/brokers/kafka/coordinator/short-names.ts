@@ -1,6 +1,7 @@
 /**
- * Stand-ins for very long group and transactional ids. Listings use them, so that no client can make a listing too large for the
- * others, and so that an id which does not fit a Kafka string (earlier releases stored such) can still be named and deleted.
+ * Short aliases for very long group and transactional ids. Listings use them, so that no client can make a listing too
+ * large for the others, and so that an id that does not fit a Kafka string (earlier releases stored some) can still be
+ * named and deleted.
  */
 import { createHash } from 'node:crypto';
 import { fitsString } from '../protocol/reader.js';
@@ -54,7 +55,7 @@ export function listedNames(): (id: string) => string {
   };
 }
 
-/** @returns for one request, a function that gives the stored id which a name stands for, or else the name */
+/** @returns a function, for one request, that maps a short name to the stored id, and any other name to itself */
 export function storedIds<Machine>(
   { budget }: RequestContext,
   idsOf: (machine: Machine) => Iterable<string>,

@@ -1,4 +1,7 @@
-/** A fetch may name the epoch of the last record that the client has. If the log has diverged from that, it is told where (KIP-595). */
+/**
+ * Log divergence detection (KIP-595). A fetch may give the epoch of the client's last record; if the log has diverged,
+ * the response says at which offset.
+ */
 import type { Fetch } from '../protocol/apis/data.js';
 import { Errors, errorCodeOf } from '../protocol/errors.js';
 import type { Item, RequestOf, ResponseOf } from '../protocol/schema.js';
@@ -38,7 +41,7 @@ async function divergenceOf(key: string, position: Position, context: RequestCon
     checkLeader(context.node, partition, currentLeaderEpoch);
     if (isInternal(topic) || fetchOffset < partition.start) return undefined;
   } catch (error) {
-    // The fetch itself reports the error.
+    // Ignore the error, which the fetch itself reports. `errorCodeOf` rethrows internal errors.
     errorCodeOf(error);
     return undefined;
   }

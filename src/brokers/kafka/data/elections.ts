@@ -1,16 +1,16 @@
 /**
- * Hides the short election of a planned leader change. Kafka names the successor in the same step, so its clients take a missing
- * leader for an outage: they back off, and some discard a whole Metadata response for it.
+ * Hides the short election of a planned leader change. Kafka names the new leader at once, so its clients treat a
+ * missing leader as an outage: they back off, and some discard the whole Metadata response.
  */
 import type { Node, Partition, TopicView } from '../../../main.js';
 import { whenInView } from '../../shared/view-waits.js';
 
 const ELECTION_WAIT_MS = 500;
 
-/** Until when requests wait for an election, so that a partition that stays offline does not delay every one. */
+/** Each partition's deadline for waiting on its election, so that an offline partition does not delay every request. */
 const elections = new WeakMap<Partition, { readonly epoch: number; readonly deadline: number }>();
 
-/** Whether a partition has only just been found without a leader, and no failed node explains that. */
+/** Whether a partition has just lost its leader with all its replicas up, which suggests a planned election. */
 export function isElecting(node: Node, topic: TopicView | undefined, index: number): boolean {
   const state = topic?.partitions[index];
   if (state?.leader !== 0) return false;

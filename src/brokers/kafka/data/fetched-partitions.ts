@@ -1,6 +1,6 @@
 /**
- * The partitions of one fetch request or fetch session, with the client's positions. A round of a session costs as much as the
- * partitions that have changed or failed, however many are idle.
+ * The partitions of one fetch request or fetch session, with the client's positions. The cost of a session's fetch
+ * depends only on the partitions that have changed or failed, not on idle ones.
  */
 import {
   type FetchResult,
@@ -33,7 +33,7 @@ interface Entry {
   partition: Partition | undefined;
   /** The watermarks last sent; undefined after an error. */
   sent: Watermarks | undefined;
-  /** The follower to which the client is sent instead. The entry then counts as failed, with no error. */
+  /** The preferred read replica to which the client is redirected. The entry then counts as failed, with no error. */
   preferred?: number | undefined;
 }
 
@@ -65,7 +65,10 @@ export class FetchedPartitions {
     this.#poll = node.cluster.fetchSession();
   }
 
-  /** Charges a session to its connection. @returns false if it has to be closed, which makes the client send full requests */
+  /**
+   * Charges the session's memory to its connection.
+   * @returns false if it must be closed; the client then sends full requests
+   */
   keep(): boolean {
     if (this.#failed.size > MAX_FAILED) return false;
     if (this.#bytes <= this.#chargedBytes) return true;
@@ -78,7 +81,7 @@ export class FetchedPartitions {
     return true;
   }
 
-  /** Adds, moves and forgets positions as the request says, and tries the failed ones again. */
+  /** Adds, updates and removes fetch positions according to the request, and retries the failed partitions. */
   async update(request: Request, context: RequestContext): Promise<void> {
     const isolation = request.isolationLevel === 1 ? 'read_committed' : 'read_uncommitted';
     const isAsBefore = isolation === this.#isolation && request.rackId === this.#rack;
@@ -92,7 +95,7 @@ export class FetchedPartitions {
     for (const entry of stale) {
       const waiting = context.budget.pace(ENTRY_STEPS);
       if (waiting !== undefined) await waiting;
-      // Nothing would end a watch that began after `close`.
+      // Do not start a watch after `close`, since nothing would end it.
       if (context.connection.closed.aborted) return;
       this.#watch(entry, context, nearby);
     }
@@ -101,7 +104,7 @@ export class FetchedPartitions {
     }
   }
 
-  /** Waits for records, and reads them. @param isFull report every partition, not only those with news */
+  /** Waits for records, and reads them. @param isFull report every partition, not only those that have changed */
   async fetch(
     request: Request,
     context: RequestContext,
@@ -166,8 +169,8 @@ export class FetchedPartitions {
   }
 
   /**
-   * One append can wake thousands of fetches, and a read may copy its batches. Reads count as work, so the scheduler admits a limited
-   * amount in one turn, and by the next turn the output budget knows of it.
+   * Reads the ready partitions. One append can wake thousands of fetches, and a read may copy its batches, so reads are
+   * paced: only a limited amount is read in one event-loop turn, and the output budget reflects it by the next.
    */
   async #read(maxBytes: number, { broker, connection: { transport } }: RequestContext): Promise<FetchResult<Entry>[]> {
     const room = (): Promise<void> | undefined => (transport.writable ? transport.pace(0) : transport.whenWritable());
@@ -239,7 +242,7 @@ export class FetchedPartitions {
     return this.#rack !== '' && this.#rack === node.options.rack;
   }
 
-  /** Whether a follower can serve the offset becomes known only when it is read. */
+  /** Checks that this node may serve the entry. Whether a follower has the offset is known only once it is read. */
   #checkServed({ partition, position }: Entry, context: RequestContext): void {
     if (this.#isInRack(context)) checkEpoch(partition!, position.currentLeaderEpoch);
     else checkLeader(context.node, partition!, position.currentLeaderEpoch);

@@ -1,4 +1,4 @@
-/** KIP-951: an error that sends the client elsewhere names the leader, which saves a metadata request. */
+/** Leader hints (KIP-951): an error that redirects the client names the leader, which saves a metadata request. */
 import type { Partition } from '../../../main.js';
 import { Errors } from '../protocol/errors.js';
 import type { RequestContext } from '../server/contract.js';

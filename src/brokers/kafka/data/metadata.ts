@@ -20,7 +20,7 @@ type Topic = Item<Response['topics']>;
 
 /** How long a request waits for the controller or for a new topic's leaders. After it, the client is told to ask again. */
 const WAIT_MS = 3000;
-/** Topics that one request creates. Others are reported as not available yet, so the client asks again. */
+/** The most topics that one request auto-creates. The rest are reported as unavailable, so the client retries. */
 const MAX_CREATIONS = 100;
 
 export function serveMetadata(broker: Broker): void {
@@ -65,8 +65,8 @@ async function metadata(request: Request, context: RequestContext): Promise<Resp
     ? context.map(visible(), describe)
     : context.map([...(ids.size > 0 ? ids : namesOf(request))], ids.size > 0 ? byId : byName));
 
-  // A partitioned node cannot tell which nodes are down. Clients keep asking a node that they are connected to, so it lists all other
-  // nodes and closes the connection.
+  // A node that is cut off from the majority cannot tell which nodes are down. Clients keep asking the node that they
+  // are connected to, so this node lists all nodes and closes the connection.
   const isCutOff = view.nodes.filter(({ isUp }) => isUp).length * 2 <= view.nodes.length;
   if (isCutOff && topics.some(lacksLeader)) context.connection.end();
   return {
@@ -106,7 +106,7 @@ function lacksLeader({ errorCode, partitions }: Topic): boolean {
   return errorCode === Errors.LEADER_NOT_AVAILABLE || partitions?.some(({ leaderId }) => leaderId === -1) === true;
 }
 
-/** @returns the error codes of the topics that were to be created, in case they still do not exist */
+/** Auto-creates missing topics. @returns by topic, the error code to report if it still does not exist */
 async function createMissing(request: Request, context: RequestContext): Promise<Map<string, number> | undefined> {
   const { node, broker } = context;
   if (!request.allowAutoTopicCreation || !broker.options.autoCreateTopics) return undefined;

@@ -1,6 +1,6 @@
 /**
- * ListOffsets, versions 1 to 11, and OffsetForLeaderEpoch, versions 0 to 4. Only the leader answers, and `Partition` has a majority
- * confirm that it still leads: an offset that is too low would make consumers rewind.
+ * ListOffsets, versions 1 to 11, and OffsetForLeaderEpoch, versions 0 to 4. Only the leader answers, after a majority
+ * has confirmed its leadership: an offset that is too low would make consumers rewind.
  */
 import {
   type Isolation,
@@ -119,7 +119,7 @@ class Line {
 const newLine = (): Line => new Line();
 
 const newTieredLine = (): Line => new Line();
-/** After this long, a search of a tiered partition is taken to be waiting for the object store, and the next one begins. */
+/** After this long, a tiered partition's search is assumed to wait for the object store, and the next begins. */
 const TIERED_TURN_MS = 200;
 
 /** A search by time may decompress a batch of 64 MiB. So a listener runs one at a time, and its connections take turns. */
@@ -154,13 +154,14 @@ function search(
 async function firstToUpload(partition: Partition): Promise<PartitionOffset | undefined> {
   const { tier } = partition;
   if (tier === undefined) return undefined;
-  // The epoch of the record before it is a lower bound.
+  // Report the epoch of the last uploaded record, which is a lower bound for the next one.
   return tier.uploaded === undefined ? tier.local : { ...tier.uploaded, offset: tier.uploaded.offset + 1 };
 }
 
 /**
- * A committed offset as reported to clients. An offset among the Raft control batches at the end of a partition, which an older release
- * or `varve group` may have stored, would be beyond the end that clients see. It is moved back if this node has a replica.
+ * A committed offset as reported to clients. An older release or `varve group` may have stored an offset among the Raft
+ * control batches at the end of a partition, beyond the end that clients see. Such an offset is lowered if this node
+ * has a replica.
  */
 export function shownOffset(node: Node, topic: TopicView, index: number, offset: number): number {
   if (index < 0 || index >= topic.partitions.length) return offset;

@@ -10,7 +10,10 @@ export function nodesInRack(node: Node, rack: string, listener: string): number[
     .map(({ id }) => id);
 }
 
-/** @returns the follower's node id; undefined if this node is to answer, also for an offset that may be out of range */
+/**
+ * Chooses a follower to read from.
+ * @returns its node id; undefined if this node should answer, as for an offset that may be out of range
+ */
 export function preferredReplica(
   node: Node,
   partition: Partition,

@@ -54,7 +54,7 @@ class Production {
   #onSettled: (() => void) | undefined;
   #hasFailed = false;
   #recordErrorsLeft = MAX_RECORD_ERRORS;
-  /** Batches that the transaction coordinator was asked about. */
+  /** The pending checks of batches with the transaction coordinator. */
   readonly #verifying: Promise<unknown>[] = [];
 
   constructor(request: Request, context: RequestContext) {
@@ -75,7 +75,7 @@ class Production {
     return new Promise((resolve) => {
       this.#onSettled = () => {
         const isAwaited = this.#request.acks !== 0;
-        // Closing is the only way to make a producer that reads no responses refresh its metadata.
+        // With acks=0, closing the connection is the only way to make the producer refresh its metadata.
         if (!isAwaited && this.#hasFailed) this.#context.connection.end();
         resolve(isAwaited ? { responses, nodeEndpoints: this.#hints.endpoints } : null);
       };
@@ -83,7 +83,7 @@ class Production {
     });
   }
 
-  /** Runs until the work has to wait. Later requests wait with it, so batches are appended in order. */
+  /** Runs `work` until it has to wait. The connection's later requests wait too, so batches are appended in order. */
   #proceed(work: Iterator<Promise<unknown>>): void {
     const { done, value: waiting } = work.next();
     if (done) this.#settle();
@@ -167,7 +167,7 @@ class Production {
     if (verifying === undefined) return this.#append(topic, partition, batch, result);
     // The append's promise is wrapped in an object, so that later requests wait for the append to begin, not for its acknowledgement.
     const begun = verifying.then(async (checkAgain) => {
-      // One answer of the coordinator may let many batches go on.
+      // Pace compressed batches, since one coordinator response may unblock many at once.
       let waiting = header.codec === 0 ? undefined : context.budget.pace(0);
       for (; waiting !== undefined; waiting = context.budget.pace(0)) await waiting;
       checkAgain();
@@ -177,7 +177,8 @@ class Production {
       return { appending };
     });
     const appended = begun.then(({ appending }) => appending);
-    // The next batch is checked against the transaction that this one opens, which it has not done while it is being compressed.
+    // The next batch is checked against the transaction that this batch opens. If the topic compresses batches, the
+    // transaction is not open while that runs, so wait for the whole append.
     context.holdNext(topic.settings.compression === 'producer' ? begun : appended);
     this.#verifying.push(begun);
     return appended;

@@ -1,6 +1,6 @@
 /**
- * Kafka's rules for a produced batch, beyond those of the log. A good batch is judged by its header. Its records are visited only to
- * name the bad ones (KIP-467), or if the topic limits how old they may be.
+ * Kafka's rules for a produced batch, beyond those of the log. A valid batch is checked by its header alone. Records
+ * are read only to identify invalid ones (KIP-467), or if the topic limits how old they may be.
  */
 import { type BatchHeader, forEachRecord, readBatchHeader, VarveError } from '../../../main.js';
 import type { ProduceConfig } from '../configs/topic-configs.js';
@@ -29,7 +29,7 @@ export class RecordsError extends KafkaError {
   }
 }
 
-/** Kafka takes exactly one batch for a partition. @throws KafkaError; VarveError CORRUPT_BATCH */
+/** Reads the header of a partition's batch; Kafka allows exactly one. @throws KafkaError; VarveError CORRUPT_BATCH */
 export function headerOf(records: Buffer | null, version: number): BatchHeader {
   if (records === null || records.length < HEADER_BYTES || records[MAGIC_AT]! < 2) {
     throw new KafkaError('INVALID_RECORD', 'expected one record batch with magic 2');
@@ -72,7 +72,7 @@ export function checkAgainstConfig(
   if (errors.length > 0) throw new RecordsError('INVALID_TIMESTAMP', errors);
 }
 
-/** The log's refusal of a batch for a compacted topic, with the records that have no key if that is the reason. */
+/** If a compacted topic refused a batch for keyless records, returns an error that lists them; otherwise `refusal`. */
 export function withKeylessRecords(refusal: unknown, batch: Buffer, context: RequestContext): unknown {
   if (!(refusal instanceof VarveError) || refusal.code !== 'INVALID_BATCH') return refusal;
   try {

@@ -24,7 +24,7 @@ export function isReserved(name: string): boolean {
   return isReservedTopicName(name) || name === METADATA_TOPIC;
 }
 
-/** Brings the view up to date. @returns false if the controller cannot be reached */
+/** Brings this node's cluster view up to date. @returns false if the controller cannot be reached */
 export async function catchUp({ node }: RequestContext): Promise<boolean> {
   try {
     await node.cluster.sync({ timeoutMs: CATCH_UP_MS });
@@ -36,14 +36,14 @@ export async function catchUp({ node }: RequestContext): Promise<boolean> {
 }
 
 /**
- * Clients see that an internal topic exists, but neither write nor read it. The log of a program's own state machine is shown the
- * same way.
+ * Whether a topic is internal: clients can list it, but not read or write it. Logs of application state machines count
+ * as internal.
  */
 export function isInternal(topic: TopicView): boolean {
   return topic.isInternal || topic.settings.machine !== undefined;
 }
 
-/** @throws KafkaError TOPIC_AUTHORIZATION_FAILED, which comes first; UNKNOWN_TOPIC_OR_PARTITION */
+/** @throws KafkaError TOPIC_AUTHORIZATION_FAILED, which is checked first; UNKNOWN_TOPIC_OR_PARTITION */
 export function topicNamed(context: RequestContext, operation: AclOperation, name: string): TopicView {
   if (!context.allowed(operation, 'topic', name)) throw new KafkaError('TOPIC_AUTHORIZATION_FAILED');
   const topic = context.node.cluster.view.topic(name);

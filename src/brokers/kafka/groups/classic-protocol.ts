@@ -66,7 +66,7 @@ async function join(request: RequestOf<typeof JoinGroup>, context: RequestContex
     );
     if (response === 'overtaken') continue;
     if (response.skipAssignment !== true || version >= 9) return response;
-    // An older client skips the assignment only if it takes another member for the leader.
+    // Before version 9, a client skips the assignment only if it believes that another member is the leader.
     return { ...response, leader: formerLeader === memberId ? '' : formerLeader, members: [] };
   }
 }
@@ -122,7 +122,7 @@ export const syncGroup: Handler<typeof SyncGroup> = async (request, context) => 
   check(
     await store(context, leader, { type: 'sync', group: groupId, ...claim, protocolType, protocolName, assignments }),
   );
-  // The wait may be long, and must not hold memory that other requests need.
+  // Free the request's memory before the wait, which may be long.
   assignments.length = 0;
   context.budget.release(MAX_REQUEST_BYTES);
   return leader.waitFor<ResponseOf<typeof SyncGroup>>(groupId, claim.memberId, context.connection.closed, () => {
@@ -141,7 +141,7 @@ export const heartbeat: Handler<typeof Heartbeat> = async (request, context) => 
   const leader = await leaderForNamed(context, 'read', groupId);
   const answer = (): number =>
     leader.machine.classic(groupId)?.checkCurrent(claimOf(request)) ?? Errors.UNKNOWN_MEMBER_ID;
-  // Any error makes the member give up its partitions, so a deposed leader must not send one.
+  // Confirm leadership before sending an error, since any error makes the member give up its partitions.
   if (answer() !== Errors.NONE) await leader.confirm();
   const errorCode = answer();
   if (errorCode === Errors.NONE || errorCode === Errors.REBALANCE_IN_PROGRESS) leader.touch(groupId, memberId);

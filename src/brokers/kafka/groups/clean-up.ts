@@ -1,4 +1,4 @@
-/** Expires what one coordinator holds: offsets, empty groups and idle share groups. It works on a few groups at a time. */
+/** Expires a coordinator's offsets, empty groups and idle share groups, a few groups at a time. */
 import { Pacer } from '../../../main.js';
 import { hasBoundedState } from '../coordinator/capacity.js';
 import type { Broker } from '../server/contract.js';
@@ -39,7 +39,7 @@ async function expireShareGroups(broker: Broker, leader: GroupLeader, candidates
   if (groups.length === 0) return;
   leader.expiring = new Set(groups);
   try {
-    // Joins that were submitted earlier are applied before this command.
+    // This empty command is a barrier: joins that were submitted earlier are applied before it.
     await leader.submit({ type: 'clean-up', retentionMs, deletedTopicIds: [], groups: [] });
     // A group that fails is retried in the next round.
     await Promise.allSettled(

@@ -31,8 +31,8 @@ type Request = RequestOf<typeof ConsumerGroupHeartbeat>;
 type Response = ResponseOf<typeof ConsumerGroupHeartbeat>;
 
 /**
- * Computing an assignment takes time proportional to the group's size, so a large group is assigned less often. Joins then cost the same
- * at any size.
+ * Computing an assignment takes time proportional to the group's size, so large groups are reassigned less often. This
+ * keeps the cost per join constant.
  */
 const ASSIGNMENT_PAUSE = { fromMembers: 100, msPerMember: 0.5 };
 
@@ -42,7 +42,7 @@ export class ConsumerHeartbeats {
   readonly #patterns = new TopicPatterns();
   /** A counter that rises whenever the cluster's topics may have changed. */
   #viewVersion = 0;
-  /** The version at which a profile's `matched`, or a group's `topics`, was found to be current. */
+  /** The `#viewVersion` at which a profile's `matched`, or a group's `topics`, was last verified. */
   readonly #checkedAt = new WeakMap<object, number>();
   readonly #assigning = new WeakMap<ConsumerGroup, Promise<void>>();
   /** When each group was last assigned, by the monotonic clock. */
@@ -88,7 +88,7 @@ export class ConsumerHeartbeats {
     const advances = group.canAdvance(member, owned);
     if (advances) check(await leader.submit({ type: 'reconcile', group: groupId, ...claim }));
 
-    // After an error a client repeats all its fields, and may have missed an assignment.
+    // After an error the client sends all its fields again. It may have missed its assignment, so resend that.
     const isNews = advances || member.epoch !== epoch || (owned !== null && request.rebalanceTimeoutMs !== -1);
     const topicPartitions = isNews ? listOf(partitionsOf(member.assigned)) : undefined;
     return {
@@ -140,7 +140,7 @@ export class ConsumerHeartbeats {
     return match();
   }
 
-  /** Members that join together share a computation. One that is already under way may predate the caller, so another follows. */
+  /** Members that join together share one computation. A running one may predate the caller, so a second may follow. */
   async #assign(leader: GroupLeader, groupId: string, group: ConsumerGroup): Promise<void> {
     for (let round = 0; round < 2 && this.#isOutdated(group); round++) {
       if (!this.#assigning.has(group)) {
@@ -158,7 +158,7 @@ export class ConsumerHeartbeats {
   }
 
   async #computeAssignment(leader: GroupLeader, groupId: string, group: ConsumerGroup): Promise<void> {
-    // A view that is behind would take partitions away from their owners.
+    // Catch up with the controller first: a stale view of the topics would take partitions away from their owners.
     if (!isDeepStrictEqual(this.#topicsOf(group), group.topics)) await this.#coordinator.syncTopics();
     if (!this.#isOutdated(group)) return;
     const topics = this.#topicsOf(group);
@@ -189,7 +189,7 @@ export class ConsumerHeartbeats {
   }
 }
 
-/** Any error makes the member give up its partitions, so a deposed leader must not send one. */
+/** Validates a member. Any error makes it give up its partitions, so a deposed leader must not send one. */
 async function checkedGroup(leader: GroupLeader, groupId: string, claim: ConsumerClaim): Promise<ConsumerGroup> {
   const errorOf = (): number => leader.machine.consumer(groupId)?.checkHeartbeat(claim) ?? Errors.GROUP_ID_NOT_FOUND;
   if (errorOf() !== Errors.NONE) await leader.confirm();

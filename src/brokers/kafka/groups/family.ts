@@ -16,7 +16,7 @@ import { failedCommit, offsetCommit, txnOffsetCommit } from './offset-commit.js'
 import { offsetFetch } from './offset-fetch.js';
 import { ledCoordinators } from './pending-offsets.js';
 
-/** The nodes that have a group store. It reads the state machines, so it serves all listeners of a node, and outlives them. */
+/** The nodes that have a `GroupStore`. It reads the state machines, so it serves and outlives all listeners. */
 const nodesWithStore = new WeakSet<Node>();
 
 export const groups: Family = {

@@ -18,7 +18,7 @@ const SYNC_WAIT_MS = 3000;
 export class GroupCoordinator {
   readonly #broker: Broker;
   readonly #topic: CoordinatorTopic<GroupMachine>;
-  /** The machines that have had a `GroupLeader`, by partition. */
+  /** By partition, the state machine for which this node has already created a `GroupLeader`. */
   readonly #adopted = new Map<number, GroupMachine>();
   /** The leaders that are cleaning up, and whether another round is due after that. */
   readonly #cleaning = new Map<GroupLeader, boolean>();
@@ -63,7 +63,7 @@ export class GroupCoordinator {
   }
 
   /**
-   * Ensures that the offsets of these groups have topic ids that are in this node's view, unless the topic is deleted.
+   * Updates these groups' offsets to the topic ids in this node's view, except those of deleted topics.
    * @returns the ids of the deleted topics
    * @throws KafkaError a coordinator error
    */
@@ -154,7 +154,7 @@ export function leaderForNamed(
   return leaderFor(context, operation, groupId);
 }
 
-/** @throws KafkaError GROUP_AUTHORIZATION_FAILED, which comes first; a coordinator error */
+/** @throws KafkaError GROUP_AUTHORIZATION_FAILED, which is checked first; a coordinator error */
 export function leaderFor(context: RequestContext, operation: AclOperation, groupId: string): Promise<GroupLeader> {
   authorizeGroup(context, operation, groupId);
   return context.broker.service(groupCoordinator).leaderOf(groupId);
@@ -172,7 +172,7 @@ export function store(context: RequestContext, leader: GroupLeader, command: Gro
   return leader.submit(command);
 }
 
-/** Throws the error that a command was answered with, if any. */
+/** Throws the KafkaError for a command's result code, unless that is NONE. */
 export function check(errorCode: number): void {
   if (errorCode === Errors.NONE) return;
   const name = (Object.keys(Errors) as (keyof typeof Errors)[]).find((each) => Errors[each] === errorCode)!;

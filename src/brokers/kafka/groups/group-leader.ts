@@ -12,7 +12,7 @@ import type { GroupMachine, GroupObserver } from './machine/group-machine.js';
 /** Node.js treats a longer delay as 1 ms. */
 export const TIMER_MAX_MS = 0x7fff_ffff;
 
-/** The memory limit of issued member ids, beyond which the oldest is forgotten. Its client, if it still joins, is told to ask for another. */
+/** The memory limit of issued member ids. Beyond it the oldest is dropped, and its client must ask for a new id. */
 const ISSUED_BYTES_MAX = 4 * 1024 * 1024;
 
 /** An id that was issued with MEMBER_ID_REQUIRED, and has not joined yet. */
@@ -24,7 +24,7 @@ interface Issued {
 
 export class GroupLeader implements GroupObserver {
   readonly machine: GroupMachine;
-  /** The share groups whose progress is being deleted. Nobody joins them meanwhile. */
+  /** The share groups whose progress is being deleted. No member may join them meanwhile. */
   expiring: ReadonlySet<string> | undefined;
   readonly #running: RunningMachine<GroupMachine>;
   readonly #environment: Environment;
@@ -65,7 +65,7 @@ export class GroupLeader implements GroupObserver {
     return this.#running.query(() => {}).catch(rethrow);
   }
 
-  /** Restarts the member's session, if it is a member. */
+  /** Restarts a member's session timer. Unknown members are ignored. */
   touch(groupId: string, memberId: string): void {
     const membership = this.machine.groups.get(groupId)?.membership;
     if (membership?.members.has(memberId) !== true) return;
@@ -90,7 +90,7 @@ export class GroupLeader implements GroupObserver {
     }
   }
 
-  /** @returns whether the id was issued and unused */
+  /** Uses up an issued member id. @returns whether it was issued, unused and unexpired */
   redeem(groupId: string, memberId: string): boolean {
     const issued = this.#issued.get(memberId);
     if (issued?.groupId !== groupId) return false;
