@@ -100,7 +100,7 @@ export class KafkaGroupStore implements GroupStore {
     throw new VarveError('GROUP_IN_USE', `Kafka group "${group}" has members: stop its consumers first`);
   }
 
-  /** Kafka lets a client commit any number, also one that is no offset. */
+  /** Converts stored offsets, skipping deleted topics and invalid numbers, which Kafka lets clients commit. */
   #named(rows: readonly OffsetRow[]): GroupOffset[] {
     return rows.flatMap(([topic, topicId, partition, offset]) => {
       const exists = storedTopic(this.#node.cluster.view, { topic, topicId }) !== undefined;

@@ -40,7 +40,7 @@ function named(node: Node, topics: PartitionList): Assignment {
   });
 }
 
-/** Kafka's ConsumerProtocolAssignment. A client wrote these bytes, so only partitions that exist count, once each. */
+/** Parses a ConsumerProtocolAssignment. A client wrote it, so unknown and repeated partitions are dropped. */
 function classicAssignment(node: Node, protocolType: string, bytes: Buffer): Assignment {
   if (protocolType !== 'consumer') return [];
   const assignment = new Map<object, Assignment[number]>();

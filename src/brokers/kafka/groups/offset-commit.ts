@@ -70,7 +70,7 @@ export function failedCommit({ topics }: Request, errorCode: number): Response {
 
 interface Variant {
   readonly hasIds: boolean;
-  /** Called on the coordinator, if there is anything to commit. */
+  /** Supplies further fields of the commit command. Called on the coordinator, if there is anything to commit. */
   prepare(leader: GroupLeader): Partial<Commit> | Promise<Partial<Commit>>;
   /** Maps an error to a code that the request's version knows. */
   translate(errorCode: number): number;
@@ -121,7 +121,7 @@ async function commit(request: Request, context: RequestContext, variant: Varian
 interface CheckedTopic {
   /** One error code per requested partition. */
   readonly errors: readonly number[];
-  /** The offsets without an error, if any. */
+  /** The offsets that passed validation, if any. */
   readonly offsets?: TopicOffsets;
 }
 

@@ -1,8 +1,9 @@
 /**
- * OffsetFetch. From version 2, null stands for all topics and a group's error is in the response's own field. Version 7 adds
- * `requireStable` (KIP-447), 8 many groups, 9 the member epoch of KIP-848, and 10 names topics by id.
+ * OffsetFetch. From version 2, null stands for all topics and a group's error is in the response's own field. Version 7
+ * adds `requireStable` (KIP-447), 8 many groups, 9 the member epoch of KIP-848, and 10 names topics by id.
  *
- * "No offset" makes a consumer start over, so it is only said by a confirmed leader, with a current view of the topics.
+ * A missing offset makes a consumer reset its position, so only a confirmed leader with a current view of the topics
+ * reports one.
  */
 import type { ClusterView } from '../../../main.js';
 import { shownOffset } from '../data/offsets.js';
@@ -86,7 +87,7 @@ async function fetchGroup(
   });
 }
 
-/** Removes repeated groups, which survive the merging of repeats if they name other members or epochs. */
+/** Removes duplicate groups. `mergeRepeats` leaves those that differ in member id or epoch. */
 function distinctGroups(groups: readonly GroupRequest[]): GroupRequest[] {
   const seen = new Set<string>();
   return groups.filter(({ groupId }) => !seen.has(groupId) && seen.add(groupId));

@@ -1,15 +1,15 @@
-/** Regex subscriptions of KIP-848. The result of a pattern is kept, so that it is compiled again only when there is a new topic. */
+/** Regex subscriptions of KIP-848. Matches are cached, so a pattern is recompiled only when there is a new topic. */
 import { matchNames } from '../coordinator/pattern.js';
 import { isInternal } from '../data/topics.js';
 import type { RequestContext } from '../server/contract.js';
 
 /** The limit on cached results, one per name and pattern. */
 const CACHED_NAMES_MAX = 250_000;
-/** A cached pattern counts as this many names. */
+/** The overhead of a cached pattern, counted as this many names. */
 const PATTERN_NAMES = 1000;
 
 export class TopicPatterns {
-  /** The result for each topic of a pattern's last search, least recently used first. */
+  /** By pattern, least recently used first: whether each topic matched. */
   readonly #cache = new Map<string, ReadonlyMap<string, boolean>>();
 
   /** The topics whose whole name matches, sorted. @throws KafkaError INVALID_REGULAR_EXPRESSION */

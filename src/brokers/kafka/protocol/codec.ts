@@ -1,13 +1,13 @@
 /**
- * The one codec. It turns a schema table and a version into a tree of closures, on first use.
+ * The codec of all Kafka messages. It turns a schema table and a version into a tree of closures, on first use.
  *
  *                   classic                 flexible (KIP-482)
  *   string          int16 length, UTF-8     varint length + 1, UTF-8         null: length -1
  *   bytes, array    int32 length, content   varint length + 1, content       null: length -1
  *   structure       its fields              its fields, then: varint count × (varint tag, varint size, value)
  *
- * A nullable structure begins with an int8, negative for null. Unknown tags are skipped. A string that is too long is written
- * cut, so that no stored value can make a response fail.
+ * A nullable structure begins with an int8, negative for null. Unknown tags are skipped. A string that is too long is
+ * truncated, so that no stored value can make a response fail.
  */
 import { fitsString, MAX_STRING_BYTES, malformed, Reader } from './reader.js';
 import { type Decoded, type Encodable, type Field, type Fields, parseFields, ZERO_UUID } from './schema.js';
@@ -17,7 +17,7 @@ export interface Codec<Out = unknown, In = Out> {
   /** @throws VarveError PROTOCOL_ERROR */
   read(reader: Reader): Out;
   write(writer: Writer, value: In): void;
-  /** Like `write`, but yields now and then. Absent for a value without arrays. */
+  /** Like `write`, but yields periodically. Absent for a value without arrays. */
   writeInSlices?(writer: Writer, value: In): Iterable<void>;
 }
 

@@ -150,7 +150,7 @@ const FROM_VARVE: Partial<Record<ErrorCode, ErrorName>> = {
   NOT_ENOUGH_NODES: 'NOT_ENOUGH_REPLICAS',
   AUTHENTICATION_FAILED: 'SASL_AUTHENTICATION_FAILED',
   UNSUPPORTED_VERSION: 'UNSUPPORTED_VERSION',
-  // REQUEST_TIMED_OUT is the one retriable code that no client takes for "nothing was done".
+  // REQUEST_TIMED_OUT is the only retriable code from which no client concludes that the request had no effect.
   OUTCOME_UNKNOWN: 'REQUEST_TIMED_OUT',
   TIMEOUT: 'REQUEST_TIMED_OUT',
   OVERLOADED: 'REQUEST_TIMED_OUT',
@@ -166,7 +166,7 @@ export function errorCodeOf(error: unknown): number {
 
 const MAX_MESSAGE_LENGTH = 1000;
 
-/** The error fields of a response. The message is cut, since it may quote a name that fills a Kafka string by itself. */
+/** The error fields of a response. The message is truncated, since it may quote a name of the maximum string length. */
 export function errorFieldsOf(error: unknown): { errorCode: number; errorMessage: string } {
   return { errorCode: errorCodeOf(error), errorMessage: (error as Error).message.slice(0, MAX_MESSAGE_LENGTH) };
 }

@@ -29,7 +29,7 @@ export type RequestHeader = Decoded<typeof REQUEST_HEADER>;
 export function readRequestHeader(frame: Buffer): { header: RequestHeader; reader: Reader } {
   const reader = new Reader(frame, LENGTH_BYTES);
   const header = HEADER.read(reader);
-  // Nothing is looked up by client id, so it does no harm if responses show it cut.
+  // Allow an overlong client id: it is never used as a key, so truncating it in responses is harmless.
   reader.overlongField = undefined;
   return { header, reader };
 }
@@ -109,7 +109,7 @@ export function framed(write: (writer: Writer) => void): Buffer[] {
   return finishFrame(writer);
 }
 
-/** Fills in the length, for which the writer's first four bytes were left. */
+/** Writes the frame's length into the first four bytes, which were reserved for it. */
 export function finishFrame(writer: Writer): Buffer[] {
   const { length } = writer;
   const parts = writer.takeParts();

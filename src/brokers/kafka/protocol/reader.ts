@@ -25,7 +25,7 @@ export function fitsString(text: string): boolean {
 export class Reader extends ByteReader {
   elements = 0;
   copiedBytes = 0;
-  /** The name of a string that would not fit a response: it is not UTF-8, and each replacement character takes three bytes. */
+  /** The name of a field whose string is too long to echo, because each invalid UTF-8 byte decodes to three bytes. */
   overlongField: string | undefined;
   readonly #isLimited: boolean;
   #unhashedStrings = 0;

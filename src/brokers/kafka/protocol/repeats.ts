@@ -1,6 +1,7 @@
 /**
- * Merges what a request repeats, so that a few bytes cannot ask for a large answer again and again. An array keeps the first of
- * equal values. Structures that differ only in their arrays become one, with those arrays joined; null, which asks for all, wins.
+ * Merges duplicates in a request, so that a few bytes cannot ask for a large answer many times. An array keeps the
+ * first of equal values. Structures that differ only in their arrays are merged by joining those arrays; a null array,
+ * which means "all", wins.
  */
 import { createHash } from 'node:crypto';
 import { HASHED_LENGTH_MAX } from './reader.js';
@@ -18,7 +19,7 @@ function shapeOf(fields: Fields): NonNullable<ReturnType<typeof shapes.get>> {
   return shapes.get(fields)!;
 }
 
-/** Changes a decoded message in place. @returns the number of array elements that are left */
+/** Merges duplicates in a decoded message, in place. @returns the number of array elements that are left */
 export function mergeRepeats(fields: Fields, message: Struct): number {
   let elements = 0;
   for (const { name, type } of shapeOf(fields).arrays) {

@@ -14,7 +14,7 @@
  * optional, and those that the version lacks are left out. The default is 0, false or empty unless the table gives one.
  */
 
-/** A topic id that stands for none. */
+/** The all-zero topic id, which means "no topic id". */
 export const ZERO_UUID = '0'.repeat(32);
 
 interface Scalars {

@@ -1,7 +1,7 @@
 /** Writes Kafka's primitive types into a growing buffer. Large byte arrays are not copied: they become parts of their own. */
 import { ByteWriter } from '../../shared/bytes.js';
 
-/** Below this, a copy is cheaper than one more part of a gathered write. */
+/** Byte arrays below this size are copied, which is cheaper than another buffer in a vectored write. */
 const COPY_BELOW_BYTES = 1024;
 const FIRST_BYTES = 256;
 const BYTES_PER_STEP = 128;
@@ -10,7 +10,7 @@ const BYTES_PER_STEP = 128;
 export const TOO_MANY_STEPS: Error = new RangeError('the message is too long to be written at once');
 
 export class Writer extends ByteWriter {
-  /** The work so far: a step for each array element, and for the text. */
+  /** The work done so far, in steps charged for array elements and text. */
   steps = 0;
   /** `steps` at the end of the last slice. */
   pausedAt = 0;

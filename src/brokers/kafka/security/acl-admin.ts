@@ -66,7 +66,7 @@ export function serveAcls(broker: Broker): void {
     async ({ filters }, context) => {
       requireOnCluster(context, 'alter');
       const { rules } = await context.node.access.describe();
-      // A rule is reported for the first filter that matches it, so that repeats cannot multiply the answer.
+      // Report a rule only for the first filter that matches it, so that repeated filters cannot inflate the response.
       const left = new Map(rules.map((rule) => [rule, bindingsOf(rule)]));
       const changes: AccessChange[] = [];
       const filterResults = [];
@@ -85,7 +85,7 @@ export function serveAcls(broker: Broker): void {
   );
 }
 
-/** Takes the rules that a filter matches out of `left`, and adds the removal of those that can be removed to `changes`. */
+/** Removes the rules that match a filter from `left`, and adds a change to `changes` for each deletable one. */
 function take(
   filter: BindingFilter,
   left: Map<ListedRule, readonly Binding[]>,

@@ -1,4 +1,4 @@
-/** Kafka's ACL bindings in terms of Varve's rules, and back. A binding that no rule expresses exactly is refused. */
+/** Converts between Kafka's ACL bindings and Varve's rules. A binding that no rule expresses exactly is refused. */
 import type { AclRight, AclRule } from '../../../main.js';
 import { KafkaError } from '../protocol/errors.js';
 

@@ -21,7 +21,7 @@ export const security: Family = {
 function isAllowed(context: RequestContext, operation: AclOperation, type: ResourceType, name: string): boolean {
   const { api, connection } = context;
   const { access } = connection.transport;
-  // For DeleteTopics and OffsetForLeaderEpoch, Kafka checks no topic if there is a rule on the cluster.
+  // As in Kafka, a right on the cluster skips the per-topic check of DeleteTopics and OffsetForLeaderEpoch.
   if (api === DeleteTopics && access.holds('delete')) return true;
   if (api === OffsetForLeaderEpoch && access.holds('clusterAction')) return true;
   // As in Kafka since 2.8, the right to write to any topic is enough for a producer id.

@@ -1,9 +1,9 @@
 /**
- * SaslHandshake and SaslAuthenticate. After SaslHandshake v0, tokens travel as bare frames and a failure only closes the connection;
- * after v1, they travel in SaslAuthenticate, which can say why.
+ * SaslHandshake and SaslAuthenticate. After SaslHandshake v0, tokens travel as bare frames and a failure only closes
+ * the connection; after v1, they travel in SaslAuthenticate, whose response can report the error.
  *
- * A login by token lasts as long as the token, and the client renews it with another exchange (KIP-368). Clients do that before their
- * next request, which may be after the expiry. Logins by password do not expire.
+ * A login by token lasts as long as the token, and the client renews it with another exchange (KIP-368). Clients do
+ * that before their next request, which may be after the expiry. Logins by password do not expire.
  */
 import { VarveError } from '../../../main.js';
 import type { SaslExchange } from '../../shared/authenticator.js';
@@ -20,7 +20,7 @@ const saslState = (): { exchange?: SaslExchange; mechanism?: string } => ({});
 export function serveSasl(broker: Broker): void {
   broker.hooks.admits = ({ api, connection }) => {
     const { exchange } = connection.state(saslState);
-    // A client that has begun to log in must not go on as anonymous.
+    // A client that has begun a SASL exchange must finish it, and cannot continue as anonymous.
     if (exchange?.isComplete === false) return api === SaslAuthenticate;
     if (connection.transport.loginMsLeft <= 0 && api !== SaslHandshake)
       throw new VarveError('AUTHENTICATION_FAILED', 'the token has expired');
@@ -51,7 +51,7 @@ export function serveSasl(broker: Broker): void {
       const answer = await exchange.step(authBytes);
       const { loginMsLeft } = connection.transport;
       const expires = exchange.isComplete && Number.isFinite(loginMsLeft);
-      // 0 would mean that the login never ends.
+      // Send at least 1 ms for an expiring login, since 0 means that it never expires.
       const sessionLifetimeMs = expires ? Math.min(Math.max(1, Math.floor(loginMsLeft)), LIFETIME_MS_MAX) : 0;
       return { errorMessage: null, authBytes: answer, sessionLifetimeMs };
     } catch (error) {

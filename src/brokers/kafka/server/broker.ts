@@ -1,4 +1,4 @@
-/** One node's Kafka listener: the table of handlers, and ApiVersions, which reports it. contract.ts has the contract. */
+/** One node's Kafka listener: the table of handlers, and ApiVersions, which reports it. See contract.ts. */
 import { setMaxListeners } from 'node:events';
 import type { Address, Node } from '../../../main.js';
 import { ApiVersions } from '../protocol/apis/cluster.js';

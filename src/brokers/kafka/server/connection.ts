@@ -1,9 +1,10 @@
 /**
  * The order of requests and responses on one connection.
  *
- * A request starts when all earlier ones are answered, or when it and they are all pipelined. It also waits while the client has
- * not read earlier responses. Reading stops only while a request is waiting, so that a client which goes away during a long poll is
- * noticed. Together this bounds what a slow client holds: one large response, or a run of small ones.
+ * A request starts when all earlier ones are answered, or earlier if it and all running requests are pipelined. It also
+ * waits while the client has not read earlier responses. Reading stops only while a request is waiting, so that a
+ * client which goes away during a long poll is noticed. Together this bounds what a slow client holds: one large
+ * response, or a run of small ones.
  */
 import { setMaxListeners } from 'node:events';
 import type { Address } from '../../../main.js';
@@ -26,7 +27,7 @@ interface Slot {
   readonly budget: RequestBudget;
   /** Tells the listener that the frame's memory is free. */
   readonly release: () => void;
-  /** The response, or the reason to close the connection in its place. */
+  /** The response, or an error for which the connection is closed instead. */
   outcome: Buffer[] | Error | undefined;
   readonly afterSent: (() => void)[];
 }
@@ -66,7 +67,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
   }
 
   afterResponse(done: () => void): void {
-    // The caller's own request is answered no later than the newest one.
+    // Attach to the newest request, which is answered no earlier than the caller's own.
     this.#running.at(-1)!.afterSent.push(done);
   }
 
@@ -89,7 +90,7 @@ export class KafkaConnection implements PipelinedConnection, FrameHandler {
     return head.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + head.readUInt32BE(0);
   }
 
-  /** The log copies a Produce request's records. Other requests' bytes may be kept, in a group's state for example. */
+  /** Only Produce frames are borrowed, since the log copies their records. Other requests' bytes may be retained. */
   borrows(head: Buffer): boolean {
     return head.length >= LENGTH_BYTES + 2 && head.readInt16BE(LENGTH_BYTES) === Produce.key;
   }

@@ -1,6 +1,6 @@
 /**
- * The contract between the listener and the API families (data, groups, transactions, admin, security). A family is listed in
- * ../families.ts and registers its handlers when the listener starts:
+ * The contract between the listener and the API families (data, groups, transactions, admin, security). A family is
+ * listed in ../families.ts and registers its handlers when the listener starts:
  *
  *   export const heartbeats: Family = {
  *     start(broker) {
@@ -11,11 +11,11 @@
  *     },
  *   };
  *
- * As in Kafka, a connection runs one request at a time, so a handler sees the effects of all earlier requests. The exception is
- * a run of `pipelined` requests. Responses always leave in request order.
+ * As in Kafka, a connection runs one request at a time, so a handler sees the effects of all earlier requests. The
+ * exception is a run of `pipelined` requests. Responses always leave in request order.
  *
- * A handler gets a request without repeats (../protocol/repeats.ts) whose elements are paid for. It goes through them with
- * `context.map`, and counts on `context.budget` whatever grows with the stored state.
+ * A handler gets a deduplicated request (../protocol/repeats.ts) whose elements are already charged to its budget. It
+ * iterates over them with `context.map`, and charges `context.budget` for any work that grows with the stored state.
  */
 import type { Address, BatchHeader, MachineFactory, MachineKind, Node, Partition } from '../../../main.js';
 import type { QuotaKind } from '../../shared/client-quota.js';
@@ -44,7 +44,7 @@ export interface Broker {
   readonly hooks: Hooks;
   /** Serves these versions of an API. ApiVersions advertises exactly what is registered. */
   handle<A extends Api>(api: A, versions: VersionRange, handler: Handler<A>, options?: HandlerOptions<A>): void;
-  /** The result of `create` for this listener, computed once: how families share a coordinator or a cache. */
+  /** The result of `create` for this listener, computed once. API families use it to share a coordinator or cache. */
   service<T>(create: (broker: Broker) => T): T;
   /** Adds a finalized feature to ApiVersions (KIP-584), such as `transaction.version`. */
   feature(name: string, level: number): void;
@@ -72,7 +72,7 @@ export interface HandlerOptions<A extends Api> {
   readonly pipelined?: boolean;
   /** The quota that the request waits for, and that sets its `throttleTimeMs`. A handler that sends records counts them. */
   readonly quota?: QuotaKind;
-  /** The handler stores nothing, and is needed to remove what an earlier release has stored: see `Reader.overlongField`. */
+  /** Accepts overlong strings (`Reader.overlongField`), for handlers that store nothing and clean up old data. */
   readonly takesOverlongText?: boolean;
 }
 
@@ -98,7 +98,7 @@ export interface RequestContext {
   readonly version: number;
   /** The request's client id; empty if the client sent none. */
   readonly clientId: string;
-  /** The listener that the request came through. A response names only its addresses. */
+  /** The name of the listener that received the request. Responses advertise only that listener's addresses. */
   readonly listener: string;
   readonly connection: ClientConnection;
   readonly budget: RequestBudget;
@@ -124,7 +124,7 @@ export interface ClientConnection {
   onToken: ((token: Buffer) => Uint8Array | Promise<Uint8Array>) | undefined;
   /** The result of `create` for this connection, computed once. */
   state<T>(create: (connection: ClientConnection) => T): T;
-  /** For a handler: calls `done` when the socket has taken its response, if it ever does. */
+  /** Calls `done` once the calling handler's response is written to the socket, which may never happen. */
   afterResponse(done: () => void): void;
   /** Starts no further request, sends the responses of those in progress, and closes. */
   end(): void;
@@ -133,7 +133,7 @@ export interface ClientConnection {
 export interface Hooks {
   /** Called before a request is decoded. False closes the connection. Default: true. */
   admits(context: RequestContext): boolean;
-  /** Backs `RequestContext.allowed`. Default: true. */
+  /** Implements `RequestContext.allowed`. Default: true. */
   allowed(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): boolean;
   /** Called when `RequestContext.allowed` refuses an operation. */
   denied?(context: RequestContext, operation: AclOperation, resourceType: ResourceType, name: string): void;

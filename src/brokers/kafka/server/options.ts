@@ -62,7 +62,7 @@ const DEFAULTS: Required<KafkaSettings> = {
   coordinatorMaxBytes: 0,
 };
 
-/** Settings for which 0 makes no sense. */
+/** Settings that must be greater than 0. */
 const POSITIVE: readonly string[] = [
   'defaultPartitions',
   'maxRequestBytes',

@@ -1,7 +1,7 @@
 /**
- * One request, from its frame to the bytes of its response. The rules that keep it from hurting other clients are applied here, to
- * every API: repeats are merged, the rest is charged to the request's budget, text that could not be sent back is refused, and a
- * long response is written over several turns of the event loop.
+ * Serves one request, from its frame to the bytes of its response. The rules that protect other clients are applied
+ * here, to every API: duplicates are merged, the rest is charged to the request's budget, text that could not be sent
+ * back is refused, and a long response is written over several turns of the event loop.
  */
 import { VarveError } from '../../../main.js';
 import { MAX_REQUEST_BYTES, type RequestBudget } from '../../shared/request-budget.js';
@@ -107,7 +107,7 @@ async function dispatch(
       }
       await budget.pace(bytes / ELEMENT_BYTES);
       onBegun();
-      // A producer without acknowledgements may have left already.
+      // Skip the handler if the client has gone, unless it is pipelined: an acks=0 producer may disconnect early.
       if (connection.closed.aborted && route.pipelined !== true) return null;
     }
     return await route.handler(request, context);

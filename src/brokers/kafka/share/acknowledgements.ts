@@ -1,6 +1,7 @@
 /**
- * The acknowledgements of ShareFetch and ShareAcknowledge. Those of one partition take effect together or not at all, and are
- * confirmed only when they are replicated. Any node takes them, since locks are not kept by the partition's leader.
+ * The acknowledgements of ShareFetch and ShareAcknowledge. Those of one partition take effect together or not at all,
+ * and are confirmed only when they are replicated. Any node accepts them, since record locks are not kept by the
+ * partition's leader.
  */
 import type { Settlement, SharedPartition } from '../../../share/main.js';
 import { isInternal, partitionOf, topicWithId } from '../data/topics.js';
@@ -70,7 +71,10 @@ export function acknowledge(
   });
 }
 
-/** As in Kafka, offsets below the group's start need no lock: they are finished. @throws KafkaError INVALID_REQUEST, INVALID_RECORD_STATE */
+/**
+ * As in Kafka, offsets below the group's start offset are finished and need no lock.
+ * @throws KafkaError INVALID_REQUEST, INVALID_RECORD_STATE
+ */
 async function settle(shared: SharedPartition, memberId: string, settlements: readonly Settlement[]): Promise<void> {
   if (settlements.length === 0 || (await shared.settle(memberId, settlements))) return;
   const { start = 0, end = Number.POSITIVE_INFINITY } = (await shared.bounds()) ?? {};

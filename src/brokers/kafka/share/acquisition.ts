@@ -30,7 +30,7 @@ const PARTITION_STEPS = 10;
 
 export interface Fetched extends Pick<SessionPartition, 'topicId' | 'index'> {
   readonly errorCode?: number;
-  /** The partition that an error is about, if it exists. */
+  /** The partition to which an error refers, if it exists. */
   readonly partition?: Partition | undefined;
   readonly records?: readonly Buffer[];
   readonly granted?: readonly Delivery[];
@@ -98,7 +98,8 @@ export class Acquisition {
   }
 
   /**
-   * Reads one partition after the other, each with what is left of the limits. Their claims are replicated together.
+   * Reads one partition after the other, within the request's remaining limits. Their acquisitions are replicated
+   * together.
    * @returns the partitions that were tried
    */
   async #round(): Promise<SharedPartition[]> {
@@ -153,10 +154,10 @@ export class Acquisition {
     let allowedBytes = this.#bytesLeft;
     let hasOffered = false;
     const reader = async (offer: Offer): Promise<OfferedBatches | undefined> => {
-      // Small batches are copied when they are read, so not much more is read than will be taken.
+      // Limit the read to about what will be acquired, since reading copies small batches.
       const expectedBytes = entry.bytesPerRecord === 0 ? FIRST_READ_BYTES : entry.bytesPerRecord * options.maxRecords;
       const maxBytes = Math.min(allowedBytes, Math.ceil(expectedBytes) + MIN_READ_BYTES);
-      // The read is held while its claim is replicated.
+      // Reserve memory for the records, which stay in memory while their acquisition is replicated.
       const reservedBytes = offer.from < partition.highWatermark ? Math.min(maxBytes, budget.remainingBytes) : 0;
       if (reservedBytes > 0) await budget.reserve(reservedBytes, 'the records that were read');
       if (!connection.transport.writable) return undefined;
@@ -182,7 +183,7 @@ export class Acquisition {
       if (acquired === undefined) return;
       this.#results.push({ ...entry, granted: acquired.granted, records: acquired.read!.covering(acquired.granted) });
     } catch (error) {
-      // Java's consumer gives up on most other codes.
+      // Map transient errors to retriable codes, since Java's consumer gives up on most others.
       const isPassing = isTransient(error) && partition.leader === node.options.nodeId;
       const errorCode = isPassing
         ? Errors.REPLICA_NOT_AVAILABLE

@@ -1,4 +1,4 @@
-/** Share groups (KIP-932): members with the group coordinator, and records through src/share. */
+/** Share groups (KIP-932). The group coordinator keeps their members, and src/share the state of their records. */
 import { shareMachines } from '../../../share/main.js';
 import { coordinatorError } from '../coordinator/coordinator-topic.js';
 import * as apis from '../protocol/apis/share.js';

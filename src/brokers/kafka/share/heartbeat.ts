@@ -55,7 +55,7 @@ export const shareGroupHeartbeat: Handler<typeof ShareGroupHeartbeat> = async (r
   leader.touch(group, memberId);
   const membership = await checkedGroup(leader, group, memberId, epoch);
   await broker.service(topicUpdates)(leader, group, membership);
-  // After an error a client repeats all its fields, and may have missed an assignment.
+  // After an error the client sends all its fields again. It may have missed its assignment, so resend that.
   const assigned = epoch !== membership.epoch || names !== null ? membership.assignmentOf(memberId) : undefined;
   return {
     memberId,
@@ -67,7 +67,7 @@ export const shareGroupHeartbeat: Handler<typeof ShareGroupHeartbeat> = async (r
   };
 };
 
-/** An error makes the member start over, so a deposed leader must not send one. */
+/** Checks a member's claim. An error makes the member rejoin, so a deposed leader must not send one. */
 async function checkedGroup(
   leader: GroupLeader,
   groupId: string,
@@ -92,7 +92,7 @@ async function checkedGroup(
 /** @returns a function that brings a group's topics up to date with its subscriptions and the cluster */
 function topicUpdates(broker: Broker): (leader: GroupLeader, groupId: string, group: ShareGroup) => Promise<void> {
   const { cluster } = broker.node;
-  /** The epoch in which a group's topics were found to be current, since the view last changed. */
+  /** The group epoch at which each group's topics were last verified. Cleared when the cluster view changes. */
   let checked = new WeakMap<ShareGroup, number>();
   broker.onClose(
     cluster.watch(() => {

@@ -1,4 +1,4 @@
-/** Offers the batches of a read by their headers alone, and cuts out those that were acquired. No record is decoded or copied. */
+/** Offers a read's batches for acquisition, and extracts the acquired ones. No record is decoded or copied. */
 import { type PartitionRead, readBatchHeader } from '../../../main.js';
 import type { Delivery, Offer } from '../../../share/main.js';
 

@@ -92,7 +92,7 @@ function update({ partitions }: ShareSession, { topics, forgottenTopicsData }: R
     for (const index of indexes) partitions.delete(keyOf(topicId, index));
 }
 
-/** Merges the fields of each partition. */
+/** Collects a response's results, merging the fields of each partition. */
 class Results<Fields extends { partitionIndex?: number | undefined }> {
   readonly #topics = new Map<string, Map<number, Fields>>();
 

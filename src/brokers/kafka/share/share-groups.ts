@@ -71,7 +71,7 @@ export function shareConfigOf(view: ClusterView, groupId: string): ShareConfig {
   };
 }
 
-/** The config may have been set a moment ago through another node, and the start is chosen only once. */
+/** A share group's start position. It is chosen only once, so first catch up with recent config changes. */
 export async function startOf(node: Node, groupId: string): Promise<Start> {
   await node.cluster.sync();
   const { offsetReset } = shareConfigOf(node.cluster.view, groupId);
@@ -80,7 +80,7 @@ export async function startOf(node: Node, groupId: string): Promise<Start> {
   return offsetReset === 'earliest' ? 'start' : 'end';
 }
 
-/** A share group is in two places: its members with its coordinator, and its progress in `shares`. */
+/** The `GroupStore` of share groups, which combines members from the coordinator with progress from `shares`. */
 function storeOf(node: Node, shares: Shares): GroupStore {
   const coordinators = new CoordinatorTopic<GroupMachine>(node, GROUP_TOPIC);
   const submit = async (command: GroupCommand & { readonly group: string }): Promise<void> => {
@@ -105,7 +105,7 @@ function storeOf(node: Node, shares: Shares): GroupStore {
     ...store,
     async names() {
       const started = await store.names();
-      // A coordinator of an earlier release would answer with all of its groups.
+      // Do not ask coordinators below this feature level: they would list all their groups, not only share groups.
       const count =
         coordinators.exists && node.cluster.view.featureLevel >= BROKER_SAFETY_LEVEL ? COORDINATOR_PARTITIONS : 0;
       const lists = await Promise.all(Array.from({ length: count }, (_, index) => registered(index)));

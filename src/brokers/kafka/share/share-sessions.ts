@@ -47,7 +47,7 @@ export class ShareSession {
     this.#nextEpoch = epoch === MAX_EPOCH ? 1 : epoch + 1;
   }
 
-  /** @returns false if the connection has no room for the session as it is now */
+  /** Charges the session's memory to its connection. @returns false if the connection's limit is exceeded */
   charge(): boolean {
     const bytes = SESSION_BYTES + PARTITION_BYTES * (this.partitions.size + this.used.size);
     if (bytes <= this.#chargedBytes) return true;
@@ -93,7 +93,10 @@ export class ShareSessions {
     return session;
   }
 
-  /** The session of a request that does not open one. @throws KafkaError SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH */
+  /**
+   * Finds the existing session for a request.
+   * @throws KafkaError SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH
+   */
   resume(groupId: string, memberId: string, epoch: number): ShareSession {
     if (epoch === OPEN_EPOCH) throw new KafkaError('INVALID_SHARE_SESSION_EPOCH');
     const session = this.#sessions.get(nameOf(groupId, memberId));
@@ -105,7 +108,7 @@ export class ShareSessions {
   async close(session: ShareSession): Promise<void> {
     if (session.ended.aborted) return;
     this.#remove(session);
-    // Records that cannot be released now come back when their locks expire.
+    // Errors are ignored: records that cannot be released now are redelivered when their locks expire.
     await Promise.allSettled(Array.from(session.used.values(), (shared) => shared.abandon(session.memberId)));
   }
 

@@ -47,7 +47,7 @@ async function addPartitions(request: Request, context: RequestContext): Promise
   const isRefused = (): boolean =>
     topics.some(({ name, partitions }) => partitions.some((each) => errorOf(name, each)));
   if (isRefused()) {
-    // This node may not know a new topic yet. If it cannot find out, the client retries an unknown topic anyway.
+    // This node may not know a new topic yet. A failed sync is harmless, since clients retry on an unknown topic.
     await cluster.sync({ timeoutMs: 1000 }).catch((error: unknown) => {
       if (!(error instanceof VarveError)) throw error;
     });

@@ -33,8 +33,9 @@ export async function newProducerId(node: Node): Promise<number> {
 }
 
 /**
- * Applies a client's command. One that finds markers outstanding is repeated once they are written. A decision is final when
- * it is committed, but its answer waits for the markers too, so that the producer's next write finds the coordinator ready.
+ * Submits a client's command, and retries it once any outstanding transaction markers are written. A commit or abort is
+ * final when it is replicated, but the response waits for the markers too, so that the producer's next write finds the
+ * coordinator ready.
  * @param fencedSince the first version of the request that knows PRODUCER_FENCED
  * @throws KafkaError
  */

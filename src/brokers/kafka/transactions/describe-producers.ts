@@ -59,7 +59,7 @@ async function abort(marker: Marker, topic: string, index: number, context: Requ
   if (marker.transactionResult) throw new KafkaError('INVALID_REQUEST', 'only a coordinator commits a transaction');
   const { producerId, producerEpoch } = marker;
   const partition = partitionOf(context.node, topicNamed(context, 'describe', topic), index);
-  // A higher epoch than the partition's would fence the producer's real coordinator.
+  // Use the partition's current coordinator epoch: a higher one would fence the producer's real coordinator.
   const current = partition.producer(producerId)?.coordinatorEpoch ?? -1;
   if (marker.coordinatorEpoch < current) throw new KafkaError('TRANSACTION_COORDINATOR_FENCED');
   await partition.endTransaction({

@@ -1,11 +1,11 @@
 /**
- * Aborts transactions that are open at a participant although their coordinator has finished with them. The protocol never leaves
- * one, but a restored backup of an earlier release does, since its partitions are of different moments, and so does a marker that a
- * relaxed flush has lost.
+ * Aborts transactions that are open at a participant although their coordinator has finished with them. The protocol
+ * never causes this, but restoring a backup of an earlier release can, since its partitions were copied at different
+ * times, and so can losing a marker under a relaxed flush policy.
  *
- * A coordinator releases a participant only after its marker is committed. So a transaction hangs if it is open both before and
- * after the coordinator has disowned it, and nothing can change that. Producer ids that no coordinator knows are left alone: they
- * belong to another user of the partition.
+ * A coordinator releases a participant only after its marker is committed. So a transaction hangs for good if it is
+ * open both before and after the coordinator reports that it owes no marker. Producer ids that no coordinator knows are
+ * left alone: they belong to another user of the partition.
  */
 import { type Node, type Timer, VarveError } from '../../../main.js';
 import { COORDINATOR_PARTITIONS, CoordinatorTopic, TRANSACTION_TOPIC } from '../coordinator/coordinator-topic.js';
@@ -29,7 +29,7 @@ export class HangingTransactions {
   readonly #broker: Broker;
   readonly #coordinators: CoordinatorTopic<TransactionMachine>;
   readonly #sources: (() => Iterable<LedParticipant>)[];
-  /** The open transactions that the last sweep found, by participant. Younger ones are not worth asking their coordinator about. */
+  /** The open transactions found by the last sweep, by participant. Newer ones are not checked yet. */
   #seen = new Map<string, ReadonlyMap<number, number>>();
   #timer: Timer | undefined;
 

@@ -1,7 +1,8 @@
 /**
- * What remains of transactional ids that were retired to make room. Flink names its ids PREFIX-SUBTASK-CHECKPOINT, uses each once,
- * and repeats the commit when it restores a checkpoint or a savepoint. Ids with consecutive numbers are therefore kept as one run.
- * Other applications use such names for producers that live on, so a run also has what it takes to bring an id back.
+ * A compact record of transactional ids that were retired to free memory. Flink names its ids
+ * PREFIX-SUBTASK-CHECKPOINT, uses each once, and repeats the commit when it restores a checkpoint or a savepoint. Ids
+ * with consecutive numbers are therefore kept as one run. Other applications use such names for long-lived producers,
+ * so a run also stores enough to restore an id.
  *
  * Invariant: every id of a run that maps to this coordinator was initialized once, and all that it wrote was committed.
  */
@@ -23,7 +24,7 @@ export function placeInSeries(id: string): { readonly series: string; readonly n
 export class RetiredIds {
   /** Estimated memory of the runs. */
   bytes = 0;
-  /** A lower bound on the `dayEnd` of all runs of retired ids. It depends on history and sets a timer, so it is stored. */
+  /** A lower bound on the `dayEnd` of all runs. It sets a timer and cannot be recomputed, so it is stored. */
   oldest = Number.POSITIVE_INFINITY;
   /** The runs of each id series, which are in order and do not overlap. */
   readonly #series = new Map<string, RetiredRun[]>();
@@ -76,7 +77,7 @@ export class RetiredIds {
     return run;
   }
 
-  /** Removes the runs of retired ids whose day had ended by `time`. */
+  /** Removes the runs of retired ids whose last day of use had ended by `time`. */
   expire(time: number): void {
     if (this.oldest > time) return;
     const all = [...this.#series];
@@ -131,7 +132,7 @@ function countUpTo(runs: readonly RetiredRun[], number: number): number {
   return low;
 }
 
-/** The nearest number whose id has the same coordinator. The last digit adds to the hash, so it is a few steps away. */
+/** The nearest number in the series with the same coordinator. The last digit adds to the hash, so it is close. */
 function neighbourOf(series: string, number: number, step: 1 | -1): number {
   const coordinator = partitionOf(series + number);
   let next = number + step;

@@ -17,8 +17,8 @@ const IDS_PER_COMMAND = 1000;
 /** Retiring the ids of a numbered series loses nothing, so it begins at this state size, long before memory is short. */
 const SERIES_FROM_BYTES = 1024 * 1024;
 /**
- * Retiring an id outside a numbered series loses it for its producer, so such ids stay until new ones are about to be refused, at this
- * share of the capacity.
+ * The share of the capacity at which ids outside a numbered series are retired too. Their producers lose them, so this
+ * happens only when new ids are about to be refused.
  */
 const SHORT_SHARE = 0.7;
 const IDLE_MS = 3_600_000;
@@ -31,7 +31,8 @@ const lastSearches = new WeakMap<
 >();
 
 /**
- * Retires transactional ids if necessary; call it before an id is added. It also brings the expiry in line with this node's setting.
+ * Retires transactional ids if necessary; call it before an id is added. It also updates the replicated id expiry to
+ * this node's setting.
  * @throws KafkaError a coordinator error
  */
 export async function makeRoom(broker: Broker, running: RunningMachine<TransactionMachine>): Promise<void> {
@@ -55,7 +56,7 @@ export async function makeRoom(broker: Broker, running: RunningMachine<Transacti
   ) {
     const retire = async (): Promise<void> => {
       const commands = await planRetirement(machine, isShort ? now - IDLE_MS : 0, new Pacer(node.environment));
-      // If a command fails, so does the client's own command, which reports it.
+      // Errors are ignored: the client's own command then fails too, and reports the error.
       for (const command of commands) await running.submit(command).catch(() => {});
       search.bytes = machine.bytes;
     };
@@ -66,8 +67,8 @@ export async function makeRoom(broker: Broker, running: RunningMachine<Transacti
 }
 
 /**
- * Chooses the ids to retire. Ids of a numbered series go first, since they lose nothing. If there are few, the oldest other ids go, as if
- * they had expired.
+ * Chooses the ids to retire. Ids of a numbered series go first, since retiring them loses no information. If there are
+ * few, the oldest other ids go, as if they had expired.
  * @param idleBefore ids outside a series qualify if they were last used before this time
  */
 export async function planRetirement(

@@ -5,8 +5,8 @@
  *                     ▲      └─▶ Empty, if nobody is left                 │                                 │
  *                     └──────────── a member joins, leaves or changes ────┴─────────────────────────────────┘
  *
- * A group that does not exist is Dead. A rebalance is replicated like the rest, so a new coordinator continues it. Eager and
- * cooperative rebalancing differ only in the clients. Methods return Kafka's error codes.
+ * A group that does not exist is Dead. A rebalance in progress is replicated too, so a new coordinator continues it.
+ * Eager and cooperative rebalancing differ only in the clients. Methods return Kafka's error codes.
  */
 import { invariant } from '../../../../main.js';
 import { Errors } from '../../protocol/errors.js';
@@ -18,9 +18,9 @@ export type ClassicState = 'Empty' | 'PreparingRebalance' | 'CompletingRebalance
 export interface ClassicMember extends MemberRef {
   profile: ClassicProfile;
   assignment: Buffer;
-  /** The member has joined the rebalance that is being prepared. */
+  /** Whether the member has joined the rebalance that is being prepared. */
   hasJoined: boolean;
-  /** The member has asked for its assignment in this generation. */
+  /** Whether the member has sent SyncGroup in this generation. */
   hasSynced: boolean;
 }
 
@@ -46,7 +46,7 @@ export class ClassicGroup {
   protocolType = '';
   protocolName: string | null = null;
   leader = '';
-  /** When the members that have not joined, or not synced, are removed. */
+  /** The time at which members that have not yet joined or synced are removed. */
   deadline: number | null = null;
   readonly members = new MemberMap<ClassicMember>();
   readonly #instances = new Map<string, ClassicMember>();
@@ -55,7 +55,7 @@ export class ClassicGroup {
   #synced = 0;
   /** The ids of removed members, until the group state machine collects them. */
   readonly removed: string[] = [];
-  /** Set while the first rebalance waits for more members: the latest time to which they can move `deadline`. */
+  /** During the initial rebalance delay, the latest time to which joining members can extend `deadline`. */
   #initialDelayLimit: number | null = null;
 
   static restore(snapshot: ClassicSnapshot): ClassicGroup {
@@ -102,7 +102,7 @@ export class ClassicGroup {
     return this.checkClaim(commit) || (isWaiting ? Errors.REBALANCE_IN_PROGRESS : Errors.NONE);
   }
 
-  /** Invariant: at least one protocol is supported by every member. */
+  /** Checks a joining member's protocols. Invariant: at least one protocol is supported by every member. */
   checkProtocols(protocolType: string, protocols: readonly Protocol[]): number {
     const fits =
       this.state === 'Empty'
@@ -116,7 +116,7 @@ export class ClassicGroup {
     return member.profile.protocols.find(({ name }) => name === this.protocolName)?.metadata ?? NO_BYTES;
   }
 
-  /** The wanted topics that the group's members subscribe to; undefined if that is unknown, which counts as all. */
+  /** The subscribed topics that pass `isWanted`; undefined if unknown, which callers treat as all topics. */
   subscribedTopics(isWanted: (topic: string) => boolean): ReadonlySet<string> | undefined {
     const topics = new Set<string>();
     if (this.state !== 'Empty' && this.protocolType !== 'consumer') return undefined;
@@ -140,7 +140,7 @@ export class ClassicGroup {
     const replaced = isNew && instanceId !== null ? this.#instances.get(instanceId) : undefined;
     let needsRebalance = true;
     if (member !== undefined) {
-      // A stable group's leader rejoins to have the assignment computed again. Anybody else has only missed a response.
+      // The leader of a stable group rejoins to trigger a new assignment. Any other member has only missed a response.
       const isLeaderOfStable = this.state === 'Stable' && memberId === this.leader;
       needsRebalance = isLeaderOfStable || !sameProtocols(member.profile.protocols, profile.protocols);
       member.profile = profile;
@@ -252,7 +252,7 @@ export class ClassicGroup {
     this.deadline = time + timeoutMs;
   }
 
-  /** Each member votes for the first of its protocols that all support. */
+  /** Selects the group's protocol: each member votes for the first of its protocols that all members support. */
   #vote(): string {
     const members = [...this.members.values()];
     const common = this.#commonProtocols(members[0]!.profile.protocols);

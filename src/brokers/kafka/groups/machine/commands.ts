@@ -12,7 +12,7 @@ export interface MemberRef {
   readonly instanceId: string | null;
 }
 
-/** A member, and the generation or member epoch that it believes to be in. */
+/** A member, and the generation or member epoch that its request states. */
 export interface Claim extends MemberRef {
   readonly epoch: number;
 }
@@ -22,7 +22,7 @@ export interface Protocol {
   readonly metadata: Buffer;
 }
 
-/** What a classic member says about itself in JoinGroup. */
+/** The properties that a classic member sends in JoinGroup. */
 export interface ClassicProfile {
   readonly clientId: string;
   readonly clientHost: string;
@@ -35,7 +35,7 @@ export interface ClassicProfile {
 export interface Join extends MemberRef {
   readonly type: 'join';
   readonly group: string;
-  /** The coordinator has just issued the member id. */
+  /** Whether the coordinator has just issued the member id. */
   readonly isNew: boolean;
   readonly protocolType: string;
   readonly profile: ClassicProfile;
@@ -52,7 +52,7 @@ export interface Sync extends Claim {
   readonly assignments: readonly (readonly [memberId: string, assignment: Buffer])[];
 }
 
-/** Members of any protocol leave, or their sessions have expired. An empty member id stands for the instance's member. */
+/** Removes members that left or timed out, in any protocol. An empty member id selects by instance id. */
 export interface Leave {
   readonly type: 'leave';
   readonly group: string;
@@ -61,7 +61,7 @@ export interface Leave {
 
 export type PartitionList = readonly (readonly [topicId: string, partitions: readonly number[]])[];
 
-/** What a KIP-848 member says about itself in ConsumerGroupHeartbeat. */
+/** The properties that a KIP-848 member sends in ConsumerGroupHeartbeat. */
 export interface ConsumerProfile {
   readonly clientId: string;
   readonly clientHost: string;
@@ -104,13 +104,13 @@ export interface Assign {
   readonly targets: readonly (readonly [memberId: string, partitions: PartitionList])[];
 }
 
-/** Moves a KIP-848 member one step towards its target. With epoch -1 it leaves, and with -2 it leaves to come back. */
+/** Moves a KIP-848 member one step towards its target. Epoch -1 leaves the group, and -2 leaves it temporarily. */
 export interface Reconcile extends ConsumerClaim {
   readonly type: 'reconcile';
   readonly group: string;
 }
 
-/** What a member of a share group says about itself in ShareGroupHeartbeat. */
+/** The properties that a share group member sends in ShareGroupHeartbeat. */
 export type ShareProfile = Pick<ConsumerProfile, 'clientId' | 'clientHost' | 'rackId' | 'topicNames'>;
 
 /** A member of a share group joins or changes its profile. The commands of share groups need feature level 5. */
@@ -120,7 +120,7 @@ export interface ShareJoin extends MemberRef {
   readonly profile: ShareProfile;
 }
 
-/** The topics whose partitions a share group's members are given. */
+/** Sets the topics whose partitions are assigned to a share group's members. */
 export interface ShareTopics {
   readonly type: 'share-topics';
   readonly group: string;
@@ -145,7 +145,10 @@ export interface Commit extends Claim {
   readonly topics: readonly TopicOffsets[];
   /** Replaces the coordinator's retention for these offsets (OffsetCommit 2 to 4). */
   readonly retentionMs?: number;
-  /** The offsets are pending until this producer's next marker. `coordinatorEpoch` is from when the transaction was verified. */
+  /**
+   * If set, the offsets are pending until this producer's next transaction marker. `coordinatorEpoch` is the epoch at
+   * which the transaction was verified.
+   */
   readonly transaction?: { readonly producerId: number; readonly coordinatorEpoch: number };
 }
 

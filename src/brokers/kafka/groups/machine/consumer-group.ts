@@ -1,8 +1,8 @@
 /**
- * The membership of a group under KIP-848, in which the coordinator computes a target assignment and each member converges on
- * its share, heartbeat by heartbeat:
+ * The membership of a group under KIP-848, in which the coordinator computes a target assignment and each member
+ * converges on its share, heartbeat by heartbeat:
  *
- *   1. it gives up the partitions that are not in its target, and says so;
+ *   1. it gives up the partitions that are not in its target, and reports that;
  *   2. it moves to the epoch of the assignment;
  *   3. it gets each partition of its target once the previous owner has given that up.
  *
@@ -168,7 +168,7 @@ export class ConsumerGroup {
 
   assign({ epoch, topics, targets }: Assign): number {
     if (epoch !== this.epoch || !targets.every(([id]) => this.members.has(id))) return Errors.REBALANCE_IN_PROGRESS;
-    // The members are the same, so it is the topics that have changed.
+    // If the group epoch has not changed since the last assignment, the topics have, so bump it.
     if (this.assignmentEpoch === epoch) this.epoch++;
     this.assignmentEpoch = this.epoch;
     this.topics = topics;

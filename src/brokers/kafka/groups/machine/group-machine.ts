@@ -1,8 +1,9 @@
 /**
- * The replicated state of one partition of the group coordinator: members, rebalances with their timeouts, and offsets. They share
- * a log, so a commit is checked against the membership at its place in that log.
+ * The replicated state of one partition of the group coordinator: members, rebalances with their timeouts, and offsets.
+ * They share a log, so a commit is checked against the membership at its place in that log.
  *
- * Heartbeats are not in it. The leader tracks sessions in memory (../group-leader.ts), and submits `leave` when one expires.
+ * Heartbeats are not replicated. The leader tracks sessions in memory (../group-leader.ts), and submits `leave` when
+ * one expires.
  */
 import { type Entry, invariant, type PartedStateMachine } from '../../../../main.js';
 import { idBytes } from '../../coordinator/capacity.js';
@@ -36,7 +37,7 @@ export interface Group {
 
 export type OffsetRow = readonly [topic: string, topicId: string, partition: number, offset: number];
 
-/** Asks for the offsets of a group, or else for the ids of all groups. Earlier releases know only `group`. */
+/** A query for a group's offsets, or else for the ids of all groups. Earlier releases know only the field `group`. */
 export interface GroupQuestion {
   readonly group?: string;
   /** Lists very long group ids by their short names. */
@@ -63,7 +64,7 @@ export type GroupsPart =
 
 /** An observer of the groups' changes, which is notified on the leader only. */
 export interface GroupObserver {
-  /** A classic group has entered another phase or, with `removed`, has only lost those members. */
+  /** Called when a classic group changes state or, if `removed` is given, has only lost those members. */
   membershipChanged(groupId: string, removed?: readonly string[]): void;
   resigned(): void;
 }
@@ -114,7 +115,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
     return membership?.type === 'share' ? membership : undefined;
   }
 
-  /** Whether a classic member with these protocols could join. */
+  /** Checks whether a classic member with these protocols could join, and returns the error code. */
   checkProtocols(groupId: string, protocolType: string, protocols: readonly Protocol[]): number {
     if (this.consumer(groupId)?.members.size || this.share(groupId)) return Errors.INCONSISTENT_GROUP_PROTOCOL;
     return (this.classic(groupId) ?? new ClassicGroup()).checkProtocols(protocolType, protocols);
@@ -318,7 +319,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
   #commit(commit: Commit, entry: Entry): number {
     const { group: id, transaction } = commit;
     if (transaction !== undefined) {
-      // The transaction has ended since it was verified, so no marker would ever come for these offsets (KIP-890).
+      // Refuse the offsets if the transaction has ended since it was verified: no marker would follow (KIP-890).
       const [, ended = -1] = this.#markers.get(transaction.producerId) ?? [];
       if (ended > transaction.coordinatorEpoch) return Errors.INVALID_TXN_STATE;
     }
@@ -341,7 +342,7 @@ export class GroupMachine implements PartedStateMachine<GroupCommand, number | n
 
   #endTransaction({ producerId, coordinatorEpoch, result }: EndTransaction, time: number): number {
     const [, latest = -1] = this.#markers.get(producerId) ?? [];
-    // A late duplicate must not end the producer's next transaction.
+    // Ignore a delayed duplicate marker, which must not end the producer's next transaction.
     if (coordinatorEpoch <= latest) return Errors.NONE;
     this.#markers.set(producerId, [producerId, coordinatorEpoch, time]);
     for (const id of this.#pendingIn.get(producerId) ?? []) {
@@ -400,7 +401,7 @@ function restoreMembership(stored: ClassicSnapshot | ConsumerSnapshot | ShareSna
   return stored.type === 'classic' ? ClassicGroup.restore(stored) : ConsumerGroup.restore(stored);
 }
 
-/** A share group's progress is kept elsewhere, so the leader expires it: ../clean-up.ts. */
+/** Share groups never count as unused: their progress is stored elsewhere, so ../clean-up.ts expires them. */
 function isUnused({ membership, offsets }: Group): boolean {
   return membership.type !== 'share' && membership.members.size === 0 && offsets.isEmpty;
 }

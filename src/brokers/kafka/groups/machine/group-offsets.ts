@@ -102,7 +102,7 @@ export class GroupOffsets {
     }
   }
 
-  /** As in Kafka, the offset that was written last wins, whenever its transaction ends. */
+  /** Commits or drops a producer's pending offsets. As in Kafka, the offset written last wins, whenever it commits. */
   endTransaction(producerId: number, isCommit: boolean): void {
     const offsets = this.pending.get(producerId);
     this.pending.delete(producerId);

@@ -1,6 +1,7 @@
 /**
- * The membership of a share group (KIP-932). Members own nothing, so there is nothing to revoke or reconcile: the assignment follows
- * from the members and the topics, and a member gets it whenever its epoch is not the group's. The group's progress is in src/share.
+ * The membership of a share group (KIP-932). Members own nothing, so there is nothing to revoke or reconcile: the
+ * assignment follows from the members and the topics, and is sent to a member whenever its epoch differs from the
+ * group's. The group's progress is in src/share.
  */
 import { Errors } from '../../protocol/errors.js';
 import type { MemberRef, PartitionList, ShareJoin, ShareProfile, SubscribedTopic } from './commands.js';

@@ -31,7 +31,7 @@ function profileBytes(profile: ClassicProfile | ConsumerProfile | ShareProfile):
   bytes = 2 * profile.clientId.length;
   if ('protocols' in profile) {
     for (const { name, metadata } of profile.protocols) {
-      // A consumer's topics are read from its metadata.
+      // Estimate the topic count from the subscription in the member's metadata.
       const topics = metadata.length < 6 ? 0 : Math.min(metadata.readUInt32BE(2), metadata.length >> 1);
       bytes += PROTOCOL_BYTES + 2 * name.length + metadata.length + topics * TOPIC_NAME_BYTES;
     }
@@ -69,7 +69,7 @@ export function membershipBytes(groupId: string, membership: Membership): number
 
 export type Growth = Join | Subscribe | Sync | Commit | ShareJoin | ShareCreate;
 
-/** By how much a command would make its group grow. */
+/** Estimates how much a command would add to its group's memory. */
 export function additionOf(command: Growth, group: Group | undefined): Addition {
   const id = command.group;
   const isNew = group === undefined;
