@@ -26,12 +26,12 @@ import { SessionQueues } from './session-queues.js';
 import { EXCHANGE } from './topics.js';
 
 const MAX_RETAINED_PACKET_BYTES = 2 ** 20;
-/** How often a node polls for takeovers of client ids whose notice it may have missed. */
+/** How often a node polls for client id takeovers, in case it missed a notification. */
 const POLL_MS = 1000;
 /** How long a new connection waits for the old one to end. */
 const EVICTION_MS = 1000;
 const RETRY_MS = 2000;
-/** A client's hitting a limit is logged at most this often for each limit. */
+/** The minimum interval between log events about clients reaching the same limit. */
 const LOG_MS = 10_000;
 /** The memory of a subscription on the node of its client, besides its binding. */
 const FILTER_BYTES = 512;
@@ -87,13 +87,13 @@ export class Broker {
     return new Broker(node, exchanges, maxRetainedBytes);
   }
 
-  /** Whether wills may be published and retained messages removed. Both free memory, so they go on during its alarm. */
+  /** Whether wills may be published and retained messages removed. Both free memory, so its alarm allows them. */
   get mayRelease(): boolean {
     const [{ blocked }, { memory }] = [this.engine, this.node];
     return blocked === undefined || (blocked === memory.alarm && !memory.isFull);
   }
 
-  /** Logs that a client has met a limit of which MQTT may not tell it. */
+  /** Logs that a client has reached a limit, which MQTT may have no way to report to it. */
   warn({ id, vhost }: Client, limit: 'subscriptions' | 'storage' | 'backlog', message: string): void {
     const now = this.node.environment.monotonic();
     if (now - (this.#loggedAt.get(limit) ?? -Infinity) < LOG_MS) return;
@@ -122,7 +122,7 @@ export class Broker {
     return new Promise((resolve) => this.node.environment.after(ms, resolve).unref());
   }
 
-  /** Takes a client id, from any other connection that has it. Call `leave` afterwards. @throws MqttError */
+  /** Claims a client id, taking it over from any other connection. Call `leave` afterwards. @throws MqttError */
   async join(member: Member, client: Client, isClean: boolean, expiryMs: number, will?: Will): Promise<Connected> {
     const { environment } = this.node;
     const [command, claim] = [['connect', client.key, isClean, expiryMs, will] as const, client.claimOf(isClean)];
@@ -162,13 +162,16 @@ export class Broker {
     }
   }
 
-  /** Releases a client id. Never rejects: if the command fails, so has the node's state machine session, which ends its connections too. */
+  /**
+   * Releases a client id. Never rejects: a failure means that the node's state machine session has ended, which
+   * releases all its client ids.
+   */
   async leave(client: string, connection: number, expiryMs: number, sendsWill: boolean): Promise<void> {
     await this.submit(['disconnect', client, connection, expiryMs, sendsWill]).catch(() => {});
     this.#members.delete(connection);
   }
 
-  /** Sets a topic's retained message, or with an empty payload removes that. @returns false if there is no room */
+  /** Sets a topic's retained message, or removes it if the payload is empty. @returns false if there is no room */
   async retain(vhost: string, message: MqttMessage, willOf?: string): Promise<boolean> {
     const packet = message.payload.length === 0 ? undefined : pack(message);
     if (packet !== undefined && packet.length > MAX_RETAINED_PACKET_BYTES) return false;

@@ -93,7 +93,7 @@ export class Client implements Receiver {
     };
   }
 
-  /** A user who can neither publish nor subscribe owns no client id, and so cannot keep a device from connecting. */
+  /** The user's claim to the client id. Owning it needs the right to publish or subscribe, to prevent lockouts. */
   claimOf(isClean: boolean): Claim | undefined {
     if (!this.#storesOwners) return undefined;
     const { access, identity } = this.transport;

@@ -17,7 +17,7 @@ const PUBLISH_TYPE = 3;
 const COVERED_BYTES = 4096;
 /** The timeout for the CONNECT, and again for a quorum. */
 const CONNECT_MS = 10_000;
-/** How long a CONNACK waits for the will of the client's last connection. Its messages wait for as long as that takes. */
+/** How long a CONNACK waits for the previous connection's will. The client's messages wait for it without limit. */
 const WILL_MS = 2000;
 /** How many unrequested PINGRESPs a throttled client gets within 1.5 times its keep-alive. */
 const PONGS_PER_TIMEOUT = 6;
@@ -49,7 +49,7 @@ interface Session {
   readonly subscriptions: Subscriptions;
   expiryMs: number;
   sendsWill: boolean;
-  /** The session has no queue and no will, so nothing is worth keeping. */
+  /** Whether the session has no queue and no will, so that it need not be kept. */
   isEmpty: boolean;
 }
 
@@ -60,7 +60,7 @@ export class MqttConnection implements FrameHandler, Member {
   #version = 4;
   #isBridge = false;
   #session: Session | undefined;
-  /** The last CONNECT, SUBSCRIBE or UNSUBSCRIBE. Nothing is read while one is under way. Never rejects. */
+  /** The CONNECT, SUBSCRIBE or UNSUBSCRIBE being handled. No packet is read meanwhile. Never rejects. */
   #command: Promise<void> | undefined;
   #released: Promise<void> | undefined;
   #unanswered = 0;
@@ -80,7 +80,7 @@ export class MqttConnection implements FrameHandler, Member {
       if (this.#state === 'new' && head[0]! >> 4 !== CONNECT_TYPE)
         throw new MqttError(Reason.protocolError, 'the first packet is not an MQTT CONNECT');
       const bytes = packetBytes(head);
-      // A packet that is arriving slowly is a sign of life, and has a deadline of its own.
+      // Suspend the keep-alive check during a partial packet, which has a deadline of its own.
       if (this.#state === 'open' && bytes > head.length) this.#heardAt = Infinity;
       return bytes;
     } catch (error) {
@@ -129,15 +129,15 @@ export class MqttConnection implements FrameHandler, Member {
     return this.release();
   }
 
-  /** Lets what the client has sent take effect, and gives back its messages and its client id. Never rejects. */
+  /** Finishes the client's received packets, then requeues its deliveries and releases its client id. Never rejects. */
   release(): Promise<void> {
     this.#released ??= this.#release().finally(() => this.#host.connections.delete(this));
     return this.#released;
   }
 
   /**
-   * Checks the connection; call it about once a second. While the broker has packets to answer, it may not be reading, so silence means
-   * nothing.
+   * Checks the connection; call it about once a second. Silence is not a timeout while packets await a response, since
+   * the broker may not be reading.
    */
   check(now: number, hasAccessChanged: boolean): void {
     if (this.#transport.closed) return;
@@ -155,7 +155,7 @@ export class MqttConnection implements FrameHandler, Member {
     }
   }
 
-  /** The client's PINGREQ may be behind messages that wait for their quota, and it hangs up without an answer. */
+  /** Sends unrequested PINGRESPs: a throttled client's PINGREQ may still be unread, and it would disconnect. */
   #keepAlive(now: number): void {
     this.#heardAt = Math.max(this.#heardAt, now);
     if (this.#patienceMs === Infinity || now - this.#pongedAt < this.#patienceMs / PONGS_PER_TIMEOUT) return;
@@ -227,10 +227,10 @@ export class MqttConnection implements FrameHandler, Member {
     const broker = await this.#host.broker();
     const { topology } = broker.engine;
     await topology.whenCurrent();
-    // Without this check, anybody could end another's session.
+    // Without this check, any client could end another client's session.
     if (topology.queue(client.key) !== undefined) client.require(clean ? 'admin' : 'consume', 'queue');
-    // Existing sessions drain their queues, and a session that leaves nothing behind can remove retained messages, so the memory alarm
-    // refuses only other sessions.
+    // The memory alarm refuses only new sessions that would store state. Existing sessions drain their queues, and
+    // transient ones can remove retained messages.
     else if (node.memory.alarm !== undefined && (expiryMs > 0 || will !== undefined))
       throw new MqttError(Reason.quotaExceeded, `new sessions are refused: ${node.memory.alarm}`, 'OVERLOADED');
     if (transport.closed) return;

@@ -1,9 +1,9 @@
 /**
- * Delivery from memory. A session that ends with its connection gets a message this way if its subscriptions to that topic all have
- * QoS 0. The QoS of the message plays no part, so those of one topic stay in order.
+ * Direct delivery, from memory. A session that ends with its connection gets a message this way if all its matching
+ * subscriptions have QoS 0. The message's own QoS is ignored, so that the messages of one topic stay in order.
  *
- * Such a session still has a queue. That tells every node where the client is and what it has subscribed to, and takes the messages
- * of other protocols and of nodes with an earlier release.
+ * Such a session still has a queue, which tells every node where the client is and what it has subscribed to, and
+ * receives messages from other protocols and from nodes of earlier releases.
  */
 import type { Node } from '../../main.js';
 import type { Queue, TopologyEntry } from '../../queue/main.js';
@@ -80,7 +80,7 @@ export class DirectDelivery {
     if (queue === undefined || directNodeOf(queue) === undefined) return;
     const binding = this.#exchanges.bindingIn(entry);
     if (binding === undefined || binding.arguments['qos'] === 0) return;
-    // Any topic may come through an operator's binding to another exchange.
+    // An operator's binding to another exchange may deliver any topic, so it counts as the filter `#`.
     const filter = binding.exchange === EXCHANGE ? topicOf(binding.routingKey) : '#';
     const index = this.#stored.get(queue.id) ?? new FilterIndex();
     if (isAdded) index.add({ filter });

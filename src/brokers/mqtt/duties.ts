@@ -1,4 +1,4 @@
-/** What the leader of the machine does: it publishes wills, and deletes the queues of ended sessions. Both may be repeated. */
+/** The MQTT leader's jobs: publishing wills, and deleting the queues of ended sessions. Both may be repeated. */
 import { isTransient, Pacer, qualifyName, type VarveError } from '../../main.js';
 import type { Broker } from './broker.js';
 import type { MqttMachine, PendingWill } from './machine.js';
@@ -9,7 +9,7 @@ const IDLE_MS = 500;
 /** The interval for deleting queues that a former leader left behind, or that were declared just after their session had ended. */
 const SWEEP_MS = 10_000;
 const AT_ONCE = 256;
-/** How long a will waits for a node to which it is delivered from memory. A node that is silent for longer loses its connections. */
+/** How long a directly delivered will waits for the receiving node. A node silent for longer loses its clients. */
 const RELAY_MS = 5000;
 
 export function runDuties(broker: Broker): void {
@@ -47,7 +47,10 @@ export function runDuties(broker: Broker): void {
   });
 }
 
-/** Runs rounds of jobs on the leader, without a pause while some succeed. @returns a function that ends the pause */
+/**
+ * Runs rounds of jobs on the leader, and pauses after a round without success.
+ * @returns a function that ends the pause
+ */
 function whileLeading(broker: Broker, round: (machine: MqttMachine) => Promise<Promise<void>[]>): () => void {
   let [wake, hasWork] = [(): void => {}, false];
   const onDone = (): boolean => (hasWork = true);

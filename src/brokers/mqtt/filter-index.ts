@@ -1,6 +1,7 @@
 /**
- * Items by topic filter. The *shape* of a filter says which of its levels are wildcards. A topic matches at most one filter of each
- * shape, so it takes one lookup for each, and clients with thousands of filters have only a few shapes.
+ * Items by topic filter. The *shape* of a filter says which of its levels are wildcards. A topic matches at most one
+ * filter of each shape, so matching takes one lookup per shape, and clients with thousands of filters have only a few
+ * shapes.
  */
 import { matches } from './topics.js';
 
@@ -31,7 +32,7 @@ export class FilterIndex<Item extends { readonly filter: string }> {
     return this.#items.get(filter) ?? NONE;
   }
 
-  /** Whether the number of shapes would stay within a limit if this filter were added. @param planned shapes that are to be added */
+  /** Whether adding this filter keeps the number of shapes within the limit. @param planned shapes about to be added */
   fits(filter: string, planned: Set<string>, maxShapes: number): boolean {
     const shape = shapeOf(filter);
     if (this.#shapes.has(shape) || planned.has(shape)) return true;

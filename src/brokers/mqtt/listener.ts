@@ -62,7 +62,7 @@ export async function listenMqtt(node: Node, options: MqttOptions = {}): Promise
     const now = environment.monotonic();
     for (const connection of connections) connection.check(now, hasAccessChanged);
   };
-  // After a blocked event loop, what clients have sent meanwhile is read first.
+  // Defer the check, so that input that arrived while the event loop was blocked is read first.
   const timer = environment.every(CHECK_MS, () => environment.nextTurn(() => check(false)));
   timer.unref();
   const unwatch = node.access.watch(() => environment.nextTurn(() => check(true)));

@@ -1,9 +1,11 @@
 /**
- * The replicated state of MQTT: which connection has each client id, when its session expires, its will, and retained messages.
- * Subscriptions and messages are in the queue engine. Commands and snapshots are stored, so they must stay readable.
+ * The replicated state of MQTT: which connection has each client id, when its session expires, its will, and retained
+ * messages. Subscriptions and messages are in the queue engine. Commands and snapshots are stored, so they must stay
+ * readable.
  *
- * Connections, sessions and retained messages are numbered by stamps, which only rise. A connection belongs to a *holder*, the
- * machine session of its node, so a node that is lost counts as the loss of its connections, and their wills are published.
+ * Connections, sessions and retained messages are numbered by *stamps*, which are increasing sequence numbers. A
+ * connection belongs to a *holder*, the machine session of its node, so a node that is lost counts as the loss of its
+ * connections, and their wills are published.
  */
 import { type Entry, type PartedStateMachine, qualifyName, type SessionInfo } from '../../main.js';
 import { Deadlines } from './deadlines.js';
@@ -36,7 +38,7 @@ export interface Will {
 export interface Claim {
   /** The user's name; empty for an anonymous client. */
   readonly user: string;
-  /** The user may take the client id from another user. */
+  /** Whether the user may take over the client id from another user. */
   readonly mayTake: boolean;
   /** Whether the user becomes the session's owner. Other users then need `mayTake` to use its client id. */
   readonly mayOwn: boolean;
@@ -130,11 +132,11 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   #sessionBytes = 0;
   #sessionExpiries = new Deadlines<Session>();
   #willDelays = new Deadlines<PendingWill>();
-  /** The clients whose first will is due. Clients that have reconnected are waiting for its publication. */
+  /** The clients whose first will is due, by whether they have reconnected and are waiting for its publication. */
   #due = { connected: new Set<string>(), gone: new Set<string>() };
 
   apply(command: MqttCommand, entry: Entry): MqttResult {
-    // Stamps follow the time, so that a restored backup never issues a stamp that a queue already has.
+    // Stamps are at least the entry's time, so that a restored backup never reissues a stamp that a queue has.
     this.#stamp = Math.max(this.#stamp + 1, entry.time);
     switch (command[0]) {
       case 'connect':
@@ -171,7 +173,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
     return this.#sessionBytes + this.#willBytes + this.retained.bytes;
   }
 
-  /** Whether a session has ended. On any replica, however far behind, this is true only if it has ended for good. */
+  /** Whether a session has ended. Even on a lagging replica, true means that it has ended for good. */
   hasEnded(client: string, session: number): boolean {
     return session <= this.#stamp && this.sessions.get(client)?.id !== session;
   }
@@ -207,7 +209,7 @@ export class MqttMachine implements PartedStateMachine<MqttCommand, MqttResult, 
   }
 
   async restoreParts(parts: AsyncIterable<Part>): Promise<void> {
-    // The stamp stays 0 until the restore ends, so that `hasEnded` is false for the sessions that are still to come.
+    // The stamp stays 0 until the restore ends, so that `hasEnded` is false for sessions not yet restored.
     this.#stamp = 0;
     let stamp = 0;
     [this.sessions, this.#wills, this.#willBytes, this.retained] = [new Map(), new Map(), 0, new RetainedMessages()];

@@ -1,13 +1,13 @@
 /**
- * Holds directly delivered messages (direct.ts) while they wait for a client. A client that is too far behind loses new messages.
- * When a node's mailboxes are full together, the one that has not moved for longest is emptied, so stalled clients take no room
- * from the others.
+ * Holds directly delivered messages (direct.ts) while they wait for a client. A client that is too far behind loses new
+ * messages. When a node's mailboxes reach their total limit, the one that has been stalled longest is emptied, so
+ * stalled clients take no room from the others.
  */
 import { type MqttMessage, pack, unpack } from './messages.js';
 
 export const MAX_BACKLOG_BYTES = 16 * 2 ** 20;
 const MAX_NODE_BYTES = 64 * 2 ** 20;
-/** The memory of a waiting message besides its packet, and of its place in one mailbox. */
+/** The memory overhead of a waiting message, and of its entry in each mailbox. */
 const OVERHEAD_BYTES = { message: 384, place: 48 };
 
 export interface DirectMessage {

@@ -23,7 +23,7 @@ export interface MqttOptions extends ListenerOptions, WebSocketOptions {
   readonly maxPacketBytes?: number;
   /** The memory limit for all retained messages, on each of their replicas. Default 64 MiB. */
   readonly maxRetainedBytes?: number;
-  /** The longest time for which a session outlives its connection; with MQTT 3, the time of every persistent one. Default: a day. */
+  /** How long a session may outlive its connection. Persistent MQTT 3 sessions last this long. Default: a day. */
   readonly maxSessionExpiryMs?: number;
 }
 

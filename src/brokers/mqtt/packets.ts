@@ -1,4 +1,4 @@
-/** MQTT's packets, through `mqtt-packet`, and the checks of the specification that it leaves out. */
+/** Encodes and decodes MQTT packets with `mqtt-packet`, and adds the specification's checks that it lacks. */
 import { isUtf8 } from 'node:buffer';
 import codec, { type Packet } from 'mqtt-packet';
 import { VarveError } from '../../main.js';
@@ -35,7 +35,7 @@ export const Reason = {
 /** The size limit of any packet but a PUBLISH. */
 const MAX_HEAD_BYTES = 256 * 1024;
 const MAX_PROPERTIES = 1024;
-/** The decoded size of a user property or a filter, however short. */
+/** The memory charged for a decoded user property or filter, however short. */
 const ITEM_BYTES = 256;
 const PUBLISH_TYPE = 3;
 

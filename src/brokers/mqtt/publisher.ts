@@ -21,7 +21,7 @@ export class Publisher {
   readonly #aliases: string[] = [];
   /** Set while a message has to wait before it goes to the engine. Later ones wait behind it, and fail with it. */
   #routed: Promise<unknown> | undefined;
-  /** Set while messages wait for room or a will, before they are retained. */
+  /** Set while messages wait, before they are retained, for storage space or for an earlier will. */
   #unblocked: Promise<void> | undefined;
   /** Publishing waits for earlier wills, or a late "offline" would overwrite the "online" that the client publishes now. */
   #awaitsWills: boolean;
@@ -53,8 +53,8 @@ export class Publisher {
       .then((reasonCode) => {
         if (reasonCode === Reason.quotaExceeded && qos === 0) this.#broker.counts.dropped++;
         if (qos === 0) return;
-        // MQTT 3 has no negative acknowledgement. After a disconnect the client would resend the message again and again, to all other
-        // subscribers too.
+        // MQTT 3 has no negative acknowledgement. Disconnecting instead would make the client resend the message
+        // forever, to all other subscribers too.
         if (reasonCode === Reason.quotaExceeded && version !== 5) {
           const why = 'a queue is full, or there is no room for a retained message';
           return this.#broker.warn(
@@ -63,8 +63,8 @@ export class Publisher {
             `a message to ${JSON.stringify(message.topic)} gets no PUBACK: ${why}`,
           );
         }
-        // A PUBREC answers QoS 2 from MQTT 3 clients, which cannot be told the maximum QoS. Subscribers are granted QoS 1, which allows a
-        // repeat.
+        // MQTT 3 clients cannot be told the maximum QoS, so their QoS 2 messages get a PUBREC. Subscribers are granted
+        // QoS 1, which allows duplicates.
         transport.write(encode({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId!, reasonCode }, version));
       })
       .catch(fail);
@@ -100,7 +100,7 @@ export class Publisher {
     if (lacksRoom || this.#awaitsWills) this.#unblocked ??= this.#whenUnblocked(message);
     if (this.#unblocked !== undefined) await this.#unblocked;
     const [isKept] = await Promise.all([!message.retain || this.#broker.retain(this.#client.vhost, message), earlier]);
-    // With QoS 0, closing is the only way to tell the publisher.
+    // With QoS 0, closing the connection is the only way to report the failure to the publisher.
     if (!isKept && message.qos === 0)
       throw new MqttError(Reason.quotaExceeded, 'there is no room for a retained message', 'OVERLOADED');
     if (!isKept) return undefined;
@@ -141,7 +141,7 @@ export class Publisher {
     if (nodes.length > 0) this.#pauseFor(waiting ?? transport.pace(DIRECT_STEPS * found[0]!.queues.length));
     if (routed.length === 0) return Reason.success;
     const stored = this.#broker.store(routed);
-    // The engine's backpressure counts a message once for each shard, however many queues it goes to.
+    // Count the copies here, since the engine's backpressure counts a message per shard and not per queue.
     const copies = routed[0]!.queues.length;
     this.#pauseFor(engine.throttled ? engine.whenWritable() : copies > 1000 ? stored : transport.pace(copies));
     return stored;

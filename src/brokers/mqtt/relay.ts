@@ -1,6 +1,6 @@
 /**
- * Carries directly delivered messages (direct.ts) to the nodes of their subscribers: in order, at most once, and once for each
- * node. What a frozen node does not take is dropped.
+ * Carries directly delivered messages (direct.ts) to the nodes of their subscribers: in order, at most once, and once
+ * for each node. Messages that an unresponsive node does not accept are dropped.
  */
 import { type Channel, type Environment, type Node, Pacer } from '../../main.js';
 
@@ -16,7 +16,7 @@ const OVERHEAD_BYTES = { piece: 256, queue: 64 };
 /** @param queues the ids of the subscribers' queues */
 type Receive = (packet: Buffer, publisher: string, queues: readonly number[]) => void;
 
-/** A sender numbers its pieces, so that a gap shows. Only the last piece of a message names the queues. */
+/** A piece of a message, numbered so that gaps can be detected. Only the last piece names the queues. */
 type Piece = readonly [serial: number, index: number, bytes: Buffer, publisher: string, queues: readonly number[]];
 
 interface Peer {
@@ -34,7 +34,7 @@ export class Relay {
   readonly #receive: Receive;
   readonly #onDropped: (count: number) => void;
   readonly #peers = new Map<number, Peer>();
-  /** The pieces so far of each node's current message. */
+  /** The pieces received so far of the current message from each node. */
   readonly #partial = new Map<number, Piece[]>();
   #serial: number;
 
@@ -42,7 +42,7 @@ export class Relay {
     this.#environment = node.environment;
     this.#receive = receive;
     this.#onDropped = onDropped;
-    // Serial numbers start at random, so that message pieces from before a restart do not fit later ones.
+    // Serial numbers start at random, so that pieces from before a restart are not joined to later ones.
     this.#serial = node.environment.randomBytes(6).readUIntBE(0, 6);
     this.#channel = node.channel('mqtt-relay');
     const pacer = new Pacer(node.environment);
@@ -73,7 +73,7 @@ export class Relay {
     return peer.wait.done;
   }
 
-  /** Resolves when the node has delivered what it was sent so far, or that has failed. */
+  /** Resolves when the node has delivered all messages sent to it so far, or sending has failed. */
   whenAnswered(node: number): Promise<void> | undefined {
     return this.#peers.get(node)?.answered;
   }

@@ -4,7 +4,7 @@ import { matches, prefixOf } from './topics.js';
 
 /** Memory that a retained message takes besides its bytes. */
 const OVERHEAD_BYTES = 512;
-/** From this many expired messages, one pass over all is cheaper than removing each. */
+/** From this many expired messages on, one pass over the whole list is cheaper than removing each. */
 const MANY = 64;
 const PAGE = { scanned: 2000, bytes: 256 * 1024 };
 

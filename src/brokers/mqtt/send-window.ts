@@ -1,4 +1,4 @@
-/** The messages on their way to one client: from its queue, from memory and from the retained ones, within its Receive Maximum. */
+/** The messages in flight to one client, whether queued, direct or retained, limited by its Receive Maximum. */
 import { VarveError } from '../../main.js';
 import type { Delivery, Queue, QueueConsumer } from '../../queue/main.js';
 import type { BrokerConnection } from '../shared/kit.js';

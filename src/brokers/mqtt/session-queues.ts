@@ -1,6 +1,7 @@
 /**
- * The queues of sessions. Each belongs to one session, whose id is in its `metadata`. A queue that something else has declared, such
- * as an import of definitions, is adopted by the first session of its client id, and a topology entry has the id. Both are stored.
+ * The queues of MQTT sessions. Each belongs to one session, whose id is in its `metadata`. A queue that was declared
+ * otherwise, such as by an import of definitions, is adopted by the first session with its client id, and a topology
+ * entry records that session's id. Both forms are stored.
  */
 import type { VarveError } from '../../main.js';
 import type { Queue, QueueEngine, QueueOwner, QueueSettings } from '../../queue/main.js';
@@ -12,7 +13,7 @@ import { EXCHANGE } from './topics.js';
 const ADOPTION_PREFIX = 'mqtt/session/';
 /** How many messages of an imported queue one transaction moves. */
 const MERGE_MESSAGES = 100;
-/** After these errors, what is left of an imported queue waits for the next connection. */
+/** After these errors, the rest of an imported queue is merged when the client next connects. */
 const MERGE_OBSTACLES = [
   'TRANSACTION_ABORTED',
   'OVERLOADED',
@@ -24,7 +25,7 @@ const MERGE_OBSTACLES = [
 
 type Metadata = { readonly mqtt?: number; readonly mqttNode?: number } | null | undefined;
 
-/** The node of the connection, if the queue's session ends with it. */
+/** The node that the client is connected to, if the queue's session ends with the connection. */
 export function directNodeOf({ settings }: Queue): number | undefined {
   return (settings.metadata as Metadata)?.mqttNode;
 }
@@ -55,7 +56,7 @@ export class SessionQueues {
     return declaredBy ?? (this.#engine.topology.entry(ADOPTION_PREFIX + id)?.value as number | undefined);
   }
 
-  /** The queue that a session has when its client connects. A clean start discards an imported session, like any other. */
+  /** Finds a connecting session's queue. A clean start discards an imported session, like any other. */
   async find(client: Client, id: number, isClean: boolean): Promise<Queue | undefined> {
     const name = client.key;
     const { topology } = this.#engine;
@@ -65,7 +66,7 @@ export class SessionQueues {
       else if (client.mayUse(name, 'admin')) await this.delete(queue!);
     }
     let own = queue !== undefined && this.sessionOf(queue) === id ? queue : undefined;
-    // RabbitMQ keeps the subscriptions with QoS 0 in a second queue, which nothing would ever drain.
+    // RabbitMQ keeps QoS 0 subscriptions in a second queue. Nothing here would drain an imported one.
     const second = topology.queue(name.replace(/1$/, '0'));
     if (!this.#isImported(second) || !client.mayUse(second!.name, 'admin')) return own;
     if (isClean) await this.delete(second!);
@@ -113,8 +114,8 @@ export class SessionQueues {
     const rebind = async (binding: QueueBinding): Promise<unknown> =>
       (await this.#exchanges.bind(own, { ...binding, arguments: { qos: 0 } })) &&
       this.#exchanges.unbind(imported, binding);
-    // The backlog goes first, so that new messages do not overtake it. The subscriptions move even if it cannot, since the client
-    // is told that its session is present.
+    // Move the messages first, so that new ones do not overtake them. The subscriptions move even if that fails, since
+    // the client is told that its session is present.
     await this.#moveMessages(imported, own).finally(() => Promise.all(bindings.map(rebind)));
     await this.#moveMessages(imported, own);
     await this.#engine.delete(imported, { ifEmpty: true, ifUnused: true });
@@ -123,7 +124,7 @@ export class SessionQueues {
   async #moveMessages(from: Queue, to: Queue): Promise<void> {
     const engine = this.#engine;
     for (let left = (await engine.stats(from)).ready; left > 0; ) {
-      // The peek says how many messages fit into one transaction, since it limits bytes as well.
+      // Peek to learn how many messages fit into one transaction, since the peek also limits bytes.
       const next = await engine.peek(from, MERGE_MESSAGES);
       const ack = (await Promise.all(next.map(() => engine.get(from)))).flatMap((taken) => taken?.delivery ?? []);
       if (ack.length === 0) return;

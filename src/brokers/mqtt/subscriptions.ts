@@ -21,7 +21,7 @@ import { EXCHANGE, isFilter, routingKeyOf, topicOf } from './topics.js';
 const MAX_SUBSCRIPTIONS = 20_000;
 /** The limit on filter shapes (patterns of wildcard levels), since each costs a lookup for every message. */
 const MAX_SHAPES = 1000;
-/** The work of adding or removing a binding, and how many are under way at once. */
+/** The work steps for adding or removing a binding, and how many such changes run concurrently. */
 const BINDINGS = { steps: 50, atOnce: 500 };
 /** The work of sending a message that has waited in memory. */
 const SEND_STEPS = 16;
@@ -55,7 +55,7 @@ export class Subscriptions {
   #isDraining = false;
   #isSubscribing = false;
   #shedAt = -Infinity;
-  /** The subscriptions whose retained messages are still to be sent, and what ends the sending. */
+  /** The number of subscriptions with retained messages still to send, and a promise for the end of the sending. */
   #backlog = 0;
   #retainedSent: Promise<void> | undefined;
 
@@ -92,8 +92,8 @@ export class Subscriptions {
   }
 
   /**
-   * Purges the queue of a client that cannot keep up; call it about once a second. Messages of other protocols are stored even for a
-   * client that gets all others from memory.
+   * Purges the queue of a client that cannot keep up; call it about once a second. Even a client with direct delivery
+   * has a queue, for messages from other protocols.
    */
   shed(now: number): void {
     const isLossy = (): boolean =>
@@ -152,7 +152,7 @@ export class Subscriptions {
     if (isFirst) this.#load(await declare());
     await this.#replace(accepted);
     this.#isSubscribing = false;
-    // A message is retained before it is routed, so those with a later stamp come through the queue.
+    // A message is retained before it is routed, so messages retained after this stamp arrive through the queue.
     const stamp = wantRetained.length > 0 ? await this.#broker.ask('retainedStamp') : 0;
     answer(codes);
     // The queue keeps messages from now on, so the SUBACK need not wait for the consumer's fsync.
@@ -179,7 +179,7 @@ export class Subscriptions {
     return this.#queue !== undefined && directNodeOf(this.#queue) !== undefined;
   }
 
-  /** Whether there is room for a subscription besides `count` others. */
+  /** Whether a session with `count` subscriptions may add one for this filter. */
   #admits(filter: string, count: number, newShapes: Set<string>): boolean {
     const { alarm, isFull } = this.#broker.node.memory;
     let why = isFull || (this.#queue !== undefined && !this.#isDirect) ? alarm : undefined;
@@ -303,8 +303,9 @@ export class Subscriptions {
   ): (Sending & { readonly ageMs: number }) | undefined {
     const matching = this.#all.matching(message.topic).map(({ options }) => options);
     const wanting = matching.filter((options) => !options['no-local'] || publisher() !== this.#client.id);
-    // A message that matches no subscription is from before an UNSUBSCRIBE, or from a binding that an operator made. But AMQP's wildcards
-    // also match topics that begin with `$`.
+    // A message that matches no subscription is still delivered: it predates an UNSUBSCRIBE, or came through an
+    // operator's binding. The exception is a topic that begins with `$`, which AMQP's wildcards match and MQTT's do
+    // not.
     if (wanting.length === 0 && (matching.length > 0 || message.topic.startsWith('$'))) return undefined;
     const qos = wanting.length > 0 && wanting.every((options) => options.qos === 0) ? 0 : message.qos;
     const retain = message.retain && wanting.some((options) => options['retain-as-published']);

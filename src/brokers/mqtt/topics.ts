@@ -1,4 +1,4 @@
-/** Topic names and filters (MQTT 5 §4.7), and the routing keys that stand for them on `amq.topic`. */
+/** Topic names and filters (MQTT 5 §4.7), and their routing keys on `amq.topic`. */
 
 export const EXCHANGE = 'amq.topic';
 /** The length limit of a topic, which is that of a routing key. */
@@ -7,8 +7,8 @@ export const MAX_TOPIC_BYTES = 255;
 const SWAPPED: Readonly<Record<string, string>> = { '/': '.', '.': '/', '+': '*', '*': '+' };
 
 /**
- * Whether the text is free of control characters and non-characters (§1.5.4). Clients such as mosquitto's close their connection at
- * those, and would get the message again and again.
+ * Whether the text is free of control characters and non-characters (§1.5.4). Clients such as mosquitto's disconnect on
+ * those, and would get the message redelivered forever.
  */
 export function isPlainText(text: string): boolean {
   return !/[\p{Control}\p{Noncharacter_Code_Point}]/u.test(text);

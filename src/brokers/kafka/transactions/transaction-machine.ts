@@ -56,7 +56,7 @@ export interface WriteCheck extends ProducerIdentity {
   readonly participant: Participant;
 }
 
-/** A query for those of the producers that belong to this coordinator, and owe the participant no marker. */
+/** A query for which of these producers belong to this coordinator and have no marker pending for the participant. */
 export interface OwnerCheck {
   readonly participant: Participant;
   readonly producerIds: readonly number[];
@@ -70,11 +70,11 @@ export interface MarkerRound {
   readonly participants: readonly Participant[];
 }
 
-/** What the leader does outside the log. */
+/** The side effects that the leader performs outside the replicated log. */
 export interface TransactionEffects {
   /** Sends each participant the marker at most once, and submits a `marked` command. */
   writeMarkers(round: MarkerRound): void;
-  /** All markers are written: commands for this id are accepted again. */
+  /** Called when all markers are written, so that commands for this id are accepted again. */
   completed(transactionalId: string): void;
   /** Called when this node stops leading. The next leader completes the remaining transactions, so `completed` is not called for them here. */
   resigned(): void;
@@ -88,8 +88,8 @@ const RETRY_MS = { min: 20, max: 1000 };
 /** The highest producer epoch. The largest int16 is reserved for fencing. */
 export const MAX_PRODUCER_EPOCH = 0x7ffe;
 /**
- * From coordinator epoch `init`, InitProducerId replaces the producer id; from `begin`, no transaction begins. The field is an
- * int32.
+ * Limits that keep the int32 coordinator epoch from overflowing. From `init` on, InitProducerId replaces the producer
+ * id; from `begin` on, no transaction can begin.
  */
 export const COORDINATOR_EPOCH_LIMITS = { init: 2 ** 24, begin: 2 ** 31 - 2 ** 26 };
 
@@ -108,7 +108,7 @@ const INVALID_STATE: ErrorResult = { error: 'INVALID_TXN_STATE' };
 const UNKNOWN_PRODUCER: ErrorResult = { error: 'INVALID_PRODUCER_ID_MAPPING' };
 
 export class TransactionMachine implements StateMachine<TransactionCommand, Outcome | null, TransactionSnapshot> {
-  /** Set by the first command of feature level 6. Earlier releases can only restore a snapshot that is in one piece. */
+  /** Undefined until the first command of feature level 6: earlier releases cannot restore a snapshot in parts. */
   snapshotParts: (() => Iterable<TransactionsPart>) | undefined;
   readonly #effects: TransactionEffects;
   #idExpiryMs = ID_EXPIRY_MS;
@@ -134,12 +134,12 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     return this.bytes;
   }
 
-  /** The expiry that the commands carry; undefined before the first command of feature level 6. */
+  /** The id expiry set by the `configure` command; undefined before the first command of feature level 6. */
   get configuredExpiryMs(): number | undefined {
     return this.snapshotParts && this.#idExpiryMs;
   }
 
-  /** By how much a command would make the state grow, at most. */
+  /** An upper bound on how much a command would add to the state's memory. */
   additionOf(command: InitCommand | AddCommand): Addition {
     const id = command.transactionalId;
     const isNew = this.#find(id) === undefined && !this.#retired.has(id);
@@ -224,7 +224,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     this.#next = undefined;
   }
 
-  /** The previous leader's rounds of markers may never be reported. An empty report starts the next round without waiting for that. */
+  /** A new leader starts the next round of markers at once, since its predecessor's may never be reported. */
   lead(entry: Entry): void {
     for (const transaction of this.#open.values()) {
       if (isPrepared(transaction.state)) this.#writeMarkers(transaction, [], entry);
@@ -393,7 +393,7 @@ export class TransactionMachine implements StateMachine<TransactionCommand, Outc
     }
     if (resultOf(transaction.state) !== result) return INVALID_STATE;
     if (transaction.producerEpoch > MAX_PRODUCER_EPOCH) {
-      // The markers need the old producer id.
+      // The producer id cannot be replaced until the markers, which need the old one, are written.
       if (isPrepared(transaction.state)) return CONCURRENT;
       transaction.producerId = command.unusedProducerId;
       transaction.producerEpoch = 0;

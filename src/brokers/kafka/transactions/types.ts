@@ -32,8 +32,8 @@ export interface Transaction<Participants = readonly Participant[]> {
   producerId: number;
   producerEpoch: number;
   /**
-   * The producer id and epoch of the same instance before its last epoch bump, which it may have missed (KIP-360). Null after a new
-   * instance.
+   * The producer id and epoch before the last epoch bump, which the producer may have missed (KIP-360). Null after a
+   * new producer instance has initialized.
    */
   previous: ProducerIdentity | null;
   /** The epoch of the latest round of markers; 0 before the first. See transaction-machine.ts. */
@@ -72,11 +72,11 @@ export interface EndCommand extends ProducerIdentity {
   readonly result: TransactionResult;
   /** Transaction version 2 (KIP-890): the producer continues with a new epoch, which fences its own delayed requests. */
   readonly bumpsEpoch: boolean;
-  /** A fresh producer id, needed with `bumpsEpoch` in the last epoch; otherwise −1. */
+  /** A fresh producer id, needed with `bumpsEpoch` when the producer epoch is exhausted; otherwise −1. */
   readonly unusedProducerId: number;
 }
 
-/** Reports a round of markers. */
+/** Reports the outcome of a round of transaction markers. */
 export interface MarkedCommand {
   readonly type: 'marked';
   readonly transactionalId: string;
@@ -86,7 +86,7 @@ export interface MarkedCommand {
   readonly participants: readonly Participant[];
 }
 
-/** The participant has an open transaction of this producer that no marker is going to end. */
+/** Aborts a producer's hanging transaction: one that is open at the participant, and that no marker will end. */
 export interface AbortHangingCommand {
   readonly type: 'abort-hanging';
   readonly transactionalId: string;

@@ -60,7 +60,7 @@ async function askCoordinator(node: Node, { participant, ...producer }: WriteChe
   }
 }
 
-/** An open transaction of the same epoch was checked when it began, and its marker is still to come. */
+/** Verifies a transaction's first batch in a partition. Later ones need no check while it is open there. */
 export const verifyBatch: Hooks['verifyBatch'] = (context, transactionalId, partition, header) => {
   const known = partition.producer(header.producerId);
   const isOpen = known?.producerEpoch === header.producerEpoch && known.transactionStart >= 0;
@@ -89,21 +89,21 @@ async function verifyFirstBatch(
   });
   return () => {
     const known = partition.producer(producerId);
-    // A higher producer epoch is refused by the append, with its own error.
+    // If the partition has a higher producer epoch, the append itself refuses the batch.
     if (known === undefined || known.producerEpoch > producerEpoch) return;
     if (known.coordinatorEpoch > coordinatorEpoch) throw forProduce(notAdded(), version);
   };
 }
 
 /**
- * A partition takes any sequence from a producer that it does not know. If the check of a first batch fails with a retriable
- * error, the batch pipelined behind it must not take its place.
+ * A partition accepts any sequence number from an unknown producer. If the first batch fails verification with a
+ * retriable error, this check keeps the next pipelined batch from being accepted in its place.
  */
 function checkFirstSequence({ connection, version }: RequestContext, partition: Partition, header: BatchHeader): void {
   const offered = connection.state(firstBatches);
   const first = offered.get(partition);
   const isSameEpoch = first?.producerId === header.producerId && first.producerEpoch === header.producerEpoch;
-  // With transaction version 2, every transaction has a new epoch and begins at 0.
+  // With transaction version 2, every transaction has a new epoch and begins at sequence 0.
   const lowest = version >= PRODUCE.adds ? 0 : isSameEpoch ? first.baseSequence : header.baseSequence;
   if (header.baseSequence > lowest) {
     const message = `a batch starts with sequence ${header.baseSequence}, expected ${lowest}`;
@@ -120,7 +120,7 @@ function notAdded(): KafkaError {
   return new KafkaError('TRANSACTION_ABORTABLE', 'the partition was not added to an open transaction');
 }
 
-/** Producers do not expect a coordinator's codes in a Produce response. */
+/** Translates coordinator errors, which producers do not expect in a Produce response. */
 function forProduce(error: unknown, version: number): unknown {
   if (!(error instanceof KafkaError)) return error;
   const { errorCode, message } = error;

@@ -9,7 +9,7 @@ import { Code, withCode } from './status.js';
 
 /** The destination of a call's responses. Its methods do nothing once the call is over. */
 export interface Reply {
-  /** @param body the rest of the message, which the caller holds in `LargeBodies` */
+  /** @param body the rest of the message, if it is a large body that the caller has charged to `LargeBodies` */
   write(message: Buffer, body?: Buffer): void;
   end(): void;
 }
@@ -19,7 +19,7 @@ export interface Call {
   onMessage(message: Buffer): void;
   /** Called when the client has sent its last message. */
   onEnd(): void;
-  /** Answers with this error's status. */
+  /** Ends the call with the gRPC status for this error. */
   fail(error: unknown): void;
   /** Called when the call is over, whether or not it was answered. */
   cancel(): void;
@@ -54,17 +54,17 @@ export class Caller extends Client {
   }
 }
 
-/** What a method knows of its call, besides the request. */
+/** The context that a gRPC method gets with its request. */
 export interface CallContext<Response extends Name = Name> {
   readonly caller: Caller;
   readonly clientId: string;
   readonly budget: RequestBudget;
-  /** When the client gives up, by the monotonic clock. */
+  /** The call's deadline, by the monotonic clock. */
   readonly deadline: number;
   /** Aborted when the call is over. */
   readonly signal: AbortSignal;
-  /** Sends a response of a stream. */
+  /** Sends one message of a streaming response. */
   write(response: Wire<Response>): void;
-  /** Calls back if the client turns out not to get all responses, also after the method has returned. */
+  /** Registers `undo` to run if the client does not receive all responses, even after the method has returned. */
   ifLost(undo: () => void): void;
 }

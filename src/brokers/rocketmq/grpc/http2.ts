@@ -63,7 +63,7 @@ export class Http2Connection implements FrameHandler {
     else acceptTls(this.#bytes, (secured) => this.#serve(secured), this.#fail);
   }
 
-  /** HTTP/2 finds its own frames. */
+  /** Pass on all bytes, since Node's HTTP/2 does its own framing. */
   frameBytes(head: Buffer): number {
     return head.length;
   }
@@ -125,7 +125,7 @@ export class Http2Connection implements FrameHandler {
   }
 }
 
-/** One call: cuts the client's bytes into messages, and holds the response until the client has taken it. */
+/** One gRPC call's stream: splits the input into messages, and buffers the response until the client has read it. */
 class CallStream implements Reply {
   readonly #session: Session;
   readonly #stream: ServerHttp2Stream;
@@ -276,7 +276,7 @@ class CallStream implements Reply {
     this.#filledBytes = kept.copy(this.#buffer);
   }
 
-  /** The deadline ends when nothing is left that the client has to read or to finish. */
+  /** Cancels the stall deadline once the client has no response left to read and no message left to finish. */
   #onProgress(): void {
     if (this.#hasEnded || this.#unsentBytes > 0 || this.#filledBytes > 0) return;
     this.#session.transport.environment.cancel(this.#deadline);

@@ -1,6 +1,6 @@
 /**
- * Keeps a push consumer's messages invisible while it works on them. The node that gave them out renews them for as long as the
- * connection lasts. After that, or if the node is lost, they come back when their time is up.
+ * Keeps a push consumer's messages invisible while it works on them. The node that delivered them renews their leases
+ * while the connection lasts. After that, or if the node is lost, they become visible when their leases expire.
  */
 import { type Environment, type Timer, VarveError } from '../../../main.js';
 import type { Settlement, SharedPartition } from '../../../share/main.js';
@@ -12,7 +12,7 @@ const RENEW_MS = 10_000;
 const MAX_LEASE_MS = 3 * 3_600_000;
 const LEASE_BYTES = 1000;
 
-/** The messages that one receive got from one queue, and has not settled yet. */
+/** The unsettled messages that one receive call got from one queue. */
 export interface Lease {
   readonly session: Session;
   readonly clientId: string;

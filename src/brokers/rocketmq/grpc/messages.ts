@@ -1,4 +1,7 @@
-/** Converts between gRPC's messages and the classic protocol's, which are what is stored. The properties are those of RocketMQ's proxy. */
+/**
+ * Converts between gRPC messages and the classic protocol's messages, which are the stored form. Properties are mapped
+ * as in RocketMQ's proxy.
+ */
 import { createHash } from 'node:crypto';
 import { quote } from '../protocol/codes.js';
 import {
@@ -84,7 +87,7 @@ function printable(text: string, what: string, code: number): string {
   return text;
 }
 
-/** The types that a message's properties ask for: none if it is a normal one. */
+/** The message types that a message's properties imply; empty for a normal message. */
 export function typesOf(properties: Properties): number[] {
   const types: number[] = [];
   if (properties.get('TRAN_MSG') === 'true') types.push(MessageType.Transaction);
@@ -115,7 +118,7 @@ export function toWire(
     messageId: properties.get('UNIQ_KEY'),
     // Clients agree on the format of MD5, but not of CRC32.
     digest: { type: MD5, checksum: md5Of(body) },
-    // Gzip stands for any of the classic client's codecs, which the Java client tells apart by their first bytes.
+    // Report Gzip for any classic codec: the Java client detects the actual codec from the first bytes.
     encoding: sysFlag & SysFlag.Compressed ? Encoding.Gzip : Encoding.Identity,
     type: typesOf(properties)[0] ?? MessageType.Normal,
     bornAt: timestamp(bornAt),

@@ -31,7 +31,7 @@ const MAX_WAIT_MS = 20_000;
 const MAX_BYTES = 1024 * 1024;
 /** Time left for the answer to reach the client before its deadline. */
 const MARGIN_MS = 500;
-/** Once a receive has messages, whose invisible time is running, it looks at further queues for this long. */
+/** Once a receive has messages, it reads further queues for only this long, since their invisible time is running. */
 const FILL_MS = 50;
 const RETRY_MS = 100;
 const MAX_ATTEMPT_ID_LENGTH = 64;
@@ -102,7 +102,7 @@ class Reception {
   readonly #messages = new WeakMap<Record, StoredMessage>();
   /** Why a queue could not be read in the latest round. */
   #failure: unknown;
-  /** Whether the group was new to a queue in the latest round. */
+  /** Whether the latest round found a queue in which the group had no state yet. */
   #isNew = false;
   /** Whether the latest round found no memory for a large body. */
   #lacksRoom = false;
@@ -182,7 +182,7 @@ class Reception {
   }
 
   /**
-   * Reads each queue once: from the highest down if the queues stand for priorities, and otherwise from an arbitrary one, so that none
+   * Reads each queue once: highest first in a priority topic, and otherwise from an arbitrary queue, so that none
    * starves.
    */
   async #round(topic: TopicView, settings: GroupSettings): Promise<Taken[]> {
@@ -231,14 +231,14 @@ class Reception {
     return taken;
   }
 
-  /** A group that starts at the end of a queue must fix its start offset now, although the queue may not be read for a long time. */
+  /** Fixes the group's start offset in every queue now, since a queue's end may move long before it is first read. */
   async #begin(topic: TopicView): Promise<void> {
     const { broker, shares } = this.#session.service;
     const open = async (id: number): Promise<void> =>
       shares
         .partition(this.subscription.group, topic.name, id)
         .open(() => this.#startIn(topic, broker.topics.queue(topic, id)));
-    // A queue that fails to open now is opened at its turn.
+    // A queue that fails to open now is opened when it is next read.
     await Promise.all(topic.partitions.map((_, id) => open(id).catch(statusOf)));
   }
 
@@ -256,8 +256,8 @@ class Reception {
   }
 
   /**
-   * A message waits for the earlier ones of its message group. In an ordered group, those without one wait for each other. A push
-   * consumer that was not told to keep the order works on a batch concurrently.
+   * A message waits for earlier ones of its message group. In an ordered consumer group, messages without a message
+   * group wait for each other. A push consumer that is not in FIFO mode processes a batch concurrently.
    */
   #order(queue: MessageQueue, { isOrdered }: GroupSettings): Pick<ReceiveOptions, 'orderKey' | 'onePerKey'> {
     const others = isOrdered ? '' : undefined;
@@ -267,7 +267,7 @@ class Reception {
     };
   }
 
-  /** The offset at which the group's classic consumers stopped. As with classic consumers, a new group reads a young queue from its start. */
+  /** A group starts at its classic consumers' offset. As with those, a new one reads a recent queue from its start. */
   async #startIn(topic: TopicView, queue: MessageQueue): Promise<Start> {
     const { groups, node } = this.#session.service.broker;
     this.#isNew = true;

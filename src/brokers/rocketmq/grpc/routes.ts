@@ -31,7 +31,7 @@ export function hasOnly(topic: TopicView, type: number): boolean {
   return acceptedTypes(topic).every((each) => each === type);
 }
 
-/** A client asks for routes when it starts, and fails without them, so this is what creates a topic. */
+/** Answers a route query, and auto-creates the topic: a client asks for routes at start-up, and fails without them. */
 export const route: Method<'RouteRequest', 'RouteResponse'> = async ({ service }, request, { caller, budget }) => {
   const { broker } = service;
   const name = caller.topicIn(undefined, request.topic);

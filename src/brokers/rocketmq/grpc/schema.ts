@@ -127,7 +127,7 @@ type Value<F> = F extends readonly [number, infer Type, 'list']
     ? Single<F[1]>
     : never;
 
-/** A message. A field that was not sent is undefined, or an empty list. */
+/** A protobuf message. A field that was not sent is undefined, or an empty list. */
 export type Wire<N extends Name> = {
   readonly [F in keyof (typeof MESSAGES)[N]]?: Value<(typeof MESSAGES)[N][F]> | undefined;
 };
@@ -187,7 +187,7 @@ export function decode<N extends Name>(name: N, bytes: Buffer, budget?: RequestB
   }
 }
 
-/** A field takes as little as two bytes, and becomes an object. */
+/** Charges the budget for each field, which may be two bytes on the wire but becomes an object. */
 function chargeFields(type: protobuf.Type, reader: protobuf.Reader, end: number, budget: RequestBudget): void {
   while (reader.pos < end) {
     budget.work(1, 'the fields of the request');

@@ -1,6 +1,7 @@
 /**
- * TLS on a plain-text port. RocketMQ's proxy accepts both on one port, with a certificate that it makes up, and so the clients for
- * Java and Go use TLS by default and verify nothing. This proves no identity: to the listener, the connection is still plain text.
+ * TLS on a plain-text port. RocketMQ's proxy accepts both on one port, with a self-signed certificate, and so the
+ * clients for Java and Go use TLS by default and verify nothing. This proves no identity: to the listener, the
+ * connection is still plain text.
  */
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 import type { Duplex } from 'node:stream';
@@ -19,7 +20,7 @@ export function acceptTls(stream: Duplex, onSecured: (secured: Duplex) => void, 
     .emit('connection', stream);
 }
 
-/** A version 1 certificate of RFC 5280. The certificate library would patch `Reflect` in the process of a user's tests. */
+/** Builds an RFC 5280 version 1 certificate by hand, since the certificate library would patch the user's `Reflect`. */
 function selfSigned(): SecureContextOptions {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = der(Tag.Sequence, der(Tag.Oid, ECDSA_WITH_SHA256));

@@ -1,4 +1,4 @@
-/** Sends, and the end of a transaction. As in RocketMQ, the broker chooses the queue. */
+/** The gRPC methods that send messages and end transactions. As in RocketMQ, the broker chooses the queue. */
 import { crc32, gunzipSync } from 'node:zlib';
 import type { Environment, TopicView } from '../../../main.js';
 import type { RequestBudget } from '../../shared/request-budget.js';
@@ -19,7 +19,10 @@ const MARGIN_MS = 500;
 /** Deflate's maximum expansion ratio. */
 const INFLATED_RATIO = 1032;
 
-/** gRPC producers have no group: any producer of the topic is asked about its half messages. No classic group has a dot. */
+/**
+ * gRPC producers have no group, so all producers of a topic form one for transaction checks. The dot avoids clashes
+ * with classic group names.
+ */
 export function producerGroupOf(topic: string): string {
   return `topic.${topic}`;
 }

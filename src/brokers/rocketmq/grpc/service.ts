@@ -57,7 +57,7 @@ export class Service {
     return settings;
   }
 
-  /** A client tries its next address only when it cannot get or keep a connection. */
+  /** Closes the connection if this node is cut off from the majority, since only that makes a client try another. */
   dropIfCutOff(transport: BrokerConnection): void {
     const { nodes } = this.broker.node.cluster.view;
     if (2 * nodes.filter(({ isUp }) => isUp).length <= nodes.length)
@@ -65,8 +65,8 @@ export class Service {
   }
 
   /**
-   * Ends all connections gracefully before the listener closes. The Node.js client crashes if a telemetry stream that it has just given
-   * up is cut.
+   * Ends all connections gracefully before the listener closes. The Node.js client crashes if a telemetry stream that
+   * it has just abandoned is closed abruptly.
    */
   async endConnections(): Promise<void> {
     const timer = new AbortController();

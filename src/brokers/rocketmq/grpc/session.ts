@@ -53,7 +53,7 @@ export const METHODS = new Map([
 const MAX_CLIENT_ID_LENGTH = 255;
 const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
 const CONCURRENT_READS = 8;
-/** No more messages are taken for a connection while this much of its responses is unsent. */
+/** A connection acquires no more messages while this many bytes of its responses are unsent. */
 const HIGH_WATER_BYTES = 2 * 2 ** 20;
 
 export class Session {
@@ -219,7 +219,7 @@ export class Session {
     return this.#user;
   }
 
-  /** The caller who has just logged in. */
+  /** The `Caller` for the identity that has just authenticated on this connection. */
   get #user(): Caller {
     const { transport } = this;
     if (this.#lastUser?.access !== transport.access) this.#lastUser = new Caller(transport, transport.access);

@@ -1,6 +1,6 @@
 /**
- * What a consumer does with a message: acknowledge it, change its invisible time, or give it up as a dead letter. A receipt handle
- * has all that this takes, so any node can do it:
+ * Settles a consumed message: acknowledges it, changes its invisible time, or dead-letters it. The receipt handle has
+ * all the necessary data, so any node can do this:
  *
  *   queue-offset-holder
  */
@@ -34,7 +34,7 @@ interface Receipt {
   readonly holder: string;
 }
 
-/** An unguessable holder id. Its first letter says whether a node renews the hold. */
+/** An unguessable holder id. It begins with R if a node renews the lease automatically, and with S otherwise. */
 export function newHolder({ randomBytes }: Environment, isRenewed: boolean): string {
   return (isRenewed ? 'R' : 'S') + randomBytes(8).toString('hex');
 }
@@ -57,7 +57,7 @@ export const acknowledge: Method<'AckRequest', 'AckResponse'> = async ({ service
     throw new CallError(Code.BadRequest, `a request acknowledges 1 to ${MAX_ACKS} messages`);
   const accept = async (handle: string | undefined): Promise<CallStatus> => {
     const receipt = await receiptIn(service, subscription, handle);
-    // A client repeats an acknowledgement whose answer was lost.
+    // An already finished message counts as success, since a client repeats an acknowledgement whose response was lost.
     if ((await settle(service, receipt, { action: 'accept' })) || (await receipt.shared.isFinished(receipt.offset)))
       return OK;
     throw expired();
@@ -79,7 +79,7 @@ export const changeInvisibleTime: Method<'InvisibleRequest', 'InvisibleResponse'
   const subscription = subscriptionIn(context, request);
   const durationMs = invisibleMsOf(request.invisible, 0);
   const receipt = await receiptIn(service, subscription, request.receipt);
-  // A new holder ends the renewals, whichever node makes them.
+  // Changing the holder id stops automatic renewals, whichever node makes them.
   const holder = receipt.holder.startsWith('R') ? newHolder(service.broker.node.environment, false) : receipt.holder;
   if (!(await settle(service, receipt, { action: 'renew', durationMs, holder }))) throw expired();
   return { receipt: receiptOf(receipt.shared, receipt.offset, holder) };
